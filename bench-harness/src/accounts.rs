@@ -11,12 +11,12 @@ use crate::payload::Stamp;
 
 /// A set of sequence numbers, stored as ranges that neither overlap nor touch.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Numbers {
+pub(crate) struct SequenceSet {
     /// Half-open ranges, in ascending order.
     spans: Vec<(u64, u64)>,
 }
 
-impl Numbers {
+impl SequenceSet {
     /// Inserts a number. Returns whether it was new.
     #[inline]
     pub(crate) fn insert(&mut self, number: u64) -> bool {
@@ -78,7 +78,7 @@ impl Numbers {
     }
 
     /// Returns the numbers that are in this set and not in `other`.
-    pub(crate) fn without(&self, other: &Self) -> Self {
+    pub(crate) fn difference(&self, other: &Self) -> Self {
         let mut left = Self::default();
         let mut holes = other.spans.iter().peekable();
         for &(mut from, to) in &self.spans {
@@ -94,7 +94,7 @@ impl Numbers {
     }
 }
 
-impl fmt::Display for Numbers {
+impl fmt::Display for SequenceSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 8;
         for (at, (from, to)) in self.spans.iter().take(SHOWN).enumerate() {
@@ -112,7 +112,7 @@ impl fmt::Display for Numbers {
     }
 }
 
-impl fmt::Debug for Numbers {
+impl fmt::Debug for SequenceSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "[{self}]")
     }
@@ -128,11 +128,11 @@ pub(crate) struct Stream {
 /// The sequence numbers of acknowledged records, by stream.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Acknowledged {
-    streams: BTreeMap<Stream, Numbers>,
+    streams: BTreeMap<Stream, SequenceSet>,
 }
 
 impl Acknowledged {
-    pub(crate) fn add(&mut self, stream: Stream, numbers: &Numbers) {
+    pub(crate) fn add(&mut self, stream: Stream, numbers: &SequenceSet) {
         if !numbers.is_empty() {
             self.streams.entry(stream).or_default().extend(numbers);
         }
@@ -144,12 +144,12 @@ impl Acknowledged {
 pub(crate) struct Ledger {
     run: u32,
     /// Each stream's index in `seen`. A batch holds a single stream, so `last` caches the latest lookup.
-    places: HashMap<Stream, usize>,
+    indexes: HashMap<Stream, usize>,
     last: Option<(Stream, usize)>,
-    seen: Vec<Numbers>,
+    seen: Vec<SequenceSet>,
     slots: Vec<SlotCounts>,
     /// Slots in which retention deleted unread records. Records missing there do not count as lost.
-    excused: BTreeSet<u32>,
+    ignored_slots: BTreeSet<u32>,
     pub(crate) delivered: u64,
 }
 
@@ -164,7 +164,7 @@ struct SlotCounts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
     First,
-    Again,
+    Duplicate,
     Corrupted,
 }
 
@@ -173,11 +173,11 @@ impl Ledger {
         let slots = vec![SlotCounts::default(); slots as usize];
         Self {
             run,
-            places: HashMap::new(),
+            indexes: HashMap::new(),
             last: None,
             seen: Vec::new(),
             slots,
-            excused: BTreeSet::new(),
+            ignored_slots: BTreeSet::new(),
             delivered: 0,
         }
     }
@@ -193,23 +193,23 @@ impl Ledger {
             return Delivery::Corrupted;
         };
         let stream = Stream { slot, producer: stamp.producer };
-        let place = match self.last {
-            Some((last, place)) if last == stream => place,
+        let index = match self.last {
+            Some((last, index)) if last == stream => index,
             _ => {
                 let next = self.seen.len();
-                let place = *self.places.entry(stream).or_insert(next);
-                if place == next {
-                    self.seen.push(Numbers::default());
+                let index = *self.indexes.entry(stream).or_insert(next);
+                if index == next {
+                    self.seen.push(SequenceSet::default());
                 }
-                self.last = Some((stream, place));
-                place
+                self.last = Some((stream, index));
+                index
             }
         };
-        let seen = &mut self.seen[place];
+        let seen = &mut self.seen[index];
         let is_late = stamp.sequence < seen.end();
         if !seen.insert(stamp.sequence) {
             counts.duplicated += 1;
-            return Delivery::Again;
+            return Delivery::Duplicate;
         }
         counts.reordered += u64::from(is_late);
         self.delivered += 1;
@@ -222,43 +222,43 @@ impl Ledger {
     }
 
     /// Stops counting missing records of `slot` as lost.
-    pub(crate) fn excuse(&mut self, slot: u32) {
-        self.excused.insert(slot);
+    pub(crate) fn ignore_missing(&mut self, slot: u32) {
+        self.ignored_slots.insert(slot);
     }
 
-    pub(crate) fn excused(&self) -> usize {
-        self.excused.len()
+    pub(crate) fn ignored_slots(&self) -> usize {
+        self.ignored_slots.len()
     }
 
     /// Merges the ledger of another group member. Returns the number of records that both members received.
-    fn join(&mut self, other: Self) -> u64 {
-        let mut again = 0;
-        for (stream, place) in other.places {
-            let theirs = &other.seen[place];
+    fn merge(&mut self, other: Self) -> u64 {
+        let mut duplicates = 0;
+        for (stream, index) in other.indexes {
+            let theirs = &other.seen[index];
             let next = self.seen.len();
-            let place = *self.places.entry(stream).or_insert(next);
-            if place == next {
-                self.seen.push(Numbers::default());
+            let index = *self.indexes.entry(stream).or_insert(next);
+            if index == next {
+                self.seen.push(SequenceSet::default());
             }
-            let ours = &mut self.seen[place];
+            let ours = &mut self.seen[index];
             let both = ours.count() + theirs.count();
             ours.extend(theirs);
             let twice = both - ours.count();
             self.slots[stream.slot as usize].duplicated += twice;
-            again += twice;
+            duplicates += twice;
         }
         for (ours, theirs) in self.slots.iter_mut().zip(other.slots) {
             ours.duplicated += theirs.duplicated;
             ours.reordered += theirs.reordered;
             ours.corrupted += theirs.corrupted;
         }
-        self.excused.extend(other.excused);
-        self.delivered += other.delivered - again;
-        again
+        self.ignored_slots.extend(other.ignored_slots);
+        self.delivered += other.delivered - duplicates;
+        duplicates
     }
 
-    fn seen(&self, stream: Stream) -> Option<&Numbers> {
-        self.places.get(&stream).map(|place| &self.seen[*place])
+    fn seen(&self, stream: Stream) -> Option<&SequenceSet> {
+        self.indexes.get(&stream).map(|index| &self.seen[*index])
     }
 }
 
@@ -267,30 +267,30 @@ impl Ledger {
 /// deliveries.
 pub(crate) fn by_group(ledgers: Vec<(Option<usize>, Ledger)>) -> (Vec<Ledger>, u64) {
     let mut groups: BTreeMap<usize, Ledger> = BTreeMap::new();
-    let (mut alone, mut again) = (Vec::new(), 0);
+    let (mut standalone, mut duplicates) = (Vec::new(), 0);
     for (group, ledger) in ledgers {
         match group.map(|group| groups.entry(group)) {
-            None => alone.push(ledger),
-            Some(Entry::Vacant(place)) => drop(place.insert(ledger)),
-            Some(Entry::Occupied(mut first)) => again += first.get_mut().join(ledger),
+            None => standalone.push(ledger),
+            Some(Entry::Vacant(index)) => drop(index.insert(ledger)),
+            Some(Entry::Occupied(mut first)) => duplicates += first.get_mut().merge(ledger),
         }
     }
-    alone.extend(groups.into_values());
-    (alone, again)
+    standalone.extend(groups.into_values());
+    (standalone, duplicates)
 }
 
 /// The faults found in one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Verdict {
+pub(crate) struct PartitionFaults {
     pub(crate) lost: u64,
     pub(crate) duplicated: u64,
     pub(crate) reordered: u64,
     pub(crate) corrupted: u64,
     /// Acknowledged records that the last readers did not find, by producer.
-    pub(crate) gone: Vec<(u32, Numbers)>,
+    pub(crate) missing_by_producer: Vec<(u32, SequenceSet)>,
 }
 
-impl Verdict {
+impl PartitionFaults {
     pub(crate) fn is_clean(&self) -> bool {
         *self == Self::default()
     }
@@ -301,29 +301,29 @@ impl Verdict {
 /// A record counts as lost once, however many ledgers lack it. A corrupt delivery cancels one missing record,
 /// because that record did arrive. Duplicates and reorderings are counted for `consumers` only; `others` are
 /// only checked for completeness.
-pub(crate) fn judge(
+pub(crate) fn find_faults(
     acknowledged: &Acknowledged,
     consumers: &[Ledger],
     others: &[Ledger],
-) -> BTreeMap<u32, Verdict> {
-    let mut verdicts: BTreeMap<u32, Verdict> = BTreeMap::new();
-    let none = Numbers::default();
+) -> BTreeMap<u32, PartitionFaults> {
+    let mut faults_by_slot: BTreeMap<u32, PartitionFaults> = BTreeMap::new();
+    let none = SequenceSet::default();
     for (stream, numbers) in &acknowledged.streams {
         let missing = |ledgers: &[Ledger]| {
-            let mut missing = Numbers::default();
-            for ledger in ledgers.iter().filter(|ledger| !ledger.excused.contains(&stream.slot)) {
-                missing.extend(&numbers.without(ledger.seen(*stream).unwrap_or(&none)));
+            let mut missing = SequenceSet::default();
+            for ledger in ledgers.iter().filter(|ledger| !ledger.ignored_slots.contains(&stream.slot)) {
+                missing.extend(&numbers.difference(ledger.seen(*stream).unwrap_or(&none)));
             }
             missing
         };
         let (mut lost, absent) = (missing(consumers), missing(others));
-        let gone = if others.is_empty() { lost.clone() } else { absent.clone() };
+        let missing_by_producer = if others.is_empty() { lost.clone() } else { absent.clone() };
         lost.extend(&absent);
         if !lost.is_empty() {
-            let verdict = verdicts.entry(stream.slot).or_default();
-            verdict.lost += lost.count();
-            if !gone.is_empty() {
-                verdict.gone.push((stream.producer, gone));
+            let faults = faults_by_slot.entry(stream.slot).or_default();
+            faults.lost += lost.count();
+            if !missing_by_producer.is_empty() {
+                faults.missing_by_producer.push((stream.producer, missing_by_producer));
             }
         }
     }
@@ -341,14 +341,14 @@ pub(crate) fn judge(
         if by_consumers == SlotCounts::default() && by_others == 0 {
             continue;
         }
-        let verdict = verdicts.entry(slot as u32).or_default();
-        verdict.duplicated = by_consumers.duplicated;
-        verdict.reordered = by_consumers.reordered;
-        verdict.corrupted = by_consumers.corrupted.max(by_others);
-        verdict.lost = verdict.lost.saturating_sub(once);
+        let faults = faults_by_slot.entry(slot as u32).or_default();
+        faults.duplicated = by_consumers.duplicated;
+        faults.reordered = by_consumers.reordered;
+        faults.corrupted = by_consumers.corrupted.max(by_others);
+        faults.lost = faults.lost.saturating_sub(once);
     }
-    verdicts.retain(|_, verdict| !verdict.is_clean());
-    verdicts
+    faults_by_slot.retain(|_, faults| !faults.is_clean());
+    faults_by_slot
 }
 
 #[cfg(test)]

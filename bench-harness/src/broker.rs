@@ -5,15 +5,15 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cost::{self, Watch};
+use crate::cost::{self, ProcessMonitor};
 use crate::failure::Failure;
 use crate::machine;
-use crate::result::{Accounts, BrokerCost, TargetFacts};
-use crate::session::{Session, Site};
-use crate::target::{Running, Target};
+use crate::result::{BrokerCost, RecordCounts, TargetFacts};
+use crate::session::{HostArgs, Session};
+use crate::target::{RunningBroker, Target};
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Which {
+pub(crate) struct BrokerArgs {
     /// Bootstrap servers, separated by commas
     #[arg(short, long, value_name = "HOST:PORT", required_unless_present = "target")]
     bootstrap: Option<String>,
@@ -27,20 +27,20 @@ pub(crate) struct Which {
     #[arg(short, long, value_name = "TARGET", conflicts_with = "bootstrap", requires = "output")]
     target: Option<String>,
     #[command(flatten)]
-    site: Site,
+    site: HostArgs,
 }
 
 pub(crate) struct Broker {
     pub(crate) facts: TargetFacts,
     pub(crate) machine: serde_json::Value,
     /// `None` for an external broker, which is left running.
-    started: Option<(Running, Session)>,
+    started: Option<(RunningBroker, Session)>,
 }
 
 /// Measures a broker's resource usage from before a load until after it.
-pub(crate) struct Meter {
+pub(crate) struct UsageMeter {
     resident_before_bytes: u64,
-    pub(crate) watch: Watch,
+    pub(crate) watch: ProcessMonitor,
 }
 
 /// A broker's resource usage during a load.
@@ -53,17 +53,17 @@ pub(crate) struct Usage {
     pub(crate) cost: BrokerCost,
 }
 
-impl Which {
+impl BrokerArgs {
     /// Returns the broker to test. If this starts the broker, it waits until the broker responds.
-    pub(crate) fn ready(&self, output: Option<&Path>) -> Result<Broker, Failure> {
-        let Some(target) = &self.target else { return self.as_it_runs() };
+    pub(crate) fn start_or_attach(&self, output: Option<&Path>) -> Result<Broker, Failure> {
+        let Some(target) = &self.target else { return self.attach() };
         let target = Target::parse(target)?;
         target.check_fresh()?;
         target.check_installed()?;
         let output = output.ok_or_else(|| Failure::usage("--target requires --output"))?;
         // The parent of a bare file name is the empty path.
-        let folder = output.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let session = self.site.session(folder.unwrap_or(Path::new(".")))?;
+        let directory = output.parent().filter(|directory| !directory.as_os_str().is_empty());
+        let session = self.site.session(directory.unwrap_or(Path::new(".")))?;
         let name = output.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         match session.start(&target, &target.limits(session.limits()), &name) {
             Ok(running) => Ok(Broker {
@@ -78,11 +78,9 @@ impl Which {
         }
     }
 
-    fn as_it_runs(&self) -> Result<Broker, Failure> {
-        if self.site.says_something() {
-            return Err(Failure::usage(
-                "--scratch, --cpus, --memory-mib and --open-files require --target",
-            ));
+    fn attach(&self) -> Result<Broker, Failure> {
+        if self.site.has_overrides() {
+            return Err(Failure::usage("--scratch, --cpus, --memory-mib and --open-files require --target"));
         }
         let facts = TargetFacts {
             name: self.label.clone().unwrap_or_default(),
@@ -96,33 +94,33 @@ impl Which {
 
 impl Broker {
     /// Starts measuring resource usage. Returns `None` if the broker's process ID is unknown.
-    pub(crate) fn meter(&self) -> Result<Option<Meter>, Failure> {
+    pub(crate) fn meter(&self) -> Result<Option<UsageMeter>, Failure> {
         let Some(pid) = self.facts.pid else { return Ok(None) };
         let resident = cost::resident_bytes(pid)
             .ok_or_else(|| Failure::usage(format!("--pid {pid}: there is no such process on this machine")));
-        Ok(Some(Meter { resident_before_bytes: resident?, watch: Watch::begin(&[pid], None) }))
+        Ok(Some(UsageMeter { resident_before_bytes: resident?, watch: ProcessMonitor::start(&[pid], None) }))
     }
 
     /// Stops a broker that was started here and deletes its data. Returns the reason if it had already
     /// exited.
     pub(crate) fn close(self) -> Option<String> {
         let (mut running, session) = self.started?;
-        let ended = running.ended();
-        if let Some(why) = &ended {
-            eprintln!("{why}{}", running.last_words());
+        let exit_reason = running.exit_reason();
+        if let Some(why) = &exit_reason {
+            eprintln!("{why}{}", running.log_tail());
         }
         if let Err(failure) = running.stop() {
             eprintln!("warning: {failure}");
         }
         session.close();
-        ended
+        exit_reason
     }
 }
 
-impl Meter {
+impl UsageMeter {
     /// Finishes the measurement, dividing the cost by `count` operations.
-    pub(crate) fn end(self, count: u64) -> Option<Usage> {
-        let cost = self.watch.end(&Accounts { measured_acked: count, ..Accounts::default() })?;
+    pub(crate) fn finish(self, count: u64) -> Option<Usage> {
+        let cost = self.watch.finish(&RecordCounts { measured_acked: count, ..RecordCounts::default() })?;
         Some(Usage { resident_before_bytes: self.resident_before_bytes, cost })
     }
 }
@@ -148,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_that_has_ended_did_not_shrink() {
+    fn exited_broker_reports_no_memory() {
         let cost = BrokerCost { resident_bytes: 30, ..BrokerCost::default() };
         let mut broker = Usage { resident_before_bytes: 10, cost };
         assert_eq!((broker.before(), broker.after(), broker.growth()), (10.0, Some(30.0), Some(20.0)));

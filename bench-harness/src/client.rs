@@ -9,13 +9,13 @@
 pub(crate) mod admin;
 pub(crate) mod batch;
 pub(crate) mod connection;
-pub(crate) mod dialogue;
+pub(crate) mod connector;
 pub(crate) mod error;
 pub(crate) mod fetch;
 pub(crate) mod group;
 pub(crate) mod link;
+pub(crate) mod pipeline;
 pub(crate) mod poller;
 pub(crate) mod produce;
-pub(crate) mod scout;
 
 pub(crate) const CLIENT_ID: &str = "millstream-bench";

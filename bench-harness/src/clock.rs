@@ -32,7 +32,7 @@ pub(crate) fn timespec(ns: i64) -> Timespec {
 }
 
 /// Formats a duration for messages: 0.5 s rather than 500000000.
-pub(crate) fn in_words(ns: i64) -> String {
+pub(crate) fn format_duration(ns: i64) -> String {
     match seconds(ns) {
         s if s >= 1.0 => format!("{s:.1} s"),
         s if s >= 0.001 => format!("{:.1} ms", s * 1e3),
@@ -86,9 +86,9 @@ mod tests {
     #[test]
     fn processor_time_grows_with_work() {
         let before = CpuTime::now();
-        let began = now_ns();
+        let started = now_ns();
         let mut sum = 0u64;
-        while now_ns() - began < 30 * NS_PER_MS {
+        while now_ns() - started < 30 * NS_PER_MS {
             sum = std::hint::black_box(sum.wrapping_add(1));
         }
         let used = CpuTime::now().since(before);

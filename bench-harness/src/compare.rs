@@ -5,12 +5,12 @@ use std::fs;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::heading::Heading;
+use crate::heading::FileHeader;
 use crate::result::{RunResult, TargetFacts};
 use crate::session::Session;
 use crate::stop;
 use crate::target::{Limits, Target, same_limits};
-use crate::trial::{Load, Options, Trial, generator};
+use crate::trial::{LoadFn, Options, Trial, generator};
 use crate::workload::Workload;
 use table::Table;
 
@@ -61,14 +61,14 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     eprintln!("results are in {}", session.output.display());
     written.map_err(|error| Failure::failed(format!("comparison.md: {error}")))?;
     session.close();
-    comparison.judge()
+    comparison.check()
 }
 
 /// The contents of `comparison.json`.
 #[derive(Serialize)]
 pub(crate) struct Comparison {
     #[serde(flatten)]
-    heading: Heading,
+    heading: FileHeader,
     /// All rounds were run.
     complete: bool,
     rounds: u32,
@@ -99,19 +99,19 @@ fn run(
     limits: &Limits,
     workload: &Workload,
     rounds: u32,
-    load: &mut Load<'_>,
+    load: &mut LoadFn<'_>,
 ) -> Result<Comparison, Failure> {
     let mut comparison = Comparison::new(session, targets, workload, rounds);
     for round in 1..=rounds {
-        for (at, target) in targets.iter().enumerate() {
+        for (index, target) in targets.iter().enumerate() {
             eprintln!("round {round} of {rounds}: {}", target.label);
             let name = format!("{round}-{}", target.label);
             let trial = session.run(target, limits, workload, &name, load);
             eprintln!("  {}", trial.summary());
-            comparison.add(round, at, target, trial);
-            comparison.complete = round == rounds && at + 1 == targets.len();
+            comparison.add(round, index, target, trial);
+            comparison.complete = round == rounds && index + 1 == targets.len();
             session.write("comparison.json", &comparison)?;
-            if stop::was_told() {
+            if stop::is_requested() {
                 return Ok(comparison);
             }
         }
@@ -132,7 +132,7 @@ impl Comparison {
             .collect();
         let labels: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
         Self {
-            heading: Heading::of("comparison", session.machine().clone()),
+            heading: FileHeader::of("comparison", session.machine().clone()),
             complete: false,
             rounds,
             workload: workload.clone(),
@@ -143,7 +143,7 @@ impl Comparison {
         }
     }
 
-    fn add(&mut self, round: u32, at: usize, target: &Target, trial: Trial) {
+    fn add(&mut self, round: u32, index: usize, target: &Target, trial: Trial) {
         let name = trial.file.as_deref().and_then(|file| file.file_name());
         self.runs.push(Run {
             round,
@@ -153,12 +153,12 @@ impl Comparison {
         });
         if let Some(result) = trial.result {
             // Use the facts of the started broker, which include the limits that were applied.
-            self.targets[at] = result.target.clone();
-            self.results.push((at, result));
+            self.targets[index] = result.target.clone();
+            self.results.push((index, result));
         }
         let labels: Vec<String> = self.targets.iter().map(|target| target.name.clone()).collect();
         let results: Vec<(usize, &RunResult)> =
-            self.results.iter().map(|(at, result)| (*at, result)).collect();
+            self.results.iter().map(|(index, result)| (*index, result)).collect();
         self.table = Table::of(&labels, &results);
     }
 
@@ -183,9 +183,9 @@ impl Comparison {
         }
         text += "\n";
         text += &self.table.markdown();
-        let bad = self.runs.iter().filter_map(|run| run.trouble.as_ref().map(|trouble| (run, trouble)));
-        for (run, trouble) in bad {
-            text += &format!("\nNot counted: round {} of {}: {trouble}\n", run.round, run.target);
+        let bad = self.runs.iter().filter_map(|run| run.trouble.as_ref().map(|problem| (run, problem)));
+        for (run, problem) in bad {
+            text += &format!("\nNot counted: round {} of {}: {problem}\n", run.round, run.target);
         }
         if !self.complete {
             text += "\nIncomplete: not all rounds were run.\n";
@@ -193,7 +193,7 @@ impl Comparison {
         text
     }
 
-    fn judge(&self) -> Result<(), Failure> {
+    fn check(&self) -> Result<(), Failure> {
         let bad = self.runs.iter().filter(|run| run.trouble.is_some()).count();
         match (self.complete, bad) {
             (true, 0) => Ok(()),

@@ -10,40 +10,40 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::result::{Accounts, BrokerCost};
+use crate::result::{BrokerCost, RecordCounts};
 
 /// Monitors a broker's process, or all processes of a cluster, during a load.
-pub(crate) struct Watch {
+pub(crate) struct ProcessMonitor {
     pids: Vec<u32>,
     disk: Option<Disk>,
-    from: Option<Usage>,
-    until: Option<Usage>,
+    from: Option<UsageSnapshot>,
+    until: Option<UsageSnapshot>,
 }
 
-impl Watch {
+impl ProcessMonitor {
     /// Starts monitoring. With `directory`, its disk is monitored too, and this call blocks until the file
     /// system is synced.
-    pub(crate) fn begin(pids: &[u32], folder: Option<&Path>) -> Self {
-        Self { pids: pids.to_vec(), disk: folder.and_then(Disk::begin), from: None, until: None }
+    pub(crate) fn start(pids: &[u32], directory: Option<&Path>) -> Self {
+        Self { pids: pids.to_vec(), disk: directory.and_then(Disk::start), from: None, until: None }
     }
 
     /// Marks the start of the measurement window.
-    pub(crate) fn measuring(&mut self) {
+    pub(crate) fn start_measuring(&mut self) {
         // Writing 5 resets the peak RSS; see proc(5). For another user's process this fails, and the lifetime
         // peak is reported.
         for pid in &self.pids {
             let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
         }
-        self.from = Usage::of_all(&self.pids).ok();
+        self.from = UsageSnapshot::of_all(&self.pids).ok();
     }
 
     /// Marks the end of the measurement window.
-    pub(crate) fn measured(&mut self) {
-        self.until = Usage::of_all(&self.pids).ok();
+    pub(crate) fn stop_measuring(&mut self) {
+        self.until = UsageSnapshot::of_all(&self.pids).ok();
     }
 
     /// Whether any of the processes has exited.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn has_exited(&self) -> bool {
         self.pids.iter().any(|pid| {
             let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
             // State Z is a zombie.
@@ -52,9 +52,9 @@ impl Watch {
     }
 
     /// Returns the cost of the load, or `None` if a process did not run throughout the measurement window.
-    pub(crate) fn end(self, accounts: &Accounts) -> Option<BrokerCost> {
+    pub(crate) fn finish(self, accounts: &RecordCounts) -> Option<BrokerCost> {
         let mut cost = self.until?.since(&self.from?, accounts);
-        cost.disk_written_bytes = self.disk.and_then(|disk| disk.end());
+        cost.disk_written_bytes = self.disk.and_then(|disk| disk.finish());
         let acked_bytes = accounts.acked as f64 * record_bytes(accounts);
         cost.disk_write_amplification = ratio(cost.disk_written_bytes, acked_bytes);
         Some(cost)
@@ -74,7 +74,7 @@ pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
 }
 
 /// The mean record size in the measurement window.
-fn record_bytes(accounts: &Accounts) -> f64 {
+fn record_bytes(accounts: &RecordCounts) -> f64 {
     match accounts.measured_acked {
         0 => 0.0,
         records => accounts.measured_acked_bytes as f64 / records as f64,
@@ -87,7 +87,7 @@ fn ratio(bytes: Option<u64>, acked_bytes: f64) -> Option<f64> {
 
 /// A snapshot of a process's cumulative resource usage.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Usage {
+struct UsageSnapshot {
     user_s: f64,
     system_s: f64,
     /// Context switches by thread ID. Exited threads are missing.
@@ -97,7 +97,7 @@ struct Usage {
     written_bytes: Option<u64>,
 }
 
-impl Usage {
+impl UsageSnapshot {
     fn of_all(pids: &[u32]) -> io::Result<Self> {
         let mut all = Self { written_bytes: Some(0), ..Self::default() };
         for pid in pids {
@@ -115,7 +115,8 @@ impl Usage {
     fn now(pid: u32) -> io::Result<Self> {
         let of = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}"));
         let (stat, status) = (of("stat")?, of("status")?);
-        let (user_ticks, system_ticks) = cpu_ticks(&stat).ok_or_else(|| io::Error::other("malformed /proc/PID/stat"))?;
+        let (user_ticks, system_ticks) =
+            cpu_ticks(&stat).ok_or_else(|| io::Error::other("malformed /proc/PID/stat"))?;
         let second = rustix::param::clock_ticks_per_second() as f64;
         let mut switches = BTreeMap::new();
         for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
@@ -136,7 +137,7 @@ impl Usage {
         })
     }
 
-    fn since(&self, before: &Self, accounts: &Accounts) -> BrokerCost {
+    fn since(&self, before: &Self, accounts: &RecordCounts) -> BrokerCost {
         let (user_s, system_s) = (self.user_s - before.user_s, self.system_s - before.system_s);
         let (cpu_s, records) = (user_s + system_s, accounts.measured_acked as f64);
         let acked_bytes = accounts.measured_acked_bytes as f64;
@@ -184,33 +185,33 @@ fn field(text: &str, name: &str) -> Option<u64> {
 
 /// The block device of a directory, and its written-bytes counter at the start.
 struct Disk {
-    folder: PathBuf,
+    directory: PathBuf,
     device: (u32, u32),
     written_bytes: u64,
 }
 
 impl Disk {
-    fn begin(folder: &Path) -> Option<Self> {
-        let device = device_below(folder)?;
-        let written_bytes = written_after_sync(folder, device)?;
-        Some(Self { folder: folder.to_owned(), device, written_bytes })
+    fn start(directory: &Path) -> Option<Self> {
+        let device = block_device(directory)?;
+        let written_bytes = written_after_sync(directory, device)?;
+        Some(Self { directory: directory.to_owned(), device, written_bytes })
     }
 
-    fn end(&self) -> Option<u64> {
-        written_after_sync(&self.folder, self.device)?.checked_sub(self.written_bytes)
+    fn finish(&self) -> Option<u64> {
+        written_after_sync(&self.directory, self.device)?.checked_sub(self.written_bytes)
     }
 }
 
 /// Syncs the file system, then returns the total bytes written to the device.
-fn written_after_sync(folder: &Path, device: (u32, u32)) -> Option<u64> {
-    rustix::fs::syncfs(File::open(folder).ok()?).ok()?;
+fn written_after_sync(directory: &Path, device: (u32, u32)) -> Option<u64> {
+    rustix::fs::syncfs(File::open(directory).ok()?).ok()?;
     written_bytes(&fs::read_to_string("/proc/diskstats").ok()?, device)
 }
 
 /// Returns the major and minor number of a directory's block device, if it has one.
-fn device_below(folder: &Path) -> Option<(u32, u32)> {
+fn block_device(directory: &Path) -> Option<(u32, u32)> {
     let stats = fs::read_to_string("/proc/diskstats").ok()?;
-    let number = fs::metadata(folder).ok()?.dev();
+    let number = fs::metadata(directory).ok()?.dev();
     let own = (rustix::fs::major(number), rustix::fs::minor(number));
     if written_bytes(&stats, own).is_some() {
         return Some(own);
@@ -255,14 +256,14 @@ mod tests {
                          259       3 nvme0n1p1 1 2 3 4 5 6 7 8 9 10 11\n";
 
     #[test]
-    fn cpu_is_read_behind_whatever_the_name_is() {
+    fn cpu_ticks_are_parsed_after_any_process_name() {
         assert_eq!(cpu_ticks(STAT), Some((731, 219)));
         assert_eq!(cpu_ticks("4242 (x"), None);
         assert_eq!(cpu_ticks("4242 (x) S 1 2"), None);
     }
 
     #[test]
-    fn fields_are_found_by_their_whole_name() {
+    fn fields_match_by_full_name() {
         assert_eq!(context_switches(STATUS), 123);
         assert_eq!(field(STATUS, "VmRSS:"), Some(1024));
         assert_eq!(field("rchar: 1\nwrite_bytes: 77\ncancelled_write_bytes: 5\n", "write_bytes:"), Some(77));
@@ -281,8 +282,8 @@ mod tests {
     }
 
     #[test]
-    fn cost_is_per_what_was_acknowledged_in_the_measured_time() {
-        let usage = |user_s, switches: &[(u32, u64)], written| Usage {
+    fn cost_is_per_record_acknowledged_while_measuring() {
+        let usage = |user_s, switches: &[(u32, u64)], written| UsageSnapshot {
             user_s,
             system_s: user_s / 2.0,
             switches: switches.iter().copied().collect(),
@@ -290,11 +291,11 @@ mod tests {
             peak_resident_bytes: 20,
             written_bytes: written,
         };
-        let accounts = Accounts {
+        let accounts = RecordCounts {
             acked: 3000,
             measured_acked: 2048,
             measured_acked_bytes: 2 << 20,
-            ..Accounts::default()
+            ..RecordCounts::default()
         };
         let before = usage(1.0, &[(1, 100), (2, 50)], Some(1000));
         let after = usage(2.0, &[(1, 150), (3, 7)], Some(1000 + (4 << 20)));
@@ -308,25 +309,25 @@ mod tests {
         assert!((cost.write_amplification.unwrap() - 2.0).abs() < 1e-9);
         assert!((record_bytes(&accounts) - 1024.0).abs() < 1e-9);
 
-        let idle = after.since(&before, &Accounts::default());
+        let idle = after.since(&before, &RecordCounts::default());
         assert_eq!((idle.cpu_us_per_record, idle.write_amplification), (0.0, None));
     }
 
     #[test]
     fn this_process_can_be_watched() {
-        let folder = std::env::temp_dir();
-        let mut watch = Watch::begin(&[std::process::id()], Some(&folder));
-        assert!(!watch.is_over());
-        watch.measuring();
+        let directory = std::env::temp_dir();
+        let mut watch = ProcessMonitor::start(&[std::process::id()], Some(&directory));
+        assert!(!watch.has_exited());
+        watch.start_measuring();
         let cpu_ms = || rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).tv_nsec / 1_000_000;
-        let (mut sum, began) = (0_u64, cpu_ms());
-        while (cpu_ms() - began).rem_euclid(1000) < 60 {
+        let (mut sum, started) = (0_u64, cpu_ms());
+        while (cpu_ms() - started).rem_euclid(1000) < 60 {
             sum = std::hint::black_box(sum.wrapping_add(1));
         }
-        watch.measured();
+        watch.stop_measuring();
         let accounts =
-            Accounts { acked: 1, measured_acked: 1, measured_acked_bytes: 1, ..Accounts::default() };
-        let cost = watch.end(&accounts).unwrap();
+            RecordCounts { acked: 1, measured_acked: 1, measured_acked_bytes: 1, ..RecordCounts::default() };
+        let cost = watch.finish(&accounts).unwrap();
         assert!(cost.user_s + cost.system_s >= 0.03, "{cost:?}");
         assert!(cost.resident_bytes > 1 << 20 && cost.peak_resident_bytes >= cost.resident_bytes);
     }
@@ -336,10 +337,10 @@ mod tests {
         let mut child = std::process::Command::new("true").spawn().unwrap();
         let pid = child.id();
         child.wait().unwrap();
-        let mut watch = Watch::begin(&[pid], None);
-        watch.measuring();
-        watch.measured();
-        assert!(watch.is_over());
-        assert_eq!(watch.end(&Accounts::default()), None);
+        let mut watch = ProcessMonitor::start(&[pid], None);
+        watch.start_measuring();
+        watch.stop_measuring();
+        assert!(watch.has_exited());
+        assert_eq!(watch.finish(&RecordCounts::default()), None);
     }
 }

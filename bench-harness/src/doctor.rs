@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::failure::Failure;
-use crate::machine::{Busy, CpuTimes, Disk, Facts, Interrupt, Root};
+use crate::machine::{CpuTimes, CpuUtilization, Disk, HostFacts, Interrupt, Root};
 
 /// Check this host for conditions that distort a benchmark.
 #[derive(Clone, Debug, clap::Args)]
@@ -38,7 +38,7 @@ pub(crate) enum Level {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
     pub(crate) level: Level,
-    pub(crate) what: &'static str,
+    pub(crate) check: &'static str,
     pub(crate) found: String,
     /// Empty if no action is needed.
     pub(crate) remedy: String,
@@ -57,7 +57,7 @@ const CPUS_MIN: usize = 4;
 /// Clock sources that can be read without a system call.
 const FAST_CLOCKS: &[&str] = &["tsc", "arch_sys_counter", "kvm-clock", "hyperv_clocksource_tsc_page"];
 const MEMORY_FILESYSTEMS: &[&str] = &["tmpfs", "ramfs", "devtmpfs"];
-const FAR_FILESYSTEMS: &[&str] =
+const NETWORK_FILESYSTEMS: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "fuse.sshfs", "fuse"];
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
@@ -65,8 +65,8 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let before = CpuTimes::read(&root);
     thread::sleep(SAMPLE);
     let busy = before.and_then(|before| CpuTimes::read(&root)?.since(&before));
-    let findings = examine(&Facts::read(&root, Some(&args.data_dir)), busy.as_ref(), &args.cores.0);
-    print!("{}", shown(&findings));
+    let findings = examine(&HostFacts::read(&root, Some(&args.data_dir)), busy.as_ref(), &args.cores.0);
+    print!("{}", format_findings(&findings));
     let bad = findings.iter().filter(|finding| finding.level == Level::Bad).count();
     match bad {
         0 => Ok(()),
@@ -76,9 +76,9 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 }
 
 /// Runs every check whose input is known.
-pub(crate) fn examine(facts: &Facts, busy: Option<&Busy>, cores: &[usize]) -> Vec<Finding> {
+pub(crate) fn examine(facts: &HostFacts, busy: Option<&CpuUtilization>, cores: &[usize]) -> Vec<Finding> {
     let mut found = Vec::new();
-    found.extend(busy.map(neighbours));
+    found.extend(busy.map(other_load));
     found.extend(busy.map(steal));
     found.push(governor(facts));
     found.extend(facts.cpu.turbo.map(turbo));
@@ -98,44 +98,42 @@ pub(crate) fn examine(facts: &Facts, busy: Option<&Busy>, cores: &[usize]) -> Ve
     found
 }
 
-fn finding(level: Level, what: &'static str, found: impl Into<String>, remedy: &str) -> Finding {
+fn finding(level: Level, check: &'static str, found: impl Into<String>, remedy: &str) -> Finding {
     let remedy = if level == Level::Good { String::new() } else { remedy.to_owned() };
-    Finding { level, what, found: found.into(), remedy }
+    Finding { level, check, found: found.into(), remedy }
 }
 
 /// Returns `level` if the condition holds, otherwise `Level::Good`.
-fn level_if(is_so: bool, level: Level) -> Level {
-    if is_so { level } else { Level::Good }
+fn level_if(condition: bool, level: Level) -> Level {
+    if condition { level } else { Level::Good }
 }
 
-fn neighbours(busy: &Busy) -> Finding {
+fn other_load(busy: &CpuUtilization) -> Finding {
     let level = level_if(busy.busy > BUSY_MAX, Level::Bad);
     let found = format!("{:.1} % of all CPU time was in use before the benchmark started", busy.busy * 100.0);
     finding(level, "other load", found, "Stop the other processes (see top), or use another host.")
 }
 
-fn steal(busy: &Busy) -> Finding {
+fn steal(busy: &CpuUtilization) -> Finding {
     let level = match busy.steal {
         share if share > STEAL_BAD => Level::Bad,
         share if share > STEAL_DOUBTFUL => Level::Doubtful,
         _ => Level::Good,
     };
-    let found =
-        format!("{:.2} % of CPU time was stolen by other virtual machines", busy.steal * 100.0);
-    finding(
-        level,
-        "steal",
-        found,
-        "Use a dedicated or bare-metal host, or measure at another time.",
-    )
+    let found = format!("{:.2} % of CPU time was stolen by other virtual machines", busy.steal * 100.0);
+    finding(level, "steal", found, "Use a dedicated or bare-metal host, or measure at another time.")
 }
 
-fn governor(facts: &Facts) -> Finding {
+fn governor(facts: &HostFacts) -> Finding {
     let governors = &facts.cpu.governors;
     if governors.is_empty() {
         return match facts.virtualisation {
-            Some(_) => finding(Level::Good, "governor", "controlled by the hypervisor, not visible from this VM", ""),
-            None => finding(Level::Good, "governor", "none: the kernel does not control the CPU frequency", ""),
+            Some(_) => {
+                finding(Level::Good, "governor", "controlled by the hypervisor, not visible from this VM", "")
+            }
+            None => {
+                finding(Level::Good, "governor", "none: the kernel does not control the CPU frequency", "")
+            }
         };
     }
     let names: Vec<&str> = governors.keys().map(String::as_str).collect();
@@ -150,7 +148,7 @@ fn turbo(is_on: bool) -> Finding {
     finding(level_if(is_on, Level::Doubtful), "turbo", if is_on { "on" } else { "off" }, remedy)
 }
 
-fn cpus(facts: &Facts) -> Finding {
+fn cpus(facts: &HostFacts) -> Finding {
     let (logical, cores) = (facts.cpu.logical, facts.cpu.cores);
     let found = format!("{logical} CPUs, {cores} cores");
     let remedy = if logical < CPUS_MIN {
@@ -175,7 +173,7 @@ fn clock(name: &str) -> Finding {
     finding(level_if(is_slow, Level::Bad), "clock", name, remedy)
 }
 
-fn swap(facts: &Facts) -> Finding {
+fn swap(facts: &HostFacts) -> Finding {
     const MIB: u64 = 1 << 20;
     let memory = &facts.memory;
     let (total, used) = (memory.swap_total_bytes / MIB, memory.swap_used_bytes / MIB);
@@ -214,13 +212,14 @@ fn filesystem(disk: &Disk) -> Finding {
         let remedy = "This file system is in memory; put the data directory on a disk.";
         return finding(Level::Bad, "data directory", found, remedy);
     }
-    if FAR_FILESYSTEMS.contains(&kind) || kind == "overlay" {
+    if NETWORK_FILESYSTEMS.contains(&kind) || kind == "overlay" {
         let remedy = "The benchmark would measure a network or overlay file system, not a disk; put the data \
              directory on a local one.";
         return finding(Level::Bad, "data directory", found, remedy);
     }
     if disk.options.split(',').any(|it| it == "discard") {
-        let remedy = "Deleted segments are trimmed during the load; mount without discard and run fstrim beforehand.";
+        let remedy =
+            "Deleted segments are trimmed during the load; mount without discard and run fstrim beforehand.";
         return finding(Level::Doubtful, "data directory", format!("{found}, discard"), remedy);
     }
     finding(Level::Good, "data directory", found, "")
@@ -288,7 +287,7 @@ fn cpu_list(text: &str) -> Result<CpuList, String> {
     Ok(CpuList(cpus))
 }
 
-fn shown(findings: &[Finding]) -> String {
+fn format_findings(findings: &[Finding]) -> String {
     let mut out = String::new();
     for finding in findings {
         let word = match finding.level {
@@ -296,7 +295,7 @@ fn shown(findings: &[Finding]) -> String {
             Level::Doubtful => "doubtful",
             Level::Bad => "BAD     ",
         };
-        out.push_str(&format!("{word}  {:<22}  {}\n", finding.what, finding.found));
+        out.push_str(&format!("{word}  {:<22}  {}\n", finding.check, finding.found));
         if !finding.remedy.is_empty() {
             out.push_str(&format!("          {:<22}  → {}\n", "", finding.remedy));
         }

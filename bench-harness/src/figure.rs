@@ -46,7 +46,7 @@ impl Figure {
         Some(Self { median, min, max, values })
     }
 
-    pub(crate) fn shown(&self) -> String {
+    pub(crate) fn format(&self) -> String {
         match self.min == self.max {
             true => number::plain(self.median),
             false => format!(
@@ -58,22 +58,22 @@ impl Figure {
         }
     }
 
-    pub(crate) fn ratio_to(&self, first: &Self) -> Ratio {
-        let verdict = if self.values.len().min(first.values.len()) < ROUNDS_MIN {
+    pub(crate) fn ratio_to(&self, baseline: &Self) -> Ratio {
+        let verdict = if self.values.len().min(baseline.values.len()) < ROUNDS_MIN {
             Verdict::Unknown
-        } else if self.min > first.max {
+        } else if self.min > baseline.max {
             Verdict::Higher
-        } else if self.max < first.min {
+        } else if self.max < baseline.min {
             Verdict::Lower
         } else {
             Verdict::Noise
         };
-        Ratio { ratio: (first.median != 0.0).then(|| self.median / first.median), verdict }
+        Ratio { ratio: (baseline.median != 0.0).then(|| self.median / baseline.median), verdict }
     }
 }
 
 impl Ratio {
-    pub(crate) fn shown(&self) -> String {
+    pub(crate) fn format(&self) -> String {
         let Some(ratio) = self.ratio.map(number::plain) else { return "–".to_owned() };
         match self.verdict {
             Verdict::Noise => format!("noise ({ratio}×)"),
@@ -103,17 +103,17 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_inside_the_spread_is_noise() {
-        let verdict = |other: &[f64], first: &[f64]| figure(other).ratio_to(&figure(first)).verdict;
+    fn overlapping_ranges_are_noise() {
+        let verdict = |other: &[f64], baseline: &[f64]| figure(other).ratio_to(&figure(baseline)).verdict;
         assert_eq!(verdict(&[4.0, 5.0, 6.0], &[1.0, 2.0, 3.0]), Verdict::Higher);
         assert_eq!(verdict(&[1.0, 2.0, 3.0], &[4.0, 5.0, 6.0]), Verdict::Lower);
         assert_eq!(verdict(&[3.0, 5.0, 6.0], &[1.0, 2.0, 3.0]), Verdict::Noise);
         assert_eq!(verdict(&[2.0, 2.0, 2.0], &[1.0, 2.0, 3.0]), Verdict::Noise);
         assert_eq!(verdict(&[5.0, 6.0], &[1.0, 2.0, 3.0]), Verdict::Unknown);
-        let shown = |other: &[f64], first: &[f64]| figure(other).ratio_to(&figure(first)).shown();
-        assert_eq!(shown(&[5.0; 3], &[2.0; 3]), "2.50×");
-        assert_eq!(shown(&[5.0; 2], &[2.0; 2]), "2.50× ?");
-        assert_eq!(shown(&[2.0, 2.0, 3.0], &[2.0; 3]), "noise (1.00×)");
-        assert_eq!(shown(&[5.0; 3], &[0.0; 3]), "–");
+        let formatted = |other: &[f64], baseline: &[f64]| figure(other).ratio_to(&figure(baseline)).format();
+        assert_eq!(formatted(&[5.0; 3], &[2.0; 3]), "2.50×");
+        assert_eq!(formatted(&[5.0; 2], &[2.0; 2]), "2.50× ?");
+        assert_eq!(formatted(&[2.0, 2.0, 3.0], &[2.0; 3]), "noise (1.00×)");
+        assert_eq!(formatted(&[5.0; 3], &[0.0; 3]), "–");
     }
 }

@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use self::findings::{Findings, Kind, Leavers, Own, Rate};
-use self::roster::Roster;
-use crate::broker::{Broker, Meter, Which};
+use self::driver::GroupDriver;
+use self::findings::{GeneratorCpu, GroupsResult, Kind, Leavers, RequestStats};
+use crate::broker::{Broker, BrokerArgs, UsageMeter};
 use crate::client::group::{Protocol, SESSION_TIMEOUT_MS};
 use crate::clock::{self, CpuTime, NS_PER_MS, NS_PER_S};
 use crate::failure::Failure;
-use crate::heading::Heading;
+use crate::heading::FileHeader;
 use crate::latency::{self, Histogram};
 use crate::machine::{CpuTimes, Root};
 use crate::number::seconds;
 use crate::session::write_json;
 use crate::stop;
 
-mod crew;
+mod driver;
 pub(crate) mod findings;
-mod roster;
+mod member_pool;
 mod table;
 
 #[derive(Debug, clap::Args)]
@@ -31,23 +31,23 @@ mod table;
   millstream-bench groups rebalance --bootstrap HOST:9092 --members 200 --lose 50")]
 pub(crate) struct Args {
     #[command(subcommand)]
-    what: What,
+    what: Scenario,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum What {
+enum Scenario {
     /// Members only send heartbeats, at the default interval of Kafka's consumers
-    Steady(Load),
+    Steady(SteadyArgs),
     /// Members commit offsets in a closed loop, with one commit in flight each
-    Commits(Load),
+    Commits(SteadyArgs),
     /// One group forms, loses several members at once, and gets them back
-    Rebalance(Changes),
+    Rebalance(RebalanceArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct Load {
+struct SteadyArgs {
     #[command(flatten)]
-    place: Place,
+    place: CommonArgs,
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     groups: u32,
     /// Members per group
@@ -66,9 +66,9 @@ struct Load {
 }
 
 #[derive(Debug, clap::Args)]
-struct Changes {
+struct RebalanceArgs {
     #[command(flatten)]
-    place: Place,
+    place: CommonArgs,
     /// Members of the group, each with its own connection
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=10_000))]
     members: u32,
@@ -86,9 +86,9 @@ struct Changes {
 }
 
 #[derive(Debug, clap::Args)]
-struct Place {
+struct CommonArgs {
     #[command(flatten)]
-    which: Which,
+    which: BrokerArgs,
     #[arg(long, value_enum, default_value = "classic")]
     protocol: Protocol,
     /// Partitions of the topic that all groups subscribe to; defaults to the members per group
@@ -100,42 +100,42 @@ struct Place {
 }
 
 /// The timeout for a group to form.
-const FORM_PATIENCE_NS: i64 = 120 * NS_PER_S;
+const FORM_TIMEOUT_NS: i64 = 120 * NS_PER_S;
 /// The heartbeat interval while a group forms, so that members notice a rebalance quickly. This phase is not
 /// measured.
-const HURRY_NS: i64 = 100 * NS_PER_MS;
-const LOOK_UP_NS: i64 = 100 * NS_PER_MS;
+const FAST_HEARTBEAT_NS: i64 = 100 * NS_PER_MS;
+const POLL_INTERVAL_NS: i64 = 100 * NS_PER_MS;
 
 /// The contents of the result file.
 #[derive(Serialize)]
 struct Document {
     #[serde(flatten)]
-    heading: Heading,
+    heading: FileHeader,
     #[serde(flatten)]
-    findings: Findings,
+    findings: GroupsResult,
 }
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
-    if matches!(&args.what, What::Rebalance(it) if it.lose == 0 || it.lose >= it.members) {
+    if matches!(&args.what, Scenario::Rebalance(it) if it.lose == 0 || it.lose >= it.members) {
         return Err(Failure::usage("groups: --lose must be at least 1 and less than --members"));
     }
-    let place = args.what.place();
-    let broker = place.which.ready(place.output.as_deref())?;
-    let heading = Heading::of("groups", broker.machine.clone());
+    let common = args.what.common();
+    let broker = common.which.start_or_attach(common.output.as_deref())?;
+    let heading = FileHeader::of("groups", broker.machine.clone());
     let found = match &args.what {
-        What::Steady(load) => steady(load, Kind::Steady, &broker),
-        What::Commits(load) => steady(load, Kind::Commits, &broker),
-        What::Rebalance(changes) => rebalance(changes, &broker),
+        Scenario::Steady(load) => steady(load, Kind::Steady, &broker),
+        Scenario::Commits(load) => steady(load, Kind::Commits, &broker),
+        Scenario::Rebalance(changes) => rebalance(changes, &broker),
     };
-    let ended = broker.close();
-    let mut findings = match (found, &ended) {
+    let exit_reason = broker.close();
+    let mut findings = match (found, &exit_reason) {
         (Err(_), Some(why)) => return Err(Failure::failed(why.clone())),
         (found, _) => found?,
     };
     // The broker's exit reason is more useful than the client error that it caused.
-    findings.why_incomplete = ended.or(findings.why_incomplete);
+    findings.why_incomplete = exit_reason.or(findings.why_incomplete);
     let document = Document { heading, findings };
-    if let Some(path) = &place.output {
+    if let Some(path) = &common.output {
         write_json(path, &document)?;
     }
     print!("{}", table::markdown(&document.findings));
@@ -145,62 +145,63 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     }
 }
 
-fn steady(load: &Load, kind: Kind, broker: &Broker) -> Result<Findings, Failure> {
-    let place = &load.place;
+fn steady(load: &SteadyArgs, kind: Kind, broker: &Broker) -> Result<GroupsResult, Failure> {
+    let common = &load.place;
     let meter = broker.meter()?;
-    let mut findings = place.findings(kind, load.groups, load.members, broker);
-    let mut roster =
-        Roster::open(&broker.facts.bootstrap, place.protocol, findings.partitions, SESSION_TIMEOUT_MS)?;
+    let mut findings = common.findings(kind, load.groups, load.members, broker);
+    let mut driver =
+        GroupDriver::open(&broker.facts.bootstrap, common.protocol, findings.partitions, SESSION_TIMEOUT_MS)?;
     let found = (|| {
-        roster.engage(load.groups, load.members, load.sets)?;
-        findings.connections = roster.crew.lines();
+        driver.add_groups(load.groups, load.members, load.sets)?;
+        findings.connections = driver.pool.connections();
         eprintln!("forming {} groups of {} members ...", load.groups, load.members);
-        let began_ns = clock::now_ns();
-        roster.form_all()?;
-        findings.forming_s = clock::seconds(clock::now_ns() - began_ns);
-        roster.spread_heartbeats();
+        let started_ns = clock::now_ns();
+        driver.form_all()?;
+        findings.forming_s = clock::seconds(clock::now_ns() - started_ns);
+        driver.spread_heartbeats();
         if kind == Kind::Commits {
             let slots = findings.partitions;
-            (0..roster.crew.seats()).try_for_each(|seat| roster.crew.commit(seat, slots))?;
+            (0..driver.pool.members()).try_for_each(|index| driver.pool.commit(index, slots))?;
         }
         eprintln!(
             "formed after {:.1} s; {} s of warm-up, then {} s",
             findings.forming_s, load.warm_up, load.duration
         );
-        roster.go_on(clock::from_seconds(load.warm_up))?;
-        if stop::was_told() {
+        driver.run_for(clock::from_seconds(load.warm_up))?;
+        if stop::is_requested() {
             return Ok(());
         }
-        measure(&mut roster, &mut findings, load.duration, meter)
+        measure(&mut driver, &mut findings, load.duration, meter)
     })();
-    findings.why_incomplete = found.err().or_else(|| stop::was_told().then(|| "stopped early".to_owned()));
-    roster.close();
+    findings.why_incomplete =
+        found.err().or_else(|| stop::is_requested().then(|| "stopped early".to_owned()));
+    driver.close();
     Ok(findings)
 }
 
 fn measure(
-    roster: &mut Roster,
-    findings: &mut Findings,
+    driver: &mut GroupDriver,
+    findings: &mut GroupsResult,
     duration_s: f64,
-    mut meter: Option<Meter>,
+    mut meter: Option<UsageMeter>,
 ) -> Result<(), String> {
     let machine = Root::of_this_machine();
     let (cpu, all) = (CpuTime::now(), CpuTimes::read(&machine));
-    roster.crew.count = crew::Count::new();
+    driver.pool.counters = member_pool::Counters::new();
     if let Some(meter) = &mut meter {
-        meter.watch.measuring();
+        meter.watch.start_measuring();
     }
-    let began_ns = clock::now_ns();
-    let went_on = roster.go_on(clock::from_seconds(duration_s));
-    findings.seconds = clock::seconds(clock::now_ns() - began_ns);
+    let started_ns = clock::now_ns();
+    let result = driver.run_for(clock::from_seconds(duration_s));
+    findings.seconds = clock::seconds(clock::now_ns() - started_ns);
     if let Some(meter) = &mut meter {
-        meter.watch.measured();
+        meter.watch.stop_measuring();
     }
     let cpu = CpuTime::now().since(cpu);
-    findings.generator = Own { user_s: cpu.user_s, system_s: cpu.system_s };
+    findings.generator = GeneratorCpu { user_s: cpu.user_s, system_s: cpu.system_s };
     findings.all_cpus = CpuTimes::read(&machine).zip(all).and_then(|(now, before)| now.since(&before));
-    let count = std::mem::replace(&mut roster.crew.count, crew::Count::new());
-    let rate = |count: u64, times: &Histogram, lag: Option<&Histogram>| Rate {
+    let count = std::mem::replace(&mut driver.pool.counters, member_pool::Counters::new());
+    let rate = |count: u64, times: &Histogram, lag: Option<&Histogram>| RequestStats {
         count,
         per_s: count as f64 / findings.seconds,
         latency: latency::percentiles(times),
@@ -209,28 +210,28 @@ fn measure(
     let commits = findings.load == Kind::Commits;
     findings.heartbeats = Some(rate(count.heartbeats, &count.heartbeat, Some(&count.lag)));
     findings.commits = commits.then(|| rate(count.commits, &count.commit, None));
-    findings.again = count.again.iter().map(|(error, count)| ((*error).to_owned(), *count)).collect();
+    findings.again = count.retries.iter().map(|(error, count)| ((*error).to_owned(), *count)).collect();
     findings.broker =
-        meter.and_then(|meter| meter.end(if commits { count.commits } else { count.heartbeats }));
-    went_on
+        meter.and_then(|meter| meter.finish(if commits { count.commits } else { count.heartbeats }));
+    result
 }
 
-fn rebalance(changes: &Changes, broker: &Broker) -> Result<Findings, Failure> {
-    let place = &changes.place;
+fn rebalance(changes: &RebalanceArgs, broker: &Broker) -> Result<GroupsResult, Failure> {
+    let common = &changes.place;
     let mut meter = broker.meter()?;
-    let mut findings = place.findings(Kind::Rebalance, 1, changes.members, broker);
+    let mut findings = common.findings(Kind::Rebalance, 1, changes.members, broker);
     findings.connections = changes.members as usize;
     let session_timeout_s = changes.session_timeout;
     findings.leavers = Some(Leavers { count: changes.lose, crash: changes.crash, session_timeout_s });
     let session_timeout_ms = (session_timeout_s * 1e3) as i32;
-    let mut roster =
-        Roster::open(&broker.facts.bootstrap, place.protocol, findings.partitions, session_timeout_ms)?;
+    let mut driver =
+        GroupDriver::open(&broker.facts.bootstrap, common.protocol, findings.partitions, session_timeout_ms)?;
     if let Some(meter) = &mut meter {
-        meter.watch.measuring();
+        meter.watch.start_measuring();
     }
-    let began_ns = clock::now_ns();
+    let started_ns = clock::now_ns();
     let found = (1..=changes.rounds).try_for_each(|number| {
-        let round = roster.change(changes.members, changes.lose, changes.crash)?;
+        let round = driver.run_round(changes.members, changes.lose, changes.crash)?;
         eprintln!(
             "round {number} of {}: formed after {:.0} ms, without {} after {:.0} ms, with them again after {:.0} ms",
             changes.rounds, round.formed_ms, changes.lose, round.without_ms, round.again_ms
@@ -238,18 +239,18 @@ fn rebalance(changes: &Changes, broker: &Broker) -> Result<Findings, Failure> {
         findings.rounds.push(round);
         Ok(())
     });
-    findings.seconds = clock::seconds(clock::now_ns() - began_ns);
+    findings.seconds = clock::seconds(clock::now_ns() - started_ns);
     findings.why_incomplete = found.err();
     if let Some(meter) = &mut meter {
-        meter.watch.measured();
+        meter.watch.stop_measuring();
     }
-    findings.broker = meter.and_then(|meter| meter.end(3 * findings.rounds.len() as u64));
-    roster.close();
+    findings.broker = meter.and_then(|meter| meter.finish(3 * findings.rounds.len() as u64));
+    driver.close();
     Ok(findings)
 }
 
-impl What {
-    fn place(&self) -> &Place {
+impl Scenario {
+    fn common(&self) -> &CommonArgs {
         match self {
             Self::Steady(load) | Self::Commits(load) => &load.place,
             Self::Rebalance(changes) => &changes.place,
@@ -257,9 +258,9 @@ impl What {
     }
 }
 
-impl Place {
-    fn findings(&self, load: Kind, groups: u32, members: u32, broker: &Broker) -> Findings {
-        Findings {
+impl CommonArgs {
+    fn findings(&self, load: Kind, groups: u32, members: u32, broker: &Broker) -> GroupsResult {
+        GroupsResult {
             target: broker.facts.clone(),
             load,
             protocol: self.protocol,
@@ -275,7 +276,7 @@ impl Place {
             commits: None,
             again: Default::default(),
             rounds: Vec::new(),
-            generator: Own::default(),
+            generator: GeneratorCpu::default(),
             all_cpus: None,
             broker: None,
         }
@@ -283,6 +284,6 @@ impl Place {
 }
 
 /// The timeout of admin requests.
-fn patience() -> Duration {
-    Duration::from_nanos(FORM_PATIENCE_NS as u64)
+fn admin_timeout() -> Duration {
+    Duration::from_nanos(FORM_TIMEOUT_NS as u64)
 }

@@ -8,7 +8,7 @@ use crate::clock;
 const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Heading {
+pub(crate) struct FileHeader {
     format: u32,
     /// `comparison`, `sweep`, `partitions`, `recovery`, `groups`, `transactions`, `lookups`, `raw-disk`,
     /// `raw-echo` or `raw-floor`.
@@ -21,7 +21,7 @@ pub(crate) struct Heading {
     machine: serde_json::Value,
 }
 
-impl Heading {
+impl FileHeader {
     pub(crate) fn of(kind: &'static str, machine: serde_json::Value) -> Self {
         Self {
             format: FORMAT,

@@ -6,12 +6,12 @@ use crate::workload::{KEY_BYTES, Keys};
 /// A source of record keys with a uniform or Zipf distribution, or of no keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Keyspace {
-    choice: Choice,
+    distribution: Distribution,
     random: Random,
 }
 
 #[derive(Clone, Debug)]
-enum Choice {
+enum Distribution {
     None,
     Uniform { count: u64 },
     Zipf(Zipf),
@@ -19,20 +19,20 @@ enum Choice {
 
 impl Keyspace {
     pub(crate) fn new(keys: &Keys, random: Random) -> Self {
-        let choice = match *keys {
-            Keys::None => Choice::None,
-            Keys::Uniform { count } => Choice::Uniform { count },
-            Keys::Zipf { count, exponent } => Choice::Zipf(Zipf::new(count, exponent)),
+        let distribution = match *keys {
+            Keys::None => Distribution::None,
+            Keys::Uniform { count } => Distribution::Uniform { count },
+            Keys::Zipf { count, exponent } => Distribution::Zipf(Zipf::new(count, exponent)),
         };
-        Self { choice, random }
+        Self { distribution, random }
     }
 
     #[inline]
     pub(crate) fn next(&mut self) -> Option<[u8; KEY_BYTES]> {
-        let number = match &self.choice {
-            Choice::None => return None,
-            Choice::Uniform { count } => self.random.below(*count),
-            Choice::Zipf(zipf) => zipf.rank(&mut self.random) - 1,
+        let number = match &self.distribution {
+            Distribution::None => return None,
+            Distribution::Uniform { count } => self.random.below(*count),
+            Distribution::Zipf(zipf) => zipf.rank(&mut self.random) - 1,
         };
         Some(digits(number))
     }
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zipf_ranks_come_as_often_as_they_should() {
+    fn zipf_ranks_have_the_expected_frequencies() {
         for (count, exponent) in [(10, 0.8), (1_000, 1.0), (100, 1.3)] {
             let zipf = Zipf::new(count, exponent);
             let mut random = Random::new(3);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn uniform_keys_all_come() {
+    fn uniform_keys_cover_the_keyspace() {
         let mut keys = Keyspace::new(&Keys::Uniform { count: 50 }, Random::new(1));
         let mut seen = std::collections::BTreeSet::new();
         for _ in 0..2_000 {

@@ -63,12 +63,12 @@ pub(crate) struct IntervalLog<W: Write> {
 }
 
 impl<W: Write> IntervalLog<W> {
-    pub(crate) fn begin(mut out: W, began_ms: i64) -> io::Result<Self> {
-        let began = began_ms as f64 / 1e3;
+    pub(crate) fn start(mut out: W, started_ms: i64) -> io::Result<Self> {
+        let started = started_ms as f64 / 1e3;
         writeln!(out, "#[millstream-bench {}: nanoseconds]", env!("CARGO_PKG_VERSION"))?;
         writeln!(out, "#[Histogram log format version 1.3]")?;
-        writeln!(out, "#[StartTime: {began:.3} (seconds since epoch)]")?;
-        writeln!(out, "#[BaseTime: {began:.3} (seconds since epoch)]")?;
+        writeln!(out, "#[StartTime: {started:.3} (seconds since epoch)]")?;
+        writeln!(out, "#[BaseTime: {started:.3} (seconds since epoch)]")?;
         writeln!(
             out,
             "\"StartTimestamp\",\"Interval_Length\",\"Interval_Max\",\"Interval_Compressed_Histogram\""
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_is_not_left_out() {
+    fn out_of_range_latencies_are_clamped() {
         let mut latencies = histogram();
         record(&mut latencies, i64::MAX);
         assert_eq!(latencies.len(), 1);
@@ -143,12 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_read_by_others() {
+    fn interval_log_is_readable_by_hdrhistogram() {
         let mut latencies = histogram();
         record(&mut latencies, 1_500_000);
         record(&mut latencies, 250_000_000);
         let mut out = Vec::new();
-        let mut log = IntervalLog::begin(&mut out, 1_700_000_000_123).unwrap();
+        let mut log = IntervalLog::start(&mut out, 1_700_000_000_123).unwrap();
         log.interval("ack", 3 * NS_PER_S, NS_PER_S, &latencies).unwrap();
         log.finish().unwrap();
         let intervals: Vec<_> = IntervalLogIterator::new(&out)

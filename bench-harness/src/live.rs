@@ -6,16 +6,16 @@ use std::io::IsTerminal;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::load::Observer;
-use crate::machine::{Busy, CpuTimes, Root};
+use crate::machine::{CpuTimes, CpuUtilization, Root};
 use crate::number;
 use crate::result::Second;
 use crate::workload::Workload;
 
 /// An observer that displays progress.
-pub(crate) struct Live {
+pub(crate) struct Progress {
     /// `None` if standard error is not a terminal.
     bar: Option<ProgressBar>,
-    lines: Lines,
+    lines: LineAggregator,
     /// The host's CPU times at the previous update.
     cpu: Option<CpuTimes>,
 }
@@ -24,7 +24,7 @@ pub(crate) struct Live {
 const LINE_A_SECOND_S: f64 = 60.0;
 const LONG_RUN_STEP_S: usize = 10;
 
-impl Live {
+impl Progress {
     /// `label` identifies the run in the output.
     pub(crate) fn new(workload: &Workload, label: &str) -> Self {
         let step = if workload.duration_s <= LINE_A_SECOND_S { 1 } else { LONG_RUN_STEP_S };
@@ -36,11 +36,11 @@ impl Live {
         if bar.is_none() {
             eprintln!("{label}: {} s of warm-up, then {} s", workload.warm_up_s, workload.duration_s);
         }
-        Self { bar, lines: Lines::new(step), cpu: None }
+        Self { bar, lines: LineAggregator::new(step), cpu: None }
     }
 }
 
-impl Observer for Live {
+impl Observer for Progress {
     fn measuring(&mut self) {
         if let Some(bar) = &self.bar {
             bar.set_message("");
@@ -69,7 +69,7 @@ fn since(before: &mut Option<CpuTimes>) -> String {
     busy.map(|busy| cpu(&busy)).unwrap_or_default()
 }
 
-impl Drop for Live {
+impl Drop for Progress {
     /// Clears the bar. `measured` would be too early, because the last second is reported after it.
     fn drop(&mut self) {
         if let Some(bar) = &self.bar {
@@ -89,12 +89,12 @@ fn bar(duration_s: f64, label: &str) -> ProgressBar {
 }
 
 /// Aggregates several seconds into one output line.
-struct Lines {
+struct LineAggregator {
     step: usize,
     gathered: Vec<Second>,
 }
 
-impl Lines {
+impl LineAggregator {
     fn new(step: usize) -> Self {
         Self { step, gathered: Vec::new() }
     }
@@ -123,7 +123,11 @@ impl Lines {
 }
 
 fn rates(second: &Second) -> String {
-    format!("{:>9} acked/s  {:>9} delivered/s", number::whole(second.acked), number::whole(second.delivered))
+    format!(
+        "{:>9} acked/s  {:>9} delivered/s",
+        number::integer(second.acked),
+        number::integer(second.delivered)
+    )
 }
 
 fn times(second: &Second) -> String {
@@ -137,7 +141,7 @@ fn times(second: &Second) -> String {
 }
 
 /// Formats the CPU utilization of the host, including all other processes.
-fn cpu(busy: &Busy) -> String {
+fn cpu(busy: &CpuUtilization) -> String {
     let steal = match busy.steal {
         share if share >= 0.005 => format!(", stolen {:.0} %", share * 100.0),
         _ => String::new(),
@@ -154,15 +158,15 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_the_worst_of_its_seconds_and_the_mean_rate() {
-        let mut lines = Lines::new(2);
+    fn line_shows_worst_latency_and_mean_rate() {
+        let mut lines = LineAggregator::new(2);
         assert_eq!(lines.next(&second(0.0, 100_000, 5_000.0)), None);
         let line = lines.next(&second(1.0, 50_000, 900.0)).unwrap();
         for words in ["     2 s", "75,000 acked/s", "p50   210 µs", "p99     5 ms", "max  41.2 ms"] {
             assert!(line.contains(words), "{words}: {line}");
         }
         assert_eq!(lines.next(&second(3.0, 1, 1.0)), None);
-        assert_eq!(cpu(&Busy { busy: 0.973, steal: 0.0 }), "  all CPUs 97 % busy");
-        assert_eq!(cpu(&Busy { busy: 0.5, steal: 0.031 }), "  all CPUs 50 % busy, stolen 3 %");
+        assert_eq!(cpu(&CpuUtilization { busy: 0.973, steal: 0.0 }), "  all CPUs 97 % busy");
+        assert_eq!(cpu(&CpuUtilization { busy: 0.5, steal: 0.031 }), "  all CPUs 50 % busy, stolen 3 %");
     }
 }

@@ -11,25 +11,25 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::plan::Plan;
 use crate::client::admin::{Admin, Bound};
-use crate::client::batch::Identity;
+use crate::client::batch::ProducerIdentity;
 use crate::client::error::ClientError;
 use crate::result::{RunResult, Second, TargetFacts};
 use crate::stop::Stop;
 use crate::workload::Workload;
 
-mod conduct;
-mod contact;
+mod cluster_view;
 mod group;
 #[cfg(feature = "librdkafka")]
 mod librdkafka;
+mod orchestrator;
 mod outcome;
 mod plan;
 mod reader;
 mod sender;
 mod signals;
+mod socket;
 mod source;
 mod tally;
-mod wire;
 
 /// Options of the load generator.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +42,7 @@ pub(crate) struct Options {
     pub(crate) verify: bool,
     /// How long a broker may be unreachable before the run is aborted. Defaults to 15 s, or 120 s with
     /// `verify`.
-    pub(crate) patience: Option<Duration>,
+    pub(crate) outage_timeout: Option<Duration>,
     /// The number of producer threads, and of consumer threads. Defaults to half of the host's cores.
     pub(crate) threads: Option<usize>,
     /// Producer threads busy-wait instead of sleeping.
@@ -90,14 +90,14 @@ pub(crate) enum LoadError {
 
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout of the first request. It is short because the likely cause of a failure is a wrong address.
-const FIRST_PATIENCE: Duration = Duration::from_secs(5);
-const DELETE_PATIENCE: Duration = Duration::from_secs(5);
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The base timeout for new partitions to get leaders.
-const CREATE_PATIENCE: Duration = Duration::from_secs(60);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Apache Kafka on a busy disk creates about a hundred partitions a second.
 const CREATE_TIME_PER_PARTITION: Duration = Duration::from_millis(30);
 /// File descriptors needed in addition to the connections.
-const FILES_BESIDE: u64 = 256;
+const SPARE_FILE_DESCRIPTORS: u64 = 256;
 
 /// Runs a workload. The caller fills in the result's `machine` and `broker` fields.
 pub(crate) fn run(
@@ -108,13 +108,13 @@ pub(crate) fn run(
     let mut plan = Plan::new(workload, options)?;
     let mut admin = Admin::new(&plan.bootstrap, ADMIN_TIMEOUT);
     let topics = plan.topics.clone();
-    admin.retry(plan.patience.min(FIRST_PATIENCE), |admin| {
+    admin.retry(plan.outage_timeout.min(FIRST_REQUEST_TIMEOUT), |admin| {
         admin.create(&topics, workload.topics.replication_factor, &workload.topics.config)
     })?;
     let prepared = prepare(&mut plan, &mut admin);
-    let result = prepared.and_then(|()| conduct::conduct(plan, &mut admin, options, observer));
+    let result = prepared.and_then(|()| orchestrator::orchestrate(plan, &mut admin, options, observer));
     // If the broker is down, the topics remain; the result already reports the outage.
-    if let Err(error) = admin.retry(DELETE_PATIENCE, |admin| admin.delete(&topics))
+    if let Err(error) = admin.retry(DELETE_TIMEOUT, |admin| admin.delete(&topics))
         && result.is_ok()
     {
         eprintln!("millstream-bench: failed to delete topics {}..: {error}", topics.names[0]);
@@ -123,20 +123,20 @@ pub(crate) fn run(
 }
 
 fn prepare(plan: &mut Plan, admin: &mut Admin) -> Result<(), LoadError> {
-    let timeout = CREATE_PATIENCE + CREATE_TIME_PER_PARTITION * plan.topics.slots();
+    let timeout = CREATE_TIMEOUT + CREATE_TIME_PER_PARTITION * plan.topics.slots();
     let leaders = admin.wait_for_leaders(&plan.topics, timeout)?;
     // Wait until every leader serves requests. A leader that is not ready would reject the first records, and
     // the retries would reorder them.
     admin.retry(timeout, |admin| admin.offsets(&plan.topics, Bound::Latest))?;
     if let Some(protocol) = plan.workload.consume.group {
         let topic_ids = admin.topic_ids(&plan.topics)?;
-        plan.make_groups(protocol, &topic_ids);
+        plan.create_groups(protocol, &topic_ids);
     }
     let produce = &plan.workload.produce;
     if produce.idempotent {
         for _ in 0..produce.producers {
             let (producer_id, epoch) = admin.retry(ADMIN_TIMEOUT, Admin::producer_id)?;
-            plan.identities.push(Identity { producer_id, epoch, base_sequence: 0 });
+            plan.identities.push(ProducerIdentity { producer_id, epoch, base_sequence: 0 });
         }
     }
     let mut nodes = leaders;
@@ -144,10 +144,10 @@ fn prepare(plan: &mut Plan, admin: &mut Admin) -> Result<(), LoadError> {
     nodes.dedup();
     let clients = u64::from(produce.producers) + u64::from(plan.workload.consume.consumers);
     let to_coordinators = if plan.groups.is_empty() { 0 } else { u64::from(plan.workload.consume.consumers) };
-    allow_files(clients * nodes.len() as u64 + to_coordinators + FILES_BESIDE)
+    raise_open_file_limit(clients * nodes.len() as u64 + to_coordinators + SPARE_FILE_DESCRIPTORS)
 }
 
-pub(crate) fn allow_files(needed: u64) -> Result<(), LoadError> {
+pub(crate) fn raise_open_file_limit(needed: u64) -> Result<(), LoadError> {
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_none_or(|current| current >= needed) {
         return Ok(());

@@ -16,14 +16,14 @@ use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::{DescribeConfigsRequest, Message, MetadataRequest};
 use serde::Serialize;
 
-use crate::broker::{Broker, Usage, Which};
+use crate::broker::{Broker, BrokerArgs, Usage};
 use crate::client::CLIENT_ID;
 use crate::client::admin::{Admin, TopicSet};
-use crate::client::connection::{ANSWER_BYTES_MAX, Connection};
+use crate::client::connection::{Connection, RESPONSE_BYTES_MAX};
 use crate::client::error::ClientError;
 use crate::clock;
 use crate::failure::Failure;
-use crate::heading::Heading;
+use crate::heading::FileHeader;
 use crate::number;
 use crate::result::TargetFacts;
 use crate::session::write_json;
@@ -36,9 +36,9 @@ use crate::stop;
 pub(crate) struct Args {
     /// What the clients request
     #[arg(value_enum)]
-    what: What,
+    what: LookupKind,
     #[command(flatten)]
-    which: Which,
+    which: BrokerArgs,
     /// Number of topics, which are created before the run and deleted afterwards
     #[arg(long, default_value_t = 5_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     topics: u32,
@@ -54,7 +54,7 @@ pub(crate) struct Args {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-enum What {
+enum LookupKind {
     /// Topics, partitions and their leaders
     Metadata,
     /// The configs of all topics
@@ -64,9 +64,9 @@ enum What {
 #[derive(Serialize)]
 struct Document {
     #[serde(flatten)]
-    heading: Heading,
+    heading: FileHeader,
     target: TargetFacts,
-    what: What,
+    what: LookupKind,
     topics: u32,
     clients: u32,
     rounds: u32,
@@ -77,14 +77,14 @@ struct Document {
     broker: Option<Usage>,
 }
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
-    let broker = args.which.ready(args.output.as_deref())?;
-    let heading = Heading::of("lookups", broker.machine.clone());
+    let broker = args.which.start_or_attach(args.output.as_deref())?;
+    let heading = FileHeader::of("lookups", broker.machine.clone());
     let found = measure(args, &broker, heading);
-    let ended = broker.close();
-    let document = match (found, ended) {
+    let exit_reason = broker.close();
+    let document = match (found, exit_reason) {
         (Err(_), Some(why)) => return Err(Failure::failed(why)),
         (found, _) => found?,
     };
@@ -95,9 +95,9 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     Ok(())
 }
 
-fn measure(args: &Args, broker: &Broker, heading: Heading) -> Result<Document, Failure> {
+fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document, Failure> {
     let failed = |error: ClientError| Failure::failed(format!("lookups: {error}"));
-    let mut admin = Admin::new(&broker.facts.bootstrap, PATIENCE);
+    let mut admin = Admin::new(&broker.facts.bootstrap, TIMEOUT);
     let run = clock::wall_ms();
     let topics = TopicSet {
         names: (0..args.topics).map(|at| format!("lookups-{run}-{at:05}")).collect(),
@@ -106,25 +106,25 @@ fn measure(args: &Args, broker: &Broker, heading: Heading) -> Result<Document, F
     // Create the topics in chunks, to limit the request size.
     for names in topics.names.chunks(500) {
         let some = TopicSet { names: names.to_vec(), partitions: 1 };
-        admin.retry(PATIENCE, |admin| admin.create(&some, 1, &BTreeMap::new())).map_err(failed)?;
+        admin.retry(TIMEOUT, |admin| admin.create(&some, 1, &BTreeMap::new())).map_err(failed)?;
     }
-    admin.wait_for_leaders(&topics, PATIENCE).map_err(failed)?;
+    admin.wait_for_leaders(&topics, TIMEOUT).map_err(failed)?;
     let first = broker.facts.bootstrap.split(',').next().unwrap_or_default();
     let frame = request(args.what, first, &topics).map_err(failed)?;
     let mut meter = broker.meter()?;
-    let (mut answers, mut answer_bytes, mut ns) = (0, 0, 0);
-    meter.iter_mut().for_each(|meter| meter.watch.measuring());
+    let (mut responses, mut response_bytes, mut ns) = (0, 0, 0);
+    meter.iter_mut().for_each(|meter| meter.watch.start_measuring());
     for _ in 0..args.rounds {
-        if stop::was_told() {
+        if stop::is_requested() {
             break;
         }
         let (bytes, took_ns) = round(first, args.clients, &frame)
             .map_err(|error| Failure::failed(format!("lookups: {error}")))?;
-        answers += u64::from(args.clients);
-        answer_bytes += bytes;
+        responses += u64::from(args.clients);
+        response_bytes += bytes;
         ns += took_ns;
     }
-    meter.iter_mut().for_each(|meter| meter.watch.measured());
+    meter.iter_mut().for_each(|meter| meter.watch.stop_measuring());
     for names in topics.names.chunks(500) {
         let some = TopicSet { names: names.to_vec(), partitions: 1 };
         if let Err(error) = admin.delete(&some) {
@@ -139,21 +139,21 @@ fn measure(args: &Args, broker: &Broker, heading: Heading) -> Result<Document, F
         clients: args.clients,
         rounds: args.rounds,
         seconds: clock::seconds(ns),
-        answers,
-        answer_bytes,
-        broker: meter.and_then(|meter| meter.end(answers)),
+        answers: responses,
+        answer_bytes: response_bytes,
+        broker: meter.and_then(|meter| meter.finish(responses)),
     })
 }
 
 /// Builds the request frame that every client sends.
-fn request(what: What, address: &str, topics: &TopicSet) -> Result<Bytes, ClientError> {
+fn request(what: LookupKind, address: &str, topics: &TopicSet) -> Result<Bytes, ClientError> {
     match what {
-        What::Metadata => {
+        LookupKind::Metadata => {
             let request =
                 MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
-            framed(address, ApiKey::Metadata, &request)
+            encode_request(address, ApiKey::Metadata, &request)
         }
-        What::Configs => {
+        LookupKind::Configs => {
             const TOPIC: i8 = 2;
             let resource = |name: &String| DescribeConfigsResource {
                 resource_type: TOPIC,
@@ -161,7 +161,7 @@ fn request(what: What, address: &str, topics: &TopicSet) -> Result<Bytes, Client
                 configuration_keys: None,
             };
             let resources = topics.names.iter().map(resource).collect();
-            framed(
+            encode_request(
                 address,
                 ApiKey::DescribeConfigs,
                 &DescribeConfigsRequest { resources, ..Default::default() },
@@ -171,10 +171,10 @@ fn request(what: What, address: &str, topics: &TopicSet) -> Result<Bytes, Client
 }
 
 /// Encodes a request in the newest version that the broker supports.
-fn framed<Q: Message>(address: &str, key: ApiKey, request: &Q) -> Result<Bytes, ClientError> {
-    let connection = Connection::open(address, PATIENCE)?;
-    let unserved = || ClientError::Unserved { address: address.to_owned(), api: key.name() };
-    let version = connection.served().version(key, i16::MAX).ok_or_else(unserved)?;
+fn encode_request<Q: Message>(address: &str, key: ApiKey, request: &Q) -> Result<Bytes, ClientError> {
+    let connection = Connection::open(address, TIMEOUT)?;
+    let unsupported = || ClientError::UnsupportedApi { address: address.to_owned(), api: key.name() };
+    let version = connection.versions().version(key, i16::MAX).ok_or_else(unsupported)?;
     let head = RequestHead { key, version, correlation_id: 1, client_id: Some(CLIENT_ID.into()) };
     head.frame(request).map_err(|error| ClientError::Malformed {
         address: address.to_owned(),
@@ -187,10 +187,10 @@ fn framed<Q: Message>(address: &str, key: ApiKey, request: &Q) -> Result<Bytes, 
 /// the elapsed nanoseconds.
 fn round(address: &str, clients: u32, frame: &[u8]) -> io::Result<(u64, i64)> {
     let mut streams = Vec::with_capacity(clients as usize);
-    let began_ns = clock::now_ns();
+    let started_ns = clock::now_ns();
     for _ in 0..clients {
         let mut stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(frame)?;
         streams.push(stream);
     }
@@ -198,31 +198,31 @@ fn round(address: &str, clients: u32, frame: &[u8]) -> io::Result<(u64, i64)> {
     for mut stream in streams {
         let mut prefix = [0; frame::LENGTH_BYTES];
         stream.read_exact(&mut prefix)?;
-        let bytes = frame::frame_len(prefix, ANSWER_BYTES_MAX).map_err(io::Error::other)?;
+        let bytes = frame::frame_len(prefix, RESPONSE_BYTES_MAX).map_err(io::Error::other)?;
         let mut left = bytes;
         while left > 0 {
-            let room = left.min(buffer.len());
-            match stream.read(&mut buffer[..room])? {
+            let len = left.min(buffer.len());
+            match stream.read(&mut buffer[..len])? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 read => left -= read,
             }
         }
         all += bytes as u64;
     }
-    Ok((all, clock::now_ns() - began_ns))
+    Ok((all, clock::now_ns() - started_ns))
 }
 
 fn markdown(it: &Document) -> String {
     let what = match it.what {
-        What::Metadata => "metadata",
-        What::Configs => "configs",
+        LookupKind::Metadata => "metadata",
+        LookupKind::Configs => "configs",
     };
     let mut text = format!(
         "## lookups: {}, {what} of {} for {} at once, {}\n\n| | | |\n|--|--|--:|\n",
         it.target.title(),
-        number::of(it.topics, "topic"),
-        number::of(it.clients, "client"),
-        number::of(it.rounds, "round")
+        number::with_noun(it.topics, "topic"),
+        number::with_noun(it.clients, "client"),
+        number::with_noun(it.rounds, "round")
     );
     let mut row = |name: &str, unit: &str, value: f64| {
         let _ = writeln!(text, "| {name} | {unit} | {} |", number::plain(value));

@@ -24,14 +24,14 @@ pub(crate) struct Args {
 }
 
 /// Syncs and drops the page cache. Returns `false` if this process lacks the permission.
-pub(crate) fn empty_page_cache() -> bool {
+pub(crate) fn drop_page_cache() -> bool {
     rustix::fs::sync();
     fs::write("/proc/sys/vm/drop_caches", "1").is_ok()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Facts {
+pub(crate) struct HostFacts {
     /// An opaque hash that distinguishes hosts.
     pub(crate) id: Option<String>,
     pub(crate) kernel: Option<String>,
@@ -118,7 +118,7 @@ pub(crate) struct CpuTimes {
 
 /// Fractions of all CPU time over an interval, from 0 to 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Busy {
+pub(crate) struct CpuUtilization {
     pub(crate) busy: f64,
     /// Time that the hypervisor gave to other virtual machines.
     pub(crate) steal: f64,
@@ -129,7 +129,7 @@ pub(crate) struct Busy {
 pub(crate) struct Root(pub(crate) PathBuf);
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
-    let facts = Facts::read(&Root::of_this_machine(), Some(&args.data_dir));
+    let facts = HostFacts::read(&Root::of_this_machine(), Some(&args.data_dir));
     let text = serde_json::to_string_pretty(&facts)
         .map_err(|error| Failure::failed(format!("failed to serialize the host facts as JSON: {error}")))?;
     println!("{text}");
@@ -139,7 +139,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 /// Returns the facts for a result's `machine` field. `data_dir` is the broker's data directory, if it is on
 /// this host.
 pub(crate) fn facts(data_dir: Option<&Path>) -> serde_json::Value {
-    serde_json::to_value(Facts::read(&Root::of_this_machine(), data_dir)).unwrap_or_default()
+    serde_json::to_value(HostFacts::read(&Root::of_this_machine(), data_dir)).unwrap_or_default()
 }
 
 impl Root {
@@ -159,7 +159,7 @@ impl Root {
     }
 }
 
-impl Facts {
+impl HostFacts {
     pub(crate) fn read(root: &Root, data_dir: Option<&Path>) -> Self {
         Self {
             id: system::id(root),
@@ -171,7 +171,7 @@ impl Facts {
             virtualisation: system::virtualisation(root),
             limits: system::limits(root),
             load_1_min: system::load(root),
-            disk: data_dir.and_then(|folder| disk::under(root, folder)),
+            disk: data_dir.and_then(|directory| disk::containing(root, directory)),
             interrupts: interrupts::busiest(root),
         }
     }
@@ -252,11 +252,11 @@ impl CpuTimes {
         system::cpu_times(&root.text("proc/stat")?)
     }
 
-    pub(crate) fn since(&self, before: &Self) -> Option<Busy> {
+    pub(crate) fn since(&self, before: &Self) -> Option<CpuUtilization> {
         let total = self.total.checked_sub(before.total).filter(|it| *it > 0)? as f64;
         let share = |now: u64, before: u64| now.saturating_sub(before) as f64 / total;
         let steal = share(self.steal, before.steal);
-        Some(Busy { busy: (1.0 - share(self.idle, before.idle) - steal).clamp(0.0, 1.0), steal })
+        Some(CpuUtilization { busy: (1.0 - share(self.idle, before.idle) - steal).clamp(0.0, 1.0), steal })
     }
 }
 

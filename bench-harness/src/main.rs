@@ -111,7 +111,8 @@ fn run(command: Command) -> Result<(), Failure> {
             | Command::Lookups(_)
             | Command::Run(_)
     ) {
-        stop::listen().map_err(|error| Failure::failed(format!("failed to install signal handlers: {error}")))?;
+        stop::install_handlers()
+            .map_err(|error| Failure::failed(format!("failed to install signal handlers: {error}")))?;
     }
     match command {
         Command::Compare(args) => compare::main(&args),

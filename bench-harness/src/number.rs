@@ -14,27 +14,27 @@ pub(crate) fn plain(value: f64) -> String {
 }
 
 /// Formats an integer with thousands separators.
-pub(crate) fn whole(value: u64) -> String {
+pub(crate) fn integer(value: u64) -> String {
     grouped(&value.to_string())
 }
 
 /// Formats a count with a noun, such as "1 topic" or "2 topics".
-pub(crate) fn of(count: u32, thing: &str) -> String {
+pub(crate) fn with_noun(count: u32, noun: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
-    format!("{} {thing}{plural}", whole(count.into()))
+    format!("{} {noun}{plural}", integer(count.into()))
 }
 
 fn grouped(text: &str) -> String {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let (integer_part, fraction) = text.split_once('.').unwrap_or((text, ""));
     let mut grouped = String::new();
-    let digits = whole.trim_start_matches('-');
+    let digits = integer_part.trim_start_matches('-');
     for (at, digit) in digits.chars().enumerate() {
         if at > 0 && (digits.len() - at).is_multiple_of(3) {
             grouped.push(',');
         }
         grouped.push(digit);
     }
-    let sign = if whole.starts_with('-') { "-" } else { "" };
+    let sign = if integer_part.starts_with('-') { "-" } else { "" };
     let point = if fraction.is_empty() { "" } else { "." };
     format!("{sign}{grouped}{point}{fraction}")
 }
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_short_and_true() {
+    fn numbers_are_rounded_and_grouped() {
         let check = |value: f64, expected: &str| assert_eq!(plain(value), expected);
         check(0.0, "0");
         check(0.12345, "0.123");
@@ -130,8 +130,11 @@ mod tests {
         check(1_234_567.0, "1,234,567");
         check(-1234.0, "-1,234");
         check(f64::NAN, "–");
-        assert_eq!((of(1, "topic"), of(1000, "topic")), ("1 topic".to_owned(), "1,000 topics".to_owned()));
-        assert_eq!((whole(7), whole(1_234_567)), ("7".to_owned(), "1,234,567".to_owned()));
+        assert_eq!(
+            (with_noun(1, "topic"), with_noun(1000, "topic")),
+            ("1 topic".to_owned(), "1,000 topics".to_owned())
+        );
+        assert_eq!((integer(7), integer(1_234_567)), ("7".to_owned(), "1,234,567".to_owned()));
     }
 
     #[test]
@@ -147,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_cut_to_three_digits() {
+    fn times_are_rounded_to_three_digits() {
         for (us, expected) in
             [(41_234.0, "41.2 ms"), (999.6, "1 ms"), (0.0, "–"), (7.0, "7 µs"), (1e9, "1000 s")]
         {
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_of_the_calendar() {
+    fn dates_follow_the_gregorian_calendar() {
         assert_eq!(date(0), "1970-01-01 00:00:00 UTC");
         assert_eq!(date(951_782_400_000), "2000-02-29 00:00:00 UTC");
         assert_eq!(date(1_709_251_199_999), "2024-02-29 23:59:59 UTC");
@@ -165,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn durations_are_parsed_with_units() {
         for (text, s) in [("10s", 10.0), ("500ms", 0.5), ("2m", 120.0), ("1h", 3_600.0), ("1.5", 1.5)] {
             assert_eq!(seconds(text), Ok(s));
         }

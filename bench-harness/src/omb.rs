@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use crate::failure::Failure;
 use crate::toml_file::{self, Problem};
 use crate::workload::check::VALUE_BYTES_MIN;
-use crate::workload::{Arrivals, Consume, From, Keys, Produce, Records, Topics, Workload};
+use crate::workload::{Arrivals, Consume, Keys, Produce, Records, StartPosition, Topics, Workload};
 use yaml::Entry;
 
 /// Convert an OpenMessaging Benchmark workload into a workload file.
@@ -38,7 +38,7 @@ struct Converted {
 }
 
 /// OMB settings that are ignored, each with the reason.
-const LEFT_OUT: &[(&str, &str)] = &[
+const IGNORED: &[(&str, &str)] = &[
     ("randomizedPayloadPoolSize", "the harness generates its own payloads"),
     ("messageRateReceivedForSubscription", "consumers read everything"),
     ("producerStartRate", "a run has a fixed rate; use `sweep` to search for the highest one"),
@@ -59,19 +59,21 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     let read = |path: &PathBuf| {
         fs::read_to_string(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
     };
-    let wrong = |problem: Problem| Failure::usage(problem.to_string());
+    let invalid = |problem: Problem| Failure::usage(problem.to_string());
     let path = args.file.display().to_string();
-    let mut converted = convert(&path, &read(&args.file)?).map_err(wrong)?;
+    let mut converted = convert(&path, &read(&args.file)?).map_err(invalid)?;
     if let Some(driver) = &args.driver {
-        driver::apply(&driver.display().to_string(), &read(driver)?, &mut converted).map_err(wrong)?;
+        driver::apply(&driver.display().to_string(), &read(driver)?, &mut converted).map_err(invalid)?;
     } else {
-        converted
-            .notes
-            .push("no --driver: acks, linger, batch size and topic settings use this program's defaults".into());
+        converted.notes.push(
+            "no --driver: acks, linger, batch size and topic settings use this program's defaults".into(),
+        );
     }
-    let wrongs = converted.workload.check();
-    if !wrongs.is_empty() {
-        let lines = wrongs.iter().map(|wrong| format!("{path}: {}: {}", wrong.keys.join("."), wrong.message));
+    let violations = converted.workload.check();
+    if !violations.is_empty() {
+        let lines = violations
+            .iter()
+            .map(|invalid| format!("{path}: {}: {}", invalid.keys.join("."), invalid.message));
         return Err(Failure::usage(lines.collect::<Vec<_>>().join("\n")));
     }
     for note in &converted.notes {
@@ -98,14 +100,14 @@ fn to_toml(converted: &Converted) -> Result<String, Failure> {
 
 fn convert(path: &str, text: &str) -> Result<Converted, Problem> {
     let fields = Fields { path, entries: yaml::parse(path, text)? };
-    fields.refuse_unknown()?;
+    fields.reject_unknown()?;
     let mut notes = Vec::new();
-    for (key, why) in LEFT_OUT {
+    for (key, why) in IGNORED {
         if fields.find(key).is_some() {
             notes.push(format!("`{key}` is ignored: {why}"));
         }
     }
-    let name = fields.needed("name")?.value.clone();
+    let name = fields.required("name")?.value.clone();
     let topics = Topics {
         count: fields.number("topics")?.unwrap_or(1),
         partitions: fields.number("partitionsPerTopic")?.unwrap_or(1),
@@ -117,7 +119,7 @@ fn convert(path: &str, text: &str) -> Result<Converted, Problem> {
     let workload = Workload {
         about: format!("Converted from the OpenMessaging Benchmark workload {}.", file_name(path)),
         name,
-        duration_s: 60.0 * fields.number_needed::<f64>("testDurationMinutes")?,
+        duration_s: 60.0 * fields.required_number::<f64>("testDurationMinutes")?,
         warm_up_s: 60.0 * fields.number("warmupDurationMinutes")?.unwrap_or(WARM_UP_MINUTES),
         seed: 0,
         topics,
@@ -133,7 +135,7 @@ fn file_name(path: &str) -> &str {
 }
 
 fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Problem> {
-    let mut bytes: u32 = fields.number_needed("messageSize")?;
+    let mut bytes: u32 = fields.required_number("messageSize")?;
     if bytes < VALUE_BYTES_MIN {
         notes.push(format!(
             "messageSize {bytes} was raised to {VALUE_BYTES_MIN}: a value must hold a sequence number, a \
@@ -163,7 +165,7 @@ fn records(fields: &Fields<'_>, notes: &mut Vec<String>) -> Result<Records, Prob
 
 fn produce(fields: &Fields<'_>, topics: u32, notes: &mut Vec<String>) -> Result<Produce, Problem> {
     let each: u32 = fields.number("producersPerTopic")?.unwrap_or(1);
-    let rate: f64 = fields.number_needed("producerRate")?;
+    let rate: f64 = fields.required_number("producerRate")?;
     let arrivals = if rate > 0.0 { Arrivals::Fixed } else { Arrivals::Max };
     if arrivals == Arrivals::Max {
         notes.push(
@@ -196,7 +198,7 @@ fn consume(fields: &Fields<'_>, record_bytes: u32, notes: &mut Vec<String>) -> R
              run stops after its duration, not when they have been read"
         ));
     }
-    let from = if backlog_records > 0 { From::Beginning } else { From::End };
+    let from = if backlog_records > 0 { StartPosition::Beginning } else { StartPosition::End };
     Ok(Consume { consumers, from, backlog_records, ..Consume::default() })
 }
 
@@ -225,8 +227,8 @@ const KNOWN: &[&str] = &[
 ];
 
 impl Fields<'_> {
-    fn refuse_unknown(&self) -> Result<(), Problem> {
-        let names = || KNOWN.iter().copied().chain(LEFT_OUT.iter().map(|(key, _)| *key));
+    fn reject_unknown(&self) -> Result<(), Problem> {
+        let names = || KNOWN.iter().copied().chain(IGNORED.iter().map(|(key, _)| *key));
         match self.entries.iter().find(|entry| !names().any(|name| name == entry.key)) {
             None => Ok(()),
             Some(entry) if entry.key == "driverClass" => {
@@ -243,7 +245,7 @@ impl Fields<'_> {
         self.entries.iter().find(|entry| entry.key == key)
     }
 
-    fn needed(&self, key: &str) -> Result<&Entry, Problem> {
+    fn required(&self, key: &str) -> Result<&Entry, Problem> {
         self.find(key).ok_or_else(|| Problem {
             path: self.path.to_owned(),
             line: 1,
@@ -252,8 +254,8 @@ impl Fields<'_> {
         })
     }
 
-    fn number_needed<N: std::str::FromStr>(&self, key: &str) -> Result<N, Problem> {
-        self.needed(key).and_then(|entry| self.read(entry))
+    fn required_number<N: std::str::FromStr>(&self, key: &str) -> Result<N, Problem> {
+        self.required(key).and_then(|entry| self.read(entry))
     }
 
     fn number<N: std::str::FromStr>(&self, key: &str) -> Result<Option<N>, Problem> {
@@ -263,7 +265,10 @@ impl Fields<'_> {
     fn read<N: std::str::FromStr>(&self, entry: &Entry) -> Result<N, Problem> {
         // YAML written for Java may use underscores, as in 1_000_000.
         entry.value.replace('_', "").parse().map_err(|_| {
-            self.problem(entry, format!("`{}`: `{}` is not a valid number for this setting", entry.key, entry.value))
+            self.problem(
+                entry,
+                format!("`{}`: `{}` is not a valid number for this setting", entry.key, entry.value),
+            )
         })
     }
 

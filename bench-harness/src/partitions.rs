@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use self::findings::{BARE_DISK, Findings, KIND, Measurement, Pace, Sample};
+use self::findings::{BARE_DISK, KIND, Measurement, Pace, PartitionsResult, Sample};
 use crate::client::admin::CREATE_PARTITIONS_MAX;
 use crate::cost;
 use crate::failure::Failure;
-use crate::heading::Heading;
+use crate::heading::FileHeader;
 use crate::number;
 use crate::raw::floor::{self, Appends};
 use crate::session::Session;
 use crate::stop;
 use crate::target::{Limits, Target, same_limits};
-use crate::trial::{Load, Options, generator};
+use crate::trial::{LoadFn, Options, generator};
 use crate::workload::{Arrivals, Workload};
 
 pub(crate) mod findings;
@@ -62,9 +62,9 @@ pub(crate) struct Args {
 #[derive(Serialize)]
 struct Document {
     #[serde(flatten)]
-    heading: Heading,
+    heading: FileHeader,
     #[serde(flatten)]
-    findings: Findings,
+    findings: PartitionsResult,
 }
 
 /// One round at one partition count and pace, run on every target and on the bare disk.
@@ -138,7 +138,9 @@ fn check(workload: &Workload, steps: &[Step]) -> Result<(), Failure> {
         return Err(Failure::usage(format!("partitions: workload {} {why}", workload.name)));
     }
     match steps.iter().flat_map(|step| step.workload(workload).check()).next() {
-        Some(wrong) => Err(Failure::usage(format!("{}: {}", wrong.keys.join("."), wrong.message))),
+        Some(violation) => {
+            Err(Failure::usage(format!("{}: {}", violation.keys.join("."), violation.message)))
+        }
         None => Ok(()),
     }
 }
@@ -180,12 +182,12 @@ impl<'a> Sweep<'a> {
         workload: Workload,
         measures_floor: bool,
     ) -> Self {
-        let heading = Heading::of(KIND, session.machine().clone());
-        let document = Document { heading, findings: Findings::new(workload) };
+        let heading = FileHeader::of(KIND, session.machine().clone());
+        let document = Document { heading, findings: PartitionsResult::new(workload) };
         Self { session, targets, limits, measures_floor, document }
     }
 
-    fn run(&mut self, steps: &[Step], load: &mut Load<'_>) -> Result<(), Failure> {
+    fn run(&mut self, steps: &[Step], load: &mut LoadFn<'_>) -> Result<(), Failure> {
         let runs = self.session.output.join(RUNS);
         fs::create_dir_all(&runs).map_err(|error| Failure::failed(format!("{}: {error}", runs.display())))?;
         for step in steps {
@@ -193,13 +195,13 @@ impl<'a> Sweep<'a> {
             for target in self.targets {
                 self.run_target(*step, target, &workload, load);
                 self.save()?;
-                if stop::was_told() {
+                if stop::is_requested() {
                     return Ok(());
                 }
             }
             if self.measures_floor {
                 self.run_floor(*step, &workload);
-                if stop::was_told() {
+                if stop::is_requested() {
                     return self.save();
                 }
             }
@@ -208,8 +210,8 @@ impl<'a> Sweep<'a> {
         self.save()
     }
 
-    fn run_target(&mut self, step: Step, target: &Target, workload: &Workload, load: &mut Load<'_>) {
-        self.begin_turn(step, &target.label);
+    fn run_target(&mut self, step: Step, target: &Target, workload: &Workload, load: &mut LoadFn<'_>) {
+        self.start_step(step, &target.label);
         let name = format!("{RUNS}/{}-{}-{}-{}", step.partitions, step.pace.name(), step.round, target.label);
         let trial = self.session.run(target, &self.limits, workload, &name, load);
         eprintln!("  {}", trial.summary());
@@ -229,7 +231,7 @@ impl<'a> Sweep<'a> {
 
     /// Measures the bare disk. If that fails, for example without io_uring, the brokers are still measured.
     fn run_floor(&mut self, step: Step, workload: &Workload) {
-        self.begin_turn(step, BARE_DISK);
+        self.start_step(step, BARE_DISK);
         self.session.settle();
         let appends = Appends {
             partitions: step.partitions,
@@ -253,8 +255,8 @@ impl<'a> Sweep<'a> {
 
     /// Prints the step and waits until the running brokers are idle, because deleting thousands of partitions
     /// continues long after the response.
-    fn begin_turn(&self, step: Step, name: &str) {
-        let partitions = number::of(step.partitions, "partition");
+    fn start_step(&self, step: Step, name: &str) {
+        let partitions = number::with_noun(step.partitions, "partition");
         eprintln!("{partitions}, {}, round {}: {name}", step.pace.name(), step.round);
         let mut pids = self.session.kept_pids();
         pids.extend(self.targets.iter().flat_map(|target| &target.pids));
@@ -262,7 +264,7 @@ impl<'a> Sweep<'a> {
         pids.dedup();
         let cpu_s = || pids.iter().copied().filter_map(cost::cpu_seconds).sum::<f64>();
         let deadline = Instant::now() + IDLE_TIMEOUT;
-        while !pids.is_empty() && !stop::was_told() {
+        while !pids.is_empty() && !stop::is_requested() {
             let before_s = cpu_s();
             thread::sleep(IDLE_WINDOW);
             if cpu_s() - before_s <= IDLE_CPU_SHARE * IDLE_WINDOW.as_secs_f64() {

@@ -49,8 +49,12 @@ impl Stamp {
         let (head, body) = value.split_first_chunk::<HEAD_BYTES>()?;
         let mut summed = *head;
         summed[CHECKSUM_AT..].copy_from_slice(&crc32c(body).to_be_bytes());
-        let u32_at = |at: usize| u32::from_be_bytes(*head[at..].first_chunk().expect("the offset is within the header"));
-        let u64_at = |at: usize| u64::from_be_bytes(*head[at..].first_chunk().expect("the offset is within the header"));
+        let u32_at = |at: usize| {
+            u32::from_be_bytes(*head[at..].first_chunk().expect("the offset is within the header"))
+        };
+        let u64_at = |at: usize| {
+            u64::from_be_bytes(*head[at..].first_chunk().expect("the offset is within the header"))
+        };
         if u32_at(0) != MAGIC || u32_at(CHECKSUM_AT) != crc32c(&summed) {
             return None;
         }
@@ -127,7 +131,7 @@ mod tests {
     const STAMP: Stamp = Stamp { run: 7, producer: 3, slot: 12, sequence: 1 << 40, intended_ns: 123_456_789 };
 
     #[test]
-    fn a_value_says_who_it_is() {
+    fn stamps_round_trip() {
         for bytes in [HEAD_BYTES, 100, 1024] {
             for is_fresh in [false, true] {
                 let mut bodies = Bodies::new(bytes, 1.0, is_fresh, Random::new(5));
@@ -142,12 +146,12 @@ mod tests {
     }
 
     #[test]
-    fn a_workload_may_not_ask_for_less() {
+    fn minimum_value_size_is_the_header_size() {
         assert_eq!(HEAD_BYTES, crate::workload::check::VALUE_BYTES_MIN as usize);
     }
 
     #[test]
-    fn a_flipped_bit_anywhere_is_seen_and_so_is_a_cut() {
+    fn bit_flips_and_truncation_are_detected() {
         let value = value(STAMP, &mut Bodies::new(100, 0.5, false, Random::new(5)));
         for at in 0..value.len() * 8 {
             let mut flipped = value.clone();
@@ -160,17 +164,17 @@ mod tests {
     }
 
     #[test]
-    fn randomness_is_what_a_codec_cannot_save() {
+    fn randomness_sets_the_compression_ratio() {
         for (randomness, least, most) in [(0.0, 0.0, 0.2), (0.5, 0.45, 0.65), (1.0, 0.95, 1.1)] {
             let mut bodies = Bodies::new(1024, randomness, true, Random::new(1));
             let mut records = Vec::new();
             for sequence in 0..100 {
                 records.extend(value(Stamp { sequence, ..STAMP }, &mut bodies));
             }
-            let mut packed = Vec::new();
+            let mut compressed = Vec::new();
             let codec = protocol::records::compression::Codec::Zstd;
-            protocol::records::compression::compress(codec, None, &records, &mut packed);
-            let share = packed.len() as f64 / records.len() as f64;
+            protocol::records::compression::compress(codec, None, &records, &mut compressed);
+            let share = compressed.len() as f64 / records.len() as f64;
             assert!((least..most).contains(&share), "{randomness}: {share}");
         }
     }

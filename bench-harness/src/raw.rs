@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::heading::Heading;
+use crate::heading::FileHeader;
 use crate::session::write_json;
 
 mod aligned;
@@ -43,7 +43,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 #[derive(Serialize)]
 struct Document<'a, R> {
     #[serde(flatten)]
-    heading: Heading,
+    heading: FileHeader,
     rows: &'a [R],
 }
 
@@ -74,11 +74,14 @@ fn histogram() -> Histogram<u64> {
 fn write_document<R: Serialize>(
     output: Option<&PathBuf>,
     kind: &'static str,
-    folder: &Path,
+    directory: &Path,
     rows: &[R],
 ) -> Result<(), Failure> {
     let Some(path) = output else { return Ok(()) };
-    write_json(path, &Document { heading: Heading::of(kind, crate::machine::facts(Some(folder))), rows })
+    write_json(
+        path,
+        &Document { heading: FileHeader::of(kind, crate::machine::facts(Some(directory))), rows },
+    )
 }
 
 const HOUR_NS: u64 = 3_600_000_000_000;

@@ -20,11 +20,11 @@ use serde::Serialize;
 use crate::clock;
 use crate::failure::Failure;
 use crate::figure::Figure;
-use crate::heading::Heading;
+use crate::heading::FileHeader;
 use crate::result::TargetFacts;
-use crate::session::{Grounds, Session};
-use crate::target::wire::Wire;
-use crate::target::{Limits, Running, Target};
+use crate::session::{Session, SessionArgs};
+use crate::target::client::BlockingClient;
+use crate::target::{Limits, RunningBroker, Target};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -47,7 +47,7 @@ pub(crate) struct Args {
     #[arg(long)]
     cold: bool,
     #[command(flatten)]
-    grounds: Grounds,
+    grounds: SessionArgs,
 }
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
@@ -56,7 +56,10 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
         return Err(Failure::usage("--gib must be greater than 0 and at most 16384"));
     }
     if let Some(target) = targets.iter().find(|target| target.file.start.is_none()) {
-        return Err(Failure::usage(format!("{}: recovery cannot kill an external broker; use a target with a [start] section", target.label)));
+        return Err(Failure::usage(format!(
+            "{}: recovery cannot kill an external broker; use a target with a [start] section",
+            target.label
+        )));
     }
     targets.iter().try_for_each(Target::check_fresh)?;
     targets.iter().try_for_each(Target::check_installed)?;
@@ -87,26 +90,26 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     written.map_err(|error| Failure::failed(format!("recovery.md: {error}")))?;
     eprintln!("results are in {}", session.output.display());
     session.close();
-    judge(&documents)
+    check_results(&documents)
 }
 
 /// The contents of `recovery-TARGET.json`.
 #[derive(Serialize)]
 struct Document {
     #[serde(flatten)]
-    heading: Heading,
+    heading: FileHeader,
     target: TargetFacts,
     gib: f64,
     partitions: i32,
     cold: bool,
-    rounds: Vec<Times>,
+    rounds: Vec<RoundResult>,
     /// The errors of rounds that failed.
     troubles: Vec<String>,
 }
 
 /// The results of one round. Times count from the start of the broker's process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-struct Times {
+struct RoundResult {
     empty_answer_ms: f64,
     empty_first_ack_ms: f64,
     filled_bytes: u64,
@@ -123,7 +126,7 @@ struct Times {
 impl Document {
     fn new(target: &Target, args: &Args, session: &Session) -> Self {
         Self {
-            heading: Heading::of("recovery", session.machine().clone()),
+            heading: FileHeader::of("recovery", session.machine().clone()),
             target: TargetFacts { name: target.label.clone(), ..TargetFacts::default() },
             gib: args.gib,
             partitions: args.partitions,
@@ -140,22 +143,22 @@ fn measure(
     limits: &Limits,
     args: &Args,
     name: &str,
-) -> Result<(TargetFacts, Times), Failure> {
+) -> Result<(TargetFacts, RoundResult), Failure> {
     let failed = |error: io::Error| Failure::failed(format!("{}: {error}", target.label));
     let mut running = session.start(target, limits, name)?;
     let facts = running.facts().clone();
-    let mut times = Times { empty_answer_ms: start_up_ms(&running), ..Times::default() };
-    let answered = Instant::now();
-    let mut wire = Wire::connect(&facts.bootstrap, PATIENCE).map_err(failed)?;
-    wire.create_topic(TOPIC, args.partitions).map_err(failed)?;
+    let mut times = RoundResult { empty_answer_ms: start_up_ms(&running), ..RoundResult::default() };
+    let ready_at = Instant::now();
+    let mut client = BlockingClient::connect(&facts.bootstrap, TIMEOUT).map_err(failed)?;
+    client.create_topic(TOPIC, args.partitions).map_err(failed)?;
     first_acks(&facts.bootstrap, 1, |_, _| {}).map_err(failed)?;
-    times.empty_first_ack_ms = times.empty_answer_ms + answered.elapsed().as_secs_f64() * 1e3;
+    times.empty_first_ack_ms = times.empty_answer_ms + ready_at.elapsed().as_secs_f64() * 1e3;
     first_acks(&facts.bootstrap, args.partitions, |_, _| {}).map_err(failed)?;
 
     let load = Filler::start(&facts.bootstrap, args.partitions).map_err(failed)?;
-    let began = Instant::now();
+    let started = Instant::now();
     times.filled_bytes = load.wait_for((args.gib * GIB) as u64).map_err(failed)?;
-    times.fill_mib_per_s = times.filled_bytes as f64 / began.elapsed().as_secs_f64() / MIB;
+    times.fill_mib_per_s = times.filled_bytes as f64 / started.elapsed().as_secs_f64() / MIB;
     // Kill under load: the filler keeps writing until its connection closes.
     running.kill()?;
     let ends = load.acknowledged_ends();
@@ -164,18 +167,18 @@ fn measure(
             .map_err(|error| Failure::failed(format!("--cold: /proc/sys/vm/drop_caches: {error}")))?;
     }
 
-    let began = Instant::now();
-    running.start_again(limits)?;
+    let started = Instant::now();
+    running.restart(limits)?;
     times.killed_answer_ms = start_up_ms(&running);
     let all = first_acks(&facts.bootstrap, args.partitions, |partition, base_offset| {
         if times.killed_first_ack_ms == 0.0 {
-            times.killed_first_ack_ms = began.elapsed().as_secs_f64() * 1e3;
+            times.killed_first_ack_ms = started.elapsed().as_secs_f64() * 1e3;
         }
         // The new record's offset shows how many records survived.
         times.lost += u64::try_from(ends[partition as usize] - base_offset).unwrap_or(0);
     });
     all.map_err(failed)?;
-    times.killed_all_ack_ms = began.elapsed().as_secs_f64() * 1e3;
+    times.killed_all_ack_ms = started.elapsed().as_secs_f64() * 1e3;
     if let Err(failure) = running.stop() {
         eprintln!("warning: {failure}");
     }
@@ -183,33 +186,33 @@ fn measure(
     Ok((facts, times))
 }
 
-fn start_up_ms(running: &Running) -> f64 {
+fn start_up_ms(running: &RunningBroker) -> f64 {
     running.facts().start_up_us.unwrap_or(0) as f64 / 1e3
 }
 
 /// Produces one record to each partition, retrying until it is acknowledged. Calls `on_ack` with the
 /// partition and offset.
-fn first_acks(bootstrap: &str, partitions: i32, mut taken: impl FnMut(i32, i64)) -> io::Result<()> {
+fn first_acks(bootstrap: &str, partitions: i32, mut on_ack: impl FnMut(i32, i64)) -> io::Result<()> {
     let batch = batch(1)?;
-    let began = Instant::now();
+    let started = Instant::now();
     let mut waiting: Vec<i32> = (0..partitions).collect();
-    let mut wire = Wire::connect(bootstrap, PATIENCE)?;
+    let mut client = BlockingClient::connect(bootstrap, TIMEOUT)?;
     loop {
         let mut left = Vec::new();
         let mut last = None;
         for partition in waiting {
-            match wire.produce(TOPIC, partition, batch.clone()).and_then(|()| wire.acknowledged()) {
-                Ok((_, base_offset)) => taken(partition, base_offset),
+            match client.produce(TOPIC, partition, batch.clone()).and_then(|()| client.wait_for_ack()) {
+                Ok((_, base_offset)) => on_ack(partition, base_offset),
                 Err(error) => {
                     last = Some(error);
                     left.push(partition);
                     // Reconnect, so that a late response is not mistaken for the next request's.
-                    wire = Wire::connect(bootstrap, PATIENCE)?;
+                    client = BlockingClient::connect(bootstrap, TIMEOUT)?;
                 }
             }
         }
         let Some(error) = last else { return Ok(()) };
-        if began.elapsed() >= PATIENCE {
+        if started.elapsed() >= TIMEOUT {
             return Err(error);
         }
         waiting = left;
@@ -232,21 +235,21 @@ struct Filled {
 impl Filler {
     fn start(bootstrap: &str, partitions: i32) -> io::Result<Self> {
         let batch = batch(BATCH_RECORDS)?;
-        let mut wire = Wire::connect(bootstrap, PATIENCE)?;
+        let mut client = BlockingClient::connect(bootstrap, TIMEOUT)?;
         let bytes = Arc::new(AtomicU64::new(0));
         let counted = bytes.clone();
         let thread = thread::Builder::new().name("filler".into()).spawn(move || {
             let mut ends = vec![0; partitions as usize];
             let mut partition = 0;
-            let mut under_way = 0;
+            let mut in_flight = 0;
             let why = loop {
-                let step = if under_way < IN_FLIGHT {
-                    under_way += 1;
+                let step = if in_flight < IN_FLIGHT {
+                    in_flight += 1;
                     partition = (partition + 1) % partitions;
-                    wire.produce(TOPIC, partition, batch.clone())
+                    client.produce(TOPIC, partition, batch.clone())
                 } else {
-                    under_way -= 1;
-                    wire.acknowledged().map(|(partition, base_offset)| {
+                    in_flight -= 1;
+                    client.wait_for_ack().map(|(partition, base_offset)| {
                         ends[partition as usize] = base_offset + i64::from(BATCH_RECORDS);
                         counted.fetch_add(batch.len() as u64, Ordering::Relaxed);
                     })
@@ -271,8 +274,10 @@ impl Filler {
             if now > last {
                 (last, last_at) = (now, Instant::now());
             }
-            if self.thread.is_finished() || last_at.elapsed() > PATIENCE {
-                return Err(io::Error::other(format!("filling the broker stopped after {now} of {bytes} bytes")));
+            if self.thread.is_finished() || last_at.elapsed() > TIMEOUT {
+                return Err(io::Error::other(format!(
+                    "filling the broker stopped after {now} of {bytes} bytes"
+                )));
             }
             thread::sleep(Duration::from_millis(1));
         }
@@ -308,7 +313,7 @@ fn drop_caches() -> io::Result<()> {
 }
 
 fn markdown(documents: &[Document]) -> String {
-    type Of = fn(&Times) -> f64;
+    type Of = fn(&RoundResult) -> f64;
     let rows: [(&str, &str, Of); 7] = [
         ("empty: first response", "ms", |times| times.empty_answer_ms),
         ("empty: first record acknowledged", "ms", |times| times.empty_first_ack_ms),
@@ -328,7 +333,7 @@ fn markdown(documents: &[Document]) -> String {
         let _ = write!(text, "\n| {name} | {unit} |");
         for document in documents {
             let figure = Figure::of(document.rounds.iter().map(of));
-            let _ = write!(text, " {} |", figure.map_or_else(|| "-".to_owned(), |figure| figure.shown()));
+            let _ = write!(text, " {} |", figure.map_or_else(|| "-".to_owned(), |figure| figure.format()));
         }
     }
     if let Some(document) = documents.first() {
@@ -344,7 +349,7 @@ fn markdown(documents: &[Document]) -> String {
     text
 }
 
-fn judge(documents: &[Document]) -> Result<(), Failure> {
+fn check_results(documents: &[Document]) -> Result<(), Failure> {
     let unfinished: usize = documents.iter().map(|document| document.troubles.len()).sum();
     let lost: u64 = documents.iter().flat_map(|document| &document.rounds).map(|times| times.lost).sum();
     match (unfinished, lost) {
@@ -360,7 +365,7 @@ const RECORD_BYTES: usize = 1024;
 const BATCH_RECORDS: i32 = 512;
 const IN_FLIGHT: u32 = 8;
 /// Long enough for a broker that scans its logs before it accepts records.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 const MIB: f64 = 1_048_576.0;
 const GIB: f64 = 1_073_741_824.0;
 
@@ -369,9 +374,9 @@ mod tests {
     use super::*;
     use protocol::records::batch::BatchView;
 
-    fn document(rounds: Vec<Times>, troubles: Vec<String>) -> Document {
+    fn document(rounds: Vec<RoundResult>, troubles: Vec<String>) -> Document {
         Document {
-            heading: Heading::of("recovery", serde_json::Value::Null),
+            heading: FileHeader::of("recovery", serde_json::Value::Null),
             target: TargetFacts { name: "a".into(), ..TargetFacts::default() },
             gib: 1.0,
             partitions: 8,
@@ -382,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_what_brokers_take() {
+    fn filler_batches_are_valid_and_below_the_size_limit() {
         let bytes = batch(BATCH_RECORDS).unwrap();
         assert!(bytes.len() < 1 << 20);
         let view = BatchView::parse(&bytes).unwrap();
@@ -390,15 +395,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_or_unfinished_is_a_failure() {
-        let round = |lost| Times { killed_first_ack_ms: 40.0, lost, ..Times::default() };
-        assert_eq!(judge(&[document(vec![round(0)], vec![])]), Ok(()));
+    fn lost_records_and_failed_rounds_are_failures() {
+        let round = |lost| RoundResult { killed_first_ack_ms: 40.0, lost, ..RoundResult::default() };
+        assert_eq!(check_results(&[document(vec![round(0)], vec![])]), Ok(()));
         let lossy = document(vec![round(0), round(3)], vec![]);
-        assert!(judge(&[lossy]).unwrap_err().to_string().contains("3 acknowledged"));
+        assert!(check_results(&[lossy]).unwrap_err().to_string().contains("3 acknowledged"));
         let unfinished = document(vec![], vec!["round 1: it died".into()]);
         let text = markdown(std::slice::from_ref(&unfinished));
         assert!(text.contains("Not counted: a, round 1: it died"), "{text}");
-        assert!(judge(&[unfinished]).is_err());
+        assert!(check_results(&[unfinished]).is_err());
         let text = markdown(&[document(vec![round(0), round(2), round(0)], vec![])]);
         assert!(text.contains("| killed: first record acknowledged | ms | 40.0 |"), "{text}");
         assert!(text.contains("| acknowledged and lost, at most | records | 0 [0 … 2.00] |"), "{text}");

@@ -3,7 +3,6 @@
 //! Invalid runs are listed and marked, but excluded from medians and plots. Runs from different hosts or
 //! workloads never share a plot.
 
-mod answer;
 mod csv;
 mod description;
 mod groups;
@@ -11,6 +10,7 @@ mod histogram;
 mod html;
 mod loads;
 mod markdown;
+mod overview;
 mod partitions;
 mod plot;
 mod plots;
@@ -26,7 +26,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
-use groups::Groups;
+use groups::GroupsRun;
 use partitions::PartitionSweep;
 use probe::Probe;
 use recovery::Recovery;
@@ -50,7 +50,7 @@ pub(crate) struct Args {
 struct Report {
     machines: Vec<Machine>,
     /// The files that were skipped, each with the reason.
-    left_out: Vec<String>,
+    skipped: Vec<String>,
 }
 
 /// One parsed result file.
@@ -58,7 +58,7 @@ enum Document {
     Run(Box<Run>),
     Probe(Box<Probe>),
     Recovery(Box<Recovery>),
-    Groups(Box<Groups>),
+    Groups(Box<GroupsRun>),
     Partitions(Box<PartitionSweep>),
     /// A summary written by `compare` or `sweep`. It is ignored, because its runs have their own files.
     Summary,
@@ -75,7 +75,7 @@ impl Document {
         }
         match value.get("kind").and_then(serde_json::Value::as_str) {
             Some(recovery::KIND) => return Recovery::read(name, value).map(Box::new).map(Self::Recovery),
-            Some(groups::KIND) => return Groups::read(name, value).map(Box::new).map(Self::Groups),
+            Some(groups::KIND) => return GroupsRun::read(name, value).map(Box::new).map(Self::Groups),
             Some(crate::partitions::findings::KIND) => {
                 return PartitionSweep::read(value).map(Box::new).map(Self::Partitions);
             }
@@ -102,13 +102,13 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         }
     };
     let mut texts = Vec::new();
-    for path in listed(&args.files)? {
+    for path in expand_directories(&args.files)? {
         let text = fs::read_to_string(&path)
             .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
         texts.push((path.display().to_string(), text));
     }
     let report = Report::of(&texts);
-    for line in &report.left_out {
+    for line in &report.skipped {
         eprintln!("skipped: {line}");
     }
     if report.machines.is_empty() {
@@ -124,7 +124,7 @@ impl Report {
     fn of(texts: &[(String, String)]) -> Self {
         let (mut runs, mut loads, mut probes, mut recoveries) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let (mut sweeps, mut left_out) = (Vec::new(), Vec::new());
+        let (mut sweeps, mut skipped) = (Vec::new(), Vec::new());
         for (path, text) in texts {
             let name = path.rsplit('/').next().unwrap_or(path);
             match Document::read(name, text) {
@@ -134,32 +134,36 @@ impl Report {
                 Ok(Document::Groups(groups)) => loads.push(*groups),
                 Ok(Document::Partitions(sweep)) => sweeps.push(*sweep),
                 Ok(Document::Summary) => {}
-                Err(why) => left_out.push(format!("{path}: {why}")),
+                Err(why) => skipped.push(format!("{path}: {why}")),
             }
         }
         let mut machines = section::group(runs);
         section::place_sweeps(sweeps, &mut machines);
-        section::place(loads, &mut machines);
+        section::place_groups(loads, &mut machines);
         for probe in probes {
-            match machines.iter_mut().find(|machine| machine.facts.as_ref().is_some_and(|it| probe.is_of(it)))
+            match machines
+                .iter_mut()
+                .find(|machine| machine.facts.as_ref().is_some_and(|it| probe.applies_to(it)))
             {
                 Some(machine) => machine.probes.push(probe),
-                None => left_out.push(format!("{}: the report has no runs from this probe's host", probe.file)),
+                None => {
+                    skipped.push(format!("{}: the report has no runs from this probe's host", probe.file))
+                }
             }
         }
         for recovery in recoveries {
             match machines
                 .iter_mut()
-                .find(|machine| machine.facts.as_ref().is_some_and(|it| recovery.is_of(it)))
+                .find(|machine| machine.facts.as_ref().is_some_and(|it| recovery.applies_to(it)))
             {
                 Some(machine) => machine.recoveries.push(recovery),
-                None => left_out.push(format!("{}: the report has no runs from this host", recovery.file)),
+                None => skipped.push(format!("{}: the report has no runs from this host", recovery.file)),
             }
         }
-        Self { machines, left_out }
+        Self { machines, skipped }
     }
 
-    fn groups(&self) -> impl Iterator<Item = &Groups> {
+    fn groups(&self) -> impl Iterator<Item = &GroupsRun> {
         self.machines.iter().flat_map(|machine| &machine.groups)
     }
 
@@ -168,11 +172,11 @@ impl Report {
     }
 }
 
-fn listed(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
+fn expand_directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
     let mut files = Vec::new();
     for path in paths {
         if path.is_dir() {
-            files.extend(in_folder(path)?);
+            files.extend(json_files_in(path)?);
         } else {
             files.push(path.clone());
         }
@@ -180,10 +184,10 @@ fn listed(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
     Ok(files)
 }
 
-fn in_folder(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let unreadable = |error| Failure::usage(format!("{}: {error}", folder.display()));
+fn json_files_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let unreadable = |error| Failure::usage(format!("{}: {error}", directory.display()));
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).map_err(unreadable)? {
+    for entry in fs::read_dir(directory).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         if path.extension().is_some_and(|it| it == "json") {
             found.push(path);

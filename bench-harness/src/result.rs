@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::machine::Busy;
+use crate::machine::CpuUtilization;
 use crate::workload::Workload;
 
 pub(crate) const FORMAT: u32 = 1;
@@ -21,14 +21,14 @@ pub(crate) struct RunResult {
     pub(crate) target: TargetFacts,
     pub(crate) workload: Workload,
     pub(crate) machine: serde_json::Value,
-    pub(crate) records: Accounts,
+    pub(crate) records: RecordCounts,
     /// `None` if records were lost or corrupt, because their latency is unknown.
     pub(crate) latency: Option<Latencies>,
     pub(crate) seconds: Vec<Second>,
     pub(crate) generator: Generator,
     /// The CPU utilization of the load generator's host in the measurement window; `None` if unavailable.
     #[serde(default)]
-    pub(crate) all_cpus: Option<Busy>,
+    pub(crate) all_cpus: Option<CpuUtilization>,
     /// `None` if the broker's process is on another host or unknown.
     pub(crate) broker: Option<BrokerCost>,
 }
@@ -94,7 +94,7 @@ pub(crate) struct Limit {
 /// Record counts for the entire run, including warm-up and backlog, with `sent = acked + failed`. Rates use
 /// the separate `measured_*` counts of events within the measurement window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Accounts {
+pub(crate) struct RecordCounts {
     pub(crate) sent: u64,
     pub(crate) acked: u64,
     /// Records that were rejected or timed out, with no further retry.
@@ -126,7 +126,7 @@ pub(crate) struct Accounts {
     pub(crate) is_cold: Option<bool>,
     /// The partitions that had faults.
     #[serde(default)]
-    pub(crate) by_partition: Vec<PartitionAccounts>,
+    pub(crate) by_partition: Vec<PartitionCounts>,
 }
 
 impl RunResult {
@@ -135,15 +135,15 @@ impl RunResult {
         let consume = &self.workload.consume;
         let readers = u64::from(if consume.group.is_some() { consume.groups } else { consume.consumers });
         let before = self.records.acked.saturating_sub(self.records.measured_acked);
-        let (mut there, mut delivered, mut seconds) = (readers * before, 0, 0);
+        let (mut available, mut delivered, mut seconds) = (readers * before, 0, 0);
         for second in &self.seconds {
             seconds += 1;
             delivered += second.delivered;
             // Records produced in the current second count as in flight, not as backlog.
-            if delivered >= there {
+            if delivered >= available {
                 break;
             }
-            there += readers * second.acked;
+            available += readers * second.acked;
         }
         (consume.backlog_records > 0 && seconds > 0).then(|| delivered as f64 / f64::from(seconds))
     }
@@ -163,7 +163,7 @@ impl RunResult {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PartitionAccounts {
+pub(crate) struct PartitionCounts {
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) lost: u64,

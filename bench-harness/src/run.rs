@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cost::Watch;
+use crate::cost::ProcessMonitor;
 use crate::failure::Failure;
-use crate::live::Live;
+use crate::live::Progress;
 use crate::load::{self, Client, LoadError, Options};
 use crate::machine;
 use crate::number::seconds;
 use crate::result::{Outcome, Percentiles, RunResult, TargetFacts};
 use crate::session::write_json;
 use crate::stop::Stop;
-use crate::trial::Watching;
+use crate::trial::MonitoringObserver;
 use crate::workload::{self, Workload};
 
 #[derive(Debug, clap::Args)]
@@ -66,17 +66,17 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: Args) -> Result<(), Failure> {
-    let workload = adjusted(&args)?;
+    let workload = load_with_overrides(&args)?;
     let watch = match &args.pid[..] {
         [] => None,
-        pids => Some(watched(pids, args.data_dir.as_deref())?),
+        pids => Some(start_monitor(pids, args.data_dir.as_deref())?),
     };
     let stop = Stop::default();
     let options = Options {
         bootstrap: args.bootstrap,
         client: args.client,
         verify: args.verify,
-        patience: args.patience.map(Duration::from_secs_f64),
+        outage_timeout: args.patience.map(Duration::from_secs_f64),
         threads: args.threads.map(usize::from),
         spin: args.spin,
         hlog: args.hlog,
@@ -84,16 +84,16 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         stop: stop.clone(),
         target: TargetFacts { pid: args.pid.first().copied(), ..TargetFacts::default() },
     };
-    let mut live = Live::new(&workload, &workload.name);
-    let mut watching = Watching { watch, shown: &mut live, stop };
-    let mut result = load::run(&workload, &options, &mut watching).map_err(|error| match error {
+    let mut progress = Progress::new(&workload, &workload.name);
+    let mut observer = MonitoringObserver { watch, progress: &mut progress, stop };
+    let mut result = load::run(&workload, &options, &mut observer).map_err(|error| match error {
         LoadError::Workload(why) => Failure::usage(why),
         error => Failure::failed(error.to_string()),
     })?;
-    let watch = watching.watch;
+    let watch = observer.watch;
     // Clear the progress bar before printing anything else.
-    drop(live);
-    result.broker = watch.and_then(|watch| watch.end(&result.records));
+    drop(progress);
+    result.broker = watch.and_then(|watch| watch.finish(&result.records));
     result.machine = machine::facts(args.data_dir.as_deref());
     if let Some(path) = &args.output {
         write_json(path, &result)?;
@@ -106,9 +106,9 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
     }
 }
 
-fn watched(pids: &[u32], data_dir: Option<&Path>) -> Result<Watch, Failure> {
-    let watch = Watch::begin(pids, data_dir);
-    match watch.is_over() {
+fn start_monitor(pids: &[u32], data_dir: Option<&Path>) -> Result<ProcessMonitor, Failure> {
+    let watch = ProcessMonitor::start(pids, data_dir);
+    match watch.has_exited() {
         true => {
             Err(Failure::usage(format!("--pid {}: there is no such process on this machine", listed(pids))))
         }
@@ -120,7 +120,7 @@ fn listed(pids: &[u32]) -> String {
     pids.iter().map(u32::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn adjusted(args: &Args) -> Result<Workload, Failure> {
+fn load_with_overrides(args: &Args) -> Result<Workload, Failure> {
     let mut workload = workload::load(&args.workload).map_err(|error| Failure::usage(error.to_string()))?;
     workload.duration_s = args.duration.unwrap_or(workload.duration_s);
     workload.warm_up_s = args.warm_up.unwrap_or(workload.warm_up_s);

@@ -7,7 +7,7 @@ use crate::workload::{Arrivals, Burst};
 
 /// One thread's share of a run's arrivals.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Part {
+pub(crate) struct Share {
     /// Records per second of this share.
     pub(crate) rate: f64,
     /// This share's index among `parts`. Shares of a fixed rate are interleaved, so that together they are
@@ -22,7 +22,7 @@ pub(crate) struct Schedule {
     pace: Pace,
     burst: Option<Burst>,
     rate: f64,
-    begin_ns: i64,
+    start_ns: i64,
     next_ns: i64,
 }
 
@@ -34,18 +34,18 @@ enum Pace {
 
 impl Schedule {
     /// Returns `None` for arrival modes in which the broker sets the pace.
-    pub(crate) fn new(arrivals: Arrivals, part: Part, burst: Option<Burst>, seed: u64) -> Option<Self> {
+    pub(crate) fn new(arrivals: Arrivals, part: Share, burst: Option<Burst>, seed: u64) -> Option<Self> {
         let pace = match arrivals {
             Arrivals::Fixed => Pace::Even { sent: 0, phase: part.index as f64 / part.parts as f64 },
             // The sum of independent Poisson processes is a Poisson process.
             Arrivals::Poisson => Pace::Poisson { random: Random::stream(seed, part.index), at_s: 0.0 },
             Arrivals::Closed | Arrivals::Max => return None,
         };
-        Some(Self { pace, burst, rate: part.rate, begin_ns: 0, next_ns: i64::MAX })
+        Some(Self { pace, burst, rate: part.rate, start_ns: 0, next_ns: i64::MAX })
     }
 
-    pub(crate) fn begin(&mut self, at_ns: i64) {
-        self.begin_ns = at_ns;
+    pub(crate) fn start(&mut self, at_ns: i64) {
+        self.start_ns = at_ns;
         self.next_ns = self.step();
     }
 
@@ -75,13 +75,13 @@ impl Schedule {
                 *at_s
             }
         };
-        let offset_s = self.burst.map_or(offset_s, |burst| squeezed(offset_s, burst));
-        self.begin_ns.saturating_add((offset_s * NS_PER_S as f64) as i64)
+        let offset_s = self.burst.map_or(offset_s, |burst| compress_into_burst(offset_s, burst));
+        self.start_ns.saturating_add((offset_s * NS_PER_S as f64) as i64)
     }
 }
 
 /// Maps a time in the steady schedule to the schedule with bursts.
-fn squeezed(at_s: f64, burst: Burst) -> f64 {
+fn compress_into_burst(at_s: f64, burst: Burst) -> f64 {
     let period = (at_s / burst.every_s).floor() * burst.every_s;
     period + (at_s - period) * burst.lasts_s / burst.every_s
 }
@@ -90,9 +90,9 @@ fn squeezed(at_s: f64, burst: Burst) -> f64 {
 mod tests {
     use super::*;
 
-    fn take(arrivals: Arrivals, part: Part, burst: Option<Burst>, seed: u64, count: usize) -> Vec<i64> {
+    fn take(arrivals: Arrivals, part: Share, burst: Option<Burst>, seed: u64, count: usize) -> Vec<i64> {
         let mut schedule = Schedule::new(arrivals, part, burst, seed).unwrap();
-        schedule.begin(1_000);
+        schedule.start(1_000);
         let mut step = || {
             let at = schedule.next_ns();
             schedule.advance();
@@ -102,10 +102,10 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_fixed_rate_interleave_to_the_whole_without_drift() {
+    fn fixed_rate_shares_interleave_without_drift() {
         let mut all: Vec<i64> = (0..4)
             .flat_map(|index| {
-                take(Arrivals::Fixed, Part { rate: 25_000.0, index, parts: 4 }, None, 0, 250_000)
+                take(Arrivals::Fixed, Share { rate: 25_000.0, index, parts: 4 }, None, 0, 250_000)
             })
             .collect();
         all.sort_unstable();
@@ -115,8 +115,8 @@ mod tests {
     }
 
     #[test]
-    fn poisson_has_the_mean_and_the_spread_of_its_kind_and_follows_its_seed() {
-        let part = Part { rate: 1_000.0, index: 0, parts: 1 };
+    fn poisson_gaps_are_exponential_and_seeded() {
+        let part = Share { rate: 1_000.0, index: 0, parts: 1 };
         let all = take(Arrivals::Poisson, part, None, 42, 200_000);
         assert_eq!(all[..100], take(Arrivals::Poisson, part, None, 42, 100)[..]);
         assert_ne!(all[..100], take(Arrivals::Poisson, part, None, 43, 100)[..]);
@@ -124,14 +124,17 @@ mod tests {
         let mean = gaps.iter().sum::<f64>() / gaps.len() as f64;
         let variance = gaps.iter().map(|gap| (gap - mean).powi(2)).sum::<f64>() / gaps.len() as f64;
         assert!((mean / 1e6 - 1.0).abs() < 0.01, "mean gap {mean} ns");
-        assert!((variance.sqrt() / mean - 1.0).abs() < 0.02, "the standard deviation of an exponential distribution equals its mean");
+        assert!(
+            (variance.sqrt() / mean - 1.0).abs() < 0.02,
+            "the standard deviation of an exponential distribution equals its mean"
+        );
         assert!(gaps.iter().all(|gap| *gap >= 0.0));
     }
 
     #[test]
     fn bursts_keep_the_mean_rate_and_leave_the_rest_of_each_period_empty() {
         let burst = Burst { every_s: 1.0, lasts_s: 0.1 };
-        let part = Part { rate: 1_000.0, index: 0, parts: 1 };
+        let part = Share { rate: 1_000.0, index: 0, parts: 1 };
         let all = take(Arrivals::Fixed, part, Some(burst), 0, 5_000);
         for (at, intended) in all.iter().enumerate() {
             let offset = intended - 1_000;
@@ -142,8 +145,8 @@ mod tests {
     }
 
     #[test]
-    fn what_the_broker_paces_has_no_schedule() {
-        let part = Part { rate: 1.0, index: 0, parts: 1 };
+    fn closed_and_max_arrivals_have_no_schedule() {
+        let part = Share { rate: 1.0, index: 0, parts: 1 };
         for arrivals in [Arrivals::Closed, Arrivals::Max] {
             assert!(Schedule::new(arrivals, part, None, 0).is_none());
         }

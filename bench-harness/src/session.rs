@@ -14,21 +14,21 @@ use serde::Serialize;
 use crate::clock;
 use crate::failure::Failure;
 use crate::number::seconds;
-use crate::target::{Limits, Place, Running, Target};
+use crate::target::{BrokerPaths, Limits, RunningBroker, Target};
 
 /// Arguments shared by the commands that start brokers.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Grounds {
+pub(crate) struct SessionArgs {
     /// Directory for the results, created if missing; defaults to one named after the command and the time
     #[arg(long, short, value_name = "DIR")]
     output: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) site: Site,
+    pub(crate) site: HostArgs,
 }
 
 /// Arguments for the brokers' data location and resource limits.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Site {
+pub(crate) struct HostArgs {
     /// Directory for the brokers' data, on the disk to measure; defaults to a subdirectory of the results
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
@@ -47,10 +47,10 @@ pub(crate) struct Session {
     machine: serde_json::Value,
     limits: Limits,
     /// Warmed-up brokers (`run-in`) that are kept between runs, by label.
-    kept: RefCell<BTreeMap<String, Running>>,
+    kept: RefCell<BTreeMap<String, RunningBroker>>,
 }
 
-impl Grounds {
+impl SessionArgs {
     pub(crate) fn session(&self, command: &str) -> Result<Session, Failure> {
         let output =
             self.output.clone().unwrap_or_else(|| PathBuf::from(format!("{command}-{}", time_name())));
@@ -58,7 +58,7 @@ impl Grounds {
     }
 }
 
-impl Site {
+impl HostArgs {
     /// Opens a session that writes results and logs to `output`.
     pub(crate) fn session(&self, output: &Path) -> Result<Session, Failure> {
         let failed = |error| Failure::failed(format!("{}: {error}", output.display()));
@@ -86,7 +86,7 @@ impl Site {
     }
 
     /// Whether the command line sets a scratch directory or a limit.
-    pub(crate) fn says_something(&self) -> bool {
+    pub(crate) fn has_overrides(&self) -> bool {
         self.scratch.is_some() || self.limits != Limits::default()
     }
 }
@@ -102,10 +102,16 @@ impl Session {
     }
 
     /// Starts a fresh broker that logs to `NAME.log`.
-    pub(crate) fn start(&self, target: &Target, limits: &Limits, name: &str) -> Result<Running, Failure> {
+    pub(crate) fn start(
+        &self,
+        target: &Target,
+        limits: &Limits,
+        name: &str,
+    ) -> Result<RunningBroker, Failure> {
         self.settle();
-        let place = Place { scratch: self.scratch.clone(), log: self.output.join(format!("{name}.log")) };
-        Running::start(target, limits, &place)
+        let place =
+            BrokerPaths { scratch: self.scratch.clone(), log: self.output.join(format!("{name}.log")) };
+        RunningBroker::start(target, limits, &place)
     }
 
     /// Syncs and pauses, so that the previous run's dirty pages are not written back during the next run.
@@ -115,16 +121,16 @@ impl Session {
     }
 
     /// Keeps a broker running for its next run, until the session is closed.
-    pub(crate) fn keep(&self, running: Running) {
+    pub(crate) fn keep(&self, running: RunningBroker) {
         self.kept.borrow_mut().insert(running.facts().name.clone(), running);
     }
 
-    pub(crate) fn take_kept(&self, target: &Target) -> Option<Running> {
+    pub(crate) fn take_kept(&self, target: &Target) -> Option<RunningBroker> {
         self.kept.borrow_mut().remove(&target.label)
     }
 
     pub(crate) fn kept_pids(&self) -> Vec<u32> {
-        self.kept.borrow().values().flat_map(Running::pids).collect()
+        self.kept.borrow().values().flat_map(RunningBroker::pids).collect()
     }
 
     /// The directory for the brokers' data.
@@ -151,12 +157,12 @@ impl Session {
 
 /// Writes JSON atomically by renaming a temporary file. Pipes and terminals are written directly.
 pub(crate) fn write_json<T: Serialize>(path: &Path, document: &T) -> Result<(), Failure> {
-    let takes_all = fs::metadata(path).is_ok_and(|facts| !facts.is_file());
-    let part = if takes_all { path.to_owned() } else { path.with_extension("json.part") };
+    let is_stream = fs::metadata(path).is_ok_and(|facts| !facts.is_file());
+    let part = if is_stream { path.to_owned() } else { path.with_extension("json.part") };
     let written = File::create(&part).and_then(|mut file| {
         serde_json::to_writer_pretty(&mut file, document)?;
         file.write_all(b"\n")?;
-        if takes_all { Ok(()) } else { fs::rename(&part, path) }
+        if is_stream { Ok(()) } else { fs::rename(&part, path) }
     });
     written.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
 }
@@ -190,10 +196,10 @@ fn date(mut days: i64) -> (i64, i64, i64) {
 }
 
 /// Whether the directory is on a tmpfs or ramfs.
-fn is_in_memory(folder: &Path) -> bool {
+fn is_in_memory(directory: &Path) -> bool {
     const TMPFS: u64 = 0x0102_1994;
     const RAMFS: u64 = 0x8584_58f6;
-    rustix::fs::statfs(folder).is_ok_and(|facts| [TMPFS, RAMFS].contains(&(facts.f_type as u64)))
+    rustix::fs::statfs(directory).is_ok_and(|facts| [TMPFS, RAMFS].contains(&(facts.f_type as u64)))
 }
 
 #[cfg(test)]

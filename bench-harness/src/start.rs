@@ -5,9 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use crate::failure::Failure;
-use crate::session::Grounds;
+use crate::session::SessionArgs;
 use crate::stop;
-use crate::target::{Running, Target};
+use crate::target::{RunningBroker, Target};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -21,7 +21,7 @@ pub(crate) struct Args {
     /// Target to start, as in `compare`
     target: String,
     #[command(flatten)]
-    grounds: Grounds,
+    grounds: SessionArgs,
 }
 
 const POLL: Duration = Duration::from_millis(200);
@@ -36,9 +36,9 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let session = args.grounds.session("start")?;
     let mut running = session.start(&target, &target.limits(session.limits()), &target.label)?;
     println!("{}", as_external(&target, &running));
-    while !stop::was_told() {
-        if let Some(why) = running.ended() {
-            return Err(Failure::failed(format!("{why}{}", running.last_words())));
+    while !stop::is_requested() {
+        if let Some(why) = running.exit_reason() {
+            return Err(Failure::failed(format!("{why}{}", running.log_tail())));
         }
         thread::sleep(POLL);
     }
@@ -48,7 +48,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     Ok(())
 }
 
-fn as_external(target: &Target, running: &Running) -> String {
+fn as_external(target: &Target, running: &RunningBroker) -> String {
     let facts = running.facts();
     let mut parts = vec![
         "external".to_owned(),
@@ -58,7 +58,7 @@ fn as_external(target: &Target, running: &Running) -> String {
     ];
     parts.extend(facts.version.iter().map(|version| format!("version={version}")));
     parts.extend(facts.pid.map(|pid| format!("pid={pid}")));
-    parts.extend(running.folder().map(|directory| format!("data={}", directory.display())));
+    parts.extend(running.directory().map(|directory| format!("data={}", directory.display())));
     parts.join(",")
 }
 
@@ -78,7 +78,7 @@ mod tests {
         let external = Target::parse(&as_external(&target, &started)).unwrap();
         let attached = session.start(&external, &Limits::default(), "attached").unwrap();
         assert_eq!(*attached.facts(), TargetFacts { start_up_us: None, ..started.facts().clone() });
-        assert_eq!(attached.folder(), started.folder());
+        assert_eq!(attached.directory(), started.directory());
         started.stop().unwrap();
         std::fs::remove_dir_all(&session.output).unwrap();
     }

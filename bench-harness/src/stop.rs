@@ -12,7 +12,7 @@ use signal_hook::flag;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stop(Arc<AtomicBool>);
 
-static TOLD: OnceLock<Arc<AtomicBool>> = OnceLock::new();
+static REQUESTED: OnceLock<Arc<AtomicBool>> = OnceLock::new();
 /// Shell convention: the exit code is 128 plus the signal number.
 const EXIT_CODE_BASE: i32 = 128;
 
@@ -22,23 +22,23 @@ impl Stop {
     }
 
     pub(crate) fn is_set(&self) -> bool {
-        self.0.load(Ordering::Relaxed) || was_told()
+        self.0.load(Ordering::Relaxed) || is_requested()
     }
 }
 
 /// Whether a stop signal was received.
-pub(crate) fn was_told() -> bool {
-    TOLD.get().is_some_and(|told| told.load(Ordering::Relaxed))
+pub(crate) fn is_requested() -> bool {
+    REQUESTED.get().is_some_and(|requested| requested.load(Ordering::Relaxed))
 }
 
 /// Installs the signal handlers. The command must then check [`is_requested`] or a [`Stop`] at least once per
 /// second.
-pub(crate) fn listen() -> io::Result<()> {
-    let told = TOLD.get_or_init(Arc::default);
+pub(crate) fn install_handlers() -> io::Result<()> {
+    let requested = REQUESTED.get_or_init(Arc::default);
     for signal in [SIGINT, SIGTERM] {
         // Order: the handler that exits must check the flag before the other handler sets it.
-        flag::register_conditional_shutdown(signal, EXIT_CODE_BASE + signal, Arc::clone(told))?;
-        flag::register(signal, Arc::clone(told))?;
+        flag::register_conditional_shutdown(signal, EXIT_CODE_BASE + signal, Arc::clone(requested))?;
+        flag::register(signal, Arc::clone(requested))?;
     }
     Ok(())
 }

@@ -7,14 +7,14 @@ use std::fs;
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::heading::Heading;
+use crate::heading::FileHeader;
 use crate::number;
 use crate::number::seconds;
 use crate::result::{RunResult, TargetFacts};
 use crate::session::Session;
 use crate::stop;
 use crate::target::Target;
-use crate::trial::{Load, Options, generator, what_is_wrong};
+use crate::trial::{LoadFn, Options, generator, invalid_reason};
 use crate::workload::{Arrivals, Workload};
 
 #[derive(Debug, clap::Args)]
@@ -63,7 +63,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let mut bad = Vec::new();
     let mut markdown = String::new();
     for target in &targets {
-        if stop::was_told() {
+        if stop::is_requested() {
             bad.push(format!("{}: interrupted by a signal", target.label));
             break;
         }
@@ -88,20 +88,20 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
 #[derive(Serialize)]
 struct Sweep {
     #[serde(flatten)]
-    heading: Heading,
+    heading: FileHeader,
     target: TargetFacts,
     workload: Workload,
     /// `None` if all points were measured.
     why_incomplete: Option<String>,
     /// Records per second.
     peak_per_s: Option<f64>,
-    held: Option<Held>,
+    held: Option<SustainedRate>,
     points: Vec<Point>,
 }
 
 /// The result of the search for the highest rate that meets the p99 limit.
 #[derive(Debug, PartialEq, Serialize)]
-struct Held {
+struct SustainedRate {
     limit_p99_ms: f64,
     /// The highest rate that met the limit; `None` if no rate did.
     per_s: Option<f64>,
@@ -113,7 +113,7 @@ struct Held {
 
 #[derive(Serialize)]
 struct Point {
-    what: What,
+    what: PointKind,
     /// The offered rate in records per second; `None` for the peak.
     rate: Option<f64>,
     /// The rate as a fraction of the peak.
@@ -125,17 +125,17 @@ struct Point {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-enum What {
+enum PointKind {
     Peak,
     Share,
     Hold,
 }
 
 /// Runs the sweep of one target.
-struct Course<'a, 'l> {
+struct SweepRunner<'a, 'l> {
     session: &'a Session,
     target: &'a Target,
-    load: &'a mut Load<'l>,
+    load: &'a mut LoadFn<'l>,
     sweep: Sweep,
 }
 
@@ -145,7 +145,7 @@ impl Sweep {
         target: &Target,
         workload: &Workload,
         args: &Args,
-        load: &mut Load<'_>,
+        load: &mut LoadFn<'_>,
     ) -> Result<Self, Failure> {
         let facts = TargetFacts {
             name: target.label.clone(),
@@ -154,7 +154,7 @@ impl Sweep {
             ..TargetFacts::default()
         };
         let sweep = Self {
-            heading: Heading::of("sweep", session.machine().clone()),
+            heading: FileHeader::of("sweep", session.machine().clone()),
             target: facts,
             workload: workload.clone(),
             why_incomplete: Some("the sweep did not finish".into()),
@@ -162,10 +162,10 @@ impl Sweep {
             held: None,
             points: Vec::new(),
         };
-        let mut course = Course { session, target, load, sweep };
-        course.sweep.why_incomplete = course.go(args)?;
-        course.write()?;
-        Ok(course.sweep)
+        let mut runner = SweepRunner { session, target, load, sweep };
+        runner.sweep.why_incomplete = runner.run(args)?;
+        runner.write()?;
+        Ok(runner.sweep)
     }
 
     fn markdown(&self) -> String {
@@ -178,7 +178,7 @@ impl Sweep {
             let ack =
                 point.result.as_ref().and_then(|result| result.latency.as_ref()).map(|latency| &latency.ack);
             let share = point.share.map_or_else(|| "-".to_owned(), |share| format!("{:.0} %", share * 100.0));
-            let share = if point.what == What::Peak { "peak".to_owned() } else { share };
+            let share = if point.what == PointKind::Peak { "peak".to_owned() } else { share };
             let acked = point.result.as_ref().map(|result| result.records.acked_per_s);
             let _ = write!(text, "\n| {share} | {} | {} |", shown(point.rate), shown(acked));
             for value in
@@ -206,11 +206,11 @@ impl Sweep {
     }
 }
 
-impl Course<'_, '_> {
+impl SweepRunner<'_, '_> {
     /// Measures all points. Returns the reason if the sweep is incomplete.
-    fn go(&mut self, args: &Args) -> Result<Option<String>, Failure> {
+    fn run(&mut self, args: &Args) -> Result<Option<String>, Failure> {
         if args.peak.is_none() {
-            let at = self.point(What::Peak, None, None)?;
+            let at = self.point(PointKind::Peak, None, None)?;
             let point = &self.sweep.points[at];
             let acked = point.result.as_ref().map_or(0.0, |result| result.records.acked_per_s);
             if point.trouble.is_some() || acked <= 0.0 {
@@ -223,15 +223,15 @@ impl Course<'_, '_> {
         let mut shares: Vec<f64> = args.shares.iter().map(|percent| percent / 100.0).collect();
         shares.sort_by(f64::total_cmp);
         for share in shares {
-            if stop::was_told() {
+            if stop::is_requested() {
                 break;
             }
-            self.point(What::Share, Some(peak * share), Some(share))?;
+            self.point(PointKind::Share, Some(peak * share), Some(share))?;
         }
-        if let Some(limit_s) = args.hold_p99.filter(|_| !stop::was_told()) {
-            self.hold(limit_s * 1e3, peak)?;
+        if let Some(limit_s) = args.hold_p99.filter(|_| !stop::is_requested()) {
+            self.search_sustained_rate(limit_s * 1e3, peak)?;
         }
-        if stop::was_told() {
+        if stop::is_requested() {
             return Ok(Some("interrupted by a signal".into()));
         }
         let missing = self.sweep.points.iter().filter(|point| point.result.is_none()).count();
@@ -239,28 +239,28 @@ impl Course<'_, '_> {
     }
 
     /// Bisects between the highest rate known to meet the limit and the lowest rate known to miss it.
-    fn hold(&mut self, limit_p99_ms: f64, peak: f64) -> Result<(), Failure> {
+    fn search_sustained_rate(&mut self, limit_p99_ms: f64, peak: f64) -> Result<(), Failure> {
         let known: Vec<(f64, bool)> = self
             .sweep
             .points
             .iter()
-            .filter_map(|point| Some((point.rate?, holds(point, limit_p99_ms))))
+            .filter_map(|point| Some((point.rate?, meets_limit(point, limit_p99_ms))))
             .collect();
         let mut search = Search::after(&known, peak);
-        while let Some(rate) = search.next_rate().filter(|_| !stop::was_told()) {
-            let at = self.point(What::Hold, Some(rate), Some(rate / peak))?;
-            search.learn(rate, holds(&self.sweep.points[at], limit_p99_ms));
+        while let Some(rate) = search.next_rate().filter(|_| !stop::is_requested()) {
+            let at = self.point(PointKind::Hold, Some(rate), Some(rate / peak))?;
+            search.learn(rate, meets_limit(&self.sweep.points[at], limit_p99_ms));
         }
         let is_broken = |point: &&Point| point.rate.is_some() && point.rate == search.bad;
         let broken = self.sweep.points.iter().rfind(is_broken);
-        let broken_why = broken.map(|point| why_not(point, limit_p99_ms));
+        let broken_why = broken.map(|point| failure_reason(point, limit_p99_ms));
         self.sweep.held =
-            Some(Held { limit_p99_ms, per_s: search.good, broken_per_s: search.bad, broken_why });
+            Some(SustainedRate { limit_p99_ms, per_s: search.good, broken_per_s: search.bad, broken_why });
         Ok(())
     }
 
     /// Measures one point and returns its index.
-    fn point(&mut self, what: What, rate: Option<f64>, share: Option<f64>) -> Result<usize, Failure> {
+    fn point(&mut self, what: PointKind, rate: Option<f64>, share: Option<f64>) -> Result<usize, Failure> {
         let mut workload = self.sweep.workload.clone();
         workload.produce.rate = rate;
         workload.produce.arrivals = match (rate, workload.produce.arrivals) {
@@ -272,10 +272,8 @@ impl Course<'_, '_> {
             workload.produce.burst = None;
         }
         let number = self.sweep.points.len();
-        let of = rate.map_or_else(
-            || "maximum rate".to_owned(),
-            |rate| format!("{} records/s", number::plain(rate)),
-        );
+        let of = rate
+            .map_or_else(|| "maximum rate".to_owned(), |rate| format!("{} records/s", number::plain(rate)));
         eprintln!("{}: {of}", self.target.label);
         let name = format!("{}-{number:02}", self.target.label);
         let limits = self.target.limits(self.session.limits());
@@ -306,18 +304,18 @@ impl Course<'_, '_> {
 }
 
 /// Whether the run was valid, met the p99 limit and kept up with the offered rate.
-fn holds(point: &Point, limit_p99_ms: f64) -> bool {
+fn meets_limit(point: &Point, limit_p99_ms: f64) -> bool {
     let (Some(result), Some(rate)) = (&point.result, point.rate) else { return false };
     let p99_ms = result.latency.as_ref().map(|latency| latency.ack.p99_us / 1e3);
     let in_time = p99_ms.is_some_and(|p99_ms| p99_ms <= limit_p99_ms);
-    what_is_wrong(result).is_none() && in_time && result.records.acked_per_s >= rate * KEPT_UP
+    invalid_reason(result).is_none() && in_time && result.records.acked_per_s >= rate * KEPT_UP
 }
 
 /// Explains why a point missed the limit.
-fn why_not(point: &Point, limit_p99_ms: f64) -> String {
+fn failure_reason(point: &Point, limit_p99_ms: f64) -> String {
     let Some(result) = &point.result else { return point.trouble.clone().unwrap_or_default() };
     let p99_ms = result.latency.as_ref().map(|latency| latency.ack.p99_us / 1e3);
-    what_is_wrong(result).unwrap_or_else(|| match p99_ms {
+    invalid_reason(result).unwrap_or_else(|| match p99_ms {
         Some(p99_ms) if p99_ms > limit_p99_ms => format!("p99 is {} ms", number::plain(p99_ms)),
         _ => format!("{} records/s acknowledged", number::plain(result.records.acked_per_s)),
     })
@@ -335,8 +333,8 @@ struct Search {
 impl Search {
     /// Starts from the known points. A passing rate above a failing one is ignored.
     fn after(known: &[(f64, bool)], peak: f64) -> Self {
-        let bad = known.iter().filter(|(_, holds)| !holds).map(|(rate, _)| *rate).min_by(f64::total_cmp);
-        let below = known.iter().filter(|(rate, holds)| *holds && bad.is_none_or(|bad| *rate < bad));
+        let bad = known.iter().filter(|(_, passed)| !passed).map(|(rate, _)| *rate).min_by(f64::total_cmp);
+        let below = known.iter().filter(|(rate, passed)| *passed && bad.is_none_or(|bad| *rate < bad));
         let good = below.map(|(rate, _)| *rate).max_by(f64::total_cmp);
         Self { good, bad, tries_left: TRIES, peak }
     }
@@ -344,7 +342,9 @@ impl Search {
     /// The next rate to try; `None` once the result is precise enough or the tries are used up.
     fn next_rate(&self) -> Option<f64> {
         let next = match (self.good, self.bad) {
-            (Some(good), Some(bad)) => Some(f64::midpoint(good, bad)).filter(|_| bad - good > good * CLOSE),
+            (Some(good), Some(bad)) => {
+                Some(f64::midpoint(good, bad)).filter(|_| bad - good > good * TOLERANCE)
+            }
             // Rates above the peak are not tried.
             (Some(good), None) => Some(self.peak).filter(|peak| good < *peak),
             (None, Some(bad)) => Some(bad / 2.0).filter(|rate| *rate > self.peak / 1000.0),
@@ -353,9 +353,9 @@ impl Search {
         next.filter(|_| self.tries_left > 0)
     }
 
-    fn learn(&mut self, rate: f64, holds: bool) {
+    fn learn(&mut self, rate: f64, passed: bool) {
         self.tries_left -= 1;
-        *(if holds { &mut self.good } else { &mut self.bad }) = Some(rate);
+        *(if passed { &mut self.good } else { &mut self.bad }) = Some(rate);
     }
 }
 
@@ -363,7 +363,7 @@ impl Search {
 const KEPT_UP: f64 = 0.99;
 /// The search stops when the gap between the passing and the failing rate is at most this fraction of the
 /// passing one.
-const CLOSE: f64 = 0.03;
+const TOLERANCE: f64 = 0.03;
 /// The maximum number of runs in the search.
 const TRIES: u32 = 8;
 
@@ -372,30 +372,33 @@ mod tests {
     use super::*;
 
     /// Runs the search against a target that sustains rates up to `threshold`.
-    fn found(known: &[f64], border: f64, peak: f64) -> (Search, u32) {
-        let known: Vec<(f64, bool)> = known.iter().map(|rate| (*rate, *rate <= border)).collect();
+    fn found(known: &[f64], threshold: f64, peak: f64) -> (Search, u32) {
+        let known: Vec<(f64, bool)> = known.iter().map(|rate| (*rate, *rate <= threshold)).collect();
         let mut search = Search::after(&known, peak);
         let mut tries = 0;
-        while let Some(rate) = search.next_rate().filter(|_| !stop::was_told()) {
-            search.learn(rate, rate <= border);
+        while let Some(rate) = search.next_rate().filter(|_| !stop::is_requested()) {
+            search.learn(rate, rate <= threshold);
             tries += 1;
         }
         (search, tries)
     }
 
     #[test]
-    fn the_border_is_found_closely() {
+    fn search_converges_on_the_threshold() {
         let tenths: Vec<f64> = (1..10).map(|tenth| f64::from(tenth) * 100.0).collect();
-        for border in [110.0, 333.0, 555.0, 899.0, 950.0] {
-            let (search, tries) = found(&tenths, border, 1000.0);
+        for threshold in [110.0, 333.0, 555.0, 899.0, 950.0] {
+            let (search, tries) = found(&tenths, threshold, 1000.0);
             let (good, bad) = (search.good.unwrap(), search.bad.unwrap());
-            assert!(good <= border && bad > border && bad - good <= good * CLOSE, "{border}: {search:?}");
+            assert!(
+                good <= threshold && bad > threshold && bad - good <= good * TOLERANCE,
+                "{threshold}: {search:?}"
+            );
             assert!(tries <= TRIES);
         }
     }
 
     #[test]
-    fn the_search_ends_where_all_or_nothing_holds() {
+    fn search_stops_if_all_or_no_rates_pass() {
         let (search, tries) = found(&[500.0], 1e9, 1000.0);
         assert_eq!((search.good, search.bad, tries), (Some(1000.0), None, 1));
         let (search, tries) = found(&[500.0], 0.0, 1000.0);
@@ -405,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_by_luck_above_what_does_not_is_no_evidence() {
+    fn passing_rate_above_a_failing_one_is_ignored() {
         let search = Search::after(&[(100.0, true), (200.0, false), (300.0, true)], 1000.0);
         assert_eq!((search.good, search.bad), (Some(100.0), Some(200.0)));
     }

@@ -6,17 +6,17 @@ use std::process::Command;
 
 use file::{Fsync, SHIPPED, TargetFile};
 pub(crate) use limits::Limits;
-pub(crate) use process::Running;
+pub(crate) use process::RunningBroker;
 
 use crate::failure::Failure;
 use crate::number::seconds;
 
+pub(crate) mod client;
+pub(crate) mod directory;
 mod file;
-pub(crate) mod folder;
 mod jars;
 mod limits;
 mod process;
-pub(crate) mod wire;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -91,7 +91,7 @@ pub(crate) struct Target {
 }
 
 /// The file locations of a broker that the harness starts.
-pub(crate) struct Place {
+pub(crate) struct BrokerPaths {
     /// The parent of the broker's directory.
     pub(crate) scratch: PathBuf,
     /// The file that the broker's output is appended to.
@@ -114,8 +114,8 @@ impl Target {
             file,
         };
         for part in parts {
-            let wrong = |why: &str| Failure::usage(format!("target `{text}`: `{part}`: {why}"));
-            let (key, value) = part.split_once('=').ok_or_else(|| wrong("expected KEY=VALUE"))?;
+            let invalid = |why: &str| Failure::usage(format!("target `{text}`: `{part}`: {why}"));
+            let (key, value) = part.split_once('=').ok_or_else(|| invalid("expected KEY=VALUE"))?;
             let is_started = target.file.start.is_some();
             if let Some(setting) = key.strip_prefix("topic.") {
                 target.topic_config.insert(setting.to_owned(), value.to_owned());
@@ -123,29 +123,29 @@ impl Target {
             }
             match key {
                 "fsync" => {
-                    target.fsync = Fsync::parse(value).ok_or_else(|| wrong("expected every-ack, os or unknown"))?
+                    target.fsync =
+                        Fsync::parse(value).ok_or_else(|| invalid("expected every-ack, os or unknown"))?
                 }
                 "label" if is_name(value) => value.clone_into(&mut target.label),
-                "label" => return Err(wrong("a label may contain only letters, digits, `-`, `_` and `.`")),
-                "run-in" => target.run_in_s = Some(seconds(value).map_err(|why| wrong(&why))?),
+                "label" => return Err(invalid("a label may contain only letters, digits, `-`, `_` and `.`")),
+                "run-in" => target.run_in_s = Some(seconds(value).map_err(|why| invalid(&why))?),
                 "bootstrap" | "pid" | "data" | "version" if is_started => {
-                    return Err(wrong("this key is only valid for an external broker"));
+                    return Err(invalid("this key is only valid for an external broker"));
                 }
                 "bootstrap" => target.bootstrap = Some(value.to_owned()),
                 "pid" => {
                     let pids = value.split('+').map(str::parse).collect::<Result<_, _>>();
-                    target.pids =
-                        pids.map_err(|_| wrong("expected a process ID, or several as 1+2+3"))?;
+                    target.pids = pids.map_err(|_| invalid("expected a process ID, or several as 1+2+3"))?;
                 }
                 "data" => target.data = Some(PathBuf::from(value)),
                 "version" => target.version = Some(value.to_owned()),
-                _ => return Err(wrong(KNOWN_KEYS)),
+                _ => return Err(invalid(KNOWN_KEYS)),
             }
         }
-        let durability = target.file.stands_for_durability(target.fsync);
+        let durability = target.file.durability_value(target.fsync);
         durability.map_err(|why| Failure::usage(format!("target `{text}`: {why}")))?;
         if target.version.is_none() {
-            target.version = target.ask_version()?;
+            target.version = target.detect_version()?;
         }
         Ok(target)
     }
@@ -191,28 +191,28 @@ impl Target {
     }
 
     /// The limits from the command line, falling back to those in the target file.
-    pub(crate) fn limits(&self, said: &Limits) -> Limits {
-        said.over(&self.file.limits)
+    pub(crate) fn limits(&self, overrides: &Limits) -> Limits {
+        overrides.or_defaults(&self.file.limits)
     }
 
     /// Determines the version from the command's output, the jars or the target file.
-    fn ask_version(&self) -> Result<Option<String>, Failure> {
+    fn detect_version(&self) -> Result<Option<String>, Failure> {
         let Some(start) = &self.file.start else { return Ok(self.file.version.clone()) };
         if self.file.version_arguments.is_empty() {
             return Ok(jars::version_in_use(start).or_else(|| self.file.version.clone()));
         }
         let command = process::find_command(start)?;
-        let mut asked = Command::new(&command);
-        asked.args(&self.file.version_arguments);
+        let mut version_command = Command::new(&command);
+        version_command.args(&self.file.version_arguments);
         for variable in start.command_variable.iter().chain(&start.jars_variable) {
-            asked.env_remove(variable);
+            version_command.env_remove(variable);
         }
-        let said = asked.output();
-        let said =
-            said.map_err(|error| Failure::failed(format!("cannot start {}: {error}", command.display())))?;
-        let said = String::from_utf8_lossy(&said.stdout).into_owned();
+        let output = version_command.output();
+        let output = output
+            .map_err(|error| Failure::failed(format!("cannot start {}: {error}", command.display())))?;
+        let output = String::from_utf8_lossy(&output.stdout).into_owned();
         // `name 1.2.3` or `1.2.3`
-        Ok(said
+        Ok(output
             .split_whitespace()
             .find(|word| word.starts_with(|c: char| c.is_ascii_digit()))
             .map(str::to_owned))
@@ -220,8 +220,8 @@ impl Target {
 }
 
 /// Returns the limits of the targets, or an error if they differ.
-pub(crate) fn same_limits(targets: &[Target], said: &Limits) -> Result<Limits, Failure> {
-    let limits: Vec<Limits> = targets.iter().map(|target| target.limits(said)).collect();
+pub(crate) fn same_limits(targets: &[Target], overrides: &Limits) -> Result<Limits, Failure> {
+    let limits: Vec<Limits> = targets.iter().map(|target| target.limits(overrides)).collect();
     match targets.iter().zip(&limits).find(|(_, one)| **one != limits[0]) {
         None => Ok(limits[0].clone()),
         Some((target, _)) => Err(Failure::usage(format!(

@@ -26,12 +26,12 @@ pub(crate) fn parse<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Pr
 /// Locates a validation error: at the value that `keys` lead to, or at the innermost enclosing table if the
 /// value is missing.
 pub(crate) fn problem_of(path: &str, text: &str, keys: &[&str], message: String) -> Problem {
-    let at = DeTable::parse(text).map_or(0, |table| place(&table, keys));
+    let at = DeTable::parse(text).map_or(0, |table| offset_of(&table, keys));
     problem(path, text, at, message)
 }
 
 /// Returns the number of keys in the table that `keys` lead to.
-pub(crate) fn width(text: &str, keys: &[&str]) -> usize {
+pub(crate) fn key_count(text: &str, keys: &[&str]) -> usize {
     let Ok(root) = DeTable::parse(text) else { return 0 };
     let mut table = root.get_ref();
     for key in keys {
@@ -46,14 +46,14 @@ pub(crate) fn width(text: &str, keys: &[&str]) -> usize {
 
 /// Suggests the name closest to a misspelled one. Returns an empty string if none is close.
 pub(crate) fn did_you_mean<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> String {
-    let far = 2 + wrong.len() / 6;
+    let max_distance = 2 + wrong.len() / 6;
     match names.map(|name| (distance(wrong, name), name)).min() {
-        Some((distance, name)) if distance <= far => format!("; did you mean `{name}`?"),
+        Some((distance, name)) if distance <= max_distance => format!("; did you mean `{name}`?"),
         _ => String::new(),
     }
 }
 
-fn place(root: &Spanned<DeTable<'_>>, keys: &[&str]) -> usize {
+fn offset_of(root: &Spanned<DeTable<'_>>, keys: &[&str]) -> usize {
     let (mut table, mut at) = (root.get_ref(), 0);
     for key in keys {
         let Some((name, value)) = table.iter().find(|(name, _)| name.get_ref() == key) else { break };
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_value_is_told_where_its_table_is() {
+    fn missing_value_is_located_at_its_table() {
         let text = "a = 1\n[b]\nc = { d = 2 }\n";
         let check = |keys: &[&str], expected: &str| {
             assert_eq!(problem_of("f", text, keys, "x".into()).to_string(), expected, "{keys:?}");
@@ -118,7 +118,7 @@ mod tests {
         check(&["b", "c", "e"], "f:3:1: x");
         check(&["b", "none"], "f:2:2: x");
         check(&["none"], "f:1:1: x");
-        assert_eq!((width(text, &[]), width(text, &["b", "c"]), width(text, &["a"])), (2, 1, 0));
+        assert_eq!((key_count(text, &[]), key_count(text, &["b", "c"]), key_count(text, &["a"])), (2, 1, 0));
     }
 
     #[test]

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use self::producer::{Producer, Told};
-use crate::broker::{Broker, Usage, Which};
+use self::producer::{Producer, ProducerStats};
+use crate::broker::{Broker, BrokerArgs, Usage};
 use crate::client::admin::{Admin, TopicSet};
 use crate::client::error::ClientError;
 use crate::clock;
 use crate::failure::Failure;
-use crate::heading::Heading;
+use crate::heading::FileHeader;
 use crate::latency::{self, Histogram};
-use crate::machine::{Busy, CpuTimes, Root};
+use crate::machine::{CpuTimes, CpuUtilization, Root};
 use crate::number;
 use crate::number::seconds;
 use crate::result::{Percentiles, TargetFacts};
@@ -35,7 +35,7 @@ mod read_back;
   millstream-bench transactions --bootstrap HOST:9092 --rate 500 --aborts 10")]
 pub(crate) struct Args {
     #[command(flatten)]
-    which: Which,
+    which: BrokerArgs,
     #[command(flatten)]
     load: Load,
     /// How long to measure
@@ -78,8 +78,8 @@ pub(crate) struct Load {
 
 /// The start of the warm-up, and the start and end of the measurement window.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Times {
-    begin_ns: i64,
+pub(crate) struct PhaseTimes {
+    start_ns: i64,
     measured_ns: i64,
     until_ns: i64,
 }
@@ -87,7 +87,7 @@ pub(crate) struct Times {
 #[derive(Serialize)]
 struct Document {
     #[serde(flatten)]
-    heading: Heading,
+    heading: FileHeader,
     target: TargetFacts,
     load: Load,
     /// The length of the measurement window.
@@ -101,20 +101,20 @@ struct Document {
     commit: Percentiles,
     /// Responses that caused a retry, by error name.
     again: BTreeMap<String, u64>,
-    all_cpus: Option<Busy>,
+    all_cpus: Option<CpuUtilization>,
     broker: Option<Usage>,
     /// Why the run is invalid: committed records were missing, or unexpected ones were visible.
     wrong: Option<String>,
 }
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
-    let broker = args.which.ready(args.output.as_deref())?;
-    let heading = Heading::of("transactions", broker.machine.clone());
+    let broker = args.which.start_or_attach(args.output.as_deref())?;
+    let heading = FileHeader::of("transactions", broker.machine.clone());
     let found = measure(args, &broker, heading);
-    let ended = broker.close();
-    let document = match (found, ended) {
+    let exit_reason = broker.close();
+    let document = match (found, exit_reason) {
         (Err(_), Some(why)) => return Err(Failure::failed(why)),
         (found, _) => found?,
     };
@@ -128,58 +128,59 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     }
 }
 
-fn measure(args: &Args, broker: &Broker, heading: Heading) -> Result<Document, Failure> {
+fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document, Failure> {
     let (load, bootstrap) = (&args.load, &broker.facts.bootstrap);
     let failed = |error: ClientError| Failure::failed(format!("transactions: {error}"));
-    let mut admin = Admin::new(bootstrap, PATIENCE);
+    let mut admin = Admin::new(bootstrap, TIMEOUT);
     let run = clock::wall_ms();
     let mut topics = TopicSet { names: vec![format!("transactions-{run}")], partitions: load.partitions };
     if load.consume {
         topics.names.push(format!("transactions-{run}-input"));
     }
-    admin.retry(PATIENCE, |admin| admin.create(&topics, 1, &BTreeMap::new())).map_err(failed)?;
-    admin.wait_for_leaders(&topics, PATIENCE).map_err(failed)?;
+    admin.retry(TIMEOUT, |admin| admin.create(&topics, 1, &BTreeMap::new())).map_err(failed)?;
+    admin.wait_for_leaders(&topics, TIMEOUT).map_err(failed)?;
     if let Some(input) = topics.names.get(1) {
         producer::fill(bootstrap, input, load).map_err(failed)?;
     }
-    let producers = (0..load.producers).map(|number| Producer::introduce(bootstrap, number, &topics, load));
+    let producers = (0..load.producers).map(|number| Producer::init(bootstrap, number, &topics, load));
     let producers = producers.collect::<Result<Vec<_>, _>>().map_err(failed)?;
     let mut meter = broker.meter()?;
     eprintln!(
         "{}; {} s of warm-up, then {} s",
-        number::of(load.producers, "producer"),
+        number::with_noun(load.producers, "producer"),
         args.warm_up,
         args.duration
     );
 
-    let begin_ns = clock::now_ns();
-    let measured_ns = begin_ns + clock::from_seconds(args.warm_up);
-    let times = Times { begin_ns, measured_ns, until_ns: measured_ns + clock::from_seconds(args.duration) };
+    let start_ns = clock::now_ns();
+    let measured_ns = start_ns + clock::from_seconds(args.warm_up);
+    let times =
+        PhaseTimes { start_ns, measured_ns, until_ns: measured_ns + clock::from_seconds(args.duration) };
     let machine = Root::of_this_machine();
-    let (told, all_cpus) = thread::scope(|scope| {
+    let (stats, all_cpus) = thread::scope(|scope| {
         let running: Vec<_> = producers.into_iter().map(|it| scope.spawn(move || it.run(times))).collect();
         wait_until(times.measured_ns);
         let before = CpuTimes::read(&machine);
-        meter.iter_mut().for_each(|meter| meter.watch.measuring());
+        meter.iter_mut().for_each(|meter| meter.watch.start_measuring());
         wait_until(times.until_ns);
-        meter.iter_mut().for_each(|meter| meter.watch.measured());
+        meter.iter_mut().for_each(|meter| meter.watch.stop_measuring());
         let all_cpus = CpuTimes::read(&machine).zip(before).and_then(|(now, before)| now.since(&before));
-        let told = running.into_iter().map(|it| it.join().expect("a producer does not panic"));
-        (told.collect::<Result<Vec<_>, _>>(), all_cpus)
+        let stats = running.into_iter().map(|it| it.join().expect("a producer does not panic"));
+        (stats.collect::<Result<Vec<_>, _>>(), all_cpus)
     });
-    let told = told.map_err(failed)?;
-    let wrong = read_back::check(bootstrap, &topics.names[0], load, &told).map_err(failed)?;
+    let stats = stats.map_err(failed)?;
+    let wrong = read_back::check(bootstrap, &topics.names[0], load, &stats).map_err(failed)?;
     if let Err(error) = admin.delete(&topics) {
         eprintln!("warning: {error}");
     }
-    let sum = |of: fn(&Told) -> u64| told.iter().map(of).sum::<u64>();
-    let merged = |of: fn(&Told) -> &Histogram| {
+    let sum = |of: fn(&ProducerStats) -> u64| stats.iter().map(of).sum::<u64>();
+    let merged = |of: fn(&ProducerStats) -> &Histogram| {
         let mut all = latency::histogram();
-        told.iter().for_each(|it| latency::merge(&mut all, of(it)));
+        stats.iter().for_each(|it| latency::merge(&mut all, of(it)));
         latency::percentiles(&all)
     };
     let mut again = BTreeMap::new();
-    for (error, count) in told.iter().flat_map(|it| &it.again) {
+    for (error, count) in stats.iter().flat_map(|it| &it.retries) {
         *again.entry((*error).to_owned()).or_default() += count;
     }
     let (committed, aborted) = (sum(|it| it.committed), sum(|it| it.aborted));
@@ -195,20 +196,20 @@ fn measure(args: &Args, broker: &Broker, heading: Heading) -> Result<Document, F
         commit: merged(|it| &it.commit),
         again,
         all_cpus,
-        broker: meter.and_then(|meter| meter.end(committed + aborted)),
+        broker: meter.and_then(|meter| meter.finish(committed + aborted)),
         wrong,
     })
 }
 
 /// Sleeps until `ns`, or until a stop is requested.
 fn wait_until(ns: i64) {
-    const LOOK_UP_NS: i64 = 100 * clock::NS_PER_MS;
-    while !stop::was_told() {
+    const POLL_INTERVAL_NS: i64 = 100 * clock::NS_PER_MS;
+    while !stop::is_requested() {
         let left_ns = ns - clock::now_ns();
         if left_ns <= 0 {
             return;
         }
-        thread::sleep(Duration::from_nanos(left_ns.min(LOOK_UP_NS) as u64));
+        thread::sleep(Duration::from_nanos(left_ns.min(POLL_INTERVAL_NS) as u64));
     }
 }
 
@@ -218,10 +219,10 @@ fn markdown(it: &Document) -> String {
     let mut text = format!(
         "## transactions: {}, {} of {} of {} bytes{consume}, {}\n\n| | | |\n|--|--|--:|\n",
         it.target.title(),
-        number::of(load.producers, "producer"),
-        number::of(load.records, "record"),
+        number::with_noun(load.producers, "producer"),
+        number::with_noun(load.records, "record"),
         load.size,
-        number::of(load.partitions, "partition")
+        number::with_noun(load.partitions, "partition")
     );
     let mut row = |name: &str, unit: &str, value: f64| {
         let _ = writeln!(text, "| {name} | {unit} | {} |", number::plain(value));
@@ -244,9 +245,9 @@ fn markdown(it: &Document) -> String {
     for (error, count) in &it.again {
         row(&format!("retried: {error}"), "responses", *count as f64);
     }
-    let said =
-        it.wrong.as_ref().map_or("Verified: every committed record was read exactly once, and no other record.".to_owned(), |why| {
-            format!("Invalid run: {why}.")
-        });
-    text + "\n" + &said + "\n"
+    let verdict = it.wrong.as_ref().map_or(
+        "Verified: every committed record was read exactly once, and no other record.".to_owned(),
+        |why| format!("Invalid run: {why}."),
+    );
+    text + "\n" + &verdict + "\n"
 }

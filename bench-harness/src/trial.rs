@@ -3,15 +3,15 @@
 
 use std::path::PathBuf;
 
-use crate::cost::Watch;
+use crate::cost::ProcessMonitor;
 use crate::failure::Failure;
-use crate::live::Live;
+use crate::live::Progress;
 use crate::load::{self, Client, Observer};
 use crate::number::seconds;
 use crate::result::{Outcome, RunResult, Second, TargetFacts};
-use crate::session::{Grounds, Session};
+use crate::session::{Session, SessionArgs};
 use crate::stop::{self, Stop};
-use crate::target::{Limits, Running, Target};
+use crate::target::{Limits, RunningBroker, Target};
 use crate::workload::{self, Workload};
 
 /// Arguments shared by the commands that run a workload on targets.
@@ -37,18 +37,18 @@ pub(crate) struct Options {
     #[arg(long, value_enum, default_value = "own")]
     pub(crate) client: Client,
     #[command(flatten)]
-    pub(crate) grounds: Grounds,
+    pub(crate) grounds: SessionArgs,
 }
 
 /// A function that runs a workload against a ready broker. Tests substitute their own.
-pub(crate) type Load<'l> = dyn FnMut(&Workload, &TargetFacts, &Stop, &mut dyn Observer) -> Loaded + 'l;
+pub(crate) type LoadFn<'l> = dyn FnMut(&Workload, &TargetFacts, &Stop, &mut dyn Observer) -> LoadResult + 'l;
 
-pub(crate) type Loaded = Result<RunResult, String>;
+pub(crate) type LoadResult = Result<RunResult, String>;
 
 /// Returns the real load generator, configured by `options`.
 pub(crate) fn generator(
     options: &Options,
-) -> impl FnMut(&Workload, &TargetFacts, &Stop, &mut dyn Observer) -> Loaded + use<> {
+) -> impl FnMut(&Workload, &TargetFacts, &Stop, &mut dyn Observer) -> LoadResult + use<> {
     let (threads, spin, client) = (options.threads, options.spin, options.client);
     move |workload, facts, stop, observer| {
         let options = load::Options {
@@ -108,7 +108,7 @@ impl Session {
         limits: &Limits,
         workload: &Workload,
         name: &str,
-        load: &mut Load<'_>,
+        load: &mut LoadFn<'_>,
     ) -> Trial {
         let mut configured = workload.clone();
         configured.topics.config.extend(target.topic_config.clone());
@@ -117,33 +117,33 @@ impl Session {
             Err(failure) => return Trial { file: None, result: None, trouble: Some(failure.to_string()) },
         };
         let pids = running.pids();
-        let watch = (!pids.is_empty()).then(|| Watch::begin(&pids, running.folder()));
-        let mut shown = Live::new(workload, &target.label);
+        let watch = (!pids.is_empty()).then(|| ProcessMonitor::start(&pids, running.directory()));
+        let mut progress = Progress::new(workload, &target.label);
         let stop = Stop::default();
-        let mut watching = Watching { watch, shown: &mut shown, stop: stop.clone() };
-        let loaded = load(&configured, running.facts(), &stop, &mut watching);
-        let watch = watching.watch;
-        let ended = running.ended();
-        if let Some(why) = &ended {
-            eprintln!("{why}{}", running.last_words());
+        let mut observer = MonitoringObserver { watch, progress: &mut progress, stop: stop.clone() };
+        let loaded = load(&configured, running.facts(), &stop, &mut observer);
+        let watch = observer.watch;
+        let exit_reason = running.exit_reason();
+        if let Some(why) = &exit_reason {
+            eprintln!("{why}{}", running.log_tail());
         }
         let (mut result, mut trouble) = match loaded {
-            Ok(result) => (Some(result), ended.clone()),
-            Err(why) => (None, Some(ended.clone().unwrap_or(why))),
+            Ok(result) => (Some(result), exit_reason.clone()),
+            Err(why) => (None, Some(exit_reason.clone().unwrap_or(why))),
         };
         if let Some(result) = &mut result {
-            result.broker = watch.and_then(|watch| watch.end(&result.records));
+            result.broker = watch.and_then(|watch| watch.finish(&result.records));
             // Omit the target's own topic settings, so that its runs stay comparable with those of other
             // targets.
             result.workload.topics.config.clone_from(&workload.topics.config);
             result.target = running.facts().clone();
             result.machine = self.machine().clone();
             result.command = std::env::args().collect();
-            if let Some(why) = ended.clone() {
+            if let Some(why) = exit_reason.clone() {
                 result.outcome = Outcome::Incomplete { why };
             }
         }
-        if target.run_in_s.is_some() && ended.is_none() {
+        if target.run_in_s.is_some() && exit_reason.is_none() {
             self.keep(running);
         } else if let Err(failure) = running.stop() {
             eprintln!("warning: {failure}");
@@ -151,7 +151,7 @@ impl Session {
         let file = result.as_ref().map(|result| self.write(&format!("{name}.json"), result));
         let file =
             file.and_then(|written| written.map_err(|failure| trouble = Some(failure.to_string())).ok());
-        let trouble = trouble.or_else(|| result.as_ref().and_then(what_is_wrong));
+        let trouble = trouble.or_else(|| result.as_ref().and_then(invalid_reason));
         Trial { file, result, trouble }
     }
 
@@ -162,8 +162,8 @@ impl Session {
         limits: &Limits,
         workload: &Workload,
         name: &str,
-        load: &mut Load<'_>,
-    ) -> Result<Running, Failure> {
+        load: &mut LoadFn<'_>,
+    ) -> Result<RunningBroker, Failure> {
         let Some(mut left_s) = target.run_in_s else { return self.start(target, limits, name) };
         if let Some(running) = self.take_kept(target) {
             self.settle();
@@ -172,9 +172,9 @@ impl Session {
         let running = self.start(target, limits, name)?;
         // Warm up with complete runs, so that the disk holds at most one run's data and a JVM has also
         // compiled topic and client churn.
-        while left_s > 0.0 && !stop::was_told() {
-            let mut shown = Live::new(workload, &format!("{}, warming up (run-in)", target.label));
-            load(workload, running.facts(), &Stop::default(), &mut shown).map_err(Failure::failed)?;
+        while left_s > 0.0 && !stop::is_requested() {
+            let mut progress = Progress::new(workload, &format!("{}, warming up (run-in)", target.label));
+            load(workload, running.facts(), &Stop::default(), &mut progress).map_err(Failure::failed)?;
             left_s -= (workload.warm_up_s + workload.duration_s).max(1.0);
         }
         self.settle();
@@ -183,7 +183,7 @@ impl Session {
 }
 
 /// Returns the reason if a result is invalid.
-pub(crate) fn what_is_wrong(result: &RunResult) -> Option<String> {
+pub(crate) fn invalid_reason(result: &RunResult) -> Option<String> {
     let records = &result.records;
     match &result.outcome {
         Outcome::Invalid { why } => Some(format!("invalid: {why}")),
@@ -196,31 +196,31 @@ pub(crate) fn what_is_wrong(result: &RunResult) -> Option<String> {
 
 /// An observer that forwards to the progress display, marks the measurement window for the process monitor,
 /// and stops the load if the broker exits.
-pub(crate) struct Watching<'o> {
-    pub(crate) watch: Option<Watch>,
-    pub(crate) shown: &'o mut dyn Observer,
+pub(crate) struct MonitoringObserver<'o> {
+    pub(crate) watch: Option<ProcessMonitor>,
+    pub(crate) progress: &'o mut dyn Observer,
     pub(crate) stop: Stop,
 }
 
-impl Observer for Watching<'_> {
+impl Observer for MonitoringObserver<'_> {
     fn measuring(&mut self) {
         if let Some(watch) = &mut self.watch {
-            watch.measuring();
+            watch.start_measuring();
         }
-        self.shown.measuring();
+        self.progress.measuring();
     }
 
     fn second(&mut self, second: &Second) {
-        if self.watch.as_ref().is_some_and(Watch::is_over) {
+        if self.watch.as_ref().is_some_and(ProcessMonitor::has_exited) {
             self.stop.set();
         }
-        self.shown.second(second);
+        self.progress.second(second);
     }
 
     fn measured(&mut self) {
         if let Some(watch) = &mut self.watch {
-            watch.measured();
+            watch.stop_measuring();
         }
-        self.shown.measured();
+        self.progress.measured();
     }
 }

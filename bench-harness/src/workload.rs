@@ -128,7 +128,7 @@ pub(crate) struct Consume {
     /// The number of groups, which consumers join round-robin. Each group reads all records.
     pub(crate) groups: u32,
     pub(crate) commit_interval_ms: f64,
-    pub(crate) from: From,
+    pub(crate) from: StartPosition,
     /// Records written at maximum rate before the measurement, for consumers to catch up with. They are
     /// accounted for, but their latency is not recorded.
     pub(crate) backlog_records: u64,
@@ -141,7 +141,7 @@ pub(crate) struct Consume {
 /// Where consumers start reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum From {
+pub(crate) enum StartPosition {
     /// Consumers tail the log from the start of the load.
     End,
     /// Consumers read the existing records, concurrently with the load.
@@ -184,7 +184,7 @@ impl Default for Consume {
             group: None,
             groups: 1,
             commit_interval_ms: 5_000.0,
-            from: From::End,
+            from: StartPosition::End,
             backlog_records: 0,
             cold: false,
             min_bytes: 1,

@@ -13,19 +13,19 @@ fn bench(arguments: &[&str]) -> (i32, String, String) {
     (output.status.code().unwrap(), text(&output.stdout), text(&output.stderr))
 }
 
-struct Folder(PathBuf);
+struct TempDir(PathBuf);
 
-impl Folder {
+impl TempDir {
     fn new(name: &str, files: &[(&str, &str)]) -> Self {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&folder);
-        fs::create_dir_all(&folder).unwrap();
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
+        let _ = fs::remove_dir_all(&directory);
+        fs::create_dir_all(&directory).unwrap();
         for (path, text) in files {
-            let path = folder.join(path);
+            let path = directory.join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        Self(folder)
+        Self(directory)
     }
 
     fn at(&self, path: &str) -> String {
@@ -33,7 +33,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -53,28 +53,28 @@ fn workloads_are_listed_and_printed() {
 }
 
 #[test]
-fn a_report_of_nothing_is_refused() {
-    let folder = Folder::new("nothing", &[("a.json", "{"), ("b.txt", "")]);
+fn report_without_usable_results_is_rejected() {
+    let directory = TempDir::new("nothing", &[("a.json", "{"), ("b.txt", "")]);
     let check = |arguments: &[&str], expected: &str| {
         let (code, _, err) = bench(arguments);
         assert!(code == 2 && err.contains(expected), "{arguments:?}: {code}: {err}");
     };
-    check(&["report", &folder.at("a.json"), "-o", &folder.at("r.html")], "skipped");
+    check(&["report", &directory.at("a.json"), "-o", &directory.at("r.html")], "skipped");
     check(
-        &["report", &folder.at(""), "-o", &folder.at("r.html")],
+        &["report", &directory.at(""), "-o", &directory.at("r.html")],
         "none of the files is the result of a run",
     );
     check(
-        &["report", &folder.at("a.json"), "-o", &folder.at("r.pdf")],
+        &["report", &directory.at("a.json"), "-o", &directory.at("r.pdf")],
         "must end in .html, .md, .csv or .svg",
     );
-    check(&["report", &folder.at("c.json"), "-o", &folder.at("r.html")], "c.json: No such file");
-    check(&["report", "-o", &folder.at("r.html")], "required");
-    assert!(!folder.0.join("r.html").exists());
+    check(&["report", &directory.at("c.json"), "-o", &directory.at("r.html")], "c.json: No such file");
+    check(&["report", "-o", &directory.at("r.html")], "required");
+    assert!(!directory.0.join("r.html").exists());
 }
 
 #[test]
-fn a_load_of_groups_is_put_on_one_broker_and_not_on_two() {
+fn groups_requires_exactly_one_broker() {
     let check = |arguments: &[&str], expected: &str| {
         let (code, _, err) = bench(&[&["groups"], arguments].concat());
         assert!(code == 2 && err.contains(expected), "{arguments:?}: {code}: {err}");
@@ -89,27 +89,28 @@ fn a_load_of_groups_is_put_on_one_broker_and_not_on_two() {
 }
 
 #[test]
-fn a_workload_of_the_openmessaging_benchmark_becomes_one_of_ours() {
+fn import_omb_converts_a_workload() {
     let yaml = "name: x\ntopics: 1\npartitionsPerTopic: 4\nmessageSize: 100\nsubscriptionsPerTopic: 1\n\
                 producersPerTopic: 1\nproducerRate: 500\ntestDurationMinutes: 1\n";
     let bad = yaml.replace("topics: 1", "topics: 0");
-    let folder = Folder::new("omb", &[("w.yaml", yaml), ("bad.yaml", &bad), ("odd.yaml", "name:\n  x: 1\n")]);
-    let (code, out, err) = bench(&["import-omb", &folder.at("w.yaml")]);
+    let directory =
+        TempDir::new("omb", &[("w.yaml", yaml), ("bad.yaml", &bad), ("odd.yaml", "name:\n  x: 1\n")]);
+    let (code, out, err) = bench(&["import-omb", &directory.at("w.yaml")]);
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("rate = 500.0") && out.contains("partitions = 4"), "{out}");
     assert!(err.contains("note: no --driver"), "{err}");
-    let written = folder.at("w.toml");
-    let (code, out, _) = bench(&["import-omb", &folder.at("w.yaml"), "--output", &written]);
+    let written = directory.at("w.toml");
+    let (code, out, _) = bench(&["import-omb", &directory.at("w.yaml"), "--output", &written]);
     assert!(code == 0 && out.is_empty() && fs::read_to_string(&written).unwrap().contains("rate = 500.0"));
-    let (code, _, err) = bench(&["import-omb", &folder.at("bad.yaml")]);
+    let (code, _, err) = bench(&["import-omb", &directory.at("bad.yaml")]);
     assert!(code == 2 && err.contains("topics.count: at least one topic"), "{err}");
-    let (code, _, err) = bench(&["import-omb", &folder.at("odd.yaml")]);
+    let (code, _, err) = bench(&["import-omb", &directory.at("odd.yaml")]);
     assert!(code == 2 && err.contains("odd.yaml:2:1: "), "{err}");
 }
 
 #[test]
-fn the_doctor_fails_on_what_is_bad_only() {
-    let folder = Folder::new(
+fn doctor_fails_only_on_bad_findings() {
+    let directory = TempDir::new(
         "doctor",
         &[
             ("calm/proc/stat", "cpu  1 0 0 9 0 0 0 0\n"),
@@ -117,9 +118,9 @@ fn the_doctor_fails_on_what_is_bad_only() {
             ("slow/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor", "powersave\n"),
         ],
     );
-    let (code, out, err) = bench(&["doctor", "--root", &folder.at("calm")]);
+    let (code, out, err) = bench(&["doctor", "--root", &directory.at("calm")]);
     assert_eq!(code, 0, "{out}{err}");
-    let (code, out, err) = bench(&["doctor", "--root", &folder.at("slow")]);
+    let (code, out, err) = bench(&["doctor", "--root", &directory.at("slow")]);
     assert_eq!(code, 1, "{out}{err}");
     assert!(
         out.contains("BAD       governor") && out.contains("cpupower frequency-set -g performance"),

@@ -27,63 +27,64 @@ const NARROW: usize = 500;
 const SCREEN_HEIGHT: f64 = 800.0;
 
 #[test]
-fn the_page_is_whole_in_a_browser_in_light_and_dark() {
-    let Some(browser) = browser_or_excuse() else { return };
-    let folder = Folder::new("page");
-    let page = make_page(&folder.0);
+fn page_renders_in_light_and_dark_mode() {
+    let Some(browser) = browser_or_skip() else { return };
+    let directory = TempDir::new("page");
+    let page = make_page(&directory.0);
     let probed = with_probe(&page);
     for (scheme, width) in [("light", WIDTH), ("dark", WIDTH), ("light", NARROW)] {
-        let found = probe(&browser, &probed, scheme, width, &folder.0);
+        let found = probe(&browser, &probed, scheme, width, &directory.0);
         check_probe(&found, scheme);
     }
     for scheme in ["light", "dark"] {
-        let picture = screenshot(&browser, &page, scheme, &folder.0);
+        let picture = screenshot(&browser, &page, scheme, &directory.0);
         check_picture(&picture, scheme);
     }
 }
 
 #[test]
-fn the_answer_of_the_published_comparison_needs_no_scrolling() {
-    let Some(browser) = browser_or_excuse() else { return };
-    let folder = Folder::new("overview");
+fn published_overview_needs_no_scrolling() {
+    let Some(browser) = browser_or_skip() else { return };
+    let directory = TempDir::new("overview");
     let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
     let page =
-        report(&["paced", "small", "durable", "lagging", "sweep"].map(|it| results.join(it)), &folder.0);
-    let found = probe(&browser, &with_probe(&page), "light", WIDTH, &folder.0);
+        report(&["paced", "small", "durable", "lagging", "sweep"].map(|it| results.join(it)), &directory.0);
+    let found = probe(&browser, &with_probe(&page), "light", WIDTH, &directory.0);
     assert_eq!(found["overview"]["is_clipped"], false);
     assert!(found["overview"]["bottom"].as_f64().unwrap() < SCREEN_HEIGHT, "{}", found["overview"]);
 }
 
 /// Builds a report from three rounds of two targets plus one invalid run, a sweep whose highest rate one
 /// target does not sustain, and `groups` results.
-fn make_page(folder: &Path) -> PathBuf {
+fn make_page(directory: &Path) -> PathBuf {
     let late = || json!({"kind": "invalid", "why": "the generator was late"});
     let valid = || json!({"kind": "valid"});
     for round in 0..3_u64 {
-        let at = |target| Place {
+        let at = |target| RunSpec {
             file: format!("rounds-{target}-{round}.json"),
             target,
             workload: "x",
             rate: 500.0,
         };
-        write_result(folder, &at("millstream"), 100 + 3 * round, valid());
-        write_result(folder, &at("kafka"), 450 + 10 * round, valid());
+        write_result(directory, &at("millstream"), 100 + 3 * round, valid());
+        write_result(directory, &at("kafka"), 450 + 10 * round, valid());
     }
-    let place = Place { file: "rounds-kafka-late.json".into(), target: "kafka", workload: "x", rate: 500.0 };
-    write_result(folder, &place, 90_000, late());
+    let spec = RunSpec { file: "rounds-kafka-late.json".into(), target: "kafka", workload: "x", rate: 500.0 };
+    write_result(directory, &spec, 90_000, late());
     for (step, rate) in [(100, 1000.0), (200, 2000.0), (4000, 3000.0)] {
-        let at = |target| Place { file: format!("sweep-{target}-{rate}.json"), target, workload: "y", rate };
-        write_result(folder, &at("millstream"), step, valid());
-        write_result(folder, &at("kafka"), step * 3, if rate < 3000.0 { valid() } else { late() });
+        let at =
+            |target| RunSpec { file: format!("sweep-{target}-{rate}.json"), target, workload: "y", rate };
+        write_result(directory, &at("millstream"), step, valid());
+        write_result(directory, &at("kafka"), step * 3, if rate < 3000.0 { valid() } else { late() });
     }
     for target in ["millstream", "kafka"] {
-        write_groups(folder, target);
+        write_groups(directory, target);
     }
-    report(&[folder.to_owned()], folder)
+    report(&[directory.to_owned()], directory)
 }
 
-fn report(results: &[PathBuf], folder: &Path) -> PathBuf {
-    let page = folder.join("report.html");
+fn report(results: &[PathBuf], directory: &Path) -> PathBuf {
+    let page = directory.join("report.html");
     let output = Command::new(env!("CARGO_BIN_EXE_millstream-bench"))
         .arg("report")
         .args(results)
@@ -95,14 +96,14 @@ fn report(results: &[PathBuf], folder: &Path) -> PathBuf {
     page
 }
 
-struct Place {
+struct RunSpec {
     file: String,
     target: &'static str,
     workload: &'static str,
     rate: f64,
 }
 
-fn write_result(folder: &Path, place: &Place, step_ns: u64, outcome: Value) {
+fn write_result(directory: &Path, spec: &RunSpec, step_ns: u64, outcome: Value) {
     let ack = percentiles(step_ns);
     let seconds: Vec<Value> = (0..SECONDS)
         .map(|at| {
@@ -117,15 +118,15 @@ fn write_result(folder: &Path, place: &Place, step_ns: u64, outcome: Value) {
         .collect();
     let result = json!({
         "format": 1, "harness": "0", "command": ["millstream-bench", "run", "x"], "began_ms": 1_700_000_000_000_i64,
-        "outcome": outcome, "target": {"name": place.target, "bootstrap": "h:1", "version": "1", "fsync": "every-ack"},
+        "outcome": outcome, "target": {"name": spec.target, "bootstrap": "h:1", "version": "1", "fsync": "every-ack"},
         "workload": {
-            "name": place.workload, "about": "For this test.", "duration_s": SECONDS as f64, "topics": {}, "records": {},
-            "produce": {"rate": place.rate}, "consume": {},
+            "name": spec.workload, "about": "For this test.", "duration_s": SECONDS as f64, "topics": {}, "records": {},
+            "produce": {"rate": spec.rate}, "consume": {},
         },
         "machine": {"kernel": "6.12", "cpu": {"model": "A CPU", "logical": 8, "cores": 8}},
         "records": {
             "sent": RECORDS, "acked": RECORDS, "failed": 0, "delivered": RECORDS, "lost": 0, "duplicated": 0,
-            "reordered": 0, "corrupted": 0, "acked_per_s": place.rate, "acked_mib_per_s": 0.5, "delivered_per_s": 500.0,
+            "reordered": 0, "corrupted": 0, "acked_per_s": spec.rate, "acked_mib_per_s": 0.5, "delivered_per_s": 500.0,
         },
         "latency": {"ack": ack, "end_to_end": percentiles(step_ns * 2)},
         "seconds": seconds,
@@ -136,10 +137,10 @@ fn write_result(folder: &Path, place: &Place, step_ns: u64, outcome: Value) {
             "device_written_bytes": null, "write_amplification": null,
         },
     });
-    fs::write(folder.join(&place.file), result.to_string()).unwrap();
+    fs::write(directory.join(&spec.file), result.to_string()).unwrap();
 }
 
-fn write_groups(folder: &Path, target: &str) {
+fn write_groups(directory: &Path, target: &str) {
     let document = json!({
         "format": 1, "kind": "groups", "harness": "0", "command": ["millstream-bench", "groups", "steady"],
         "began_ms": 1_700_000_000_000_i64, "machine": {"kernel": "6.12", "cpu": {"model": "A CPU", "logical": 8, "cores": 8}},
@@ -155,7 +156,7 @@ fn write_groups(folder: &Path, target: &str) {
             "device_written_bytes": null, "write_amplification": null,
         },
     });
-    fs::write(folder.join(format!("groups-{target}.json")), document.to_string()).unwrap();
+    fs::write(directory.join(format!("groups-{target}.json")), document.to_string()).unwrap();
 }
 
 fn percentiles(step_ns: u64) -> Value {
@@ -235,8 +236,8 @@ fn check_probe(found: &Value, scheme: &str) {
     assert_eq!(found["parts"], json!(["x", "y", "Groups without records: steady"]));
 }
 
-fn probe(browser: &Path, page: &Path, scheme: &str, width: usize, folder: &Path) -> Value {
-    let output = run(browser, scheme, width, folder, &["--dump-dom".into()], page);
+fn probe(browser: &Path, page: &Path, scheme: &str, width: usize, directory: &Path) -> Value {
+    let output = run(browser, scheme, width, directory, &["--dump-dom".into()], page);
     let text = String::from_utf8_lossy(&output.stdout);
     let found = text.split_once("FOUND").and_then(|(_, rest)| rest.split_once("END"));
     // The script's source precedes its output in the DOM, so use the last match.
@@ -245,9 +246,9 @@ fn probe(browser: &Path, page: &Path, scheme: &str, width: usize, folder: &Path)
     serde_json::from_slice(&STANDARD.decode(found).unwrap()).unwrap()
 }
 
-fn screenshot(browser: &Path, page: &Path, scheme: &str, folder: &Path) -> Picture {
-    let file = folder.join(format!("{scheme}.png"));
-    run(browser, scheme, WIDTH, folder, &[format!("--screenshot={}", file.display())], page);
+fn screenshot(browser: &Path, page: &Path, scheme: &str, directory: &Path) -> Picture {
+    let file = directory.join(format!("{scheme}.png"));
+    run(browser, scheme, WIDTH, directory, &[format!("--screenshot={}", file.display())], page);
     if let Ok(keep) = std::env::var("BENCH_SCREENSHOTS") {
         fs::create_dir_all(&keep).unwrap();
         fs::copy(&file, Path::new(&keep).join(format!("report-{scheme}.png"))).unwrap();
@@ -256,7 +257,7 @@ fn screenshot(browser: &Path, page: &Path, scheme: &str, folder: &Path) -> Pictu
     Picture::read(&fs::read(&file).unwrap())
 }
 
-fn run(browser: &Path, scheme: &str, width: usize, folder: &Path, more: &[String], page: &Path) -> Output {
+fn run(browser: &Path, scheme: &str, width: usize, directory: &Path, more: &[String], page: &Path) -> Output {
     let preferred = if scheme == "dark" { 0 } else { 1 };
     let output = Command::new(browser)
         .args([
@@ -269,19 +270,19 @@ fn run(browser: &Path, scheme: &str, width: usize, folder: &Path, more: &[String
         .args(["--no-first-run", "--disable-extensions", "--enable-logging=stderr", "--log-level=0"])
         .arg(format!("--blink-settings=preferredColorScheme={preferred}"))
         .arg(format!("--window-size={width},{HEIGHT}"))
-        .arg(format!("--user-data-dir={}", folder.join("profile").display()))
+        .arg(format!("--user-data-dir={}", directory.join("profile").display()))
         .args(more)
         .arg(format!("file://{}", page.display()))
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let stderr = String::from_utf8_lossy(&output.stderr);
-    let said: Vec<&str> = stderr.lines().filter(|line| line.contains("CONSOLE")).collect();
-    assert_eq!(said, [""; 0], "unexpected console output");
+    let console: Vec<&str> = stderr.lines().filter(|line| line.contains("CONSOLE")).collect();
+    assert_eq!(console, [""; 0], "unexpected console output");
     output
 }
 
-fn browser_or_excuse() -> Option<PathBuf> {
+fn browser_or_skip() -> Option<PathBuf> {
     let browser = browser();
     if browser.is_none() {
         let why = "no Chromium on this machine; BENCH_BROWSER names one";
@@ -296,9 +297,9 @@ fn browser() -> Option<PathBuf> {
         return Some(path.into());
     }
     let names = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome"];
-    let folders = std::env::var_os("PATH").unwrap_or_default();
-    let in_path = std::env::split_paths(&folders)
-        .flat_map(|folder| names.map(|name| folder.join(name)))
+    let directories = std::env::var_os("PATH").unwrap_or_default();
+    let in_path = std::env::split_paths(&directories)
+        .flat_map(|directory| names.map(|name| directory.join(name)))
         .find(|path| path.is_file());
     in_path.or_else(|| {
         let cache = PathBuf::from(std::env::var_os("HOME")?).join(".cache/ms-playwright");
@@ -311,10 +312,10 @@ fn browser() -> Option<PathBuf> {
 
 fn check_picture(picture: &Picture, scheme: &str) {
     assert_eq!((picture.width, picture.height), (WIDTH, HEIGHT));
-    let mut colours: Vec<[u8; 3]> = picture.pixels.clone();
-    colours.sort_unstable();
-    colours.dedup();
-    assert!(colours.len() > 100, "{scheme}: {} colours", colours.len());
+    let mut colors: Vec<[u8; 3]> = picture.pixels.clone();
+    colors.sort_unstable();
+    colors.dedup();
+    assert!(colors.len() > 100, "{scheme}: {} colours", colors.len());
     let sum: u64 = picture.pixels.iter().flatten().map(|it| u64::from(*it)).sum();
     let brightness = sum as f64 / (picture.pixels.len() * 3 * 255) as f64;
     let is_right = if scheme == "dark" { brightness < 0.3 } else { brightness > 0.8 };
@@ -344,16 +345,16 @@ impl Picture {
             (8, 6, 0) => 4,
             other => panic!("a PNG of another kind: {other:?}"),
         };
-        let mut packed = Vec::new();
+        let mut compressed = Vec::new();
         let mut at = 8;
         while at + 8 <= bytes.len() {
             if &bytes[at + 4..at + 8] == b"IDAT" {
-                packed.extend_from_slice(&bytes[at + 8..at + 8 + number(at)]);
+                compressed.extend_from_slice(&bytes[at + 8..at + 8 + number(at)]);
             }
             at += 12 + number(at);
         }
         let mut raw = Vec::new();
-        flate2::read::ZlibDecoder::new(packed.as_slice()).read_to_end(&mut raw).unwrap();
+        flate2::read::ZlibDecoder::new(compressed.as_slice()).read_to_end(&mut raw).unwrap();
         let mut before = vec![0; width * step];
         let mut pixels = Vec::with_capacity(width * height);
         for line in raw.chunks_exact(1 + width * step) {
@@ -395,18 +396,18 @@ fn unfiltered(filter: u8, line: &[u8], above: &[u8], step: usize) -> Vec<u8> {
 }
 
 /// A temporary directory, removed on drop.
-struct Folder(PathBuf);
+struct TempDir(PathBuf);
 
-impl Folder {
+impl TempDir {
     fn new(name: &str) -> Self {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&folder);
-        fs::create_dir_all(&folder).unwrap();
-        Self(folder)
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
+        let _ = fs::remove_dir_all(&directory);
+        fs::create_dir_all(&directory).unwrap();
+        Self(directory)
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

@@ -14,7 +14,7 @@ use hdrhistogram::serialization::Deserializer;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use broker::{Behaviour, FakeBroker};
+use broker::{Behavior, FakeBroker};
 
 #[path = "truth/broker.rs"]
 mod broker;
@@ -29,10 +29,10 @@ struct Run {
     result: Value,
 }
 
-fn folder(name: &str) -> PathBuf {
-    let folder = std::env::temp_dir().join(format!("millstream-bench-{}-{name}", std::process::id()));
-    fs::create_dir_all(&folder).unwrap();
-    folder
+fn directory(name: &str) -> PathBuf {
+    let directory = std::env::temp_dir().join(format!("millstream-bench-{}-{name}", std::process::id()));
+    fs::create_dir_all(&directory).unwrap();
+    directory
 }
 
 fn run(name: &str, bootstrap: &str, workload: &str, arguments: &[&str]) -> Run {
@@ -41,8 +41,8 @@ fn run(name: &str, bootstrap: &str, workload: &str, arguments: &[&str]) -> Run {
 
 /// Runs a workload, and calls `act` with the harness's process ID while it runs.
 fn run_and(name: &str, bootstrap: &str, workload: &str, arguments: &[&str], act: impl FnOnce(Pid)) -> Run {
-    let folder = folder(name);
-    let (workload_file, result_file) = (folder.join("workload.toml"), folder.join("result.json"));
+    let directory = directory(name);
+    let (workload_file, result_file) = (directory.join("workload.toml"), directory.join("result.json"));
     fs::write(&workload_file, format!("name = \"{name}\"\n{workload}")).unwrap();
     let child = Command::new(env!("CARGO_BIN_EXE_millstream-bench"))
         .arg("run")
@@ -57,7 +57,7 @@ fn run_and(name: &str, bootstrap: &str, workload: &str, arguments: &[&str], act:
     act(Pid::from_child(&child));
     let output = child.wait_with_output().unwrap();
     let result = fs::read(&result_file).map_or(Value::Null, |text| serde_json::from_slice(&text).unwrap());
-    fs::remove_dir_all(&folder).unwrap();
+    fs::remove_dir_all(&directory).unwrap();
     Run { output, result }
 }
 
@@ -75,12 +75,12 @@ impl Run {
     }
 
     fn is_valid(&self) -> Result<(), String> {
-        self.expect_sound();
+        self.assert_no_record_faults();
         if self.outcome() == "valid" { Ok(()) } else { Err(self.result["outcome"].to_string()) }
     }
 
     /// Asserts that no record failed or was lost or corrupt. Generator lag on a busy host is tolerated.
-    fn expect_sound(&self) {
+    fn assert_no_record_faults(&self) {
         let why = self.result["outcome"]["why"].as_str().unwrap_or("the load generator");
         assert!(why.split("; ").all(|why| why.starts_with("the load generator")), "{why}");
         assert_eq!(self.count("sent"), self.count("acked"));
@@ -113,18 +113,18 @@ fn quantile(values: &[i64], quantile: f64) -> i64 {
 
 /// Runs a timing-sensitive check alone and with retries. A busy host causes occasional failures, but a wrong
 /// harness always fails.
-fn in_a_quiet_moment(measure: impl Fn() -> Result<(), String>) {
+fn run_exclusively(measure: impl Fn() -> Result<(), String>) {
     let _machine = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
-    try_again(measure);
+    retry(measure);
 }
 
-fn try_again(measure: impl Fn() -> Result<(), String>) {
+fn retry(measure: impl Fn() -> Result<(), String>) {
     const TRIES: usize = 4;
     let failures: Vec<String> = (0..TRIES).map_while(|_| measure().err()).collect();
     assert!(failures.len() < TRIES, "{failures:?}");
 }
 
-fn unless(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
+fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
@@ -138,15 +138,18 @@ fn percentiles_are_those_that_were_injected() {
         delays.iter().flat_map(|(count, ms)| vec![Duration::from_millis(*ms); *count]).collect();
     let workload = "duration_s = 3\nwarm_up_s = 2.5\n[topics]\npartitions = 4\n[records]\nbytes = 100\n\
                     [produce]\nproducers = 100\nrate = 1000\nin_flight = 1000\n[consume]\nconsumers = 1\n";
-    in_a_quiet_moment(|| {
-        let broker =
-            FakeBroker::start(Behaviour { delays: delays.clone(), notes: true, ..Default::default() });
+    run_exclusively(|| {
+        let broker = FakeBroker::start(Behavior {
+            delays: delays.clone(),
+            records_latency: true,
+            ..Default::default()
+        });
         let run = run("percentiles", &broker.address.to_string(), workload, &["--threads", "1"]);
-        run.expect_sound();
+        run.assert_no_record_faults();
         // Only acknowledgement latencies are compared with the broker's, so reader lag is tolerated.
         let why = run.result["outcome"]["why"].as_str().unwrap_or_default();
         let is_on_time = why.split("; ").all(|why| why.is_empty() || why.contains("in reading"));
-        unless(is_on_time, || why.to_owned())?;
+        ensure(is_on_time, || why.to_owned())?;
         assert_eq!(run.result["latency"]["ack"]["count"], 3_000);
         let truth = broker.latencies(3_000);
         for (percentile, share, injected_ms) in [
@@ -165,7 +168,7 @@ fn percentiles_are_those_that_were_injected() {
         let delivered = run.histogram("end_to_end");
         assert_eq!(delivered.len(), 3_000);
         let p50_ns = delivered.value_at_quantile(0.5);
-        unless(p50_ns < 100_000_000, || format!("delivered after {p50_ns} ns"))
+        ensure(p50_ns < 100_000_000, || format!("delivered after {p50_ns} ns"))
     });
 }
 
@@ -176,8 +179,8 @@ fn a_pause_of_a_second_is_ten_thousand_late_records() {
     let pause = Some((Duration::from_secs(2), Duration::from_secs(1)));
     let workload = "duration_s = 4\nwarm_up_s = 0.5\n[topics]\npartitions = 2\n[records]\nbytes = 100\n\
                     [produce]\nproducers = 2\nrate = 10000\n[consume]\nconsumers = 0\n";
-    in_a_quiet_moment(|| {
-        let broker = FakeBroker::start(Behaviour { pause, notes: true, ..Default::default() });
+    run_exclusively(|| {
+        let broker = FakeBroker::start(Behavior { pause, records_latency: true, ..Default::default() });
         let run = run("pause", &broker.address.to_string(), workload, &["--threads", "1"]);
         run.is_valid()?;
         let (found, truth) = (run.histogram("ack"), broker.latencies(40_000));
@@ -188,26 +191,29 @@ fn a_pause_of_a_second_is_ten_thousand_late_records() {
             let late = found.count_between(late_ms * 1_000_000, u64::MAX);
             let expected = truth.iter().filter(|ns| **ns >= late_ms as i64 * 1_000_000).count() as u64;
             assert!(expected + 100 >= (1_000 - late_ms) * 10, "the broker paused for a second: {expected}");
-            unless(late.abs_diff(expected) <= 100, || {
+            ensure(late.abs_diff(expected) <= 100, || {
                 format!("{late} records later than {late_ms} ms, and the broker saw {expected}")
             })?;
         }
         let worst = run.result["seconds"].as_array().unwrap().iter().map(|second| &second["ack_max_us"]);
-        assert!(worst.filter(|us| us.as_f64().unwrap() > 900_000.0).count() >= 1, "the per-second statistics must show the pause");
+        assert!(
+            worst.filter(|us| us.as_f64().unwrap() > 900_000.0).count() >= 1,
+            "the per-second statistics must show the pause"
+        );
         Ok(())
     });
 }
 
 #[test]
-fn planted_faults_are_found_through_the_wire() {
+fn injected_faults_are_found_end_to_end() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    try_again(|| planted_faults_are_found(&[]).and_then(|()| planted_faults_are_found(&["--verify"])));
+    retry(|| check_injected_faults(&[]).and_then(|()| check_injected_faults(&["--verify"])));
 }
 
-fn planted_faults_are_found(verify: &[&str]) -> Result<(), String> {
-    let broker = FakeBroker::start(Behaviour {
+fn check_injected_faults(verify: &[&str]) -> Result<(), String> {
+    let broker = FakeBroker::start(Behavior {
         loses: vec![10, 55],
-        doubles: vec![20, 60, 61],
+        duplicates: vec![20, 60, 61],
         swaps: vec![30],
         corrupts: vec![40, 70],
         ..Default::default()
@@ -215,21 +221,21 @@ fn planted_faults_are_found(verify: &[&str]) -> Result<(), String> {
     let workload = "duration_s = 2\nwarm_up_s = 0\n[topics]\npartitions = 2\n[records]\nbytes = 64\n\
                     [produce]\nrate = 200\n[consume]\nconsumers = 1\n";
     let run = run("planted", &broker.address.to_string(), workload, verify);
-    let planted = broker.planted();
+    let injected = broker.injected();
     // A lagging load generator sends fewer, larger batches, so fewer faults are injected.
-    unless(planted.lost >= 4 && planted.corrupted >= 4, || {
-        format!("too few faults were injected: {planted:?}")
+    ensure(injected.lost >= 4 && injected.corrupted >= 4, || {
+        format!("too few faults were injected: {injected:?}")
     })?;
     assert_eq!(run.outcome(), "invalid");
     assert_eq!(run.output.status.code(), Some(1));
     assert_eq!(run.result["latency"], Value::Null, "a run with lost records has no latency");
-    for (of, planted) in [
-        ("lost", planted.lost),
-        ("duplicated", planted.duplicated),
-        ("reordered", planted.reordered),
-        ("corrupted", planted.corrupted),
+    for (of, injected) in [
+        ("lost", injected.lost),
+        ("duplicated", injected.duplicated),
+        ("reordered", injected.reordered),
+        ("corrupted", injected.corrupted),
     ] {
-        assert_eq!(run.count(of), planted, "{of}: {}", run.result["records"]);
+        assert_eq!(run.count(of), injected, "{of}: {}", run.result["records"]);
     }
     let by_partition = run.result["records"]["by_partition"].as_array().unwrap();
     assert_eq!(by_partition.len(), 2);
@@ -249,14 +255,14 @@ fn every_codec_key_and_arrival_comes_through() {
         ("max-keyed", "none", "{ kind = \"uniform\", count = 9 }", "arrivals = \"max\"\nidempotent = true"),
         ("burst", "none", "{ kind = \"none\" }", "rate = 2000\nburst = { every_s = 0.5, lasts_s = 0.1 }"),
     ] {
-        let broker = FakeBroker::start(Behaviour::default());
+        let broker = FakeBroker::start(Behavior::default());
         let workload = format!(
             "duration_s = 1\nwarm_up_s = 0.2\n[topics]\ncount = 2\npartitions = 3\n\
              [records]\nbytes = 200\nrandomness = 0.5\nkeys = {keys}\n\
              [produce]\ncodec = \"{codec}\"\n{produce}\n[consume]\nconsumers = 2\n"
         );
         let run = run(name, &broker.address.to_string(), &workload, &["--threads", "2", "--verify"]);
-        run.expect_sound();
+        run.assert_no_record_faults();
         assert_eq!(run.count("delivered"), 2 * run.count("sent"), "{name}");
         // The third burst starts after 1 s and finishes within the 1.2 s of the run.
         let expected = if name == "burst" { 3_000 } else { 2_400 };
@@ -269,12 +275,12 @@ fn every_codec_key_and_arrival_comes_through() {
 #[test]
 fn a_backlog_is_read_while_the_load_goes_on() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    let broker = FakeBroker::start(Behaviour::default());
+    let broker = FakeBroker::start(Behavior::default());
     let workload = "duration_s = 1\nwarm_up_s = 0.2\n[topics]\npartitions = 3\n[records]\nbytes = 100\n\
                     [produce]\nrate = 1000\n\
                     [consume]\nconsumers = 1\nfrom = \"beginning\"\nbacklog_records = 50000\n";
     let run = run("backlog", &broker.address.to_string(), workload, &[]);
-    run.expect_sound();
+    run.assert_no_record_faults();
     assert_eq!(run.count("delivered"), run.count("sent"));
     assert_eq!(run.count("sent"), 51_200);
     assert_eq!(run.result["latency"]["end_to_end"]["count"], 1_000);
@@ -283,31 +289,31 @@ fn a_backlog_is_read_while_the_load_goes_on() {
 #[test]
 fn a_broken_connection_loses_nothing() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    let hangs_up_after = Some(Duration::from_secs(1));
-    let broker = FakeBroker::start(Behaviour { hangs_up_after, ..Default::default() });
+    let disconnects_after = Some(Duration::from_secs(1));
+    let broker = FakeBroker::start(Behavior { disconnects_after, ..Default::default() });
     let workload = "duration_s = 2\nwarm_up_s = 0.2\n[topics]\npartitions = 3\n[records]\nbytes = 100\n\
                     [produce]\nrate = 3000\nproducers = 3\n[consume]\nconsumers = 2\n";
     let run = run("hang-up", &broker.address.to_string(), workload, &["--verify"]);
-    run.expect_sound();
+    run.assert_no_record_faults();
     assert_eq!(run.count("delivered"), 2 * run.count("sent"));
 }
 
 #[test]
-fn what_a_restart_forgets_was_acknowledged_and_is_gone() {
+fn records_lost_in_a_restart_are_reported() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    try_again(|| what_is_forgotten_is_gone(0).and_then(|()| what_is_forgotten_is_gone(1)));
+    retry(|| check_lost_records_are_reported(0).and_then(|()| check_lost_records_are_reported(1)));
 }
 
-fn what_is_forgotten_is_gone(consumers: u64) -> Result<(), String> {
-    let hangs_up_after = Some(Duration::from_secs(1));
-    let broker = FakeBroker::start(Behaviour { hangs_up_after, forgets: 60, ..Default::default() });
+fn check_lost_records_are_reported(consumers: u64) -> Result<(), String> {
+    let disconnects_after = Some(Duration::from_secs(1));
+    let broker = FakeBroker::start(Behavior { disconnects_after, forgets: 60, ..Default::default() });
     let workload = format!(
         "duration_s = 2\nwarm_up_s = 0.2\n[topics]\npartitions = 2\n[records]\nbytes = 100\n\
          [produce]\nrate = 200\n[consume]\nconsumers = {consumers}\n"
     );
     let run = run("forgets", &broker.address.to_string(), &workload, &["--verify"]);
-    let forgotten = broker.planted().lost;
-    unless(forgotten >= 100, || format!("only {forgotten} records were available to drop"))?;
+    let forgotten = broker.injected().lost;
+    ensure(forgotten >= 100, || format!("only {forgotten} records were available to drop"))?;
     assert_eq!(run.outcome(), "invalid");
     assert_eq!((run.count("failed"), run.count("sent")), (0, run.count("acked")));
     let gone: u64 = run
@@ -319,7 +325,7 @@ fn what_is_forgotten_is_gone(consumers: u64) -> Result<(), String> {
         .sum();
     assert!(gone <= forgotten, "{gone} of {forgotten}: {}", run.errors());
     // The last acknowledgements may have been lost with the connection; those records were resent.
-    unless(gone + 10 >= forgotten, || format!("{gone} of {forgotten}: {}", run.errors()))?;
+    ensure(gone + 10 >= forgotten, || format!("{gone} of {forgotten}: {}", run.errors()))?;
     // A consumer whose offset is out of range resumes at the log end, and may skip records appended
     // meanwhile.
     assert!(run.count("lost") >= gone, "{gone} are gone");
@@ -331,12 +337,12 @@ fn what_is_forgotten_is_gone(consumers: u64) -> Result<(), String> {
 fn a_broker_that_dies_leaves_an_incomplete_result() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
     let dies_after = Some(Duration::from_secs(2));
-    let broker = FakeBroker::start(Behaviour { dies_after, ..Default::default() });
+    let broker = FakeBroker::start(Behavior { dies_after, ..Default::default() });
     let workload =
         "duration_s = 60\nwarm_up_s = 0.2\n[topics]\n[records]\nbytes = 100\n[produce]\nrate = 1000\n";
-    let began = Instant::now();
+    let started = Instant::now();
     let run = run("death", &broker.address.to_string(), workload, &["--patience", "1s"]);
-    assert!(began.elapsed() < Duration::from_secs(20), "it gave up after {:?}", began.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(20), "it gave up after {:?}", started.elapsed());
     assert_eq!(run.outcome(), "incomplete");
     assert_eq!(run.output.status.code(), Some(1));
     assert!(run.errors().contains("no response from"), "{}", run.errors());
@@ -345,9 +351,9 @@ fn a_broker_that_dies_leaves_an_incomplete_result() {
 }
 
 #[test]
-fn a_generator_that_cannot_keep_up_says_so() {
+fn overloaded_generator_invalidates_the_run() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    let broker = FakeBroker::start(Behaviour::default());
+    let broker = FakeBroker::start(Behavior::default());
     let workload = "duration_s = 1\nwarm_up_s = 0\n[topics]\n[records]\nbytes = 36\n\
                     [produce]\nrate = 30000000\nbatch_bytes = 100000\n[consume]\nconsumers = 0\n";
     let run = run("behind", &broker.address.to_string(), workload, &["--threads", "1"]);
@@ -356,10 +362,10 @@ fn a_generator_that_cannot_keep_up_says_so() {
 }
 
 #[test]
-fn whoever_is_told_to_stop_keeps_what_there_is() {
+fn stop_signal_keeps_partial_results() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
     for signal in [Signal::INT, Signal::TERM] {
-        let broker = FakeBroker::start(Behaviour::default());
+        let broker = FakeBroker::start(Behavior::default());
         let workload =
             "duration_s = 60\nwarm_up_s = 0\n[topics]\n[records]\nbytes = 100\n[produce]\nrate = 1000\n";
         let address = broker.address.to_string();
@@ -376,9 +382,9 @@ fn whoever_is_told_to_stop_keeps_what_there_is() {
 }
 
 #[test]
-fn a_generator_that_was_stopped_for_a_while_says_so() {
+fn stalled_generator_invalidates_the_run() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    let broker = FakeBroker::start(Behaviour::default());
+    let broker = FakeBroker::start(Behavior::default());
     let workload =
         "duration_s = 2\nwarm_up_s = 0\n[topics]\n[records]\nbytes = 100\n[produce]\nrate = 1000\n";
     let run = run_and("held-up", &broker.address.to_string(), workload, &[], |pid| {
@@ -396,35 +402,35 @@ fn a_generator_that_was_stopped_for_a_while_says_so() {
 
 /// A rejected batch is resent after the others that were in flight, unless only one request may be in flight.
 #[test]
-fn what_is_sent_again_without_idempotence_is_out_of_order_and_that_is_said() {
+fn reordering_by_retries_is_explained() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    try_again(|| [5, 1].into_iter().try_for_each(what_is_sent_again_is_out_of_order));
+    retry(|| [5, 1].into_iter().try_for_each(check_retry_reordering));
 }
 
-fn what_is_sent_again_is_out_of_order(in_flight: u32) -> Result<(), String> {
+fn check_retry_reordering(in_flight: u32) -> Result<(), String> {
     let delays = vec![Duration::from_millis(50)];
-    let broker = FakeBroker::start(Behaviour { delays, refuses: vec![8], ..Default::default() });
+    let broker = FakeBroker::start(Behavior { delays, rejects: vec![8], ..Default::default() });
     let workload = format!(
         "duration_s = 2\nwarm_up_s = 0\n[topics]\n[records]\nbytes = 100\n\
          [produce]\nrate = 500\nin_flight = {in_flight}\n[consume]\nconsumers = 1\n"
     );
     let run = run("refused", &broker.address.to_string(), &workload, &[]);
-    run.expect_sound();
+    run.assert_no_record_faults();
     assert!(run.count("retried") > 0, "{}", run.result["records"]);
     assert_eq!(run.count("duplicated"), 0);
-    let said = String::from_utf8_lossy(&run.output.stdout).contains("not idempotent");
-    assert_eq!(said, run.count("reordered") > 0);
-    assert!(in_flight > 1 || !said, "{}", run.result["records"]);
+    let is_reported = String::from_utf8_lossy(&run.output.stdout).contains("not idempotent");
+    assert_eq!(is_reported, run.count("reordered") > 0);
+    assert!(in_flight > 1 || !is_reported, "{}", run.result["records"]);
     // A lagging load generator may have had no other batch in flight when it saw the error.
-    unless(said || in_flight == 1, || "nothing was out of order".to_owned())
+    ensure(is_reported || in_flight == 1, || "nothing was out of order".to_owned())
 }
 
 #[test]
-fn what_is_deleted_on_purpose_is_not_lost_but_is_not_read_either() {
+fn records_deleted_by_retention_are_unread_but_not_lost() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
     let config = "config = { \"retention.bytes\" = \"1000\" }";
     for (deletes, verify) in [(config, &[][..]), (config, &["--verify"]), ("", &[])] {
-        let broker = FakeBroker::start(Behaviour { keeps: Some(3), ..Default::default() });
+        let broker = FakeBroker::start(Behavior { keeps: Some(3), ..Default::default() });
         let workload = format!(
             "duration_s = 1\nwarm_up_s = 0\n[topics]\npartitions = 2\n{deletes}\n[records]\nbytes = 100\n\
              [produce]\nrate = 200\nbatch_bytes = 1000\n\
@@ -434,8 +440,8 @@ fn what_is_deleted_on_purpose_is_not_lost_but_is_not_read_either() {
         assert_eq!(run.outcome(), "invalid");
         assert_eq!(run.result["generator"]["is_only_late"], false);
         assert_eq!(run.count("lost") == 0, !deletes.is_empty(), "{}", run.result["records"]);
-        let said = run.errors().contains("2 partitions were deleted before consumers had read them");
-        assert_eq!(said, !deletes.is_empty(), "{}", run.errors());
+        let is_reported = run.errors().contains("2 partitions were deleted before consumers had read them");
+        assert_eq!(is_reported, !deletes.is_empty(), "{}", run.errors());
         assert!(!run.errors().contains("are gone"), "{}", run.errors());
     }
 }
@@ -443,11 +449,11 @@ fn what_is_deleted_on_purpose_is_not_lost_but_is_not_read_either() {
 #[test]
 fn ten_thousand_partitions_are_created_and_primed_outside_of_the_measurement() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    let broker = FakeBroker::start(Behaviour::default());
+    let broker = FakeBroker::start(Behavior::default());
     let workload = "duration_s = 1\nwarm_up_s = 0\n[topics]\ncount = 100\npartitions = 100\nprime = true\n\
                     [records]\nbytes = 100\n[produce]\nrate = 20\n[consume]\nconsumers = 1\n";
     let run = run("primed", &broker.address.to_string(), workload, &[]);
-    run.expect_sound();
+    run.assert_no_record_faults();
     let ends = broker.end_offsets();
     assert_eq!((ends.len(), ends.iter().min(), ends.iter().sum::<i64>()), (10_000, Some(&1), 10_020));
     assert_eq!((run.count("acked"), run.count("delivered")), (10_020, 10_020));
@@ -455,7 +461,7 @@ fn ten_thousand_partitions_are_created_and_primed_outside_of_the_measurement() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_a_reason() {
+fn invalid_runs_are_rejected_with_a_reason() {
     let _machine = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
     let nowhere = "127.0.0.1:1";
     for (name, workload, arguments, code, why) in [

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::groups::{Asked, Client, Command, Groups, Reply as GroupReply};
+use cluster::groups::{Client, Command, Groups, IncomingRequest, Reply as GroupReply};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -16,7 +16,7 @@ use storage::disk::LocalFuture;
 use crate::shard::Shard;
 use crate::shard::connections::Caller;
 pub(crate) use crate::shard::connections::response::Response;
-use crate::shard::member::forward::is_for_controller;
+use crate::shard::member::forward::is_forwarded;
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -97,7 +97,7 @@ pub(crate) const APIS: &[Api] = &[
     Api { key: ApiKey::Metadata, handle: |s, c, r| decoded(s, c, r, metadata::handle) },
     Api {
         key: ApiKey::OffsetCommit,
-        handle: |s, c, r| offset_write(c, decoded(s, c, r, offset_commit::handle)),
+        handle: |s, c, r| track_offset_write(c, decoded(s, c, r, offset_commit::handle)),
     },
     Api { key: ApiKey::OffsetFetch, handle: |s, c, r| decoded(s, c, r, offset_fetch::handle) },
     Api { key: ApiKey::FindCoordinator, handle: |s, c, r| decoded(s, c, r, find_coordinator::handle) },
@@ -165,7 +165,7 @@ pub(crate) const APIS: &[Api] = &[
     },
     Api {
         key: ApiKey::DeleteGroups,
-        handle: |s, c, r| offset_write(c, decoded(s, c, r, delete_groups::handle)),
+        handle: |s, c, r| track_offset_write(c, decoded(s, c, r, delete_groups::handle)),
     },
     Api {
         key: ApiKey::AlterPartitionReassignments,
@@ -177,7 +177,7 @@ pub(crate) const APIS: &[Api] = &[
     },
     Api {
         key: ApiKey::OffsetDelete,
-        handle: |s, c, r| offset_write(c, decoded(s, c, r, offset_delete::handle)),
+        handle: |s, c, r| track_offset_write(c, decoded(s, c, r, offset_delete::handle)),
     },
     Api {
         key: ApiKey::DescribeClientQuotas,
@@ -249,24 +249,24 @@ pub(crate) enum Reply {
     Later(LocalFuture<'static, Self>),
     /// No response, for Produce with acks=0.
     Nothing,
-    Close(Reason),
+    Close(CloseReason),
     /// A final response, after which the connection is closed.
     Last(Response),
 }
 
 /// Why the broker closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum CloseReason {
     Undecodable(DecodeError),
     UnknownApi,
     UnsupportedVersion,
     /// A Produce with acks=0 failed. It has no response, so closing is the only way to signal the error.
     ProduceFailed,
     /// The response cannot be encoded in the requested version.
-    Unanswerable,
+    Unencodable,
     /// The client sent an ordinary request before authenticating, or after its session expired.
-    NotLoggedIn,
-    LoginFailed,
+    NotAuthenticated,
+    AuthenticationFailed,
 }
 
 /// Most partitions that one request may look up or change. Each costs the broker ten times the bytes that it
@@ -274,17 +274,17 @@ pub(crate) enum Reason {
 const PARTITIONS_MAX: usize = 250_000;
 
 /// Takes the partition count of each topic, and returns the rejection if the total exceeds `PARTITIONS_MAX`.
-fn too_many(partitions: impl Iterator<Item = usize>) -> Option<Reply> {
+fn check_partition_count(partitions: impl Iterator<Item = usize>) -> Option<Reply> {
     (partitions.sum::<usize>() > PARTITIONS_MAX)
-        .then_some(Reply::Close(Reason::Undecodable(DecodeError::TooHeavy)))
+        .then_some(Reply::Close(CloseReason::Undecodable(DecodeError::TooHeavy)))
 }
 
 /// Most groups that one request may name. Each costs a round trip to a core.
 const GROUPS_MAX: usize = 25_000;
 
 /// Returns the rejection if `count` exceeds `GROUPS_MAX`.
-fn too_many_groups(count: usize) -> Option<Reply> {
-    (count > GROUPS_MAX).then_some(Reply::Close(Reason::Undecodable(DecodeError::TooHeavy)))
+fn check_group_count(count: usize) -> Option<Reply> {
+    (count > GROUPS_MAX).then_some(Reply::Close(CloseReason::Undecodable(DecodeError::TooHeavy)))
 }
 
 impl Header {
@@ -313,14 +313,14 @@ impl Header {
             self.write(writer);
             write_body(writer)
         });
-        encoded.map_or_else(|error| self.unanswerable(&error), Reply::Now)
+        encoded.map_or_else(|error| self.encoding_failed(&error), Reply::Now)
     }
 
     /// Replies with an already encoded body, which may be shared with other responses.
     pub(crate) fn reply_shared(&self, body: Result<Bytes, EncodeError>) -> Reply {
         let body = match body {
             Ok(body) => body,
-            Err(error) => return self.unanswerable(&error),
+            Err(error) => return self.encoding_failed(&error),
         };
         let mut writer = Writer::with_capacity(16);
         writer.i32(0);
@@ -332,49 +332,51 @@ impl Header {
 
     /// Logs that a response cannot be encoded in the requested version, which is a broker bug, and closes the
     /// connection.
-    fn unanswerable(&self, error: &EncodeError) -> Reply {
+    fn encoding_failed(&self, error: &EncodeError) -> Reply {
         tracing::error!(api = self.key.name(), version = self.version, %error, "failed to encode response");
-        Reply::Close(Reason::Unanswerable)
+        Reply::Close(CloseReason::Unencodable)
     }
 }
 
 /// Passes one complete frame, without its length prefix, to the handler of its API.
 pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Reply {
-    if caller.identity.borrow().login.is_bare() {
-        return sasl_authenticate::handle_bare(shard, caller, frame);
+    if caller.identity.borrow().authentication.uses_raw_tokens() {
+        return sasl_authenticate::handle_raw_token(shard, caller, frame);
     }
-    let whole = shard.config.membership.is_some().then(|| frame.clone());
+    let raw_frame = shard.config.membership.is_some().then(|| frame.clone());
     let request = match parse(frame) {
         Ok(request) => request,
         Err(reply) => return reply,
     };
     let key = request.header.key;
     if !shard.admits_request(caller, key) {
-        return login_failed(shard, Reply::Close(Reason::NotLoggedIn));
+        return authentication_failed(shard, Reply::Close(CloseReason::NotAuthenticated));
     }
-    if let Some(whole) = whole.filter(|_| is_for_controller(key) && !keeps_tokens_from(shard, caller, key)) {
-        return envelope::handle(shard, caller, request, whole);
+    if let Some(raw_frame) =
+        raw_frame.filter(|_| is_forwarded(key) && !is_token_request_denied(shard, caller, key))
+    {
+        return envelope::handle(shard, caller, request, raw_frame);
     }
     match APIS.iter().find(|api| api.key == key) {
         Some(api) => (api.handle)(shard, caller, request),
-        None => Reply::Close(Reason::UnknownApi),
+        None => Reply::Close(CloseReason::UnknownApi),
     }
 }
 
 /// Kafka: a delegation token request is not forwarded to the controller if the caller may not use tokens.
-fn keeps_tokens_from(shard: &Shard, caller: &Caller, key: ApiKey) -> bool {
+fn is_token_request_denied(shard: &Shard, caller: &Caller, key: ApiKey) -> bool {
     const TOKENS: [ApiKey; 3] =
         [ApiKey::CreateDelegationToken, ApiKey::RenewDelegationToken, ApiKey::ExpireDelegationToken];
-    TOKENS.contains(&key) && shard.tokens(caller).is_err()
+    TOKENS.contains(&key) && shard.delegation_token_config(caller).is_err()
 }
 
 /// Sends the final reply of a failed authentication. Kafka: the reply is delayed, to slow down password
 /// guessing.
-fn login_failed(shard: &Shard, last: Reply) -> Reply {
-    Reply::Later(Box::pin(last_word(shard.config.login_failed_delay, last)))
+fn authentication_failed(shard: &Shard, last: Reply) -> Reply {
+    Reply::Later(Box::pin(delay_final_reply(shard.config.failed_authentication_delay, last)))
 }
 
-async fn last_word(delay: Duration, last: Reply) -> Reply {
+async fn delay_final_reply(delay: Duration, last: Reply) -> Reply {
     host().sleep(delay).await;
     match last {
         Reply::Now(response) => Reply::Last(response),
@@ -383,9 +385,9 @@ async fn last_word(delay: Duration, last: Reply) -> Reply {
 }
 
 /// Maps PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for request versions that predate it.
-fn fenced(error: ErrorCode, is_known: bool) -> ErrorCode {
+fn map_fenced_error(error: ErrorCode, supports_fenced: bool) -> ErrorCode {
     match error {
-        ErrorCode::PRODUCER_FENCED if !is_known => ErrorCode::INVALID_PRODUCER_EPOCH,
+        ErrorCode::PRODUCER_FENCED if !supports_fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
         error => error,
     }
 }
@@ -407,14 +409,14 @@ fn random_ids(count: usize) -> Vec<Uuid> {
 /// responds with an error.
 fn parse(frame: Bytes) -> Result<Request<Bytes>, Reply> {
     let mut reader = Reader::new(&frame);
-    let undecodable = |error| Reply::Close(Reason::Undecodable(error));
+    let undecodable = |error| Reply::Close(CloseReason::Undecodable(error));
     let key = reader.i16().map_err(undecodable)?;
     let version = reader.i16().map_err(undecodable)?;
     let correlation_id = reader.i32().map_err(undecodable)?;
-    let Some(key) = ApiKey::from_i16(key) else { return Err(Reply::Close(Reason::UnknownApi)) };
+    let Some(key) = ApiKey::from_i16(key) else { return Err(Reply::Close(CloseReason::UnknownApi)) };
     let (min, max) = key.versions();
     if !(min..=max).contains(&version) && key != ApiKey::ApiVersions {
-        return Err(Reply::Close(Reason::UnsupportedVersion));
+        return Err(Reply::Close(CloseReason::UnsupportedVersion));
     }
     let client_id = reader.string_bytes(false).map_err(undecodable)?;
     if key.request_header_version(version) >= 2 {
@@ -428,55 +430,55 @@ fn parse(frame: Bytes) -> Result<Request<Bytes>, Reply> {
 
 /// Describes a call to the group coordinator: how a request becomes a command, and how the coordinator's
 /// reply or an error becomes the API's response.
-struct GroupQuestion<Asking, Answer> {
-    command: fn(Asked<Asking>) -> Command,
+struct GroupCall<Input, Output> {
+    command: fn(IncomingRequest<Input>) -> Command,
     /// Extracts the response; `None` if the reply belongs to another command.
-    answer: fn(GroupReply) -> Option<Answer>,
-    refused: fn(ErrorCode) -> Answer,
+    extract: fn(GroupReply) -> Option<Output>,
+    on_error: fn(ErrorCode) -> Output,
 }
 
-impl<Asking: Send + 'static, Answer: 'static> GroupQuestion<Asking, Answer> {
+impl<Input: Send + 'static, Output: 'static> GroupCall<Input, Output> {
     /// Sends the request to the group's coordinator core. By the time this returns, the request is ordered
     /// among the other requests to that core.
-    fn ask(
+    fn send(
         &self,
         shard: &Rc<Shard>,
-        asker: Asker,
+        requester: Requester,
         group: &str,
-        request: Asking,
-    ) -> LocalFuture<'static, Answer> {
-        let (command, answer, refused) = (self.command, self.answer, self.refused);
-        let Asker { version, client } = asker;
+        request: Input,
+    ) -> LocalFuture<'static, Output> {
+        let (command, extract, on_error) = (self.command, self.extract, self.on_error);
+        let Requester { version, client } = requester;
         let fresh_id = random_ids(1)[0];
-        let asking = shard.ask::<Groups>(
+        let pending = shard.submit_to_coordinator::<Groups>(
             group,
-            Box::new(move |ticket| command(Asked { ticket, version, client, fresh_id, request })),
+            Box::new(move |ticket| command(IncomingRequest { ticket, version, client, fresh_id, request })),
         );
         Box::pin(async move {
-            match asking.await {
-                Ok(reply) => answer(reply).expect("the coordinator's reply matches the command"),
-                Err(error) => refused(error),
+            match pending.await {
+                Ok(reply) => extract(reply).expect("the coordinator's reply matches the command"),
+                Err(error) => on_error(error),
             }
         })
     }
 }
 
-impl<Asking, Answer: 'static> GroupQuestion<Asking, Answer> {
+impl<Input, Output: 'static> GroupCall<Input, Output> {
     /// Returns the error response without calling the coordinator, for an unauthorized caller.
-    fn refuse(&self, error: ErrorCode) -> LocalFuture<'static, Answer> {
-        Box::pin(std::future::ready((self.refused)(error)))
+    fn reject(&self, error: ErrorCode) -> LocalFuture<'static, Output> {
+        Box::pin(std::future::ready((self.on_error)(error)))
     }
 }
 
 /// The client that sends a group request, and the request's API version.
 #[derive(Clone)]
-struct Asker {
+struct Requester {
     version: i16,
     client: Client,
 }
 
-impl Asker {
-    fn of<Body>(caller: &Caller, request: &Request<Body>) -> Self {
+impl Requester {
+    fn new<Body>(caller: &Caller, request: &Request<Body>) -> Self {
         let id = String::from_utf8_lossy(&request.client_id).into_owned();
         // Kafka: Java's `InetAddress` format, `hostname/address`, with the host name unresolved and so empty.
         let host = format!("/{}", caller.peer.ip());
@@ -485,7 +487,7 @@ impl Asker {
 }
 
 /// Counts a request among the connection's offset writes until it has its response.
-fn offset_write(caller: &Caller, reply: Reply) -> Reply {
+fn track_offset_write(caller: &Caller, reply: Reply) -> Reply {
     let Reply::Later(waiting) = reply else { return reply };
     let writes = caller.offset_writes.clone();
     writes.set(writes.get() + 1);
@@ -508,33 +510,37 @@ fn decoded<M: Message>(
         Ok(body) => {
             handle(shard, caller, Request { header: request.header, client_id: request.client_id, body })
         }
-        Err(error) => Reply::Close(Reason::Undecodable(error)),
+        Err(error) => Reply::Close(CloseReason::Undecodable(error)),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shard::access::rights;
-    use crate::shard::member::forward::OF_MEMBERS_ONLY;
+    use crate::shard::access::permissions;
+    use crate::shard::member::forward::CLUSTER_ONLY_APIS;
 
     #[test]
-    fn every_api_says_what_it_asks_for() {
+    fn every_api_declares_its_required_permissions() {
         for api in APIS {
-            let asks = rights::RIGHTS.iter().any(|(key, ..)| *key == api.key);
-            assert!(asks != rights::FOR_EVERYBODY.contains(&api.key), "{}", api.key.name());
+            let needs_permission = permissions::REQUIRED_PERMISSIONS.iter().any(|(key, ..)| *key == api.key);
+            assert!(
+                needs_permission != permissions::UNRESTRICTED_APIS.contains(&api.key),
+                "{}",
+                api.key.name()
+            );
         }
     }
 
     /// Generates docs/protocol-support.md from the API table.
-    fn support() -> String {
+    fn protocol_support_page() -> String {
         let mut text = String::from(
             "# Protocol support\n\nApiVersions advertises exactly the APIs that are served. This page is \
              generated from the table in\n`broker/src/api.rs`; `UPDATE_DOCS=1 cargo test -p broker` \
              regenerates it.\n\n| API | key | versions | Apache Kafka 4.4 |\n|--|--|--|--|\n",
         );
         for key in ApiKey::all().filter(|key| key.is_for_broker()) {
-            let served = APIS.iter().any(|api| api.key == key) || OF_MEMBERS_ONLY.contains(&key);
+            let served = APIS.iter().any(|api| api.key == key) || CLUSTER_ONLY_APIS.contains(&key);
             let (min, max) = key.versions();
             let (low, high) = key.advertised_versions();
             let ours = if served { format!("{low}-{high}") } else { "not yet".to_owned() };
@@ -556,8 +562,8 @@ mod tests {
     fn protocol_support_is_current() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/protocol-support.md");
         if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write(path, support()).unwrap();
+            std::fs::write(path, protocol_support_page()).unwrap();
         }
-        assert_eq!(std::fs::read_to_string(path).unwrap_or_default(), support());
+        assert_eq!(std::fs::read_to_string(path).unwrap_or_default(), protocol_support_page());
     }
 }

@@ -46,7 +46,7 @@ pub(crate) mod exit {
 }
 
 /// The maximum decompressed size of a record batch.
-const UNPACKED_BYTES_MAX: usize = i32::MAX as usize;
+const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 #[derive(Parser)]
 #[command(
@@ -109,7 +109,7 @@ enum Command {
 
 pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
     let parsed = Arguments::try_parse_from(arguments);
-    let done = match parsed.unwrap_or_else(|error| without_secrets(error).exit()).command {
+    let result = match parsed.unwrap_or_else(|error| redact_secrets(error).exit()).command {
         Command::Start(arguments) => return start::run(&arguments),
         Command::Topic(arguments) => topic::run(&arguments),
         Command::Group(arguments) => group::run(&arguments),
@@ -129,7 +129,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Completions { shell } => completions(shell),
         Command::ManPages(arguments) => man_pages::run(Arguments::command(), &arguments),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
@@ -137,7 +137,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
 
 /// Hides the argument that a usage error quotes if the command line contains a secret. The quoted argument
 /// may be the secret, or a part of it that the shell split off.
-fn without_secrets(mut error: clap::Error) -> clap::Error {
+fn redact_secrets(mut error: clap::Error) -> clap::Error {
     let quoted = match error.kind() {
         ErrorKind::UnknownArgument => ContextKind::InvalidArg,
         ErrorKind::ValueValidation => ContextKind::InvalidValue,
@@ -169,12 +169,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_of_commands_contradicts_itself_nowhere() {
+    fn command_definitions_are_consistent() {
         Arguments::command().debug_assert();
     }
 
     #[test]
-    fn every_command_that_takes_something_shows_examples() {
+    fn every_leaf_command_has_examples() {
         fn check(command: &clap::Command, path: &str) {
             let path = format!("{path} {}", command.get_name());
             let is_leaf = command.get_subcommands().next().is_none();
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_begins_with_a_dash_can_be_an_offset() {
+    fn negative_numbers_are_accepted_as_option_values() {
         let parsed = Arguments::try_parse_from(["millstream", "consume", "orders", "-o", "-5", "-e"]);
         assert!(parsed.is_ok());
         let parsed = Arguments::try_parse_from(["millstream", "produce", "orders", "--acks", "-1"]);

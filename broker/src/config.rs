@@ -72,7 +72,7 @@ pub(crate) struct Config {
     pub(crate) delegation_tokens: Option<sasl::DelegationTokens>,
     /// The maximum size of a message before authentication completes.
     pub(crate) sasl_receive_max_bytes: usize,
-    pub(crate) login_failed_delay: Duration,
+    pub(crate) failed_authentication_delay: Duration,
     /// `None` for a standalone node, which is its own controller.
     pub(crate) membership: Option<membership::Membership>,
     pub(crate) replication: replication::Replication,
@@ -110,7 +110,7 @@ pub(crate) struct Config {
     /// The definition from which `__transaction_state` is created.
     pub(crate) transactions_topic: CreatableTopic,
     /// The dynamic settings as of startup; see [`Config::current_dynamic`].
-    pub(crate) live: Live,
+    pub(crate) dynamic: DynamicSettings,
     pub(crate) connection_limits: connections::ConnectionLimits,
     /// The static values of Kafka's settings, by name. Topics inherit their defaults from these.
     pub(crate) statics: Overrides,
@@ -127,7 +127,7 @@ pub(crate) struct Config {
 
 /// The settings that can change at runtime, other than the defaults of topics and groups.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Live {
+pub(crate) struct DynamicSettings {
     pub(crate) log_cleaner: LogCleaner,
     pub(crate) producer_id_expiration_ms: i64,
     /// transaction.partition.verification.enable
@@ -200,7 +200,7 @@ pub(crate) struct Sources<'a> {
 pub(crate) struct ConfigError(pub(crate) Vec<Problem>);
 
 /// The default replication factor on a standalone node.
-const REPLICAS: i16 = 1;
+const STANDALONE_REPLICATION_FACTOR: i16 = 1;
 /// With `core_nodes`, the node IDs of a broker's cores start at the broker's ID times this.
 pub(crate) const IDS_PER_BROKER: i32 = 10_000;
 /// The limit used when `queued.max.request.bytes` is -1.
@@ -216,7 +216,7 @@ impl Config {
         build(Layers::read(sources)?, sources)
     }
 
-    pub(crate) fn machine_plan(&self) -> Plan {
+    pub(crate) fn runtime_plan(&self) -> Plan {
         Plan {
             kind: self.reactor,
             cores: self.cores.iter().map(|core| core.plan.clone()).collect(),
@@ -230,24 +230,24 @@ impl Config {
         controller::Settings {
             node_id: self.node_id,
             num_partitions: self.num_partitions,
-            default_replication_factor: REPLICAS,
+            default_replication_factor: STANDALONE_REPLICATION_FACTOR,
             delete_topic_enable: self.delete_topic_enable,
             statics: self.statics.clone(),
         }
     }
 
     /// Returns the current dynamic settings, including changes since startup.
-    pub(crate) fn live_now(&self, image: &Image) -> Live {
-        live(&self.values_now(image))
+    pub(crate) fn current_dynamic(&self, image: &Image) -> DynamicSettings {
+        dynamic_settings(&self.current_values(image))
     }
 
     /// Returns the current connection limits, including changes since startup.
-    pub(crate) fn connection_limits_now(&self, image: &Image) -> connections::ConnectionLimits {
-        connections::ConnectionLimits::of(&self.values_now(image), &self.listeners)
+    pub(crate) fn current_connection_limits(&self, image: &Image) -> connections::ConnectionLimits {
+        connections::ConnectionLimits::of(&self.current_values(image), &self.listeners)
     }
 
     /// Returns the static values with the dynamic per-broker and cluster-wide overrides applied.
-    pub(crate) fn values_now(&self, image: &Image) -> Values {
+    pub(crate) fn current_values(&self, image: &Image) -> Values {
         self.values_after(image, None)
     }
 
@@ -260,7 +260,7 @@ impl Config {
             Some((other, after)) if other == name => Some(after),
             _ => image.configs.of(ResourceKind::Broker, name),
         });
-        self.values.with_live(set)
+        self.values.with_dynamic(set)
     }
 
     pub(crate) fn tail_cache_bytes(&self, core: usize) -> usize {
@@ -283,21 +283,21 @@ impl Config {
 }
 
 fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
-    let Layers { values, cores, kafkas, mut problems, mut warnings, .. } = layers;
-    warnings.extend(kafkas.iter().flat_map(kafka_file::Findings::warnings));
-    warnings.extend(log_dirs(&values).iter().filter_map(|dir| warning_of(&dir.to_string_lossy())));
+    let Layers { values, cores, kafka_findings, mut problems, mut warnings, .. } = layers;
+    warnings.extend(kafka_findings.iter().flat_map(kafka_file::Findings::warnings));
+    warnings.extend(log_dirs(&values).iter().filter_map(|dir| literal_path_warning(&dir.to_string_lossy())));
     problems.extend(check_roles(&values));
     problems.extend(groups::check(&values));
     problems.extend(replication::check(&values));
     let listeners = listeners::read(&values, &cores, sources.host_name);
-    let (mut listeners, unopened) = or_all_told(listeners, &mut problems);
+    let (mut listeners, unopened) = or_record_all(listeners, &mut problems);
     warnings.extend(unopened);
     let java = java_options::JavaOptions::new(&sources.environment, sources.read);
-    let sasl = or_all_told(sasl::read(&values, &java, &mut listeners, &mut warnings), &mut problems);
+    let sasl = or_record_all(sasl::read(&values, &java, &mut listeners, &mut warnings), &mut problems);
     let cores = planned_cores(&values, &cores, sources.cpus, &listeners, &mut problems);
-    let membership = or_told(membership::read(&values, &listeners), &mut problems);
-    let http = or_told(http(&values), &mut problems);
-    let authorizer = or_told(access::authorizer(&values, &mut warnings), &mut problems);
+    let membership = or_record(membership::read(&values, &listeners), &mut problems);
+    let http = or_record(http(&values), &mut problems);
+    let authorizer = or_record(access::authorizer(&values, &mut warnings), &mut problems);
     if !problems.is_empty() {
         return Err(ConfigError(problems));
     }
@@ -313,7 +313,7 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         sasl,
         delegation_tokens: sasl::delegation_tokens(&values),
         sasl_receive_max_bytes: values.size("sasl.server.max.receive.size"),
-        login_failed_delay: sasl::failed_delay(&values),
+        failed_authentication_delay: sasl::failed_authentication_delay(&values),
         membership,
         replication: replication::Replication::of(&values),
         quotas: quotas::Windows::of(&values),
@@ -344,13 +344,13 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         offsets_topic: groups::offsets_topic(&values),
         transactions: transactions::settings(&values),
         transactions_topic: transactions::topic(&values),
-        live: live(&values),
+        dynamic: dynamic_settings(&values),
         statics: values.statics(),
         authorizer,
         audit_log: access::AuditLog::of(&values),
         values,
         warnings,
-        notes: kafkas.iter().flat_map(kafka_file::Findings::notes).collect(),
+        notes: kafka_findings.iter().flat_map(kafka_file::Findings::notes).collect(),
     })
 }
 
@@ -361,13 +361,17 @@ fn queued_max_request_bytes(values: &Values) -> usize {
 
 /// Returns the replication factor of an internal topic: the configured one in a cluster, and 1 on a
 /// standalone node.
-fn replicas(values: &Values, setting: &str) -> i16 {
+fn internal_replication_factor(values: &Values, setting: &str) -> i16 {
     let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
-    if is_member { i16::try_from(values.int(setting)).unwrap_or(REPLICAS) } else { REPLICAS }
+    if is_member {
+        i16::try_from(values.int(setting)).unwrap_or(STANDALONE_REPLICATION_FACTOR)
+    } else {
+        STANDALONE_REPLICATION_FACTOR
+    }
 }
 
 /// Like [`or_record`], for a result with several problems.
-fn or_all_told<T: Default>(read: Result<T, Vec<Problem>>, problems: &mut Vec<Problem>) -> T {
+fn or_record_all<T: Default>(read: Result<T, Vec<Problem>>, problems: &mut Vec<Problem>) -> T {
     read.unwrap_or_else(|found| {
         problems.extend(found);
         T::default()
@@ -375,7 +379,7 @@ fn or_all_told<T: Default>(read: Result<T, Vec<Problem>>, problems: &mut Vec<Pro
 }
 
 /// Returns the value, or records the problem and returns `None`.
-fn or_told<T>(read: Result<Option<T>, Problem>, problems: &mut Vec<Problem>) -> Option<T> {
+fn or_record<T>(read: Result<Option<T>, Problem>, problems: &mut Vec<Problem>) -> Option<T> {
     read.unwrap_or_else(|problem| {
         problems.push(problem);
         None
@@ -405,8 +409,8 @@ fn pinning(values: &Values) -> Pin {
     }
 }
 
-fn live(values: &Values) -> Live {
-    Live {
+fn dynamic_settings(values: &Values) -> DynamicSettings {
+    DynamicSettings {
         log_cleaner: log_cleaner(values),
         producer_id_expiration_ms: values.long("producer.id.expiration.ms"),
         verifies_transactions: values.boolean("transaction.partition.verification.enable"),
@@ -470,10 +474,11 @@ fn log_dirs(values: &Values) -> Vec<PathBuf> {
 
 /// Warns about a directory name that a shell would expand, as its author may have expected. Apache Kafka also
 /// takes it literally.
-fn warning_of(dir: &str) -> Option<String> {
-    let is_odd = dir.starts_with('~') || dir.contains('$') || dir.contains(" #");
-    is_odd
-        .then(|| format!("the data directory `{dir}` is taken literally: `~`, `$` and `#` have no special meaning"))
+fn literal_path_warning(dir: &str) -> Option<String> {
+    let has_shell_syntax = dir.starts_with('~') || dir.contains('$') || dir.contains(" #");
+    has_shell_syntax.then(|| {
+        format!("the data directory `{dir}` is taken literally: `~`, `$` and `#` have no special meaning")
+    })
 }
 
 fn http(values: &Values) -> Result<Option<HttpListener>, Problem> {

@@ -10,7 +10,7 @@ use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cluster::controller::{Command, Controller as Metadata, Refused, Reply};
+use cluster::controller::{ApiError, Command, Controller as Metadata, Reply};
 use cluster::metadata::{ApplyError, MetadataRecord};
 use cluster::quota::Mutations;
 use protocol::ids::Uuid;
@@ -26,19 +26,19 @@ use crate::partition::records::ReadError;
 use crate::promise::{Promise, promise};
 
 pub(crate) mod active;
-mod history;
+mod maintenance;
 mod node;
 pub(crate) mod observer;
 mod quorum_state;
+mod reader;
 mod replay;
 pub(crate) mod snapshot;
-mod upkeep;
 
+use maintenance::MetadataMaintenance;
 pub(crate) use node::Node;
 pub(crate) use quorum_state::Epochs;
 use quorum_state::QuorumState;
-pub(crate) use replay::Replayed;
-use upkeep::Upkeep;
+pub(crate) use replay::ReplayedMetadata;
 
 /// The topic id that Kafka gives the metadata topic.
 pub(crate) const METADATA_TOPIC: Uuid = Uuid::from_u64_pair(0, 1);
@@ -46,7 +46,7 @@ pub(crate) const METADATA_NAME: &str = "__cluster_metadata";
 
 /// Committed metadata records, each with its offset.
 #[derive(Clone)]
-pub(crate) struct Decided {
+pub(crate) struct CommittedRecords {
     pub(crate) records: Arc<[(i64, MetadataRecord)]>,
     /// The level of `kraft.version`, the only feature that no metadata record carries.
     pub(crate) kraft_version: i16,
@@ -60,9 +60,9 @@ pub(crate) fn removed_topics<'a>(
     for record in records {
         match record {
             MetadataRecord::Topic(topic) => _ = names.insert(topic.topic_id, topic.name.clone()),
-            MetadataRecord::RemoveTopic(gone) => {
-                if let Some(name) = names.remove(&gone.topic_id) {
-                    removed.entry(name).or_default().push(gone.topic_id);
+            MetadataRecord::RemoveTopic(removal) => {
+                if let Some(name) = names.remove(&removal.topic_id) {
+                    removed.entry(name).or_default().push(removal.topic_id);
                 }
             }
             _ => {}
@@ -73,7 +73,7 @@ pub(crate) fn removed_topics<'a>(
 
 /// The status of the metadata quorum, in which this node is the only voter.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Quorum {
+pub(crate) struct QuorumStatus {
     pub(crate) epoch: i32,
     pub(crate) end_offset: i64,
     pub(crate) high_watermark: i64,
@@ -87,23 +87,23 @@ pub(crate) struct Quorum {
 pub(crate) struct Controller {
     disk: Rc<dyn Disk>,
     log: Rc<Log>,
-    term: QuorumState,
-    upkeep: Upkeep,
+    quorum_state: QuorumState,
+    maintenance: MetadataMaintenance,
     /// See [`QuorumStatus`].
     directory_id: Uuid,
     kraft_version: i16,
-    machine: RefCell<Metadata>,
-    deciding: Cell<bool>,
-    waiting: RefCell<VecDeque<Promise<()>>>,
+    state_machine: RefCell<Metadata>,
+    is_locked: Cell<bool>,
+    lock_waiters: RefCell<VecDeque<Promise<()>>>,
 }
 
 /// Holds the controller's lock: no other command is decided until the guard is dropped.
-pub(crate) struct Turn(Rc<Controller>);
+pub(crate) struct ControllerGuard(Rc<Controller>);
 
-impl Drop for Turn {
+impl Drop for ControllerGuard {
     fn drop(&mut self) {
-        self.0.deciding.set(false);
-        let next = self.0.waiting.borrow_mut().pop_front();
+        self.0.is_locked.set(false);
+        let next = self.0.lock_waiters.borrow_mut().pop_front();
         if let Some(next) = next {
             next.fulfil(());
         }
@@ -118,18 +118,18 @@ pub(crate) enum ControllerError {
     #[error("invalid metadata record at offset {offset}: {why}")]
     Record { offset: i64, why: String },
     #[error("metadata snapshot {path} is incomplete or corrupt: {why}")]
-    Torn { path: String, why: String },
+    CorruptSnapshot { path: String, why: String },
     #[error(
-        "the log starts at offset {begins_at} and no snapshot covers the earlier records, so metadata is \
+        "the log starts at offset {start_offset} and no snapshot covers the earlier records, so metadata is \
          missing. Restore the *.checkpoint files of {METADATA_NAME}-0{}",
-        if .damaged.is_empty() { String::new() } else { format!(" ({})", .damaged.join("; ")) }
+        if .corrupt_snapshots.is_empty() { String::new() } else { format!(" ({})", .corrupt_snapshots.join("; ")) }
     )]
-    Hole { begins_at: i64, damaged: Vec<String> },
+    MissingRecords { start_offset: i64, corrupt_snapshots: Vec<String> },
     #[error(
         "the log's metadata.version is older than 3.3, which Millstream cannot write. Upgrade it with \
          the Apache Kafka that wrote it: kafka-features.sh upgrade --release-version 3.3, or newer"
     )]
-    TooOld,
+    VersionTooOld,
     #[error("the broker is shutting down")]
     Closed,
     #[error("this broker cannot register with the cluster: {0}")]
@@ -137,12 +137,12 @@ pub(crate) enum ControllerError {
     #[error("this operation must be handled by the cluster's controllers: {0}")]
     Forwarded(String),
     #[error("{} {}", .0.code.name(), .0.message.as_deref().unwrap_or(""))]
-    Refused(Refused),
+    Rejected(ApiError),
 }
 
-impl From<Refused> for ControllerError {
-    fn from(refused: Refused) -> Self {
-        Self::Refused(refused)
+impl From<ApiError> for ControllerError {
+    fn from(rejection: ApiError) -> Self {
+        Self::Rejected(rejection)
     }
 }
 
@@ -164,52 +164,64 @@ impl From<ApplyError> for ControllerError {
 impl Controller {
     /// Becomes the leader of the metadata log in a new epoch; this is the first write of a startup. Returns
     /// all metadata records. A new cluster gets the same bootstrap records as in Kafka.
-    pub(crate) async fn lead(found: Replayed, node: &Node) -> Result<(Rc<Self>, Decided), ControllerError> {
-        let Replayed { disk, log, machine, mut records, quorum, first, term, newest } = found;
-        if let Some(other) = term.leader_id.filter(|id| *id != node.settings.node_id) {
+    pub(crate) async fn become_leader(
+        replayed: ReplayedMetadata,
+        node: &Node,
+    ) -> Result<(Rc<Self>, CommittedRecords), ControllerError> {
+        let ReplayedMetadata {
+            disk,
+            log,
+            state_machine,
+            mut records,
+            quorum,
+            bootstrap_records,
+            quorum_state,
+            newest,
+        } = replayed;
+        if let Some(other) = quorum_state.leader_id.filter(|id| *id != node.settings.node_id) {
             tracing::warn!(
                 "node {other} led the metadata log until now; it will not receive metadata changes made \
                  here, so its Apache Kafka cannot continue with this data"
             );
         }
-        let term = term.next();
+        let quorum_state = quorum_state.next();
         // Order: `quorum-state` is written first, so the next leader knows of this epoch even if none of its
         // records reach the log.
-        term.write(&*disk, node.settings.node_id).await?;
-        let head = node.head_of_epoch(&quorum, log.end_offset() == 0, host().wall_ms());
-        let in_transaction = machine.image().is_in_transaction();
+        quorum_state.write(&*disk, node.settings.node_id).await?;
+        let leader_change_batch = node.epoch_start_batch(&quorum, log.end_offset() == 0, host().wall_ms());
+        let in_transaction = state_machine.image().is_in_transaction();
         let controller = Self {
             disk: disk.clone(),
             log: log.clone(),
-            term,
-            upkeep: Upkeep::begin(disk, log, node.metadata_log, newest).await?,
+            quorum_state,
+            maintenance: MetadataMaintenance::new(disk, log, node.metadata_log, newest).await?,
             directory_id: if quorum.names_voters() { node.metadata_dir } else { Uuid::ZERO },
             kraft_version: quorum.level(),
-            machine: RefCell::new(machine),
-            deciding: Cell::new(false),
-            waiting: RefCell::default(),
+            state_machine: RefCell::new(state_machine),
+            is_locked: Cell::new(false),
+            lock_waiters: RefCell::default(),
         };
-        controller.append_batch(&head)?;
+        controller.append_batch(&leader_change_batch)?;
         let mut missing = Vec::new();
         if in_transaction {
             // Kafka: a new leader aborts the metadata transaction that its predecessor left open.
             let reason = Some("failover".to_owned());
             missing.push(MetadataRecord::AbortTransaction(AbortTransactionRecord { reason }));
         }
-        missing.extend(first);
+        missing.extend(bootstrap_records);
         if !missing.is_empty() {
             records.extend(controller.commit(missing).await?.records.iter().cloned());
         }
-        Ok((Rc::new(controller), Decided { records: records.into(), kraft_version: quorum.level() }))
+        Ok((Rc::new(controller), CommittedRecords { records: records.into(), kraft_version: quorum.level() }))
     }
 
     /// The epoch in which this run leads the log. It is higher than that of every earlier leader.
     fn epoch(&self) -> i32 {
-        self.term.epoch
+        self.quorum_state.epoch
     }
 
     pub(crate) fn epochs(&self) -> Epochs {
-        self.term.epochs()
+        self.quorum_state.epochs()
     }
 
     /// Resolves if the metadata log fails and stops accepting writes without having been closed.
@@ -217,8 +229,8 @@ impl Controller {
         self.log.failed()
     }
 
-    pub(crate) fn quorum(&self) -> Quorum {
-        Quorum {
+    pub(crate) fn quorum(&self) -> QuorumStatus {
+        QuorumStatus {
             epoch: self.epoch(),
             end_offset: self.log.end_offset(),
             high_watermark: self.log.durable_offset(),
@@ -238,8 +250,8 @@ impl Controller {
         &self,
         command: Command,
         mutations: &mut Mutations,
-    ) -> Result<(Reply, Option<Decided>), ControllerError> {
-        let decision = self.machine.borrow().decide(command, mutations);
+    ) -> Result<(Reply, Option<CommittedRecords>), ControllerError> {
+        let decision = self.state_machine.borrow().decide(command, mutations);
         if decision.records.is_empty() {
             return Ok((decision.reply, None));
         }
@@ -247,35 +259,37 @@ impl Controller {
     }
 
     /// Waits until no other command is being decided or published, then takes the lock.
-    pub(crate) async fn turn(self: &Rc<Self>) -> Turn {
-        while self.deciding.get() {
+    pub(crate) async fn lock(self: &Rc<Self>) -> ControllerGuard {
+        while self.is_locked.get() {
             let (promise, promised) = promise();
-            self.waiting.borrow_mut().push_back(promise);
+            self.lock_waiters.borrow_mut().push_back(promise);
             promised.await;
         }
-        self.deciding.set(true);
-        Turn(self.clone())
+        self.is_locked.set(true);
+        ControllerGuard(self.clone())
     }
 
     /// Makes records durable, then applies them.
-    async fn commit(&self, records: Vec<MetadataRecord>) -> Result<Decided, ControllerError> {
+    async fn commit(&self, records: Vec<MetadataRecord>) -> Result<CommittedRecords, ControllerError> {
         let first_offset = match self.append(&records).await {
-            Err(ControllerError::Log(error)) if error.is_full() && self.gives_back_room(&records).await => {
+            Err(ControllerError::Log(error))
+                if error.is_full() && self.free_ballast_for_deletion(&records).await =>
+            {
                 self.append(&records).await?
             }
             appended => appended?,
         };
         let records: Arc<[_]> = (first_offset..).zip(records).collect();
-        let mut machine = self.machine.borrow_mut();
-        for (at, record) in records.iter() {
-            machine.apply(record, *at);
+        let mut state_machine = self.state_machine.borrow_mut();
+        for (offset, record) in records.iter() {
+            state_machine.apply(record, *offset);
         }
-        Ok(Decided { records, kraft_version: self.kraft_version })
+        Ok(CommittedRecords { records, kraft_version: self.kraft_version })
     }
 
     /// Frees the ballast, the disk space reserved for the next startup, if `records` delete a topic: deleting
     /// topics is the way out of a full disk. Returns whether space was freed.
-    async fn gives_back_room(&self, records: &[MetadataRecord]) -> bool {
+    async fn free_ballast_for_deletion(&self, records: &[MetadataRecord]) -> bool {
         let is_deletion = records.iter().any(|record| matches!(record, MetadataRecord::RemoveTopic(_)));
         is_deletion && self.disk.remove(BALLAST).await.is_ok()
     }
@@ -285,7 +299,7 @@ impl Controller {
         let now_ms = host().wall_ms();
         let mut batch = BatchBuilder::new(BatchHeader::default());
         let too_large = "the records of one request fit into a batch";
-        let metadata_version = self.machine.borrow().image().metadata_version();
+        let metadata_version = self.state_machine.borrow().image().metadata_version();
         for record in records {
             batch.append(now_ms, None, Some(&record.to_bytes_of(metadata_version)), &[]).expect(too_large);
         }
@@ -305,7 +319,7 @@ impl Controller {
         let appended = self.log.append(batch, stamp, host().wall_ms());
         match appended {
             Ok(appended) => {
-                self.upkeep.note_appended(batch.len());
+                self.maintenance.record_appended(batch.len());
                 Ok(appended.base_offset)
             }
             Err(AppendError::Storage(error)) => Err(error.into()),

@@ -14,13 +14,13 @@ mod net;
 #[doc(hidden)]
 pub mod parsers;
 mod partition;
-mod patience;
 mod peer;
 mod promise;
 mod security;
 mod server;
 mod shard;
 mod telemetry;
+mod timeout;
 mod transport;
 
 use std::ffi::OsString;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-use cluster::controller::{Change, Refused, operation};
+use cluster::controller::{ApiError, Change, operation};
 use protocol::error_code::ErrorCode;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -77,7 +77,7 @@ pub(crate) fn all() -> Vec<(String, String)> {
 }
 
 /// Applies level changes atomically.
-pub(crate) fn alter(changes: &[Change], validate_only: bool) -> Result<(), Refused> {
+pub(crate) fn alter(changes: &[Change], validate_only: bool) -> Result<(), ApiError> {
     let mut levels = current();
     for change in changes {
         levels = altered(levels, change)?;
@@ -93,12 +93,12 @@ fn current() -> Targets {
     FILTER.get().and_then(Handle::clone_current).unwrap_or_default()
 }
 
-fn altered(levels: Targets, change: &Change) -> Result<Targets, Refused> {
+fn altered(levels: Targets, change: &Change) -> Result<Targets, ApiError> {
     let Change { name, value, .. } = change;
-    let refused = |code, message: String| Err(Refused::new(code, message));
+    let rejected = |code, message: String| Err(ApiError::new(code, message));
     match change.operation {
         operation::SET | operation::DELETE if !exists(&levels, name) => {
-            refused(ErrorCode::INVALID_CONFIG, format!("Logger {name} does not exist!"))
+            rejected(ErrorCode::INVALID_CONFIG, format!("Logger {name} does not exist!"))
         }
         operation::SET => {
             let text = value.as_deref().unwrap_or_default();
@@ -107,11 +107,11 @@ fn altered(levels: Targets, change: &Change) -> Result<Targets, Refused> {
                 let message = format!(
                     "Cannot set the log level of {name} to {text} as it is not a supported log level. Valid log levels are {valid}"
                 );
-                return refused(ErrorCode::INVALID_CONFIG, message);
+                return rejected(ErrorCode::INVALID_CONFIG, message);
             };
             Ok(if name == ROOT { levels.with_default(*level) } else { levels.with_target(name, *level) })
         }
-        operation::DELETE if name == ROOT => refused(
+        operation::DELETE if name == ROOT => rejected(
             ErrorCode::INVALID_REQUEST,
             format!("Removing the log level of the {ROOT} logger is not allowed"),
         ),
@@ -123,7 +123,7 @@ fn altered(levels: Targets, change: &Change) -> Result<Targets, Refused> {
             let others = with_audit(Targets::new().with_targets(others));
             Ok(levels.default_level().map_or(others.clone(), |level| others.with_default(level)))
         }
-        other => refused(
+        other => rejected(
             ErrorCode::INVALID_REQUEST,
             format!("Operation {other} is not allowed for the BROKER_LOGGER resource"),
         ),
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_hold_for_what_lies_in_a_module_until_it_has_its_own() {
+    fn submodules_inherit_levels_unless_overridden() {
         let mut levels: Targets = "info,glommio=warn".parse().unwrap();
         let mut set = |name: &str, value: Option<&str>| {
             let operation = if value.is_some() { operation::SET } else { operation::DELETE };
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_logger_or_no_level_is_refused() {
+    fn unknown_loggers_and_levels_are_rejected() {
         let levels: Targets = "info,other=warn".parse().unwrap();
         for (name, operation, value, expected) in [
             ("millstream::nothing", operation::SET, Some("INFO"), ErrorCode::INVALID_CONFIG),
@@ -193,8 +193,8 @@ mod tests {
             ("root", operation::DELETE, None, ErrorCode::INVALID_REQUEST),
             ("root", operation::APPEND, Some("INFO"), ErrorCode::INVALID_REQUEST),
         ] {
-            let refused = altered(levels.clone(), &change(name, operation, value)).unwrap_err();
-            assert_eq!(refused.code, expected, "{name}");
+            let rejected = altered(levels.clone(), &change(name, operation, value)).unwrap_err();
+            assert_eq!(rejected.code, expected, "{name}");
         }
         assert!(altered(levels, &change("other", operation::SET, Some("DEBUG"))).is_ok());
     }

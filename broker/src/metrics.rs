@@ -6,21 +6,21 @@ use std::collections::BTreeMap;
 use protocol::api_key::ApiKey;
 use storage::log::Flushed;
 
+pub(crate) mod auth;
 pub(crate) mod clients;
 pub(crate) mod coordinators;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod histogram;
-pub(crate) mod logins;
 pub(crate) mod membership;
 pub(crate) mod quotas;
 pub(crate) mod replication;
 
+use auth::AuthMetrics;
 use clients::ClientMetrics;
 use coordinators::CoordinatorMetrics;
 use groups::GroupMetrics;
 use histogram::Histogram;
-use logins::LoginMetrics;
 use membership::MembershipMetrics;
 use quotas::QuotaMetrics;
 use replication::ReplicationMetrics;
@@ -82,70 +82,70 @@ pub(crate) struct Metrics {
     pub(crate) sent_bytes: Counter,
     pub(crate) audit_lines_dropped: Counter,
     pub(crate) coordinators: CoordinatorMetrics,
-    pub(crate) logins: LoginMetrics,
+    pub(crate) auth: AuthMetrics,
     pub(crate) membership: MembershipMetrics,
     pub(crate) replication: ReplicationMetrics,
     /// Time from appending a batch until it is durable.
     durable_ns: RefCell<Histogram>,
-    flushes: RefCell<Flushes>,
+    flushes: RefCell<FlushMetrics>,
 }
 
 /// Statistics of group commits, each of which makes a log's pending batches durable in one write.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Flushes {
+pub(crate) struct FlushMetrics {
     pub(crate) batches: Histogram,
     pub(crate) bytes: Histogram,
-    pub(crate) took_ns: Histogram,
+    pub(crate) duration_ns: Histogram,
 }
 
 /// Measurement state of one request in flight.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Timing {
+pub(crate) struct RequestTiming {
     api: i16,
     request_bytes: u32,
-    began_ns: u64,
+    started_ns: u64,
 }
 
 impl Metrics {
     /// Starts timing a request; `frame` starts with its API key. Unknown keys share one series, so that
     /// clients cannot create arbitrary series.
-    pub(crate) fn request_began(&self, frame: &[u8], now_ns: u64) -> Timing {
+    pub(crate) fn request_started(&self, frame: &[u8], now_ns: u64) -> RequestTiming {
         let key = frame.first_chunk::<2>().map_or(UNKNOWN_API, |key| i16::from_be_bytes(*key));
         let api = if ApiKey::from_i16(key).is_some() { key } else { UNKNOWN_API };
-        Timing { api, request_bytes: frame.len() as u32, began_ns: now_ns }
+        RequestTiming { api, request_bytes: frame.len() as u32, started_ns: now_ns }
     }
 
-    pub(crate) fn request_ended(&self, timing: &Timing, response_bytes: usize, now_ns: u64) {
+    pub(crate) fn request_completed(&self, timing: &RequestTiming, response_bytes: usize, now_ns: u64) {
         let mut apis = self.apis.borrow_mut();
         let api = apis.entry(timing.api).or_default();
         api.requests += 1;
         api.request_bytes += u64::from(timing.request_bytes);
         api.response_bytes += response_bytes as u64;
-        api.latency_ns.record(now_ns.saturating_sub(timing.began_ns));
+        api.latency_ns.record(now_ns.saturating_sub(timing.started_ns));
     }
 
-    pub(crate) fn became_durable(&self, took_ns: u64) {
-        self.durable_ns.borrow_mut().record(took_ns);
+    pub(crate) fn record_durable_latency(&self, duration_ns: u64) {
+        self.durable_ns.borrow_mut().record(duration_ns);
     }
 
     /// Records a durable write to a log. A failed write has no batches and is not counted.
-    pub(crate) fn flushed(&self, flushed: Flushed, took_ns: u64) {
+    pub(crate) fn flushed(&self, flushed: Flushed, duration_ns: u64) {
         if flushed.batches > 0 {
             let mut flushes = self.flushes.borrow_mut();
             flushes.batches.record(flushed.batches.into());
             flushes.bytes.record(flushed.bytes);
-            flushes.took_ns.record(took_ns);
+            flushes.duration_ns.record(duration_ns);
         }
     }
 
     fn values(&self) -> Vec<Value> {
         vec![
-            Value::counter("connections_refused", "Connections refused because of a connection limit", &self.connections_refused),
             Value::counter(
-                "tls_handshakes_failed",
-                "TLS handshakes that failed",
-                &self.handshakes_failed,
+                "connections_refused",
+                "Connections refused because of a connection limit",
+                &self.connections_refused,
             ),
+            Value::counter("tls_handshakes_failed", "TLS handshakes that failed", &self.handshakes_failed),
             Value::counter(
                 "connections_moved",
                 "Connections migrated to the core that owns their partitions or groups",
@@ -198,7 +198,7 @@ impl Metrics {
             values: [
                 self.values(),
                 self.coordinators.values(),
-                self.logins.values(),
+                self.auth.values(),
                 self.membership.values(),
                 self.replication.values(),
             ]
@@ -218,7 +218,7 @@ pub(crate) struct Snapshot {
     pub(crate) apis: BTreeMap<i16, ApiMetrics>,
     pub(crate) values: Vec<Value>,
     pub(crate) durable_ns: Histogram,
-    pub(crate) flushes: Flushes,
+    pub(crate) flushes: FlushMetrics,
     pub(crate) groups: GroupMetrics,
     pub(crate) clients: ClientMetrics,
     pub(crate) quotas: QuotaMetrics,
@@ -230,7 +230,7 @@ pub(crate) struct Value {
     pub(crate) name: &'static str,
     pub(crate) help: &'static str,
     /// True for a counter, false for a gauge.
-    pub(crate) grows: bool,
+    pub(crate) is_counter: bool,
     pub(crate) value: u64,
 }
 
@@ -240,10 +240,10 @@ impl Value {
     }
 
     pub(crate) fn count(name: &'static str, help: &'static str, value: u64) -> Self {
-        Self { name, help, grows: true, value }
+        Self { name, help, is_counter: true, value }
     }
 
     pub(crate) fn gauge(name: &'static str, help: &'static str, value: u64) -> Self {
-        Self { name, help, grows: false, value }
+        Self { name, help, is_counter: false, value }
     }
 }

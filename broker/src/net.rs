@@ -1,7 +1,7 @@
 //! Client connections: accepting them, framing requests and writing responses.
 
+mod affinity;
 pub(crate) mod connection;
-mod follow;
 mod frames;
 pub(crate) mod listener;
 mod replies;

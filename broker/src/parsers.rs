@@ -11,14 +11,14 @@ use rustls::pki_types::UnixTime;
 use crate::config::client_properties;
 use crate::config::jaas::JaasEntry;
 use crate::config::sasl::{Mechanism, OauthBearer, Sasl};
-use crate::security::exchange::{Exchange, Known, Step};
+use crate::security::exchange::{AuthContext, Exchange, Step};
 use crate::security::jwt::{self, Jwks};
 use crate::security::scram::{self, Hash};
 use crate::transport::certificate::Purpose;
 use crate::transport::chain::TrustStore;
 use crate::transport::jks::JavaStore;
 use crate::transport::settings::Secret;
-use crate::transport::tls::content::{Content, Contents};
+use crate::transport::tls::content::{Content, ContentParser};
 use crate::transport::{pem, subject};
 
 /// Feeds SASL messages, one per line, to each mechanism of a broker without users, and to a SCRAM client.
@@ -26,28 +26,31 @@ pub fn login(bytes: &[u8]) -> bool {
     let messages = || bytes.split(|byte| *byte == b'\n');
     let (mut sasl, security) = (Sasl::default(), Security::default());
     sasl.oauthbearer = Some(OauthBearer::default());
-    let known = Known {
+    let known = AuthContext {
         sasl: &sasl,
         security: &security,
         token: &|_, _| None,
         jwks: None,
-        unfit: &|_| {},
+        on_invalid_token: &|_| {},
         now_ms: 0,
         nonce: "s",
     };
-    let mut is_answered = false;
+    let mut has_response = false;
     for mechanism in [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::OauthBearer] {
         let mut exchange = Exchange::new(mechanism);
         for step in messages().map_while(|message| exchange.step(message, &known).ok()) {
-            assert!(matches!(step, Step::GoesOn(_)), "a client authenticated with {mechanism:?} although there are no users");
-            is_answered = true;
+            assert!(
+                matches!(step, Step::Continue(_)),
+                "a client authenticated with {mechanism:?} although there are no users"
+            );
+            has_response = true;
         }
     }
     let mut client = scram::Client::new(Hash::Sha256, "u", Secret::default(), false, "c".to_owned());
     for next in messages().map_while(|message| client.step(message).ok()) {
         assert!(next.is_some(), "the client accepted a server that does not know the password");
     }
-    is_answered
+    has_response
 }
 
 /// Validates the token on the first line against the JWKS that follows.
@@ -57,7 +60,7 @@ pub fn token(bytes: &[u8]) -> bool {
     let Ok(keys) = Jwks::parse(keys.as_bytes()) else { return false };
     let (issuer, user_claim) = ("https://issuer.example".to_owned(), "sub".to_owned());
     let rules = OauthBearer { issuer, user_claim, ..OauthBearer::default() };
-    let Ok(bearer) = jwt::judge(token, &keys, &rules, 1_500_000) else { return false };
+    let Ok(bearer) = jwt::validate(token, &keys, &rules, 1_500_000) else { return false };
     assert_eq!(bearer.user, "alice", "only alice's token was signed");
     true
 }
@@ -87,7 +90,7 @@ pub fn rules(bytes: &[u8]) -> bool {
     let _ = client_properties::read("client.properties", bytes);
     let text = String::from_utf8_lossy(bytes);
     let (setting, name) = text.split_once('\n').unwrap_or((&text, ""));
-    let are_read = [
+    let are_parsed = [
         JaasEntry::parse(setting).is_ok(),
         Network::parse(setting).is_ok(),
         CertificateNames::parse(setting).is_ok_and(|names| names.user(name).is_some()),
@@ -96,27 +99,30 @@ pub fn rules(bytes: &[u8]) -> bool {
             && KerberosNames::parse(&[setting.to_owned()], "HERE")
                 .is_ok_and(|names| names.user(name).is_ok()),
     ];
-    are_read.contains(&true)
+    are_parsed.contains(&true)
 }
 
 /// Feeds decrypted TLS records, one per line and prefixed with its content type, to the client and server
 /// side of TLS 1.2 and 1.3.
 pub fn records(bytes: &[u8]) -> bool {
-    let are_taken =
+    let are_accepted =
         [(true, true), (true, false), (false, true), (false, false)].map(|(is_tls13, is_client)| {
-            let mut contents = Contents::new(is_tls13, is_client);
+            let mut contents = ContentParser::new(is_tls13, is_client);
             let mut records = bytes.split(|byte| *byte == b'\n').filter_map(<[u8]>::split_first);
             records.all(|(&kind, bytes)| {
-                let Ok(content) = contents.of(kind.into(), bytes) else { return false };
+                let Ok(content) = contents.parse(kind.into(), bytes) else { return false };
                 let is_data = kind == u8::from(rustls::ContentType::ApplicationData) && !bytes.is_empty();
                 assert_eq!(
                     content == Content::Data,
                     is_data,
                     "the reader must receive all application data and nothing else"
                 );
-                assert!(is_client || !matches!(content, Content::Tickets(_)), "a server accepted session tickets");
+                assert!(
+                    is_client || !matches!(content, Content::Tickets(_)),
+                    "a server accepted session tickets"
+                );
                 true
             })
         });
-    are_taken.contains(&true)
+    are_accepted.contains(&true)
 }

@@ -12,23 +12,23 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
-use storage::format::Damage;
-use storage::log::{GivenUp, Log, LogConfig, LogDir, Removal};
-use storage::{Error, catalogue, folder, retention};
+use storage::format::Corruption;
+use storage::log::{DiscardedRange, Log, LogConfig, LogIdentity, Removal};
+use storage::{Error, catalogue, partition_dir, retention};
 
 pub(crate) mod append;
-pub(crate) mod cuts;
 pub(crate) mod decision;
+pub(crate) mod dir_move;
 mod flush;
-pub(crate) mod follow;
-pub(crate) mod home;
+pub(crate) mod follower;
 mod isr_changes;
-pub(crate) mod late;
+pub(crate) mod kafka_checkpoints;
 pub(crate) mod leftovers;
-pub(crate) mod moving;
-pub(crate) mod noted;
+pub(crate) mod log_dir;
+pub(crate) mod maintenance_report;
 pub(crate) mod read;
 pub(crate) mod records;
+pub(crate) mod recovery_report;
 pub(crate) mod replica;
 pub(crate) mod settings;
 pub(crate) mod subscribers;
@@ -38,18 +38,18 @@ mod waiters;
 
 use crate::promise::{Promise, promise};
 use decision::Decision;
-use follow::FollowerState;
-use home::Home;
-use moving::Moving;
-use replica::Replica;
+use dir_move::MoveState;
+use follower::FollowerState;
+use log_dir::LogDir;
+use replica::ReplicationState;
 use settings::TopicSettings;
 
 /// A callback that runs once the log is open or has failed to open.
-type Opened = Box<dyn FnOnce(&Result<Rc<Log>, Error>)>;
+type OpenCallback = Box<dyn FnOnce(&Result<Rc<Log>, Error>)>;
 
 enum State {
     Closed(Option<catalogue::Entry>),
-    Opening(Vec<Opened>),
+    Opening(Vec<OpenCallback>),
     Open(Rc<Log>),
     /// The log is corrupt or unreadable. The broker keeps running, and the partition stays offline until it
     /// restarts.
@@ -57,16 +57,16 @@ enum State {
 }
 
 /// The longest sleep between checks of the next sweep time, which a shortage of disk space can bring forward.
-const SWEEP_EVERY: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This broker's replica of a partition.
 pub(crate) struct Partition {
     pub(crate) topic: Rc<str>,
     pub(crate) index: i32,
     pub(crate) leader_epoch: Cell<i32>,
-    is_led: Cell<bool>,
+    is_leader: Cell<bool>,
     /// True while the log is being truncated to match a leader.
-    is_cut: Cell<bool>,
+    is_truncating: Cell<bool>,
     /// Counts truncations and replacements of the log. Anything learned about the log in an earlier
     /// generation is invalid.
     generation: Cell<u64>,
@@ -74,53 +74,53 @@ pub(crate) struct Partition {
     has_stale_checkpoints: Cell<bool>,
     follower: FollowerState,
     /// The log is corrupt and about to be recreated; nothing is fetched for it.
-    pub(crate) is_given_up: Cell<bool>,
+    pub(crate) is_awaiting_repair: Cell<bool>,
     /// Replication state; `None` while this is the only replica.
-    replica: RefCell<Option<Rc<Replica>>>,
+    replica: RefCell<Option<Rc<ReplicationState>>>,
     pub(crate) settings: RefCell<Rc<TopicSettings>>,
-    dir: LogDir,
+    dir: LogIdentity,
     /// The log directory that stores the replica. It changes when the replica is moved.
-    home: RefCell<Rc<Home>>,
-    moving: Moving,
+    log_dir: RefCell<Rc<LogDir>>,
+    move_state: MoveState,
     /// Receives the controller decision that the log is waiting for, if any.
     decision: RefCell<Option<Promise<Decision>>>,
     state: RefCell<State>,
-    queued: RefCell<VecDeque<append::Queued>>,
-    late_markers: transactions::LateMarkers,
+    queued_appends: RefCell<VecDeque<append::QueuedAppend>>,
+    pending_markers: transactions::PendingMarkers,
     subscribers: subscribers::Subscribers,
-    flush_began_ns: Cell<u64>,
+    flush_started_ns: Cell<u64>,
     sweeping: Cell<bool>,
 }
 
 impl Partition {
     pub(crate) fn new(
-        dir: LogDir,
+        dir: LogIdentity,
         leader_epoch: i32,
         settings: Rc<TopicSettings>,
         known: Option<catalogue::Entry>,
-        home: Rc<Home>,
+        log_dir: Rc<LogDir>,
     ) -> Self {
         Self {
             topic: Rc::from(dir.topic.as_str()),
             index: dir.partition,
             leader_epoch: Cell::new(leader_epoch),
-            is_led: Cell::new(true),
-            is_cut: Cell::new(false),
+            is_leader: Cell::new(true),
+            is_truncating: Cell::new(false),
             generation: Cell::new(0),
             has_stale_checkpoints: Cell::new(false),
             follower: FollowerState::default(),
-            is_given_up: Cell::new(false),
+            is_awaiting_repair: Cell::new(false),
             replica: RefCell::default(),
             settings: RefCell::new(settings),
             dir,
-            home: RefCell::new(home),
-            moving: Moving::default(),
+            log_dir: RefCell::new(log_dir),
+            move_state: MoveState::default(),
             decision: RefCell::default(),
             state: RefCell::new(State::Closed(known)),
-            queued: RefCell::default(),
-            late_markers: transactions::LateMarkers::default(),
+            queued_appends: RefCell::default(),
+            pending_markers: transactions::PendingMarkers::default(),
             subscribers: subscribers::Subscribers::default(),
-            flush_began_ns: Cell::new(0),
+            flush_started_ns: Cell::new(0),
             sweeping: Cell::new(false),
         }
     }
@@ -174,35 +174,37 @@ impl Partition {
         let opened = self.open_log(known).await;
         let state = match &opened {
             Ok(log) => {
-                log.watch_room(self.home().is_full.clone());
-                self.tell_of_fence(log);
+                log.set_disk_full_flag(self.log_dir().is_full.clone());
+                self.report_when_fenced(log);
                 self.lower_checkpoints(log.end_offset());
                 State::Open(log.clone())
             }
-            Err(error) if error.passes() => {
-                if self.home().may_tell_of_shortage() {
+            Err(error) if error.is_transient() => {
+                if self.log_dir().should_log_shortage() {
                     tracing::error!(partition = %self.dir, %error, "log cannot be opened now; the next request will retry");
                 }
-                State::Closed(self.home().known.borrow().get(&self.dir.folder()).cloned())
+                State::Closed(self.log_dir().entries.borrow().get(&self.dir.directory()).cloned())
             }
             Err(error) => {
                 tracing::error!(partition = %self.dir, %error, "log cannot be opened; the partition is offline");
-                let is_damage = matches!(error, Error::Corrupt { .. } | Error::Io { .. });
-                if !self.is_alone() && is_damage && !self.home().fails().await {
-                    (self.home().cluster.repair)(self.clone());
+                let is_corruption = matches!(error, Error::Corrupt { .. } | Error::Io { .. });
+                if !self.is_sole_replica() && is_corruption && !self.log_dir().probe_failed().await {
+                    (self.log_dir().cluster.repair)(self.clone());
                 }
                 State::Offline(error.clone())
             }
         };
-        self.serve(state, &opened);
+        self.finish_opening(state, &opened);
     }
 
     /// Leaves the `Opening` state and runs the callbacks that waited for the log.
-    fn serve(&self, state: State, opened: &Result<Rc<Log>, Error>) {
-        self.moving.rests.set(false);
-        let State::Opening(waiting) = self.state.replace(state) else { unreachable!("the log was being opened") };
+    fn finish_opening(&self, state: State, opened: &Result<Rc<Log>, Error>) {
+        self.move_state.is_paused.set(false);
+        let State::Opening(waiting) = self.state.replace(state) else {
+            unreachable!("the log was being opened")
+        };
         if let Ok(log) = opened {
-            self.begin_replica(log);
+            self.start_replication(log);
         }
         self.notify_all();
         for then in waiting {
@@ -212,52 +214,52 @@ impl Partition {
 
     async fn open_log(self: &Rc<Self>, known: Option<catalogue::Entry>) -> Result<Rc<Log>, Error> {
         let known_end = known.as_ref().map_or(0, |known| known.recovery.offset);
-        let home = self.home();
+        let log_dir = self.log_dir();
         let config = self.log_config();
-        let (disk, cache) = (home.disk.clone(), home.cache.clone());
+        let (disk, cache) = (log_dir.disk.clone(), log_dir.cache.clone());
         let mut known = known;
         if known.as_ref().is_none_or(|known| known.topic_id != self.dir.topic_id.0)
-            && !leftovers::set_stale_aside(&*disk, &self.dir).await?
+            && !leftovers::rename_if_stray(&*disk, &self.dir).await?
         {
             known = self.checkpointed_entry().await?;
         }
         let is_trusted = known.as_ref().is_some_and(|known| known.is_clean);
         let start_max = known.as_ref().and_then(|known| self.start_after_retention(known));
         let log = Log::open(disk, self.dir.clone(), config, known, cache, host().wall_ms()).await?;
-        if is_trusted && !self.is_alone() {
+        if is_trusted && !self.is_sole_replica() {
             // A replica that is never read never touches its files, and would claim records whose files are
             // gone.
             log.check_files().await?;
         }
-        self.follower.opened(start_max.is_some_and(|start_max| log.start_offset() > start_max));
-        let given_up = self.take_left(&log).await?;
-        let ends_early = cuts::tell(&log);
-        if given_up || ends_early {
+        self.follower.on_open(start_max.is_some_and(|start_max| log.start_offset() > start_max));
+        let lost_records = self.replay_commit_logs(&log).await?;
+        let may_have_lost_tail = recovery_report::report(&log);
+        if lost_records || may_have_lost_tail {
             // Order: raise the epoch before the lost offsets are reused, and before the commit log and the
             // catalogue forget that they were used.
-            (home.cluster.start_leader_epoch)(self.clone()).await?;
+            (log_dir.cluster.start_leader_epoch)(self.clone()).await?;
         }
-        home.left.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
-        if let Some(commit_log) = &*home.commit_log.borrow() {
+        log_dir.unreplayed.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
+        if let Some(commit_log) = &*log_dir.commit_log.borrow() {
             log.commit_with(commit_log.clone());
         }
-        if home.discarded.borrow().contains(&(self.dir.topic_id, self.dir.partition)) {
+        if log_dir.discarded.borrow().contains(&(self.dir.topic_id, self.dir.partition)) {
             // Order: before the first append, or a crash would replay the old replica's records into this
             // one.
-            log.disown_left().await?;
-            home.discarded.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
+            log.revoke_discarded().await?;
+            log_dir.discarded.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
             // The catalogue file may still describe the old replica's segments.
             self.has_stale_checkpoints.set(true);
         }
-        if given_up && let Err(error) = log.disown_left().await {
+        if lost_records && let Err(error) = log.revoke_discarded().await {
             tracing::warn!(partition = %self.dir, %error, "failed to revoke discarded records in the commit log; they may reappear after a crash");
         }
-        if self.is_led.get() {
+        if self.is_leader.get() {
             // Kafka: a leader epoch starts with the leadership, not with its first batch.
             log.assign_epoch(self.leader_epoch.get());
         }
         if log.end_offset() != known_end {
-            home.recovered.set(true);
+            log_dir.recovered.set(true);
         }
         Ok(log)
     }
@@ -267,15 +269,16 @@ impl Partition {
     /// that it never reached. If they show that it had records and it is electable, it counts as corrupt,
     /// because as leader it would truncate the other replicas.
     async fn checkpointed_entry(&self) -> Result<Option<catalogue::Entry>, Error> {
-        let home = self.home();
-        let entry = home.noted.borrow().get(&self.dir.folder()).map(|noted| noted.entry(&self.dir));
+        let log_dir = self.log_dir();
+        let entry =
+            log_dir.checkpointed.borrow().get(&self.dir.directory()).map(|offsets| offsets.entry(&self.dir));
         let Some(entry) = entry else { return Ok(None) };
-        if self.is_alone() || leftovers::holds_segments(&*home.disk, &self.dir).await? {
+        if self.is_sole_replica() || leftovers::holds_segments(&*log_dir.disk, &self.dir).await? {
             return Ok(Some(entry));
         }
         if self.is_electable() && entry.recovery.offset > entry.log_start_offset {
             let found = format!("no segment file, but the log ended at offset {}", entry.recovery.offset);
-            return Err(Damage::new(0, found).at(&self.dir.folder()));
+            return Err(Corruption::new(0, found).at(&self.dir.directory()));
         }
         Ok(None)
     }
@@ -283,52 +286,52 @@ impl Partition {
     /// The highest log start offset that retention can explain since the entry was written.
     fn start_after_retention(&self, known: &catalogue::Entry) -> Option<i64> {
         let segments: Vec<_> = known.segment_infos().collect();
-        let (limits, now_ms) = (self.settings.borrow().limits(), host().wall_ms());
-        let due = retention::due(&segments, known.log_start_offset, i64::MAX, &limits, now_ms);
+        let (limits, now_ms) = (self.settings.borrow().retention_limits(), host().wall_ms());
+        let due = retention::deletable_segments(&segments, known.log_start_offset, i64::MAX, &limits, now_ms);
         (!segments.is_empty()).then_some(due.start_offset)
     }
 
     /// Replays the records that commit logs of earlier runs hold for this log. Returns true if some could not
     /// be replayed.
-    async fn take_left(&self, log: &Rc<Log>) -> Result<bool, Error> {
+    async fn replay_commit_logs(&self, log: &Rc<Log>) -> Result<bool, Error> {
         let id = (self.dir.topic_id, self.dir.partition);
-        let Some(frames) = self.home().left.borrow().get(&id).cloned() else { return Ok(false) };
-        let given_up = log.replay(frames, host().wall_ms()).await?;
-        for GivenUp { first_offset, last_offset, why } in &given_up {
+        let Some(frames) = self.log_dir().unreplayed.borrow().get(&id).cloned() else { return Ok(false) };
+        let lost_records = log.replay(frames, host().wall_ms()).await?;
+        for DiscardedRange { first_offset, last_offset, why } in &lost_records {
             tracing::error!(partition = %self.dir, first_offset, last_offset, "acknowledged records are given up: {why}");
         }
-        Ok(!given_up.is_empty())
+        Ok(!lost_records.is_empty())
     }
 
     /// Logs one line when a failure fences the log, whichever operation hit it, and starts a repair if other
     /// replicas exist.
-    fn tell_of_fence(self: &Rc<Self>, log: &Rc<Log>) {
-        let (failed, this, home) = (log.failed(), self.clone(), self.home());
-        let telling = async move {
+    fn report_when_fenced(self: &Rc<Self>, log: &Rc<Log>) {
+        let (failed, this, log_dir) = (log.failed(), self.clone(), self.log_dir());
+        let reporting = async move {
             // If the entire log directory has failed, one line covers all its logs.
             if let Some(error) = failed.await
-                && !home.fails().await
+                && !log_dir.probe_failed().await
             {
                 tracing::error!(partition = %this.dir, %error, "the log has failed; records are refused until the broker is started again");
-                if !this.is_alone() {
-                    (home.cluster.repair)(this);
+                if !this.is_sole_replica() {
+                    (log_dir.cluster.repair)(this);
                 }
             }
         };
-        host().spawn(Class::Background, Box::pin(telling));
+        host().spawn(Class::Background, Box::pin(reporting));
     }
 
     /// Starts the log's background maintenance if any is due: preallocation, sealing and removing segments.
-    pub(crate) fn upkeep(self: &Rc<Self>, log: &Rc<Log>) {
-        if !log.wants_upkeep() && (log.next_sweep_ms().is_none() || self.sweeping.get()) {
+    pub(crate) fn maintain(self: &Rc<Self>, log: &Rc<Log>) {
+        if !log.needs_maintenance() && (log.next_sweep_ms().is_none() || self.sweeping.get()) {
             return;
         }
         let (this, log) = (self.clone(), log.clone());
         host().spawn(
             Class::Background,
             Box::pin(async move {
-                log.upkeep().await;
-                late::tell(&log);
+                log.maintain().await;
+                maintenance_report::report(&log);
                 this.sweep(log).await;
             }),
         );
@@ -342,7 +345,7 @@ impl Partition {
         while let Some(due_ms) = log.next_sweep_ms() {
             let wait_ms = u64::try_from(due_ms.saturating_sub(host().wall_ms())).unwrap_or(0);
             if wait_ms > 0 {
-                host().sleep(Duration::from_millis(wait_ms).min(SWEEP_EVERY)).await;
+                host().sleep(Duration::from_millis(wait_ms).min(SWEEP_INTERVAL)).await;
             } else if let Err(error) = log.sweep(host().wall_ms()).await {
                 tracing::warn!(partition = %self.dir, %error, "failed to delete the files of removed segments; they stay until the next start");
                 break;
@@ -352,9 +355,9 @@ impl Partition {
     }
 
     /// Deletes the segments that are past the retention limits.
-    pub(crate) async fn expire(self: &Rc<Self>) {
+    pub(crate) async fn enforce_retention(self: &Rc<Self>) {
         let Ok(log) = self.opened().await else { return };
-        let limits = self.settings.borrow().limits();
+        let limits = self.settings.borrow().retention_limits();
         let expired = log.expire_below(self.high_watermark(&log), limits, host().wall_ms()).await;
         self.notify_offsets();
         match expired {
@@ -366,26 +369,28 @@ impl Partition {
                     log_start_offset = due.start_offset,
                     "deleted segments that are past retention"
                 );
-                self.home().metrics.deleted_segments.add(due.segments as u64);
-                self.home().metrics.deleted_bytes.add(due.bytes);
-                self.upkeep(&log);
+                self.log_dir().metrics.deleted_segments.add(due.segments as u64);
+                self.log_dir().metrics.deleted_bytes.add(due.bytes);
+                self.maintain(&log);
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(partition = %self.dir, %error, "failed to delete segments that are past retention"),
+            Err(error) => {
+                tracing::warn!(partition = %self.dir, %error, "failed to delete segments that are past retention")
+            }
         }
     }
 
-    pub(crate) fn dir(&self) -> &LogDir {
+    pub(crate) fn dir(&self) -> &LogIdentity {
         &self.dir
     }
 
     /// The log directory that stores this replica.
-    pub(crate) fn home(&self) -> Rc<Home> {
-        self.home.borrow().clone()
+    pub(crate) fn log_dir(&self) -> Rc<LogDir> {
+        self.log_dir.borrow().clone()
     }
 
-    pub(crate) fn is_at(&self, home: &Rc<Home>) -> bool {
-        Rc::ptr_eq(&self.home.borrow(), home)
+    pub(crate) fn is_stored_in(&self, log_dir: &Rc<LogDir>) -> bool {
+        Rc::ptr_eq(&self.log_dir.borrow(), log_dir)
     }
 
     /// Applies changed topic settings.
@@ -402,12 +407,15 @@ impl Partition {
 
     fn log_config(&self) -> LogConfig {
         let settings = self.settings.borrow();
-        settings.log_config(&self.home(), settings.is_read_as_it_grows(self.is_led.get(), self.is_alone()))
+        settings.log_config(
+            &self.log_dir(),
+            settings.has_tail_readers(self.is_leader.get(), self.is_sole_replica()),
+        )
     }
 
     /// Closes the log if it is open, and returns its catalogue entry.
     pub(crate) async fn close(self: &Rc<Self>) -> Result<Option<catalogue::Entry>, Error> {
-        self.end_move().await;
+        self.cancel_move_and_wait().await;
         match self.log() {
             Some(log) => Ok(Some(log.close().await?)),
             None => Ok(None),
@@ -415,17 +423,17 @@ impl Partition {
     }
 
     /// Removes the partition from the catalogue.
-    pub(crate) fn forget(&self) {
-        self.home().forget(&self.dir);
+    pub(crate) fn remove_from_catalogue(&self) {
+        self.log_dir().forget(&self.dir);
     }
 
     /// Deletes the replica of a deleted topic. Its directory is renamed durably, then emptied in small steps
     /// in the background.
     pub(crate) async fn delete(self: Rc<Self>) {
-        self.forget_move();
-        self.end_replica();
-        self.tell_decision(Err(decision::topic_is_deleted()));
-        match self.set_aside().await {
+        self.cancel_move();
+        self.stop_replication();
+        self.complete_decision(Err(decision::topic_is_deleted()));
+        match self.rename_for_deletion().await {
             Ok(Some(removal)) => host().spawn(Class::Background, Box::pin(leftovers::remove(removal))),
             Ok(None) => {}
             Err(error) => tracing::error!(partition = %self.dir, %error, "failed to delete the log"),
@@ -433,25 +441,26 @@ impl Partition {
     }
 
     /// Discards the log, so that it is recreated empty when it is next opened.
-    pub(crate) async fn begin_anew(self: &Rc<Self>) -> Result<(), Error> {
-        let removal = match self.set_aside().await {
+    pub(crate) async fn recreate(self: &Rc<Self>) -> Result<(), Error> {
+        let removal = match self.rename_for_deletion().await {
             // `partition.metadata` is unreadable, which may be the very corruption that is being repaired.
-            Err(Error::Corrupt { .. }) => {
-                Some(folder::delete(&self.home().disk, &self.dir.folder(), self.aside()).await?)
-            }
+            Err(Error::Corrupt { .. }) => Some(
+                partition_dir::delete(&self.log_dir().disk, &self.dir.directory(), self.deleted_name())
+                    .await?,
+            ),
             set_aside => set_aside?,
         };
         if let Some(removal) = removal {
             host().spawn(Class::Background, Box::pin(leftovers::remove(removal)));
         }
         self.forget_offsets_from(0);
-        self.home().discard(&self.dir);
+        self.log_dir().discard(&self.dir);
         *self.state.borrow_mut() = State::Closed(None);
         Ok(())
     }
 
     /// Renames the directory to a `-delete` name, which startup does not treat as a partition.
-    async fn set_aside(self: &Rc<Self>) -> Result<Option<Removal>, Error> {
+    async fn rename_for_deletion(self: &Rc<Self>) -> Result<Option<Removal>, Error> {
         let was_open = match &*self.state.borrow() {
             State::Opening(_) | State::Open(_) => true,
             State::Closed(_) | State::Offline(_) => false,
@@ -464,7 +473,7 @@ impl Partition {
         match log {
             Some(log) => log.delete(id).await.map(Some),
             // The log was never opened, or is corrupt.
-            None => leftovers::set_deleted_aside(&self.home().disk, &self.dir, id).await,
+            None => leftovers::rename_deleted(&self.log_dir().disk, &self.dir, id).await,
         }
     }
 }

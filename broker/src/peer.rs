@@ -17,27 +17,27 @@ use protocol::primitives::Reader;
 use reactor::{Conn, host};
 
 use crate::config::membership::Address;
-use crate::config::sasl::ClientLogin;
-use crate::patience::within;
-use crate::promise::aside;
+use crate::config::sasl::ClientCredentials;
+use crate::promise::offload;
+use crate::timeout::with_timeout;
 use crate::transport::tls::Tls;
 
-mod login;
-mod own_key;
+mod client_key;
+mod sasl;
 
-pub(crate) use own_key::OwnKey;
+pub(crate) use client_key::ClientKey;
 
 /// Why a request to another node failed. The connection is closed, and the next request opens a new one.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum PeerError {
     #[error("{address} cannot be reached: {why}")]
     Unreachable { address: Address, why: String },
-    #[error("{address} has not responded to {api} within {} ms", .patience.as_millis())]
-    Silent { address: Address, api: &'static str, patience: Duration },
+    #[error("{address} has not responded to {api} within {} ms", .timeout.as_millis())]
+    TimedOut { address: Address, api: &'static str, timeout: Duration },
     #[error("authentication to {address} failed: {why}")]
-    Refused { address: Address, why: String },
+    AuthenticationFailed { address: Address, why: String },
     #[error("{address} does not serve {api}")]
-    Unserved { address: Address, api: &'static str },
+    UnsupportedApi { address: Address, api: &'static str },
     #[error("{address} sent an invalid {api} response: {why}")]
     Malformed { address: Address, api: &'static str, why: String },
     #[error(
@@ -50,8 +50,8 @@ pub(crate) enum PeerError {
 /// authentication.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Credentials {
-    pub(crate) tls: Option<OwnKey>,
-    pub(crate) login: Option<ClientLogin>,
+    pub(crate) tls: Option<ClientKey>,
+    pub(crate) sasl: Option<ClientCredentials>,
 }
 
 /// A connection to another node for one purpose, opened on demand.
@@ -59,20 +59,20 @@ pub(crate) struct Peer {
     address: Address,
     credentials: Credentials,
     client_id: String,
-    open: Option<Open>,
+    open: Option<OpenConnection>,
 }
 
-struct Open {
+struct OpenConnection {
     conn: Rc<dyn Conn>,
     /// Highest version of each API that the node serves.
-    served: BTreeMap<i16, i16>,
+    max_versions: BTreeMap<i16, i16>,
     correlation_id: i32,
-    heard: BytesMut,
+    read_buffer: BytesMut,
     /// When the SASL session is about to expire and the connection must be replaced.
-    until_ns: Option<u64>,
+    expires_ns: Option<u64>,
 }
 
-impl Drop for Open {
+impl Drop for OpenConnection {
     fn drop(&mut self) {
         self.conn.close();
     }
@@ -82,7 +82,7 @@ impl Drop for Open {
 const WEIGHT: usize = 16;
 const WEIGHT_BASE: usize = 1 << 20;
 /// The size limit of a response; no valid one is larger.
-const ANSWER_BYTES_MAX: usize = 512 << 20;
+const RESPONSE_BYTES_MAX: usize = 512 << 20;
 /// The most buffer space reserved for a response ahead of its arrival.
 const READ_BYTES: usize = 256 << 10;
 /// The ApiVersions version to send, which every KRaft-based Kafka supports.
@@ -100,48 +100,51 @@ impl Peer {
     }
 
     /// Sends a request in the highest version that both sides support, and waits for the response.
-    pub(crate) async fn ask<Q: Message, A: Message>(
+    pub(crate) async fn send<Q: Message, A: Message>(
         &mut self,
         request: &Q,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<A, PeerError> {
-        let (version, body) = self.ask_undecoded(request, patience).await?;
+        let (version, body) = self.send_raw(request, timeout).await?;
         self.decode(&body, version)
     }
 
     /// Like `send`, but returns the response's version and undecoded body.
-    pub(crate) async fn ask_undecoded<Q: Message>(
+    pub(crate) async fn send_raw<Q: Message>(
         &mut self,
         request: &Q,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(i16, Bytes), PeerError> {
         let api = Q::KEY.and_then(ApiKey::from_i16).expect("a request has an API key");
         // Take the connection out until the response arrives, so that a cancelled request closes it instead
         // of leaving it half-used.
         let open = self.open.take();
-        let asking = async {
-            let is_due = |open: &Open| open.until_ns.is_some_and(|until_ns| host().now_ns() >= until_ns);
+        let sending = async {
+            let is_due = |open: &OpenConnection| {
+                open.expires_ns.is_some_and(|expires_ns| host().now_ns() >= expires_ns)
+            };
             let mut open = match open.filter(|open| !is_due(open)) {
                 Some(open) => open,
-                None => self.connect(patience).await?,
+                None => self.connect(timeout).await?,
             };
-            let version = open.served.get(&api.as_i16()).map(|served| api.versions().1.min(*served));
-            let unserved = || PeerError::Unserved { address: self.address.clone(), api: api.name() };
-            let version = version.ok_or_else(unserved)?;
+            let version =
+                open.max_versions.get(&api.as_i16()).map(|max_versions| api.versions().1.min(*max_versions));
+            let unsupported = || PeerError::UnsupportedApi { address: self.address.clone(), api: api.name() };
+            let version = version.ok_or_else(unsupported)?;
             let body = self.exchange(&mut open, api, version, request).await?;
             Ok((open, version, body))
         };
-        match within(patience, asking).await {
+        match with_timeout(timeout, sending).await {
             Some(Ok((open, version, body))) => {
                 self.open = Some(open);
                 Ok((version, body))
             }
             Some(Err(error)) => Err(error),
-            None => Err(PeerError::Silent { address: self.address.clone(), api: api.name(), patience }),
+            None => Err(PeerError::TimedOut { address: self.address.clone(), api: api.name(), timeout }),
         }
     }
 
-    async fn connect(&self, timeout: Duration) -> Result<Open, PeerError> {
+    async fn connect(&self, timeout: Duration) -> Result<OpenConnection, PeerError> {
         let mut addresses = resolve(&self.address).await.map_err(|why| self.unreachable(why))?;
         if addresses.len() > 1 {
             // Start at a random address: the timeout may not suffice for all, and the next attempt must not
@@ -150,19 +153,23 @@ impl Peer {
             addresses.rotate_left(first);
         }
         let mut open = self.connect_to_any(&addresses, timeout).await?;
-        self.log_in(&mut open).await?;
+        self.authenticate(&mut open).await?;
         Ok(open)
     }
 
     /// Each address gets a share of the timeout, so that one which drops packets does not hide the others.
-    async fn connect_to_any(&self, addresses: &[SocketAddr], timeout: Duration) -> Result<Open, PeerError> {
+    async fn connect_to_any(
+        &self,
+        addresses: &[SocketAddr],
+        timeout: Duration,
+    ) -> Result<OpenConnection, PeerError> {
         let Some((last, others)) = addresses.split_last() else {
             return Err(self.unreachable("the host name resolves to no address".to_owned()));
         };
         let share = (timeout / addresses.len() as u32).max(CONNECT_TIMEOUT_MIN);
         let mut failures = Vec::new();
         for &address in others {
-            match within(share, self.connect_to(address)).await {
+            match with_timeout(share, self.connect_to(address)).await {
                 Some(Ok(open)) => return Ok(open),
                 Some(Err(PeerError::Unreachable { why, .. })) => failures.push(format!("{address}: {why}")),
                 Some(Err(error)) => failures.push(format!("{address}: {error}")),
@@ -177,22 +184,28 @@ impl Peer {
         })
     }
 
-    async fn connect_to(&self, address: SocketAddr) -> Result<Open, PeerError> {
+    async fn connect_to(&self, address: SocketAddr) -> Result<OpenConnection, PeerError> {
         let unreachable = |error: io::Error| self.unreachable(error.to_string());
         let conn = host().connect(address).await.map_err(unreachable)?;
-        let conn = self.encrypted(conn).await.map_err(unreachable)?;
-        let served = BTreeMap::new();
-        let mut open = Open { conn, served, correlation_id: 0, heard: BytesMut::new(), until_ns: None };
+        let conn = self.wrap_in_tls(conn).await.map_err(unreachable)?;
+        let max_versions = BTreeMap::new();
+        let mut open = OpenConnection {
+            conn,
+            max_versions,
+            correlation_id: 0,
+            read_buffer: BytesMut::new(),
+            expires_ns: None,
+        };
         let request = api_versions_request();
         let body = self.exchange(&mut open, ApiKey::ApiVersions, API_VERSIONS, &request).await?;
-        let answer: ApiVersionsResponse = self.decode(&body, API_VERSIONS)?;
-        open.served = answer.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect();
+        let response: ApiVersionsResponse = self.decode(&body, API_VERSIONS)?;
+        open.max_versions = response.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect();
         Ok(open)
     }
 
-    async fn encrypted(&self, conn: Rc<dyn Conn>) -> io::Result<Rc<dyn Conn>> {
+    async fn wrap_in_tls(&self, conn: Rc<dyn Conn>) -> io::Result<Rc<dyn Conn>> {
         match &self.credentials.tls {
-            Some(key) => Ok(Tls::connect(conn, key.renewed(None).await, &self.address.host).await?),
+            Some(key) => Ok(Tls::connect(conn, key.reload(None).await, &self.address.host).await?),
             None => Ok(conn),
         }
     }
@@ -200,7 +213,7 @@ impl Peer {
     /// Sends one request on `open` and returns the body of its response.
     async fn exchange<Q: Message>(
         &self,
-        open: &mut Open,
+        open: &mut OpenConnection,
         api: ApiKey,
         version: i16,
         request: &Q,
@@ -211,43 +224,44 @@ impl Peer {
         let head = RequestHead { key: api, version, correlation_id, client_id };
         let frame = head.frame(request).map_err(|error| self.malformed(api, &error))?;
         open.conn.write(&[frame]).await.map_err(|error| self.unreachable(error.to_string()))?;
-        let answer = self.hear(open, api).await?;
-        let mut reader = Reader::new(&answer);
-        let answered = frame::decode_response_head(&mut reader, api, version)
+        let response = self.read_frame(open, api).await?;
+        let mut reader = Reader::new(&response);
+        let response_id = frame::decode_response_head(&mut reader, api, version)
             .map_err(|error| self.malformed(api, &error))?;
-        if answered != correlation_id {
-            return Err(self.malformed(api, &format!("unexpected correlation id {answered}")));
+        if response_id != correlation_id {
+            return Err(self.malformed(api, &format!("unexpected correlation id {response_id}")));
         }
-        Ok(answer.slice(answer.len() - reader.remaining()..))
+        Ok(response.slice(response.len() - reader.remaining()..))
     }
 
     fn decode<A: Message>(&self, body: &Bytes, version: i16) -> Result<A, PeerError> {
         let budget = WEIGHT_BASE + body.len().saturating_mul(WEIGHT);
-        let answer = A::decode(&mut Reader::with_budget(body, budget), version);
+        let response = A::decode(&mut Reader::with_budget(body, budget), version);
         let api = A::KEY.and_then(ApiKey::from_i16).expect("a response has an API key");
-        answer.map_err(|error| self.malformed(api, &error))
+        response.map_err(|error| self.malformed(api, &error))
     }
 
-    async fn hear(&self, open: &mut Open, api: ApiKey) -> Result<Bytes, PeerError> {
-        self.hear_bytes(open, LENGTH_BYTES).await?;
-        let prefix = open.heard[..LENGTH_BYTES].try_into().expect("the slice has the length of the prefix");
+    async fn read_frame(&self, open: &mut OpenConnection, api: ApiKey) -> Result<Bytes, PeerError> {
+        self.fill_buffer(open, LENGTH_BYTES).await?;
+        let prefix =
+            open.read_buffer[..LENGTH_BYTES].try_into().expect("the slice has the length of the prefix");
         let bytes =
-            frame::frame_len(prefix, ANSWER_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
-        open.heard.advance(LENGTH_BYTES);
-        self.hear_bytes(open, bytes).await?;
-        Ok(open.heard.split_to(bytes).freeze())
+            frame::frame_len(prefix, RESPONSE_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
+        open.read_buffer.advance(LENGTH_BYTES);
+        self.fill_buffer(open, bytes).await?;
+        Ok(open.read_buffer.split_to(bytes).freeze())
     }
 
-    async fn hear_bytes(&self, open: &mut Open, bytes: usize) -> Result<(), PeerError> {
-        while open.heard.len() < bytes {
-            if open.heard.is_empty() && !open.heard.try_reclaim(READ_BYTES) {
+    async fn fill_buffer(&self, open: &mut OpenConnection, bytes: usize) -> Result<(), PeerError> {
+        while open.read_buffer.len() < bytes {
+            if open.read_buffer.is_empty() && !open.read_buffer.try_reclaim(READ_BYTES) {
                 // With an empty buffer the reactor allocates on arrival, and a small response needs no system
                 // call of its own.
-                open.heard = BytesMut::new();
+                open.read_buffer = BytesMut::new();
             } else {
-                open.heard.reserve((bytes - open.heard.len()).min(READ_BYTES));
+                open.read_buffer.reserve((bytes - open.read_buffer.len()).min(READ_BYTES));
             }
-            let read = open.conn.read(&mut open.heard).await;
+            let read = open.conn.read(&mut open.read_buffer).await;
             match read {
                 Ok(0) => return Err(self.unreachable("the node has closed the connection".to_owned())),
                 Ok(_) => {}
@@ -279,8 +293,9 @@ async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
     if let Ok(ip) = address.host.parse() {
         return Ok(vec![SocketAddr::new(ip, address.port)]);
     }
-    let asked = (address.host.clone(), address.port);
-    aside(move || asked.to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string())).await
+    let host_and_port = (address.host.clone(), address.port);
+    offload(move || host_and_port.to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string()))
+        .await
 }
 
 #[cfg(test)]
@@ -314,7 +329,7 @@ mod tests {
                 let name = Address { host: "127.0.0.1".to_owned(), port: addresses[0].port() };
                 let peer = Peer::new(name, "test", &Credentials::default());
                 let connecting = peer.connect_to_any(&addresses, Duration::from_secs(2));
-                let connected = within(Duration::from_secs(30), connecting).await;
+                let connected = with_timeout(Duration::from_secs(30), connecting).await;
                 IS_CONNECTED.store(matches!(connected, Some(Ok(_))), Ordering::Relaxed);
             })
         };

@@ -28,30 +28,30 @@ pub(crate) fn promise<T>() -> (Promise<T>, Promised<T>) {
 }
 
 /// Spawns `work` as its own task, so that it runs whether or not the result is being awaited.
-pub(crate) fn begun<T: 'static>(work: impl Future<Output = T> + 'static) -> Promised<T> {
+pub(crate) fn spawn_task<T: 'static>(work: impl Future<Output = T> + 'static) -> Promised<T> {
     let (promise, promised) = promise();
     host().spawn(Class::Append, Box::pin(async move { promise.fulfil(work.await) }));
     promised
 }
 
 /// Runs slow or blocking work on a helper thread and returns its result.
-pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    outcome(work, |job| host().offload(job)).await
+pub(crate) async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_offloaded(work, |job| host().offload(job)).await
 }
 
 /// Like [`offload`], for a TLS handshake step, which is short, never blocks and has a client waiting.
-pub(crate) async fn aside_promptly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    outcome(work, |job| host().offload_promptly(job)).await
+pub(crate) async fn offload_promptly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_offloaded(work, |job| host().offload_promptly(job)).await
 }
 
-async fn outcome<T: Send + 'static>(
+async fn run_offloaded<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-    offload: impl FnOnce(Job) -> LocalFuture<'static, ()>,
+    submit: impl FnOnce(Job) -> LocalFuture<'static, ()>,
 ) -> T {
-    let (said, heard) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     // The receiver is gone if the caller has timed out.
-    offload(Box::new(move || _ = said.send(work()))).await;
-    heard.try_recv().expect("the work has completed")
+    submit(Box::new(move || _ = sender.send(work()))).await;
+    receiver.try_recv().expect("the work has completed")
 }
 
 impl<T> Promise<T> {
@@ -90,20 +90,20 @@ mod tests {
     use reactor::Plan;
 
     use super::*;
-    use crate::patience::within;
+    use crate::timeout::with_timeout;
 
     #[test]
-    fn work_that_nobody_waits_for_any_more_ends_quietly() {
+    fn abandoned_work_completes_without_a_panic() {
         let mut waiting = None;
-        let mut asking = Box::pin(outcome(
+        let mut pending = Box::pin(run_offloaded(
             || 7,
             |job| {
                 waiting = Some(job);
                 Box::pin(std::future::pending())
             },
         ));
-        assert!(asking.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-        drop(asking);
+        assert!(pending.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        drop(pending);
         waiting.unwrap()();
     }
 
@@ -116,7 +116,7 @@ mod tests {
                     (held, host().offload(Box::new(move || _ = released.recv())))
                 };
                 let occupied: Vec<_> = (0..8).map(occupy).collect();
-                assert_eq!(within(Duration::from_secs(60), aside_promptly(|| 7)).await, Some(7));
+                assert_eq!(with_timeout(Duration::from_secs(60), offload_promptly(|| 7)).await, Some(7));
                 drop(occupied);
             })
         };

@@ -5,11 +5,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use reactor::Host;
 
+pub(crate) mod auth_state;
 pub(crate) mod client;
 pub(crate) mod exchange;
 pub(crate) mod gssapi;
 pub(crate) mod jwt;
-pub(crate) mod login;
 mod oauthbearer;
 pub(crate) mod plain;
 pub(crate) mod scram;
@@ -17,6 +17,6 @@ pub(crate) mod token;
 
 /// Generates an unpredictable, printable nonce.
 pub(crate) fn nonce(host: &dyn Host) -> String {
-    let drawn: Vec<u8> = (0..3).flat_map(|_| host.random().to_be_bytes()).collect();
-    STANDARD_NO_PAD.encode(drawn)
+    let random: Vec<u8> = (0..3).flat_map(|_| host.random().to_be_bytes()).collect();
+    STANDARD_NO_PAD.encode(random)
 }

@@ -18,93 +18,93 @@ use reactor::{Listener, host};
 use tokio::sync::Mutex;
 
 use crate::config::connections::ConnectionLimits;
-use crate::config::{Config, Live};
+use crate::config::{Config, DynamicSettings};
 use crate::controller::Controller;
 use crate::metrics::Metrics;
 use crate::partition::Partition;
-use crate::partition::home::Home;
+use crate::partition::log_dir::LogDir;
 use crate::partition::settings::TopicSettings;
-use crate::peer::{Credentials, OwnKey};
+use crate::peer::{ClientKey, Credentials};
 use crate::promise::{Promise, promise};
 use crate::telemetry::Telemetry;
 
 pub(crate) mod access;
 pub(crate) mod appends;
 mod assignments;
-mod brokers;
-pub(crate) mod budget;
+mod authentication;
+pub(crate) mod auto_creation;
+mod broker_connections;
 pub(crate) mod catalogues;
 pub(crate) mod checkpoints;
-pub(crate) mod chores;
-pub(crate) mod cleaning;
 pub(crate) mod commit_logs;
 pub(crate) mod configs;
+pub(crate) mod connection_balancer;
 pub(crate) mod connections;
 pub(crate) mod coordinators;
 pub(crate) mod core_nodes;
-pub(crate) mod creation;
-pub(crate) mod dealt;
-mod failures;
+pub(crate) mod delegation_tokens;
+pub(crate) mod fetch;
 pub(crate) mod fetch_sessions;
-pub(crate) mod following;
 pub(crate) mod groups;
 pub(crate) mod jwks;
-pub(crate) mod keys;
 pub(crate) mod leader_epochs;
+pub(crate) mod log_cleaner;
+mod log_dir_failures;
 pub(crate) mod log_dirs;
-mod logins;
 pub(crate) mod mailbox;
 pub(crate) mod member;
+pub(crate) mod metadata_cache;
 pub(crate) mod moves;
 mod new_replicas;
-pub(crate) mod offsets;
+pub(crate) mod offset_commit;
 pub(crate) mod partitions;
+pub(crate) mod periodic;
 pub(crate) mod placement;
 pub(crate) mod producer_ids;
 pub(crate) mod publish;
 pub(crate) mod quotas;
-pub(crate) mod reads;
+pub(crate) mod read_budget;
 pub(crate) mod repair;
+pub(crate) mod replica_fetcher;
 mod replicas;
 pub(crate) mod retention;
+pub(crate) mod retries;
 pub(crate) mod scatter;
-pub(crate) mod setbacks;
-pub(crate) mod spares;
 mod telemetry;
 pub(crate) mod throttles;
 pub(crate) mod timed;
-pub(crate) mod tokens;
+pub(crate) mod tls_keys;
 pub(crate) mod transactions;
+pub(crate) mod txn_verifier;
 pub(crate) mod unsynced;
-pub(crate) mod verifying;
-pub(crate) mod whole_metadata;
+pub(crate) mod vec_pool;
 
 use access::audit::Audit;
 use appends::Appends;
-use assignments::Assignments;
-use brokers::Brokers;
-use budget::ReadBudget;
-use cleaning::Cleaning;
+use assignments::DirectoryAssignments;
+use auto_creation::AutoCreation;
+use broker_connections::BrokerConnections;
+use connection_balancer::ConnectionBalancer;
 use connections::Connections;
 use coordinators::Coordinators;
-use creation::AutoCreation;
-use dealt::Dealt;
-use fetch_sessions::Sessions;
-use following::Following;
-use jwks::JwksOfListeners;
-use keys::Keys;
+use delegation_tokens::TokenCredentials;
+use fetch::FetchRouter;
+use fetch_sessions::FetchSessionCache;
+use jwks::JwksCache;
+use log_cleaner::CleanerState;
 use mailbox::Mailbox;
-use member::Member;
-use moves::Moves;
+use member::ClusterMember;
+use metadata_cache::MetadataResponseCache;
+use moves::LogMoves;
 use new_replicas::NewReplicas;
 pub(crate) use placement::PartitionId;
 use producer_ids::ProducerIds;
 use quotas::Quotas;
-use reads::Reads;
+use read_budget::ReadBudget;
+use replica_fetcher::ReplicaFetchers;
 use throttles::Throttle;
-use tokens::TokenCredentials;
-use verifying::Verifying;
-use whole_metadata::WholeMetadata;
+use tls_keys::TlsKeys;
+use txn_verifier::TxnVerifier;
 
 /// One core's state.
 pub(crate) struct Shard {
@@ -112,89 +112,89 @@ pub(crate) struct Shard {
     pub(crate) cores: usize,
     pub(crate) config: Arc<Config>,
     /// The current values of the broker settings that can change at runtime.
-    pub(crate) live: Cell<Live>,
+    pub(crate) live: Cell<DynamicSettings>,
     /// This core's metadata image. Every core applies the same records.
     pub(crate) image: Rc<RefCell<Image>>,
-    pub(crate) whole_metadata: WholeMetadata,
+    pub(crate) metadata_cache: MetadataResponseCache,
     /// The replicas that this core owns. The fixed hash seed makes iteration order deterministic; it is safe
     /// because only the controller chooses topic ids.
     pub(crate) partitions: RefCell<HashMap<PartitionId, Rc<Partition>, FixedState>>,
     /// Topic settings, each computed on the first use of one of the topic's partitions.
     pub(crate) topic_settings: RefCell<HashMap<Uuid, Rc<TopicSettings>>>,
     /// The log directories; those that hold partitions come first.
-    pub(crate) homes: Vec<Rc<Home>>,
+    pub(crate) log_dirs: Vec<Rc<LogDir>>,
     /// The actual log directory of each partition whose directory is missing or wrong in the metadata image.
-    pub(crate) places: RefCell<Arc<HashMap<PartitionId, Uuid>>>,
+    pub(crate) directory_overrides: RefCell<Arc<HashMap<PartitionId, Uuid>>>,
     pub(crate) connections: Connections,
     /// This core's bound sockets, each with its listener's index, until the broker starts accepting clients.
-    pub(crate) bound: RefCell<Vec<(usize, Rc<dyn Listener>)>>,
-    pub(crate) keys: RefCell<Keys>,
+    pub(crate) bound_listeners: RefCell<Vec<(usize, Rc<dyn Listener>)>>,
+    pub(crate) tls_keys: RefCell<TlsKeys>,
     /// The TLS keys for outgoing connections to brokers and controllers.
-    pub(crate) own_keys: RefCell<Vec<OwnKey>>,
+    pub(crate) client_keys: RefCell<Vec<ClientKey>>,
     /// The credentials for connections to other brokers.
     pub(crate) credentials: RefCell<Credentials>,
     /// Distributes connections among the cores. This field and the next two are used only on core 0.
-    pub(crate) dealt: RefCell<Dealt>,
+    pub(crate) connection_balancer: RefCell<ConnectionBalancer>,
     connection_limits: RefCell<ConnectionLimits>,
     pub(crate) controller: RefCell<Option<Rc<Controller>>>,
     /// The broker lifecycle state. Set only on core 0, and only with remote controllers.
-    member: RefCell<Option<Rc<Member>>>,
+    member: RefCell<Option<Rc<ClusterMember>>>,
     /// Core 0 only: this broker has registered and may lead partitions.
-    is_in_office: Cell<bool>,
+    is_registered: Cell<bool>,
     /// The level of the `kraft.version` feature; 0 with a static quorum.
     pub(crate) kraft_version: Cell<i16>,
     /// The replica fetchers for the partitions that this core follows.
-    following: Following,
+    replica_fetchers: ReplicaFetchers,
     /// The replication throttles for the leader side and the follower side.
     throttles: [Throttle; 2],
     /// Replication has started: followers are fetching, and it is known which partitions this core leads.
-    has_replicas: Cell<bool>,
-    assignments: Assignments,
-    jwks: JwksOfListeners,
+    is_replication_started: Cell<bool>,
+    assignments: DirectoryAssignments,
+    jwks: JwksCache,
     token_credentials: TokenCredentials,
     pub(crate) mailbox: Mailbox,
     appends: Appends,
     pub(crate) metrics: Rc<Metrics>,
     pub(crate) quotas: Quotas,
     pub(crate) read_budget: ReadBudget,
-    pub(crate) sessions: RefCell<Sessions>,
-    pub(crate) reads: Reads,
+    pub(crate) fetch_sessions: RefCell<FetchSessionCache>,
+    pub(crate) fetches: FetchRouter,
     /// Encodes fetch responses. One is enough because it is never held across an await.
     pub(crate) fetch_writer: RefCell<FetchResponseWriter>,
     pub(crate) producer_ids: ProducerIds,
     /// The group coordinators on this core.
     pub(crate) groups: Coordinators<Groups>,
     pub(crate) transactions: Coordinators<Transactions>,
-    pub(crate) verifying: Verifying,
+    pub(crate) txn_verifier: TxnVerifier,
     marker_health: transactions::MarkerHealth,
     /// Connections to the other brokers.
-    brokers: Brokers,
-    pub(crate) cleaning: Cleaning,
+    broker_connections: BrokerConnections,
+    pub(crate) log_cleaner: CleanerState,
     /// The clients on this core that push their metrics.
     pub(crate) telemetry: RefCell<Telemetry>,
-    moves: Moves,
+    moves: LogMoves,
     new_replicas: NewReplicas,
     audit: Rc<Audit>,
     auto_creation: AutoCreation,
     /// Core 0 only: the commit logs of earlier runs, by log directory, until they are replayed and removed.
-    left_commit_logs: RefCell<Vec<commit_logs::files::Files>>,
+    leftover_commit_logs: RefCell<Vec<commit_logs::files::LeftoverFiles>>,
     /// When the catalogues were last written.
     pub(crate) checkpointed_ns: Cell<u64>,
     /// How many times the catalogues have been written.
-    checkpoints: Cell<u64>,
+    checkpoint_count: Cell<u64>,
     /// Serializes writes of the checkpoint files; see `lock_checkpoints`.
-    noting: Mutex<()>,
+    checkpoint_lock: Mutex<()>,
     closing: Cell<bool>,
-    until_closing: RefCell<Option<Promise<()>>>,
+    closing_waiter: RefCell<Option<Promise<()>>>,
     released: Cell<bool>,
-    until_released: RefCell<Option<Promise<()>>>,
+    release_waiter: RefCell<Option<Promise<()>>>,
 }
 
 impl Shard {
     pub(crate) fn new(
         config: Arc<Config>,
         cluster_id: &str,
-        homes: Vec<Rc<Home>>,
+        log_dirs: Vec<Rc<LogDir>>,
         metrics: Rc<Metrics>,
     ) -> Self {
         let host = host();
@@ -203,61 +203,61 @@ impl Shard {
             core: host.core(),
             cores,
             image: Rc::new(RefCell::new(Image::new(cluster_id))),
-            whole_metadata: WholeMetadata::default(),
+            metadata_cache: MetadataResponseCache::default(),
             partitions: RefCell::default(),
             topic_settings: RefCell::default(),
-            homes,
-            places: RefCell::default(),
+            log_dirs,
+            directory_overrides: RefCell::default(),
             connections: Connections::default(),
-            bound: RefCell::default(),
-            keys: RefCell::default(),
-            own_keys: RefCell::default(),
+            bound_listeners: RefCell::default(),
+            tls_keys: RefCell::default(),
+            client_keys: RefCell::default(),
             credentials: RefCell::default(),
-            dealt: RefCell::new(Dealt::new(cores)),
+            connection_balancer: RefCell::new(ConnectionBalancer::new(cores)),
             connection_limits: RefCell::new(config.connection_limits.clone()),
             controller: RefCell::new(None),
             member: RefCell::new(None),
-            is_in_office: Cell::new(false),
+            is_registered: Cell::new(false),
             kraft_version: Cell::new(0),
-            following: Following::default(),
+            replica_fetchers: ReplicaFetchers::default(),
             throttles: Default::default(),
-            has_replicas: Cell::new(false),
-            assignments: Assignments::default(),
-            jwks: JwksOfListeners::default(),
+            is_replication_started: Cell::new(false),
+            assignments: DirectoryAssignments::default(),
+            jwks: JwksCache::default(),
             token_credentials: TokenCredentials::default(),
             mailbox: Mailbox::default(),
             appends: Appends::default(),
             metrics,
             quotas: Quotas::new(config.quotas),
             read_budget: ReadBudget::new(config.queued_max_request_bytes / cores),
-            sessions: RefCell::new(Sessions::new(
+            fetch_sessions: RefCell::new(FetchSessionCache::new(
                 host.core(),
                 cores,
                 config.max_incremental_fetch_session_cache_slots.div_ceil(cores),
             )),
-            reads: Reads::default(),
+            fetches: FetchRouter::default(),
             fetch_writer: RefCell::default(),
             producer_ids: ProducerIds::default(),
             groups: Coordinators::new(config.groups.clone()),
             transactions: Coordinators::new(config.transactions),
-            verifying: Verifying::default(),
+            txn_verifier: TxnVerifier::default(),
             marker_health: transactions::MarkerHealth::default(),
-            brokers: Brokers::default(),
-            live: Cell::new(config.live),
-            cleaning: Cleaning::new(config.live.log_cleaner),
+            broker_connections: BrokerConnections::default(),
+            live: Cell::new(config.dynamic),
+            log_cleaner: CleanerState::new(config.dynamic.log_cleaner),
             telemetry: RefCell::default(),
-            moves: Moves::default(),
+            moves: LogMoves::default(),
             new_replicas: NewReplicas::default(),
             audit: Rc::default(),
             auto_creation: AutoCreation::default(),
-            left_commit_logs: RefCell::default(),
+            leftover_commit_logs: RefCell::default(),
             checkpointed_ns: Cell::new(host.now_ns()),
-            checkpoints: Cell::new(0),
-            noting: Mutex::default(),
+            checkpoint_count: Cell::new(0),
+            checkpoint_lock: Mutex::default(),
             closing: Cell::new(false),
-            until_closing: RefCell::new(None),
+            closing_waiter: RefCell::new(None),
             released: Cell::new(false),
-            until_released: RefCell::new(None),
+            release_waiter: RefCell::new(None),
             config,
         }
     }
@@ -267,23 +267,23 @@ impl Shard {
     }
 
     /// Starts the shutdown: no new connections are accepted, and requests in flight complete. Idempotent.
-    pub(crate) fn begin_closing(&self) {
+    pub(crate) fn start_closing(&self) {
         self.closing.set(true);
-        self.reads.wake_all();
+        self.fetches.wake_all();
         self.groups.close_all();
         self.transactions.close_all();
-        self.cleaning.stir();
-        let waiting = self.until_closing.borrow_mut().take();
-        if let Some(waiting) = waiting {
-            waiting.fulfil(());
+        self.log_cleaner.wake();
+        let waiter = self.closing_waiter.borrow_mut().take();
+        if let Some(waiter) = waiter {
+            waiter.fulfil(());
         }
     }
 
     /// Waits until the shutdown starts. Only one task per core may wait.
-    pub(crate) async fn until_closing(&self) {
+    pub(crate) async fn closing_waiter(&self) {
         if !self.closing.get() {
             let (promise, promised) = promise();
-            *self.until_closing.borrow_mut() = Some(promise);
+            *self.closing_waiter.borrow_mut() = Some(promise);
             promised.await;
         }
     }
@@ -292,10 +292,10 @@ impl Shard {
 impl Shard {
     /// Waits until all requests in flight have completed or the timeout expires, then closes every
     /// connection.
-    pub(crate) async fn drain(&self, patience: Duration) {
-        let deadline_ns = host().now_ns() + patience.as_nanos() as u64;
+    pub(crate) async fn drain(&self, timeout: Duration) {
+        let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
         while self.connections.are_busy() && host().now_ns() < deadline_ns {
-            host().sleep(DRAIN_STEP).await;
+            host().sleep(DRAIN_POLL_INTERVAL).await;
         }
         self.connections.close_all();
     }
@@ -303,16 +303,16 @@ impl Shard {
     /// Signals that everything is closed and the core may exit.
     pub(crate) fn release(&self) {
         self.released.set(true);
-        let waiting = self.until_released.borrow_mut().take();
-        if let Some(waiting) = waiting {
-            waiting.fulfil(());
+        let waiter = self.release_waiter.borrow_mut().take();
+        if let Some(waiter) = waiter {
+            waiter.fulfil(());
         }
     }
 
-    pub(crate) async fn until_released(&self) {
+    pub(crate) async fn release_waiter(&self) {
         if !self.released.get() {
             let (promise, promised) = promise();
-            *self.until_released.borrow_mut() = Some(promise);
+            *self.release_waiter.borrow_mut() = Some(promise);
             promised.await;
         }
     }
@@ -324,26 +324,26 @@ impl Shard {
 }
 
 /// How often a stopping core checks whether its connections are idle.
-const DRAIN_STEP: Duration = Duration::from_millis(10);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 thread_local! {
-    static HERE: RefCell<Option<Rc<Shard>>> = const { RefCell::new(None) };
+    static CURRENT_SHARD: RefCell<Option<Rc<Shard>>> = const { RefCell::new(None) };
 }
 
 /// Returns the current core's shard, for work that arrives from another core.
 ///
 /// # Panics
 /// If the core's shard has not been set yet.
-pub(crate) fn here() -> Rc<Shard> {
-    HERE.with(|slot| slot.borrow().clone()).expect("the shard is set when the core starts")
+pub(crate) fn current_shard() -> Rc<Shard> {
+    CURRENT_SHARD.with(|slot| slot.borrow().clone()).expect("the shard is set when the core starts")
 }
 
 /// Sets the current core's shard. Called once, when the core starts.
-pub(crate) fn set_here(shard: &Rc<Shard>) {
-    HERE.with(|slot| *slot.borrow_mut() = Some(shard.clone()));
+pub(crate) fn set_current_shard(shard: &Rc<Shard>) {
+    CURRENT_SHARD.with(|slot| *slot.borrow_mut() = Some(shard.clone()));
 }
 
 /// Swaps the current shard, for the simulator, which runs all cores on one thread.
-pub(crate) fn swap_here(other: &mut Option<Rc<Shard>>) {
-    HERE.with(|slot| std::mem::swap(&mut *slot.borrow_mut(), other));
+pub(crate) fn swap_current_shard(other: &mut Option<Rc<Shard>>) {
+    CURRENT_SHARD.with(|slot| std::mem::swap(&mut *slot.borrow_mut(), other));
 }

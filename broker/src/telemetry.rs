@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use cluster::client_metrics::{Client, Subscription, Wanted, wanted};
+use cluster::client_metrics::{Client, ClientSubscription, Subscription, subscription_for};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::PushTelemetryRequest;
@@ -28,7 +28,7 @@ pub(crate) struct Telemetry {
     version: u64,
     instances: HashMap<Uuid, Instance>,
     /// Data points that were pushed but are not exported.
-    left_out: u64,
+    dropped: u64,
 }
 
 /// A client instance that is or was connected to this core.
@@ -36,24 +36,24 @@ struct Instance {
     /// The address of its latest connection.
     peer: SocketAddr,
     /// `None` after the client has disconnected.
-    conversation: Option<Conversation>,
+    session: Option<Session>,
     /// The instance expires at this time unless it sends another request.
-    until_ms: u64,
+    expires_ms: u64,
     pushed: Arc<[Series]>,
     /// The approximate size of its series on `/metrics`.
     bytes: usize,
 }
 
 /// A client's subscription and its progress in the push protocol.
-struct Conversation {
+struct Session {
     version: u64,
-    wanted: Wanted,
+    wanted: ClientSubscription,
     /// The time of its last accepted GetTelemetrySubscriptions or PushTelemetry request.
-    heard_ms: Option<u64>,
+    last_request_ms: Option<u64>,
     /// Whether it has requested its subscription since its last push.
-    has_asked: bool,
+    has_new_subscription: bool,
     /// Whether it has sent its terminating push.
-    is_over: bool,
+    is_terminated: bool,
     /// The error code of the last response.
     error: ErrorCode,
 }
@@ -66,13 +66,13 @@ pub(crate) const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Cod
 const INSTANCES_MAX: usize = 16_384;
 /// The minimum time that an inactive client is kept. A disconnected one is exported this long, so that its
 /// last push can be scraped.
-const REMEMBERED_MS: u64 = 60_000;
+const RETENTION_MIN_MS: u64 = 60_000;
 /// The number of push intervals that a client may miss before it expires.
-const TURNS_MISSED_MAX: u64 = 3;
+const MISSED_PUSHES_MAX: u64 = 3;
 /// The most bytes that the clients of one core may take on `/metrics`.
 const BYTES_MAX: usize = 32 << 20;
 /// The limit for a decompressed push. Names repeat, so it is much larger than `telemetry.max.bytes`.
-const UNPACKED_BYTES_MAX: usize = 16 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
 impl Telemetry {
     /// Replaces the subscriptions.
@@ -82,23 +82,23 @@ impl Telemetry {
     }
 
     /// Handles GetTelemetrySubscriptions: returns what the client should push.
-    pub(crate) fn ask(
+    pub(crate) fn get_subscription(
         &mut self,
         client: &Client,
         peer: SocketAddr,
         now_ms: u64,
-    ) -> Result<Wanted, ErrorCode> {
-        let conversation = self.conversation(client, peer, now_ms);
+    ) -> Result<ClientSubscription, ErrorCode> {
+        let session = self.session(client, peer, now_ms);
         // After these errors a client requests its subscription again immediately.
-        let is_told_to = [ErrorCode::UNKNOWN_SUBSCRIPTION_ID, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE]
-            .contains(&conversation.error);
-        if !is_told_to && !conversation.is_due(now_ms) {
+        let must_resubscribe = [ErrorCode::UNKNOWN_SUBSCRIPTION_ID, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE]
+            .contains(&session.error);
+        if !must_resubscribe && !session.is_due(now_ms) {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
-        conversation.heard_ms = Some(now_ms);
-        conversation.has_asked = true;
-        conversation.error = ErrorCode::NONE;
-        Ok(conversation.wanted.clone())
+        session.last_request_ms = Some(now_ms);
+        session.has_new_subscription = true;
+        session.error = ErrorCode::NONE;
+        Ok(session.wanted.clone())
     }
 
     /// Checks whether a client may push now, before the payload is decoded.
@@ -110,30 +110,30 @@ impl Telemetry {
         bytes_max: usize,
         now_ms: u64,
     ) -> Result<(), ErrorCode> {
-        let conversation = self.conversation(client, peer, now_ms);
-        let admitted = conversation.admit(push, bytes_max, now_ms);
-        conversation.is_over = push.terminating;
-        conversation.error = admitted.err().unwrap_or(ErrorCode::NONE);
+        let session = self.session(client, peer, now_ms);
+        let admitted = session.admit(push, bytes_max, now_ms);
+        session.is_terminated = push.terminating;
+        session.error = admitted.err().unwrap_or(ErrorCode::NONE);
         admitted
     }
 
     /// Replaces the client's previous series with the result of decoding a push.
-    pub(crate) fn take_in(&mut self, id: Uuid, read: Result<Pushed, ErrorCode>) -> ErrorCode {
+    pub(crate) fn store(&mut self, id: Uuid, read: Result<Pushed, ErrorCode>) -> ErrorCode {
         let all_bytes: usize = self.instances.values().map(|instance| instance.bytes).sum();
         // The instance may have expired meanwhile.
         let Some(instance) = self.instances.get_mut(&id) else { return ErrorCode::NONE };
         match read {
-            Ok(Pushed { series, left_out }) => {
+            Ok(Pushed { series, dropped }) => {
                 let bytes = series.iter().map(|it| it.name.len() + it.labels.len()).sum();
                 let fits = all_bytes - instance.bytes + bytes <= BYTES_MAX;
-                self.left_out += (left_out + if fits { 0 } else { series.len() }) as u64;
+                self.dropped += (dropped + if fits { 0 } else { series.len() }) as u64;
                 (instance.pushed, instance.bytes) =
                     if fits { (series.into(), bytes) } else { Default::default() };
                 ErrorCode::NONE
             }
             Err(error) => {
-                if let Some(conversation) = &mut instance.conversation {
-                    conversation.error = error;
+                if let Some(session) = &mut instance.session {
+                    session.error = error;
                 }
                 error
             }
@@ -141,56 +141,63 @@ impl Telemetry {
     }
 
     /// Handles a closed connection. Ignored if the client has already reconnected from another address.
-    pub(crate) fn left(&mut self, id: Uuid, peer: SocketAddr, now_ms: u64) {
+    pub(crate) fn on_disconnect(&mut self, id: Uuid, peer: SocketAddr, now_ms: u64) {
         if let Some(instance) = self.instances.get_mut(&id).filter(|instance| instance.peer == peer) {
-            instance.conversation = None;
-            instance.until_ms = now_ms + if instance.pushed.is_empty() { 0 } else { REMEMBERED_MS };
+            instance.session = None;
+            instance.expires_ms = now_ms + if instance.pushed.is_empty() { 0 } else { RETENTION_MIN_MS };
         }
     }
 
-    pub(crate) fn forget_silent(&mut self, now_ms: u64) {
-        self.instances.retain(|_, instance| instance.until_ms > now_ms);
+    pub(crate) fn expire_inactive(&mut self, now_ms: u64) {
+        self.instances.retain(|_, instance| instance.expires_ms > now_ms);
     }
 
-    pub(crate) fn measure(&self) -> ClientMetrics {
+    pub(crate) fn snapshot(&self) -> ClientMetrics {
         let pushed = self.instances.values().map(|instance| &instance.pushed).filter(|it| !it.is_empty());
         ClientMetrics {
             instances: self.instances.len(),
             pushed: pushed.cloned().collect(),
-            left_out: self.left_out,
+            dropped: self.dropped,
         }
     }
 
     /// Returns the client's session. A new one is created if the client is unknown or the subscriptions have
     /// changed.
-    fn conversation(&mut self, client: &Client, peer: SocketAddr, now_ms: u64) -> &mut Conversation {
+    fn session(&mut self, client: &Client, peer: SocketAddr, now_ms: u64) -> &mut Session {
         if !self.instances.contains_key(&client.instance_id) {
-            self.make_room();
+            self.evict_if_full();
         }
-        let new = || Instance { peer, conversation: None, until_ms: 0, pushed: Arc::default(), bytes: 0 };
+        let new = || Instance { peer, session: None, expires_ms: 0, pushed: Arc::default(), bytes: 0 };
         let instance = self.instances.entry(client.instance_id).or_insert_with(new);
         instance.peer = peer;
-        let known = instance.conversation.take().filter(|known| known.version == self.version);
-        let conversation =
-            known.unwrap_or_else(|| Conversation::new(self.version, wanted(&self.subscriptions, client)));
-        let patience_ms = REMEMBERED_MS.max(TURNS_MISSED_MAX * conversation.interval_ms());
-        instance.until_ms = now_ms + patience_ms;
-        instance.conversation.insert(conversation)
+        let known = instance.session.take().filter(|known| known.version == self.version);
+        let session = known
+            .unwrap_or_else(|| Session::new(self.version, subscription_for(&self.subscriptions, client)));
+        let retention_ms = RETENTION_MIN_MS.max(MISSED_PUSHES_MAX * session.interval_ms());
+        instance.expires_ms = now_ms + retention_ms;
+        instance.session.insert(session)
     }
 
     /// If the cache is full, evicts the instance that would expire first.
-    fn make_room(&mut self) {
+    fn evict_if_full(&mut self) {
         if self.instances.len() < INSTANCES_MAX {
             return;
         }
-        let first = self.instances.iter().min_by_key(|(_, instance)| instance.until_ms).map(|(id, _)| *id);
+        let first = self.instances.iter().min_by_key(|(_, instance)| instance.expires_ms).map(|(id, _)| *id);
         first.and_then(|id| self.instances.remove(&id));
     }
 }
 
-impl Conversation {
-    fn new(version: u64, wanted: Wanted) -> Self {
-        Self { version, wanted, heard_ms: None, has_asked: false, is_over: false, error: ErrorCode::NONE }
+impl Session {
+    fn new(version: u64, wanted: ClientSubscription) -> Self {
+        Self {
+            version,
+            wanted,
+            last_request_ms: None,
+            has_new_subscription: false,
+            is_terminated: false,
+            error: ErrorCode::NONE,
+        }
     }
 
     fn interval_ms(&self) -> u64 {
@@ -199,17 +206,17 @@ impl Conversation {
 
     /// Whether a full push interval has passed since the client's last request.
     fn is_due(&self, now_ms: u64) -> bool {
-        self.heard_ms.is_none_or(|heard_ms| now_ms - heard_ms >= self.interval_ms())
+        self.last_request_ms.is_none_or(|last_request_ms| now_ms - last_request_ms >= self.interval_ms())
     }
 
     fn admit(&mut self, push: &PushTelemetryRequest, bytes_max: usize, now_ms: u64) -> Result<(), ErrorCode> {
-        if self.is_over {
+        if self.is_terminated {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         // The first push after a subscription request may come early, because clients add jitter.
-        if self.has_asked || self.is_due(now_ms) {
-            self.heard_ms = Some(now_ms);
-            self.has_asked = false;
+        if self.has_new_subscription || self.is_due(now_ms) {
+            self.last_request_ms = Some(now_ms);
+            self.has_new_subscription = false;
         } else if !push.terminating {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
@@ -229,15 +236,16 @@ pub(crate) fn read(
     client_id: &str,
     bytes_max: usize,
 ) -> Result<Pushed, ErrorCode> {
-    let codec = Codec::from_attributes(push.compression_type.into()).expect("the codec was checked on admission");
-    let unpacked = decompress(codec, &push.metrics, UNPACKED_BYTES_MAX.max(bytes_max));
-    let unpacked = unpacked.map_err(|error| match error {
+    let codec =
+        Codec::from_attributes(push.compression_type.into()).expect("the codec was checked on admission");
+    let decompressed = decompress(codec, &push.metrics, DECOMPRESSED_BYTES_MAX.max(bytes_max));
+    let decompressed = decompressed.map_err(|error| match error {
         DecompressError::TooLarge { .. } => ErrorCode::TELEMETRY_TOO_LARGE,
         _ => ErrorCode::INVALID_RECORD,
     })?;
     let client =
         [("client_id", client_id.to_owned()), ("client_instance_id", push.client_instance_id.to_string())];
-    otlp::read(&unpacked, &client).map_err(|otlp::Malformed| ErrorCode::INVALID_RECORD)
+    otlp::read(&decompressed, &client).map_err(|otlp::Malformed| ErrorCode::INVALID_RECORD)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 pub(crate) mod certificate;
 pub(crate) mod chain;
+pub(crate) mod configs;
 pub(crate) mod failure;
 mod host_name;
 pub(crate) mod jks;
@@ -11,7 +12,6 @@ pub(crate) mod pem;
 mod pkcs12;
 mod pkcs8;
 pub(crate) mod settings;
-pub(crate) mod sides;
 pub(crate) mod stores;
 mod subject;
 pub(crate) mod tls;

@@ -18,8 +18,8 @@ use std::net::Ipv4Addr;
 
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::{CreateAclsRequest, CreateAclsResponse};
-use requests::{GROUP, Question, TOPIC, TRANSACTION};
-use started::{Folder, Started};
+use requests::{GROUP, Probe, TOPIC, TRANSACTION};
+use started::{StartedBroker, TestDir};
 use wire::Wire;
 
 const SETTINGS: &str = "
@@ -33,7 +33,7 @@ audit_log = 'all'
 ";
 
 /// An operation and a resource type, by Kafka's names.
-type Right = (String, String);
+type Permission = (String, String);
 
 const OPERATIONS: [&str; 13] = [
     "",
@@ -69,94 +69,101 @@ fn allow(host: Ipv4Addr, (operation, resource): (&str, &str)) -> AclCreation {
 }
 
 /// The documented permissions, by API.
-fn rights() -> BTreeMap<String, Vec<Right>> {
-    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/rights.md"))
+fn permissions() -> BTreeMap<String, Vec<Permission>> {
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/rights.md"))
         .expect("the page of permissions is readable");
-    let mut rights: BTreeMap<String, Vec<Right>> = BTreeMap::new();
-    for row in manual.lines().skip_while(|line| !line.starts_with("|--")).skip(1) {
+    let mut permissions: BTreeMap<String, Vec<Permission>> = BTreeMap::new();
+    for row in page.lines().skip_while(|line| !line.starts_with("|--")).skip(1) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
         let [api, operation, resource] = cells[..] else { panic!("{row}") };
-        let of_api = rights.entry(api.to_owned()).or_default();
+        let of_api = permissions.entry(api.to_owned()).or_default();
         // Delegation tokens require authentication; tests/logins.rs covers them.
         if !operation.is_empty() && !api.ends_with("DelegationToken") {
             of_api.push((operation.to_owned(), resource.to_owned()));
         }
     }
-    rights
+    permissions
 }
 
 /// A source address and the permissions granted to it.
 struct Caller {
     host: Ipv4Addr,
-    rights: BTreeSet<Right>,
+    permissions: BTreeSet<Permission>,
 }
 
 /// One caller for each subset of the permissions.
-fn callers(question: usize, rights: &[Right]) -> Vec<Caller> {
-    let caller = |part: u8| {
-        let chosen = rights.iter().enumerate().filter(|(at, _)| part >> at & 1 == 1);
-        let host = Ipv4Addr::new(127, 1 + question as u8, 0, 1 + part);
-        Caller { host, rights: chosen.map(|(_, right)| right.clone()).collect() }
+fn callers(probe: usize, permissions: &[Permission]) -> Vec<Caller> {
+    let caller = |subset: u8| {
+        let chosen = permissions.iter().enumerate().filter(|(at, _)| subset >> at & 1 == 1);
+        let host = Ipv4Addr::new(127, 1 + probe as u8, 0, 1 + subset);
+        Caller { host, permissions: chosen.map(|(_, permission)| permission.clone()).collect() }
     };
-    (0..1 << rights.len()).map(caller).collect()
+    (0..1 << permissions.len()).map(caller).collect()
 }
 
 #[test]
-fn every_right_of_every_api_makes_a_difference() {
-    let folder = Folder::new("access");
-    let broker = Started::on(&folder, SETTINGS);
+fn every_documented_permission_is_enforced() {
+    let directory = TestDir::new("access");
+    let broker = StartedBroker::on(&directory, SETTINGS);
     let address = broker.listening()[0];
-    let mut home = Wire::connect(address);
-    requests::prepare(&mut home);
-    let (rights, questions) = (rights(), requests::all());
+    let mut admin = Wire::connect(address);
+    requests::prepare(&mut admin);
+    let (permissions, probes) = (permissions(), requests::all());
     let callers: Vec<Vec<Caller>> =
-        questions.iter().enumerate().map(|(at, question)| callers(at, &rights[question.api])).collect();
+        probes.iter().enumerate().map(|(at, probe)| callers(at, &permissions[probe.api])).collect();
     let mut creations: Vec<AclCreation> =
         RESOURCES[2..].iter().map(|of| allow(Ipv4Addr::LOCALHOST, ("ALL", of))).collect();
     for caller in callers.iter().flatten() {
-        creations.extend(caller.rights.iter().map(|(operation, on)| allow(caller.host, (operation, on))));
+        creations
+            .extend(caller.permissions.iter().map(|(operation, on)| allow(caller.host, (operation, on))));
     }
-    let made: CreateAclsResponse = home.ask(3, &CreateAclsRequest { creations });
-    assert!(made.results.iter().all(|result| result.error_code == 0), "{made:?}");
-    let mut without_effect: BTreeSet<(&str, Right)> = BTreeSet::new();
-    for (api, rights) in &rights {
-        without_effect.extend(rights.iter().map(|right| (api.as_str(), right.clone())));
+    let created: CreateAclsResponse = admin.call(3, &CreateAclsRequest { creations });
+    assert!(created.results.iter().all(|result| result.error_code == 0), "{created:?}");
+    let mut without_effect: BTreeSet<(&str, Permission)> = BTreeSet::new();
+    for (api, permissions) in &permissions {
+        without_effect.extend(permissions.iter().map(|permission| (api.as_str(), permission.clone())));
     }
-    let asked: BTreeSet<&str> = questions.iter().map(|question| question.api).collect();
-    for (question, callers) in questions.iter().zip(&callers) {
-        let answers: Vec<String> = callers.iter().map(|caller| answered(address, question, caller)).collect();
-        let answer_of = |rights: &BTreeSet<Right>| {
-            answers[callers.iter().position(|caller| caller.rights == *rights).expect("a caller with these permissions")]
-                .as_str()
+    let probed: BTreeSet<&str> = probes.iter().map(|probe| probe.api).collect();
+    for (probe, callers) in probes.iter().zip(&callers) {
+        let responses: Vec<String> =
+            callers.iter().map(|caller| summarize_response(address, probe, caller)).collect();
+        let response_of = |permissions: &BTreeSet<Permission>| {
+            responses[callers
+                .iter()
+                .position(|caller| caller.permissions == *permissions)
+                .expect("a caller with these permissions")]
+            .as_str()
         };
-        for (caller, answer) in callers.iter().zip(&answers) {
-            for right in &caller.rights {
-                let mut others = caller.rights.clone();
-                others.remove(right);
-                if answer_of(&others) != answer {
-                    without_effect.remove(&(question.api, right.clone()));
+        for (caller, response) in callers.iter().zip(&responses) {
+            for permission in &caller.permissions {
+                let mut others = caller.permissions.clone();
+                others.remove(permission);
+                if response_of(&others) != response {
+                    without_effect.remove(&(probe.api, permission.clone()));
                 }
             }
         }
     }
     assert!(without_effect.is_empty(), "{without_effect:#?}");
-    assert!(rights.iter().all(|(api, rights)| rights.is_empty() || asked.contains(api.as_str())));
+    assert!(
+        permissions.iter().all(|(api, permissions)| permissions.is_empty() || probed.contains(api.as_str()))
+    );
     check_audit(&broker);
 }
 
-fn answered(address: std::net::SocketAddr, question: &Question, caller: &Caller) -> String {
-    let said = (question.ask)(&mut Wire::connect_from(caller.host, address), caller.host.octets()[3]);
+fn summarize_response(address: std::net::SocketAddr, probe: &Probe, caller: &Caller) -> String {
+    let response = (probe.send)(&mut Wire::connect_from(caller.host, address), caller.host.octets()[3]);
     // Compare only error codes, names and authorized operations.
     let kept = |part: &&str| {
         ["error_code: ", "operations: ", "group_id: ", "name: ", "transactional_id: ", "topic: "]
             .iter()
             .any(|it| part.contains(it))
     };
-    said.split(", ").filter(kept).collect::<Vec<_>>().join(", ")
+    response.split(", ").filter(kept).collect::<Vec<_>>().join(", ")
 }
 
 /// Checks the audit log, which has Kafka's format.
-fn check_audit(broker: &Started) {
+fn check_audit(broker: &StartedBroker) {
     let line = |verdict: &str, operation: &str, resource: &str, rule: &str| {
         let (log, start) = (
             broker.log(),

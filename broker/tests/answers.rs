@@ -24,8 +24,8 @@ use protocol::messages::{
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
-use started::{Folder, Started};
-use wire::{Heard, Wire, answer, batch_of, fetch_request, frame, produce_request};
+use started::{StartedBroker, TestDir};
+use wire::{Received, Wire, batch_of, decode_response, fetch_request, frame, produce_request};
 
 const SETTINGS: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -33,7 +33,7 @@ http_listen = '127.0.0.1:0'
 'offsets.topic.num.partitions' = 1
 ";
 const READ_COMMITTED: i8 = 1;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn fetch(wire: &mut Wire, offset: i64, isolation_level: i8, wait: Duration) -> PartitionData {
     fetch_of(TOPIC, wire, offset, isolation_level, wait)
@@ -43,8 +43,8 @@ fn fetch_of(topic: &str, wire: &mut Wire, offset: i64, isolation_level: i8, wait
     let mut request = fetch_request(topic, 0, offset, 1 << 20);
     request.isolation_level = isolation_level;
     (request.min_bytes, request.max_wait_ms) = (1, wait.as_millis() as i32);
-    let mut answer: FetchResponse = wire.ask(12, &request);
-    answer.responses.remove(0).partitions.remove(0)
+    let mut response: FetchResponse = wire.call(12, &request);
+    response.responses.remove(0).partitions.remove(0)
 }
 
 fn base_offsets(partition: &PartitionData) -> Vec<i64> {
@@ -57,14 +57,14 @@ fn offset_of(wire: &mut Wire, timestamp: i64, isolation_level: i8) -> i64 {
     let topic = ListOffsetsTopic { name: TOPIC.to_owned(), partitions: vec![partition] };
     let request =
         ListOffsetsRequest { replica_id: -1, isolation_level, topics: vec![topic], ..Default::default() };
-    let answer: ListOffsetsResponse = wire.ask(7, &request);
-    let partition = &answer.topics[0].partitions[0];
+    let response: ListOffsetsResponse = wire.call(7, &request);
+    let partition = &response.topics[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     partition.offset
 }
 
 /// Checks that the responses match Apache Kafka's for the same log.
-fn check_committed(broker: &Started) {
+fn check_committed(broker: &StartedBroker) {
     let mut wire = Wire::connect(broker.listening()[0]);
     let all = fetch(&mut wire, 0, 0, Duration::ZERO);
     assert_eq!(base_offsets(&all), Vec::from_iter(0..HIGH_WATERMARK));
@@ -92,49 +92,50 @@ fn check_committed(broker: &Started) {
 }
 
 #[test]
-fn a_reader_of_committed_records_gets_what_kafka_gives_it() {
-    let folder = Folder::new("answers-committed");
-    log_of_kafka::make(&folder, SETTINGS);
-    let broker = Started::on(&folder, SETTINGS);
+fn read_committed_fetches_match_kafka() {
+    let directory = TestDir::new("answers-committed");
+    log_of_kafka::create(&directory, SETTINGS);
+    let broker = StartedBroker::on(&directory, SETTINGS);
     check_committed(&broker);
     assert_eq!(consumed(&broker), COMMITTED);
     // The broker is killed before and after the catalogue lists the log, and then shut down cleanly.
     drop(broker);
-    let broker = Started::on(&folder, SETTINGS);
+    let broker = StartedBroker::on(&directory, SETTINGS);
     check_committed(&broker);
     broker.stop();
-    let broker = Started::on(&folder, SETTINGS);
+    let broker = StartedBroker::on(&directory, SETTINGS);
     check_committed(&broker);
 }
 
 /// The lines that `millstream consume` prints.
-fn consumed(broker: &Started) -> Vec<String> {
+fn consumed(broker: &StartedBroker) -> Vec<String> {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_millstream"));
     let bootstrap = broker.listening()[0].to_string();
-    let said = command.args(["consume", TOPIC, "-e", "--bootstrap", &bootstrap]).output().expect("the binary runs");
-    assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-    String::from_utf8_lossy(&said.stdout).lines().map(str::to_owned).collect()
+    let output =
+        command.args(["consume", TOPIC, "-e", "--bootstrap", &bootstrap]).output().expect("the binary runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
 }
 
 #[test]
-fn a_batch_of_a_transaction_that_nobody_began_is_refused() {
-    let folder = Folder::new("answers-transaction");
-    log_of_kafka::make(&folder, SETTINGS);
-    let broker = Started::on(&folder, SETTINGS);
+fn a_batch_of_an_unknown_transaction_is_rejected() {
+    let directory = TestDir::new("answers-transaction");
+    log_of_kafka::create(&directory, SETTINGS);
+    let broker = StartedBroker::on(&directory, SETTINGS);
     let mut wire = Wire::connect(broker.listening()[0]);
-    let began = Instant::now();
+    let started = Instant::now();
     let producer_id = loop {
         let transactional_id = None;
         let request =
             InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() };
-        let made: InitProducerIdResponse = wire.ask(4, &request);
-        if made.error_code == 0 {
-            break made.producer_id;
+        let initialized: InitProducerIdResponse = wire.call(4, &request);
+        if initialized.error_code == 0 {
+            break initialized.producer_id;
         }
-        assert!(began.elapsed() < PATIENCE, "no producer id");
+        assert!(started.elapsed() < TIMEOUT, "no producer id");
     };
     let request = FindCoordinatorRequest { key: "payments".to_owned(), key_type: 1, ..Default::default() };
-    let found: FindCoordinatorResponse = wire.ask(3, &request);
+    let found: FindCoordinatorResponse = wire.call(3, &request);
     assert_eq!(found.error_code, 0, "FindCoordinator responds once the transaction state topic exists");
     check_in_transaction(&mut wire, producer_id, 0, ErrorCode::INVALID_PRODUCER_ID_MAPPING);
     check_committed(&broker);
@@ -155,30 +156,30 @@ fn check_in_transaction(wire: &mut Wire, producer_id: i64, base_sequence: i32, e
     let mut request = produce_request(TOPIC, 0, Some(&batch.build().expect("one record fits")), -1);
     request.transactional_id = Some("payments".to_owned());
     for version in [3, 8, 11, 12] {
-        let answer: ProduceResponse = wire.ask(version, &request);
-        let error = ErrorCode(answer.responses[0].partition_responses[0].error_code);
+        let response: ProduceResponse = wire.call(version, &request);
+        let error = ErrorCode(response.responses[0].partition_responses[0].error_code);
         assert_eq!(error, expected, "version {version}");
     }
 }
 
 #[test]
-fn very_regular_records_are_taken_in_their_turn_however_little_they_pack_to() {
-    let folder = Folder::new("answers-regular");
-    let broker = Started::on(&folder, SETTINGS);
+fn highly_compressed_batches_are_accepted_in_order() {
+    let directory = TestDir::new("answers-regular");
+    let broker = StartedBroker::on(&directory, SETTINGS);
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic(TOPIC, 1);
     let mut expected = 0;
     for codec in [Codec::Gzip, Codec::Lz4, Codec::Zstd] {
-        let regular = batch_of(codec, &vec![0; 100 << 20]);
-        assert!(regular.len() < 1 << 20, "{codec:?}: {} bytes", regular.len());
+        let compressible = batch_of(codec, &vec![0; 100 << 20]);
+        assert!(compressible.len() < 1 << 20, "{codec:?}: {} bytes", compressible.len());
         // The other batches are pipelined behind the large one.
-        for (id, batch) in (0..).zip([&regular, &batch_of(Codec::None, b"x"), &batch_of(codec, b"y")]) {
+        for (id, batch) in (0..).zip([&compressible, &batch_of(Codec::None, b"x"), &batch_of(codec, b"y")]) {
             wire.send(&frame(9, id, &produce_request(TOPIC, 0, Some(batch), -1))).expect("sent");
         }
         for _ in 0..3 {
-            let Heard::Frame(body) = wire.hear(PATIENCE) else { panic!("no response") };
-            let (_, answer) = answer::<ProduceResponse>(&body, 9);
-            let partition = &answer.responses[0].partition_responses[0];
+            let Received::Frame(body) = wire.receive(TIMEOUT) else { panic!("no response") };
+            let (_, response) = decode_response::<ProduceResponse>(&body, 9);
+            let partition = &response.responses[0].partition_responses[0];
             assert_eq!((partition.error_code, partition.base_offset), (0, expected), "{codec:?}");
             expected += 1;
         }
@@ -188,9 +189,9 @@ fn very_regular_records_are_taken_in_their_turn_however_little_they_pack_to() {
 }
 
 #[test]
-fn who_reads_what_is_long_there_never_waits() {
-    let folder = Folder::new("answers-behind");
-    let broker = Started::on(&folder, SETTINGS);
+fn a_fetch_of_old_records_never_waits() {
+    let directory = TestDir::new("answers-behind");
+    let broker = StartedBroker::on(&directory, SETTINGS);
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic(TOPIC, 1);
     for _ in 0..30 {
@@ -198,16 +199,19 @@ fn who_reads_what_is_long_there_never_waits() {
     }
     // `min_bytes` cannot be reached because of the partition's limit, the request's limit or the response
     // size.
-    for (least, partition_most, most) in
+    for (min_bytes, partition_max_bytes, max_bytes) in
         [(1 << 20, 1 << 20, 50 << 20), (i32::MAX, 50 << 20, 1 << 20), (5 << 20, 300_000, 50 << 20)]
     {
-        let mut request = fetch_request(TOPIC, 0, 0, partition_most);
+        let mut request = fetch_request(TOPIC, 0, 0, partition_max_bytes);
         (request.min_bytes, request.max_bytes, request.max_wait_ms) =
-            (least, most, PATIENCE.as_millis() as i32);
-        let began = Instant::now();
-        let answer: FetchResponse = wire.ask(12, &request);
-        assert!(began.elapsed() < PATIENCE / 2, "at least {least} of {partition_most} and {most} bytes");
-        assert!(!base_offsets(&answer.responses[0].partitions[0]).is_empty());
+            (min_bytes, max_bytes, TIMEOUT.as_millis() as i32);
+        let started = Instant::now();
+        let response: FetchResponse = wire.call(12, &request);
+        assert!(
+            started.elapsed() < TIMEOUT / 2,
+            "at least {min_bytes} of {partition_max_bytes} and {max_bytes} bytes"
+        );
+        assert!(!base_offsets(&response.responses[0].partitions[0]).is_empty());
     }
     // The fetch does not wait either when another partition's batch does not fit into the response.
     let other = "other";
@@ -216,41 +220,46 @@ fn who_reads_what_is_long_there_never_waits() {
     let mut request = fetch_request(other, 0, 0, 1 << 20);
     request.topics.push(fetch_request(TOPIC, 0, 0, 1 << 20).topics.remove(0));
     (request.min_bytes, request.max_bytes, request.max_wait_ms) =
-        (120_000, 120_000, PATIENCE.as_millis() as i32);
-    let began = Instant::now();
-    let answer: FetchResponse = wire.ask(12, &request);
-    assert!(began.elapsed() < PATIENCE / 2, "there is nothing to wait for");
+        (120_000, 120_000, TIMEOUT.as_millis() as i32);
+    let started = Instant::now();
+    let response: FetchResponse = wire.call(12, &request);
+    assert!(started.elapsed() < TIMEOUT / 2, "there is nothing to wait for");
     assert_eq!(
-        answer.responses.iter().flat_map(|it| &it.partitions).map(|it| base_offsets(it).len()).sum::<usize>(),
+        response
+            .responses
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .map(|it| base_offsets(it).len())
+            .sum::<usize>(),
         1
     );
     // A fetch at the end of the log still waits.
     let mut request = fetch_request(TOPIC, 0, 29, 1 << 20);
     (request.min_bytes, request.max_wait_ms) = (1 << 20, 500);
-    let began = Instant::now();
-    let answer: FetchResponse = wire.ask(12, &request);
-    assert!(began.elapsed() >= Duration::from_millis(500));
-    assert_eq!(base_offsets(&answer.responses[0].partitions[0]), [29]);
+    let started = Instant::now();
+    let response: FetchResponse = wire.call(12, &request);
+    assert!(started.elapsed() >= Duration::from_millis(500));
+    assert_eq!(base_offsets(&response.responses[0].partitions[0]), [29]);
 }
 
 #[test]
-fn records_of_internal_topics_are_not_deleted_for_anybody() {
-    let folder = Folder::new("answers-internal");
-    let broker = Started::on(&folder, SETTINGS);
+fn delete_records_is_rejected_for_internal_topics() {
+    let directory = TestDir::new("answers-internal");
+    let broker = StartedBroker::on(&directory, SETTINGS);
     let mut wire = Wire::connect(broker.listening()[0]);
     let delete = |wire: &mut Wire, name: &str| {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 0 }];
         let topics = vec![DeleteRecordsTopic { name: name.to_owned(), partitions }];
         let request = DeleteRecordsRequest { topics, timeout_ms: 10_000 };
-        let answer: DeleteRecordsResponse = wire.ask(2, &request);
-        ErrorCode(answer.topics[0].partitions[0].error_code)
+        let response: DeleteRecordsResponse = wire.call(2, &request);
+        ErrorCode(response.topics[0].partitions[0].error_code)
     };
     assert_eq!(delete(&mut wire, "__consumer_offsets"), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-    let began = Instant::now();
+    let started = Instant::now();
     while delete(&mut wire, "__consumer_offsets") == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-        assert!(began.elapsed() < PATIENCE, "__consumer_offsets was not created");
+        assert!(started.elapsed() < TIMEOUT, "__consumer_offsets was not created");
         let request = FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() };
-        let _: FindCoordinatorResponse = wire.ask(3, &request);
+        let _: FindCoordinatorResponse = wire.call(3, &request);
     }
     assert_eq!(delete(&mut wire, "__consumer_offsets"), ErrorCode::INVALID_TOPIC_EXCEPTION);
 }

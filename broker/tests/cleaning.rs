@@ -26,11 +26,11 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::{Codec, Decompressor};
 
 use process::Server;
-use started::{Folder, Started};
+use started::{StartedBroker, TestDir};
 use wire::Wire;
 
 /// The timeout for background work. Generous, because the host may be busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const SETTINGS: [&str; 10] = [
     "--shards",
@@ -46,10 +46,10 @@ const SETTINGS: [&str; 10] = [
 ];
 
 fn create(server: &Server, topic: &str, configs: &[(&str, &str)]) {
-    create_by(&mut Wire::connect(server.address()), topic, configs);
+    create_on(&mut Wire::connect(server.address()), topic, configs);
 }
 
-fn create_by(wire: &mut Wire, topic: &str, configs: &[(&str, &str)]) {
+fn create_on(wire: &mut Wire, topic: &str, configs: &[(&str, &str)]) {
     let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
         name: (*name).to_owned(),
         value: Some((*value).to_owned()),
@@ -62,8 +62,8 @@ fn create_by(wire: &mut Wire, topic: &str, configs: &[(&str, &str)]) {
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    let answer: CreateTopicsResponse = wire.ask(5, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
+    let response: CreateTopicsResponse = wire.call(5, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
 }
 
 const TOPIC: i8 = 2;
@@ -75,8 +75,8 @@ fn set(wire: &mut Wire, kind: i8, name: &str, setting: &str, value: &str) {
     let resource =
         AlterConfigsResource { resource_type: kind, resource_name: name.to_owned(), configs: vec![change] };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let answer: IncrementalAlterConfigsResponse = wire.ask(1, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
+    let response: IncrementalAlterConfigsResponse = wire.call(1, &request);
+    assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses[0].error_message);
 }
 
 fn now_ms() -> i64 {
@@ -89,21 +89,21 @@ fn record(codec: Codec, timestamp: i64, key: Option<&str>, value: Option<&str>) 
     builder.build().expect("it fits")
 }
 
-fn eventually(what: &str, is_so: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "timed out waiting until {what}");
+fn eventually(what: &str, condition: impl Fn() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(20));
     }
 }
 
-fn files(server: &Server, folder: &str, end: &str) -> Vec<(String, u64)> {
-    let entries = fs::read_dir(server.data().join(folder)).expect("the partition's directory");
+fn files(server: &Server, directory: &str, suffix: &str) -> Vec<(String, u64)> {
+    let entries = fs::read_dir(server.data().join(directory)).expect("the partition's directory");
     let file = |entry: fs::DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
         Some((name, entry.metadata().ok()?.len()))
     };
-    entries.filter_map(|entry| file(entry.ok()?)).filter(|(name, _)| name.ends_with(end)).collect()
+    entries.filter_map(|entry| file(entry.ok()?)).filter(|(name, _)| name.ends_with(suffix)).collect()
 }
 
 /// Reads the topic from the start. Returns each key's newest value and the number of records read.
@@ -137,7 +137,7 @@ fn read_all(server: &Server, topic: &str) -> (BTreeMap<String, Option<String>>, 
 }
 
 #[test]
-fn old_records_go_and_what_is_new_stays() {
+fn retention_deletes_old_records_and_keeps_new_ones() {
     let mut arguments = SETTINGS.to_vec();
     arguments.extend(["--set", "log.retention.hours=1"]);
     let mut server = Server::start("retention", &arguments);
@@ -159,8 +159,8 @@ fn old_records_go_and_what_is_new_stays() {
     assert_eq!(start(&server), 20);
     assert_eq!(Wire::connect(server.address()).fetch("fading", 0, 3, 1000).error_code, 1);
     let mut wire = Wire::connect(server.address());
-    let answer = wire.produce("fading", 0, &record(Codec::None, now_ms(), None, Some("new")));
-    assert_eq!((answer.error_code, answer.base_offset), (0, 20));
+    let response = wire.produce("fading", 0, &record(Codec::None, now_ms(), None, Some("new")));
+    assert_eq!((response.error_code, response.base_offset), (0, 20));
     server.kill();
     server.start_again();
     thread::sleep(Duration::from_millis(300));
@@ -179,9 +179,9 @@ fn compacted_topic_stays_small_whenever_the_broker_is_killed() {
         ("delete.retention.ms", "0"),
     ];
     create(&server, "table", &configs);
-    let refused =
+    let rejected =
         Wire::connect(server.address()).produce("table", 0, &record(Codec::None, 1, None, Some("x")));
-    assert_eq!(refused.error_code, 87, "records need a key");
+    assert_eq!(rejected.error_code, 87, "records need a key");
     let mut expected: BTreeMap<String, Option<String>> = BTreeMap::new();
     let codecs = [Codec::None, Codec::Lz4, Codec::Zstd];
     for round in 0..6 {
@@ -264,51 +264,51 @@ fn overdue_records_are_compacted_however_clean_the_log() {
 }
 
 /// Sums a metric over all cores.
-fn sum(broker: &Started, series: &str) -> u64 {
+fn sum(broker: &StartedBroker, series: &str) -> u64 {
     let (_, body) = broker.metrics();
     let lines = body.lines().filter(|line| line.starts_with(&format!("{series}{{")));
     lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>().expect("a count")).sum()
 }
 
 /// Creates a topic with about 600 KB under ten keys, without enabling compaction.
-fn fill_slowly(wire: &mut Wire, topic: &str) {
-    create_by(wire, topic, &[("internal.segment.bytes", "100000"), ("min.cleanable.dirty.ratio", "0.01")]);
+fn create_filled_topic(wire: &mut Wire, topic: &str) {
+    create_on(wire, topic, &[("internal.segment.bytes", "100000"), ("min.cleanable.dirty.ratio", "0.01")]);
     for _ in 0..60 {
         let mut builder = BatchBuilder::new(BatchHeader::default());
         for key in 0..10_u8 {
             builder.append(now_ms(), Some(&[key]), Some(&[b'v'; 1000]), &[]).expect("it fits");
         }
-        let answer = wire.produce(topic, 0, &builder.build().expect("it fits"));
-        assert_eq!(answer.error_code, 0);
+        let response = wire.produce(topic, 0, &builder.build().expect("it fits"));
+        assert_eq!(response.error_code, 0);
     }
 }
 
 #[test]
-fn compaction_keeps_to_its_bytes_a_second_and_to_others_as_soon_as_they_are_set() {
+fn compaction_obeys_its_io_limit_and_changes_to_it() {
     const RATE: &str = "log.cleaner.io.max.bytes.per.second";
     const BYTES_PER_SECOND: u64 = 400_000;
-    let folder = Folder::new("compaction-rate");
+    let directory = TestDir::new("compaction-rate");
     let settings = format!(
         "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 1\n\
          log.cleaner.backoff.ms = 20\nlog.cleaner.io.max.bytes.per.second = {BYTES_PER_SECOND}\n"
     );
-    let broker = Started::on(&folder, &settings);
+    let broker = StartedBroker::on(&directory, &settings);
     let mut wire = Wire::connect(broker.listening()[0]);
-    let runs = |broker: &Started| sum(broker, "millstream_cleaner_runs_total");
-    fill_slowly(&mut wire, "paced");
-    let began = Instant::now();
+    let runs = |broker: &StartedBroker| sum(broker, "millstream_cleaner_runs_total");
+    create_filled_topic(&mut wire, "paced");
+    let started = Instant::now();
     set(&mut wire, TOPIC, "paced", "cleanup.policy", "compact");
     eventually("the topic is compacted", || runs(&broker) == 1);
-    let took = began.elapsed();
+    let took = started.elapsed();
     let read = sum(&broker, "millstream_cleaner_read_bytes_total");
     let moved = read + sum(&broker, "millstream_cleaner_written_bytes_total");
     assert!(read > 1_000_000, "all but the last segment is read twice: {read}");
-    let least = Duration::from_secs_f64(moved as f64 / BYTES_PER_SECOND as f64);
-    assert!(took >= least.mul_f64(0.95), "{moved} bytes in {took:?}");
-    assert!(took < least * 2 + Duration::from_secs(10), "{moved} bytes in {took:?}");
+    let min_duration = Duration::from_secs_f64(moved as f64 / BYTES_PER_SECOND as f64);
+    assert!(took >= min_duration.mul_f64(0.95), "{moved} bytes in {took:?}");
+    assert!(took < min_duration * 2 + Duration::from_secs(10), "{moved} bytes in {took:?}");
     // At this rate compaction would take two weeks, until the rate is changed.
     set(&mut wire, BROKER, "", RATE, "1");
-    fill_slowly(&mut wire, "slow");
+    create_filled_topic(&mut wire, "slow");
     set(&mut wire, TOPIC, "slow", "cleanup.policy", "compact");
     thread::sleep(Duration::from_millis(1_500));
     assert_eq!(runs(&broker), 1);
@@ -317,21 +317,21 @@ fn compaction_keeps_to_its_bytes_a_second_and_to_others_as_soon_as_they_are_set(
     // Neither a topic deletion nor a shutdown waits for a throttled compaction.
     set(&mut wire, BROKER, "1", RATE, "1");
     for topic in ["gone", "left"] {
-        fill_slowly(&mut wire, topic);
+        create_filled_topic(&mut wire, topic);
         set(&mut wire, TOPIC, topic, "cleanup.policy", "compact");
         thread::sleep(Duration::from_millis(500));
-        let began = Instant::now();
+        let started = Instant::now();
         if topic == "gone" {
             let named = DeleteTopicState { name: Some(topic.to_owned()), ..Default::default() };
             let request =
                 DeleteTopicsRequest { topics: vec![named], timeout_ms: 30_000, ..Default::default() };
-            let answer: DeleteTopicsResponse = wire.ask(6, &request);
-            assert_eq!(answer.responses[0].error_code, 0);
-            assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+            let response: DeleteTopicsResponse = wire.call(6, &request);
+            assert_eq!(response.responses[0].error_code, 0);
+            assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
         }
     }
     assert_eq!(runs(&broker), 2);
-    let began = Instant::now();
+    let started = Instant::now();
     broker.stop();
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
 }

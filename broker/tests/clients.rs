@@ -22,9 +22,9 @@ fn clients_on_the_portable_reactor() {
 }
 
 #[test]
-fn clients_on_the_reactor_of_this_machine() {
+fn clients_on_the_default_reactor() {
     let server = Server::start("clients-auto", &["--shards", "2"]);
-    if server.said().contains("portable") {
+    if server.output().contains("portable") {
         println!("skipped: this host supports only the portable reactor, which has its own test");
         return;
     }
@@ -35,11 +35,11 @@ fn check(mut server: Server) {
     let bootstrap = &server.bootstrap();
     // Run the checks in parallel, because clients spend most of their time waiting.
     let checks: [fn(&str); 6] = [
-        librdkafka::offsets_by_place_and_time,
-        librdkafka::large_records_pass,
+        librdkafka::offsets_by_position_and_timestamp,
+        librdkafka::large_records_round_trip,
         librdkafka::many_partitions_fill_evenly,
         librdkafka::deleted_topics_are_gone,
-        pure_rust::what_is_produced_is_consumed_by_both,
+        pure_rust::records_round_trip_between_clients,
         pure_rust::records_are_deleted_up_to_an_offset,
     ];
     thread::scope(|scope| {
@@ -47,7 +47,7 @@ fn check(mut server: Server) {
             scope.spawn(move || check(bootstrap));
         }
         for codec in said::CODECS {
-            librdkafka::what_is_produced_is_consumed(bootstrap, codec);
+            librdkafka::records_round_trip(bootstrap, codec);
         }
     });
     survives_a_stop(&mut server);

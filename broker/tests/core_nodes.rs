@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use started::{Folder, Started, refused};
+use started::{StartedBroker, TestDir, expect_refusal};
 
 const TWO_CORES: &str = "
 node.id = 7
@@ -30,19 +30,19 @@ listener = 'FIRST://127.0.0.1:0'
 [[core]]
 listener = 'SECOND://127.0.0.1:0'
 ";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the nodes with their ports, and the leader of each partition of a topic.
 fn metadata(bootstrap: &str, topic: &str) -> (Vec<(i32, u16)>, Vec<i32>) {
     let consumer: BaseConsumer =
         ClientConfig::new().set("bootstrap.servers", bootstrap).create().expect("a consumer");
-    let found = consumer.fetch_metadata(Some(topic), PATIENCE).expect("metadata");
+    let found = consumer.fetch_metadata(Some(topic), TIMEOUT).expect("metadata");
     let mut nodes: Vec<_> = found.brokers().iter().map(|it| (it.id(), it.port() as u16)).collect();
     nodes.sort_unstable();
     (nodes, found.topics()[0].partitions().iter().map(|it| it.leader()).collect())
 }
 
-fn core_hops(broker: &Started) -> u64 {
+fn core_hops(broker: &StartedBroker) -> u64 {
     let (_, body) = broker.metrics();
     let lines = body.lines().filter(|line| line.starts_with("millstream_core_hops_total{"));
     lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>().expect("a count")).sum()
@@ -50,8 +50,8 @@ fn core_hops(broker: &Started) -> u64 {
 
 #[test]
 fn requests_come_to_the_core_of_their_partition() {
-    let folder = Folder::new("core-nodes");
-    let broker = Started::on(&folder, TWO_CORES);
+    let directory = TestDir::new("core-nodes");
+    let broker = StartedBroker::on(&directory, TWO_CORES);
     let listening = broker.listening();
     let [ordinary, first, second] = &listening[..] else { panic!("{listening:?}") };
     let bootstrap = second.to_string();
@@ -61,7 +61,11 @@ fn requests_come_to_the_core_of_their_partition() {
     assert_eq!(nodes, [(70_000, first.port()), (70_001, second.port())]);
     assert!(leaders == [70_000, 70_001, 70_000, 70_001] || leaders == [70_001, 70_000, 70_001, 70_000]);
     let (nodes, leaders) = metadata(&ordinary.to_string(), "t");
-    assert_eq!((nodes, leaders), (vec![(7, ordinary.port())], vec![7; 4]), "the ordinary listener shows the broker as one node");
+    assert_eq!(
+        (nodes, leaders),
+        (vec![(7, ordinary.port())], vec![7; 4]),
+        "the ordinary listener shows the broker as one node"
+    );
 
     let producer: BaseProducer =
         ClientConfig::new().set("bootstrap.servers", &bootstrap).create().expect("a producer");
@@ -80,11 +84,11 @@ fn requests_come_to_the_core_of_their_partition() {
         .create()
         .expect("a consumer");
     group.subscribe(&["t"]).expect("a subscription");
-    let (began, mut records) = (Instant::now(), 0);
+    let (started, mut records) = (Instant::now(), 0);
     while records < 400 {
         // A poll that joins the group also returns nothing.
-        records += i32::from(group.poll(PATIENCE).is_some_and(|record| record.is_ok()));
-        assert!(began.elapsed() < PATIENCE, "timed out after {records} records");
+        records += i32::from(group.poll(TIMEOUT).is_some_and(|record| record.is_ok()));
+        assert!(started.elapsed() < TIMEOUT, "timed out after {records} records");
     }
 }
 
@@ -94,10 +98,10 @@ fn one_by_one(producer: &BaseProducer, numbers: Range<i32>) {
         let value = number.to_string();
         let record = BaseRecord::<(), str>::to("t").partition(number % 4).payload(&value);
         producer.send(record).expect("the producer's queue has space");
-        let began = Instant::now();
+        let started = Instant::now();
         while producer.in_flight_count() > 0 {
             producer.poll(Duration::from_millis(1));
-            assert!(began.elapsed() < PATIENCE, "record {number} is not acknowledged");
+            assert!(started.elapsed() < TIMEOUT, "record {number} is not acknowledged");
         }
     }
 }
@@ -105,6 +109,6 @@ fn one_by_one(producer: &BaseProducer, numbers: Range<i32>) {
 #[test]
 fn each_core_needs_an_address() {
     let without = TWO_CORES.replace("listener = 'SECOND://127.0.0.1:0'\n", "");
-    let said = refused(&Folder::new("core-nodes-refused"), &without);
-    assert!(said.contains("1 of 2 cores have a `listener`"), "{said}");
+    let error = expect_refusal(&TestDir::new("core-nodes-refused"), &without);
+    assert!(error.contains("1 of 2 cores have a `listener`"), "{error}");
 }

@@ -38,11 +38,11 @@ mod wire;
 const PARTITIONS: i32 = 4;
 const OFFLINE: i16 = ErrorCode::KAFKA_STORAGE_ERROR.0;
 /// The error for a partition that was missing when the broker started.
-const AWAY: i16 = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
+const MISSING: i16 = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
 /// The leader id of a leaderless partition.
-const NOBODY: i32 = -1;
+const NO_LEADER: i32 = -1;
 /// Far longer than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A broker with named data directories: `data` is the first, and the others are its siblings.
 struct Disks(Server);
@@ -63,7 +63,7 @@ impl Disks {
         self.0.data().with_file_name(name)
     }
 
-    fn name(&mut self, dirs: &[&str], more: &[&str]) {
+    fn configure(&mut self, dirs: &[&str], more: &[&str]) {
         let dirs: Vec<_> = dirs.iter().map(|dir| self.path(dir).display().to_string()).collect();
         let dirs = format!("log.dirs={}", dirs.join(","));
         let more = more.iter().flat_map(|setting| ["--set", setting]);
@@ -71,14 +71,14 @@ impl Disks {
     }
 
     fn start(&mut self, dirs: &[&str]) {
-        self.name(dirs, &[]);
+        self.configure(dirs, &[]);
         self.0.start_again();
     }
 
     /// Starts the broker, expects it to refuse, and returns the reason.
     fn refused(&mut self, dirs: &[&str]) -> String {
-        self.name(dirs, &[]);
-        self.0.refused().lines().last().unwrap_or_default().to_owned()
+        self.configure(dirs, &[]);
+        self.0.expect_refusal().lines().last().unwrap_or_default().to_owned()
     }
 
     /// Shuts the broker down cleanly, or kills it.
@@ -111,29 +111,30 @@ impl Disks {
 
     /// Each partition's leader epoch, or `None` if it has no leader. Checks that leaderless partitions are
     /// reported as Kafka reports them.
-    fn led(&self, topic: &str) -> Vec<Option<i32>> {
+    fn leader_epochs(&self, topic: &str) -> Vec<Option<i32>> {
         let name = topic.to_owned();
         let named = MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
-        let asked = MetadataRequest { topics: Some(vec![named]), ..Default::default() };
-        let answer: MetadataResponse = self.wire().ask(12, &asked);
-        let asked =
+        let request = MetadataRequest { topics: Some(vec![named]), ..Default::default() };
+        let response: MetadataResponse = self.wire().call(12, &request);
+        let request =
             DescribeTopicPartitionsRequest { topics: vec![TopicRequest { name }], ..Default::default() };
-        let described: DescribeTopicPartitionsResponse = self.wire().ask(0, &asked);
-        let partitions = answer.topics[0].partitions.iter().zip(&described.topics[0].partitions);
+        let described: DescribeTopicPartitionsResponse = self.wire().call(0, &request);
+        let partitions = response.topics[0].partitions.iter().zip(&described.topics[0].partitions);
         let epoch = |(it, also): (&MetadataResponsePartition, &DescribeTopicPartitionsResponsePartition)| {
-            let (node, is_led) = (it.replica_nodes[0], it.leader_id != NOBODY);
-            let expected = if is_led { (0, node) } else { (ErrorCode::LEADER_NOT_AVAILABLE.0, NOBODY) };
-            let (there, away) = if is_led { (vec![node], vec![]) } else { (vec![], vec![node]) };
+            let (node, has_leader) = (it.replica_nodes[0], it.leader_id != NO_LEADER);
+            let expected =
+                if has_leader { (0, node) } else { (ErrorCode::LEADER_NOT_AVAILABLE.0, NO_LEADER) };
+            let (online, away) = if has_leader { (vec![node], vec![]) } else { (vec![], vec![node]) };
             assert_eq!((it.error_code, it.leader_id), expected);
             assert_eq!(
                 (also.error_code, also.leader_id, also.leader_epoch),
                 (0, it.leader_id, it.leader_epoch)
             );
-            assert_eq!((&it.isr_nodes, &it.offline_replicas), (&there, &away));
-            assert_eq!((&also.isr_nodes, &also.offline_replicas), (&there, &away));
+            assert_eq!((&it.isr_nodes, &it.offline_replicas), (&online, &away));
+            assert_eq!((&also.isr_nodes, &also.offline_replicas), (&online, &away));
             assert_eq!(also.eligible_leader_replicas, Some(away.clone()));
             assert_eq!(also.last_known_elr, Some(away));
-            is_led.then_some(it.leader_epoch)
+            has_leader.then_some(it.leader_epoch)
         };
         partitions.map(epoch).collect()
     }
@@ -184,7 +185,7 @@ fn the_order_of_directories_and_new_ones_among_them_change_nothing() {
 }
 
 #[test]
-fn a_folder_is_found_in_whatever_directory_it_was_moved_to() {
+fn a_partition_is_found_after_a_move_between_data_directories() {
     let mut disks = Disks::new("disks-moved", &["a", "b"]);
     for (count, (from, to)) in (1..).zip([("a", "b"), ("b", "a"), ("a", "b"), ("b", "a")]) {
         // Two moves after crashes, when some records may be only in a commit log, and two after clean
@@ -213,17 +214,17 @@ fn an_empty_mount_point_is_refused_and_stays_empty() {
     disks.stop(true);
     disks.rename("b", "kept");
     for dirs in [["a", "b"], ["b", "a"]] {
-        let why = disks.refused(&dirs);
-        assert!(why.contains("is not formatted") && why.contains("Mount the disk"), "{why}");
-        assert!(why.contains(disks.path("b").to_str().expect("a name in UTF-8")), "{why}");
+        let reason = disks.refused(&dirs);
+        assert!(reason.contains("is not formatted") && reason.contains("Mount the disk"), "{reason}");
+        assert!(reason.contains(disks.path("b").to_str().expect("a name in UTF-8")), "{reason}");
         assert!(!disks.path("b").join("meta.properties").exists());
     }
     // Now the directory with the metadata log is missing.
     disks.rename("a", "kept-a");
     fs::remove_dir_all(disks.path("b")).expect("the test's directory");
     disks.rename("kept", "b");
-    let why = disks.refused(&["a", "b"]);
-    assert!(why.contains("no metadata log") && why.contains("metadata.log.dir"), "{why}");
+    let reason = disks.refused(&["a", "b"]);
+    assert!(reason.contains("no metadata log") && reason.contains("metadata.log.dir"), "{reason}");
     fs::remove_dir_all(disks.path("a")).expect("the test's directory");
     disks.rename("kept-a", "a");
     disks.start(&["a", "b"]);
@@ -231,25 +232,25 @@ fn an_empty_mount_point_is_refused_and_stays_empty() {
 }
 
 #[test]
-fn what_lies_in_a_missing_directory_is_offline_until_it_is_back() {
+fn partitions_of_a_missing_directory_are_offline_until_it_is_back() {
     let mut disks = Disks::new("disks-missing", &["a", "b"]);
     let in_a: Vec<bool> = (0..PARTITIONS).map(|index| disks.has("a", index)).collect();
     assert_eq!(in_a.iter().filter(|is_in| **is_in).count(), 2);
-    let expected = |count| in_a.iter().map(move |&is_in| if is_in { Ok(count) } else { Err(AWAY) });
+    let expected = |count| in_a.iter().map(move |&is_in| if is_in { Ok(count) } else { Err(MISSING) });
     disks.stop(false);
     // The partitions stay offline at later starts, too.
     let led = |epoch| in_a.iter().map(move |&is_in| if is_in { Some(0) } else { epoch });
     for _ in 0..2 {
         disks.start(&["a"]);
         assert!(disks.read("t").into_iter().eq(expected(1)), "{:?}", disks.read("t"));
-        assert!(disks.led("t").into_iter().eq(led(None)), "{:?}", disks.led("t"));
+        assert!(disks.leader_epochs("t").into_iter().eq(led(None)), "{:?}", disks.leader_epochs("t"));
         let mut wire = disks.wire();
         for index in (0..PARTITIONS).filter(|&index| !in_a[index as usize]) {
             let batch = batch_of(Codec::None, b"x");
-            let answer: ProduceResponse = wire.ask(12, &produce_request("t", index, Some(&batch), -1));
-            let refused = &answer.responses[0].partition_responses[0];
-            assert_eq!(refused.error_code, AWAY);
-            assert_eq!(refused.current_leader, LeaderIdAndEpoch { leader_id: NOBODY, leader_epoch: 1 });
+            let response: ProduceResponse = wire.call(12, &produce_request("t", index, Some(&batch), -1));
+            let refused = &response.responses[0].partition_responses[0];
+            assert_eq!(refused.error_code, MISSING);
+            assert_eq!(refused.current_leader, LeaderIdAndEpoch { leader_id: NO_LEADER, leader_epoch: 1 });
         }
         disks.stop(true);
     }
@@ -259,13 +260,13 @@ fn what_lies_in_a_missing_directory_is_offline_until_it_is_back() {
     fs::write(disks.path("b"), "").expect("the test's file");
     disks.start(&["a", "b"]);
     assert!(disks.read("t").into_iter().eq(expected(1)));
-    assert!(disks.0.said().contains("ERROR"));
+    assert!(disks.0.output().contains("ERROR"));
     disks.stop(true);
     fs::remove_file(disks.path("b")).expect("our own file");
     disks.rename("kept", "b");
     disks.start(&["b", "a"]);
     assert_eq!(disks.read("t"), [Ok(1); 4]);
-    assert!(disks.led("t").into_iter().eq(led(Some(2))), "{:?}", disks.led("t"));
+    assert!(disks.leader_epochs("t").into_iter().eq(led(Some(2))), "{:?}", disks.leader_epochs("t"));
     disks.write("t");
     assert_eq!(disks.read("t"), [Ok(2); 4]);
 }
@@ -277,7 +278,7 @@ fn a_topic_deleted_while_a_directory_was_away_leaves_nothing_to_a_new_one() {
     disks.start(&["a"]);
     let names = vec!["t".to_owned()];
     let request = DeleteTopicsRequest { topic_names: names, timeout_ms: 10_000, ..Default::default() };
-    let deleted: DeleteTopicsResponse = disks.wire().ask(5, &request);
+    let deleted: DeleteTopicsResponse = disks.wire().call(5, &request);
     assert_eq!(deleted.responses[0].error_code, 0);
     disks.wire().create_topic("t", PARTITIONS);
     disks.write("t");
@@ -291,12 +292,12 @@ fn a_topic_deleted_while_a_directory_was_away_leaves_nothing_to_a_new_one() {
 }
 
 #[test]
-fn a_lost_disk_can_be_begun_anew() {
+fn a_lost_disk_can_be_reformatted() {
     let mut disks = Disks::new("disks-anew", &["a", "b"]);
     disks.stop(true);
     fs::remove_dir_all(disks.path("b")).expect("the test's directory");
-    let why = disks.refused(&["a", "b"]);
-    let command = why.split("millstream format ").nth(1).expect("the command to run");
+    let reason = disks.refused(&["a", "b"]);
+    let command = reason.split("millstream format ").nth(1).expect("the command to run");
     let formatted = Command::new(env!("CARGO_BIN_EXE_millstream"))
         .arg("format")
         .args(command.split_whitespace())
@@ -311,7 +312,7 @@ fn a_lost_disk_can_be_begun_anew() {
 }
 
 #[test]
-fn copies_and_directories_without_a_name_are_told_apart() {
+fn copied_directories_are_refused_and_missing_ids_are_restored() {
     let mut disks = Disks::new("disks-copied", &["a", "b"]);
     disks.stop(true);
     copy(&disks.path("b"), &disks.path("c"));
@@ -319,8 +320,8 @@ fn copies_and_directories_without_a_name_are_told_apart() {
     // A partition that was copied, not moved.
     let index = (0..PARTITIONS).find(|&index| disks.has("b", index)).expect("b has some");
     copy(&disks.path(&format!("b/t-{index}")), &disks.path(&format!("a/t-{index}")));
-    let why = disks.refused(&["a", "b"]);
-    assert!(why.contains(&format!("partition t-{index} is stored in two data directories")), "{why}");
+    let reason = disks.refused(&["a", "b"]);
+    assert!(reason.contains(&format!("partition t-{index} is stored in two data directories")), "{reason}");
     fs::remove_dir_all(disks.path(&format!("a/t-{index}"))).expect("the test's directory");
     for dir in ["a", "b"] {
         fs::remove_file(disks.path(dir).join("meta.properties")).expect("it was there");
@@ -339,18 +340,18 @@ fn the_metadata_log_can_have_a_directory_of_its_own() {
     assert!(disks.refused(&["a", "b"]).contains("no metadata log"));
     let setting = format!("metadata.log.dir={}", disks.path("m").display());
     for is_clean in [false, true] {
-        disks.name(&["a", "b"], &[&setting]);
+        disks.configure(&["a", "b"], &[&setting]);
         disks.0.start_again();
         assert_eq!(disks.read("t"), [Ok(1); 4]);
         disks.stop(is_clean);
     }
     fs::create_dir(disks.path("b/__cluster_metadata-0")).expect("a new directory");
-    assert!(disks.0.refused().contains("both hold a metadata log"));
+    assert!(disks.0.expect_refusal().contains("both hold a metadata log"));
     // The metadata log's own directory is the empty mount point.
     fs::remove_dir(disks.path("b/__cluster_metadata-0")).expect("the test's directory");
     disks.rename("m/__cluster_metadata-0", "kept");
     fs::create_dir(disks.path("m/__cluster_metadata-0")).expect("a new directory");
-    assert!(disks.0.refused().contains("is empty, though"));
+    assert!(disks.0.expect_refusal().contains("is empty, though"));
     fs::remove_dir_all(disks.path("m/__cluster_metadata-0")).expect("the test's directory");
     disks.rename("kept", "m/__cluster_metadata-0");
     disks.0.start_again();
@@ -358,32 +359,33 @@ fn the_metadata_log_can_have_a_directory_of_its_own() {
 }
 
 #[test]
-fn a_new_topic_adopts_no_folder_that_lies_there() {
+fn a_new_topic_does_not_adopt_stray_directories() {
     let mut disks = Disks::new("disks-leftover", &["a"]);
     disks.stop(true);
     copy(&disks.path("a/t-0"), &disks.path("a/new-0"));
     copy(&disks.path("a/t-0"), &disks.path("a/new-1"));
     fs::remove_file(disks.path("a/new-1/partition.metadata")).expect("it was there");
     disks.start(&["a"]);
-    assert!(disks.0.said().contains("belong to no partition"));
+    assert!(disks.0.output().contains("belong to no partition"));
     disks.wire().create_topic("new", PARTITIONS);
     assert_eq!(disks.read("new"), [Ok(0); 4]);
     disks.write("new");
     assert_eq!(disks.read("new"), [Ok(1); 4]);
-    let names = fs::read_dir(disks.path("a")).expect("a directory").map(|entry| entry.expect("one").file_name());
+    let names =
+        fs::read_dir(disks.path("a")).expect("a directory").map(|entry| entry.expect("one").file_name());
     let strays = names.filter(|name| name.to_string_lossy().ends_with("-stray")).count();
     assert_eq!(strays, 2, "nothing is lost");
 }
 
 #[test]
-fn a_disk_that_was_emptied_goes_without_a_word_and_another_comes() {
+fn an_emptied_disk_can_be_replaced_without_errors() {
     let mut disks = Disks::new("disks-replaced", &["a", "b"]);
     disks.stop(true);
     for index in (0..PARTITIONS).filter(|&index| disks.has("b", index)).collect::<Vec<_>>() {
         disks.rename(&format!("b/t-{index}"), &format!("a/t-{index}"));
     }
-    let why = disks.refused(&["a", "c"]);
-    let command = why.split("millstream format ").nth(1).expect("the command to run");
+    let reason = disks.refused(&["a", "c"]);
+    let command = reason.split("millstream format ").nth(1).expect("the command to run");
     let formatted = Command::new(env!("CARGO_BIN_EXE_millstream"))
         .arg("format")
         .args(command.split_whitespace())
@@ -392,11 +394,11 @@ fn a_disk_that_was_emptied_goes_without_a_word_and_another_comes() {
     assert!(formatted.status.success(), "{formatted:?}");
     disks.start(&["a", "c"]);
     assert_eq!(disks.read("t"), [Ok(1); 4]);
-    assert!(!disks.0.said().contains("ERROR"));
+    assert!(!disks.0.output().contains("ERROR"));
 }
 
 #[test]
-fn no_topic_can_have_the_name_of_files_that_lie_beside_it() {
+fn topic_names_cannot_collide_with_broker_files() {
     let mut disks = Disks::new("disks-names", &["a"]);
     let names = ["millstream-catalogue", "millstream-commit-0", "millstream-commit", "millstream-ballast"];
     let created = names.map(|name| disks.wire().try_create_topic(name, PARTITIONS));
@@ -413,20 +415,20 @@ fn no_topic_can_have_the_name_of_files_that_lie_beside_it() {
 }
 
 #[test]
-fn records_that_cannot_be_read_are_told_of() {
+fn unreadable_records_are_logged() {
     let mut disks = Disks::new("disks-unreadable", &["a"]);
     disks.stop(true);
     let file = disks.path("a/t-1/00000000000000000000.log");
     fs::rename(&file, disks.path("kept")).expect("our own file");
     disks.start(&["a"]);
     assert_eq!(disks.read("t"), [Ok(1), Err(OFFLINE), Ok(1), Ok(1)]);
-    assert!(disks.0.said().contains("ERROR records cannot be read partition=t-1 "), "{}", disks.0.said());
+    assert!(disks.0.output().contains("ERROR records cannot be read partition=t-1 "), "{}", disks.0.output());
     fs::rename(disks.path("kept"), &file).expect("our own file");
     assert_eq!(disks.read("t"), [Ok(1); 4]);
 }
 
 #[test]
-fn each_directory_says_what_lies_in_it() {
+fn describe_log_dirs_lists_the_partitions_of_each_directory() {
     let mut disks = Disks::new("disks-described", &["a", "b"]);
     disks.wire().create_topic("empty", 1);
     fs::write(disks.path("c"), "").expect("the test's file");
@@ -435,13 +437,13 @@ fn each_directory_says_what_lies_in_it() {
     for is_clean in [true, false, true] {
         disks.start(&["a", "b", "c"]);
         for version in 1..=5 {
-            let answer: DescribeLogDirsResponse =
-                disks.wire().ask(version, &DescribeLogDirsRequest { topics: None });
-            let paths: Vec<_> = answer.results.iter().map(|dir| PathBuf::from(&dir.log_dir)).collect();
+            let response: DescribeLogDirsResponse =
+                disks.wire().call(version, &DescribeLogDirsRequest { topics: None });
+            let paths: Vec<_> = response.results.iter().map(|dir| PathBuf::from(&dir.log_dir)).collect();
             assert_eq!(paths, ["a", "b", "c"].map(|dir| disks.path(dir)));
-            assert_eq!(answer.results[2].error_code, OFFLINE);
+            assert_eq!(response.results[2].error_code, OFFLINE);
             let mut seen = 0;
-            for (name, dir) in ["a", "b"].iter().zip(&answer.results) {
+            for (name, dir) in ["a", "b"].iter().zip(&response.results) {
                 assert_eq!((dir.error_code, dir.total_bytes > dir.usable_bytes), (0, version >= 4));
                 for topic in dir.topics.iter().filter(|topic| topic.name == "t") {
                     for partition in &topic.partitions {
@@ -453,21 +455,21 @@ fn each_directory_says_what_lies_in_it() {
             assert_eq!(seen, PARTITIONS);
         }
         let topic = DescribableLogDirTopic { topic: "t".to_owned(), partitions: vec![1, 1, 99] };
-        let answer: DescribeLogDirsResponse =
-            disks.wire().ask(5, &DescribeLogDirsRequest { topics: Some(vec![topic]) });
-        let found = answer.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
+        let response: DescribeLogDirsResponse =
+            disks.wire().call(5, &DescribeLogDirsRequest { topics: Some(vec![topic]) });
+        let found = response.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
         assert_eq!(found.map(|partition| partition.partition_index).collect::<Vec<_>>(), [1]);
         disks.stop(is_clean);
     }
 }
 
 #[test]
-fn a_directory_that_fails_takes_only_its_own_partitions_with_it() {
+fn a_failed_directory_takes_only_its_own_partitions_offline() {
     let mut disks = Disks::new("disks-failing", &["a", "b"]);
     let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
     let http = free.to_string();
     disks.stop(true);
-    disks.name(&["a", "b"], &[&format!("http_listen={http}")]);
+    disks.configure(&["a", "b"], &[&format!("http_listen={http}")]);
     disks.0.start_again();
     assert_eq!(offline_partitions(&http), 0);
     let in_a: Vec<bool> = (0..PARTITIONS).map(|index| disks.has("a", index)).collect();
@@ -479,14 +481,14 @@ fn a_directory_that_fails_takes_only_its_own_partitions_with_it() {
         (0..PARTITIONS).map(|index| wire.produce("new", index, &batch_of(Codec::None, b"x")).error_code);
     assert_eq!(errors.filter(|code| *code == OFFLINE).count(), 2);
     let expected: Vec<_> = in_a.iter().map(|&is_in| if is_in { Ok(1) } else { Err(OFFLINE) }).collect();
-    let began = Instant::now();
+    let started = Instant::now();
     let led = |epoch| in_a.iter().map(move |&is_in| if is_in { Some(0) } else { epoch });
-    while disks.read("t") != expected || !disks.led("t").into_iter().eq(led(None)) {
-        assert!(began.elapsed() < PATIENCE, "{:?} {:?}", disks.read("t"), disks.led("t"));
+    while disks.read("t") != expected || !disks.leader_epochs("t").into_iter().eq(led(None)) {
+        assert!(started.elapsed() < TIMEOUT, "{:?} {:?}", disks.read("t"), disks.leader_epochs("t"));
         thread::sleep(Duration::from_millis(50));
     }
-    let said = disks.0.said();
-    assert_eq!(said.lines().filter(|line| line.contains("ERROR")).count(), 1, "{said}");
+    let log = disks.0.output();
+    assert_eq!(log.lines().filter(|line| line.contains("ERROR")).count(), 1, "{log}");
     let described = run(&disks, &["topic", "describe", "new"], "");
     let leaderless = described.lines().filter(|line| line.ends_with("\tnone\t1\t1\tnone\t?\t?"));
     assert_eq!(leaderless.count(), 2, "{described}");
@@ -498,7 +500,7 @@ fn a_directory_that_fails_takes_only_its_own_partitions_with_it() {
     disks.rename("gone", "b");
     disks.start(&["a", "b"]);
     assert_eq!((disks.read("t"), disks.read("later")), (vec![Ok(1); 4], vec![Ok(1); 4]));
-    assert!(disks.led("t").into_iter().eq(led(Some(2))), "{:?}", disks.led("t"));
+    assert!(disks.leader_epochs("t").into_iter().eq(led(Some(2))), "{:?}", disks.leader_epochs("t"));
     disks.write("t");
     assert_eq!(disks.read("t"), [Ok(2); 4]);
 }
@@ -506,11 +508,11 @@ fn a_directory_that_fails_takes_only_its_own_partitions_with_it() {
 /// The offline partitions metric, summed over all cores.
 fn offline_partitions(http: &str) -> u64 {
     // The HTTP port opens after the listeners.
-    let began = Instant::now();
+    let started = Instant::now();
     let mut stream = loop {
         match TcpStream::connect(http) {
             Ok(stream) => break stream,
-            Err(error) => assert!(began.elapsed() < PATIENCE, "no metrics: {error}"),
+            Err(error) => assert!(started.elapsed() < TIMEOUT, "no metrics: {error}"),
         }
         thread::sleep(Duration::from_millis(5));
     };
@@ -538,43 +540,43 @@ fn run(disks: &Disks, arguments: &[&str], input: &str) -> String {
 fn use_group(disks: &Disks, group: &str, committed_offset: i64) -> (i16, i16) {
     let mut wire = disks.wire();
     let key = group.to_owned();
-    let asked = FindCoordinatorRequest { key, ..Default::default() };
-    let found: FindCoordinatorResponse = wire.ask(3, &asked);
-    let asked = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
-    let among: FindCoordinatorResponse = wire.ask(4, &asked);
+    let request = FindCoordinatorRequest { key, ..Default::default() };
+    let found: FindCoordinatorResponse = wire.call(3, &request);
+    let request = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
+    let among: FindCoordinatorResponse = wire.call(4, &request);
     assert_eq!(among.coordinators[0].error_code, found.error_code);
     let partition = OffsetCommitRequestPartition { committed_offset, ..Default::default() };
     let topic =
         OffsetCommitRequestTopic { name: "t".to_owned(), partitions: vec![partition], ..Default::default() };
-    let asked = OffsetCommitRequest {
+    let request = OffsetCommitRequest {
         group_id: group.to_owned(),
         generation_id_or_member_epoch: -1,
         topics: vec![topic],
         ..Default::default()
     };
-    let committed: OffsetCommitResponse = wire.ask(8, &asked);
+    let committed: OffsetCommitResponse = wire.call(8, &request);
     (found.error_code, committed.topics[0].partitions[0].error_code)
 }
 
 #[test]
-fn groups_on_a_directory_that_fails_are_back_with_it() {
+fn groups_on_a_failed_directory_return_with_it() {
     let mut disks = Disks::new("disks-groups", &["a", "b"]);
-    let began = Instant::now();
+    let started = Instant::now();
     // The first group triggers the creation of `__consumer_offsets`.
     while use_group(&disks, "first", 0) != (0, 0) {
-        assert!(began.elapsed() < PATIENCE, "no coordinator");
+        assert!(started.elapsed() < TIMEOUT, "no coordinator");
     }
-    let folder = |group| format!("__consumer_offsets-{}", partition_of_coordinator(group, 50));
+    let directory = |group| format!("__consumer_offsets-{}", partition_of_coordinator(group, 50));
     let names: Vec<String> = (0..20).map(|number| format!("group-{number}")).collect();
     names.iter().for_each(|group| assert_eq!(use_group(&disks, group, 7), (0, 0)));
     let (lost, kept): (Vec<&String>, Vec<&String>) =
-        names.iter().partition(|group| disks.path("b").join(folder(group)).exists());
+        names.iter().partition(|group| disks.path("b").join(directory(group)).exists());
     assert!(!lost.is_empty() && !kept.is_empty());
     disks.rename("b", "gone");
     let away = (ErrorCode::COORDINATOR_NOT_AVAILABLE.0, ErrorCode::NOT_COORDINATOR.0);
-    let began = Instant::now();
+    let started = Instant::now();
     while lost.iter().any(|group| use_group(&disks, group, 7) != away) {
-        assert!(began.elapsed() < PATIENCE, "{:?}", use_group(&disks, lost[0], 7));
+        assert!(started.elapsed() < TIMEOUT, "{:?}", use_group(&disks, lost[0], 7));
         thread::sleep(Duration::from_millis(50));
     }
     kept.iter().for_each(|group| assert_eq!(use_group(&disks, group, 8), (0, 0)));
@@ -582,8 +584,8 @@ fn groups_on_a_directory_that_fails_are_back_with_it() {
     disks.rename("gone", "b");
     disks.start(&["a", "b"]);
     for (group, offset) in lost.iter().map(|group| (group, 7)).chain(kept.iter().map(|group| (group, 8))) {
-        let asked = OffsetFetchRequest { group_id: (*group).clone(), topics: None, ..Default::default() };
-        let fetched: OffsetFetchResponse = disks.wire().ask(7, &asked);
+        let request = OffsetFetchRequest { group_id: (*group).clone(), topics: None, ..Default::default() };
+        let fetched: OffsetFetchResponse = disks.wire().call(7, &request);
         assert_eq!(fetched.topics[0].partitions[0].committed_offset, offset, "{group}");
         assert_eq!(use_group(&disks, group, 9), (0, 0));
     }

@@ -45,12 +45,12 @@ const ROUNDS: u64 = 50;
 /// The maximum number of records in one transaction.
 const BATCH: u64 = 20;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The test fails if no transaction commits for this long.
-const COMMIT_PATIENCE: Duration = Duration::from_secs(60);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
-fn what_is_transformed_in_transactions_is_there_once_whatever_is_killed() {
+fn transactions_are_exactly_once_across_kills() {
     let seed = from_environment("KILL_NINE_SEED").unwrap_or_else(seed_of_now);
     let rounds = from_environment("KILL_NINE_ROUNDS").unwrap_or(ROUNDS);
     println!("seed {seed}, {rounds} rounds");
@@ -85,7 +85,7 @@ fn what_is_transformed_in_transactions_is_there_once_whatever_is_killed() {
 /// A client whose response was lost repeats its offset commit, which may race with the end of the
 /// transaction.
 #[test]
-fn offsets_that_come_late_never_stay_pending() {
+fn late_offset_commits_never_stay_pending() {
     const ROUNDS: i64 = 400;
     let server = Server::start("late-offsets", &["--shards", "2"]);
     let mut ending = Wire::connect(server.address());
@@ -93,9 +93,9 @@ fn offsets_that_come_late_never_stay_pending() {
     let id = GROUP.to_owned();
     for key_type in [0, 1] {
         let request = FindCoordinatorRequest { key: id.clone(), key_type, ..Default::default() };
-        until_settled(|| {
-            let answer: FindCoordinatorResponse = ending.ask(3, &request);
-            (answer.error_code, ())
+        retry_until_ok(|| {
+            let response: FindCoordinatorResponse = ending.call(3, &request);
+            (response.error_code, ())
         });
     }
     let request = InitProducerIdRequest {
@@ -103,9 +103,9 @@ fn offsets_that_come_late_never_stay_pending() {
         transaction_timeout_ms: 60_000,
         ..InitProducerIdRequest::default()
     };
-    let (producer_id, producer_epoch) = until_settled(|| {
-        let answer: InitProducerIdResponse = ending.ask(2, &request);
-        (answer.error_code, (answer.producer_id, answer.producer_epoch))
+    let (producer_id, producer_epoch) = retry_until_ok(|| {
+        let response: InitProducerIdResponse = ending.call(2, &request);
+        (response.error_code, (response.producer_id, response.producer_epoch))
     });
 
     for offset in 0..ROUNDS {
@@ -115,35 +115,35 @@ fn offsets_that_come_late_never_stay_pending() {
             producer_epoch,
             group_id: GROUP.to_owned(),
         };
-        until_settled(|| {
-            let answer: AddOffsetsToTxnResponse = ending.ask(3, &request);
-            (answer.error_code, ())
+        retry_until_ok(|| {
+            let response: AddOffsetsToTxnResponse = ending.call(3, &request);
+            (response.error_code, ())
         });
         let commit = commit_of(offset, producer_id);
-        until_settled(|| (commit_offsets(&mut ending, &commit), ()));
+        retry_until_ok(|| (commit_offsets(&mut ending, &commit), ()));
         let mut repeating = Wire::connect(server.address());
         let repeated =
             thread::spawn(move || (0..8).map(|_| commit_offsets(&mut repeating, &commit)).collect());
         thread::sleep(Duration::from_micros(offset as u64 % 20 * 50));
         let request =
             EndTxnRequest { transactional_id: id.clone(), producer_id, producer_epoch, committed: true };
-        let ended: EndTxnResponse = ending.ask(4, &request);
+        let ended: EndTxnResponse = ending.call(4, &request);
         assert_eq!(ended.error_code, 0);
         let repeated: Vec<i16> = repeated.join().expect("every repeated commit gets a response");
-        let stable = until_settled(|| stable_offset(&mut ending));
+        let stable = retry_until_ok(|| stable_offset(&mut ending));
         assert_eq!(stable, offset, "the repeated commits returned {repeated:?}");
     }
 }
 
 /// Retries a request until it succeeds. It can fail while an earlier decision is still being written.
-fn until_settled<T>(mut ask: impl FnMut() -> (i16, T)) -> T {
-    let began = Instant::now();
+fn retry_until_ok<T>(mut attempt: impl FnMut() -> (i16, T)) -> T {
+    let started = Instant::now();
     loop {
-        let (error, answer) = ask();
+        let (error, response) = attempt();
         if error == 0 {
-            return answer;
+            return response;
         }
-        assert!(began.elapsed() < PATIENCE, "error {error} for {PATIENCE:?}");
+        assert!(started.elapsed() < TIMEOUT, "error {error} for {TIMEOUT:?}");
         thread::sleep(Duration::from_millis(1));
     }
 }
@@ -164,8 +164,8 @@ fn commit_of(offset: i64, producer_id: i64) -> TxnOffsetCommitRequest {
 }
 
 fn commit_offsets(wire: &mut Wire, commit: &TxnOffsetCommitRequest) -> i16 {
-    let answer: TxnOffsetCommitResponse = wire.ask(3, commit);
-    answer.topics[0].partitions[0].error_code
+    let response: TxnOffsetCommitResponse = wire.call(3, commit);
+    response.topics[0].partitions[0].error_code
 }
 
 /// Returns the error code and offset of an OffsetFetch with `require_stable`.
@@ -177,16 +177,16 @@ fn stable_offset(wire: &mut Wire) -> (i16, i64) {
         require_stable: true,
         ..OffsetFetchRequest::default()
     };
-    let answer: OffsetFetchResponse = wire.ask(7, &request);
-    let partition = &answer.topics[0].partitions[0];
+    let response: OffsetFetchResponse = wire.call(7, &request);
+    let partition = &response.topics[0].partitions[0];
     (partition.error_code, partition.committed_offset)
 }
 
 fn until_committed(server: &mut Server, committed: &AtomicU64) {
-    let (began, before) = (Instant::now(), committed.load(Ordering::Relaxed));
+    let (started, before) = (Instant::now(), committed.load(Ordering::Relaxed));
     while committed.load(Ordering::Relaxed) == before {
         server.assert_alive();
-        assert!(began.elapsed() < COMMIT_PATIENCE, "nothing is committed any more: {}", server.said());
+        assert!(started.elapsed() < COMMIT_TIMEOUT, "nothing is committed any more: {}", server.output());
         thread::sleep(Duration::from_millis(1));
     }
 }
@@ -202,7 +202,7 @@ fn fill(bootstrap: &str) {
             producer.send(record).map_err(|(error, _)| error).expect("the producer's queue has space");
         }
     }
-    producer.flush(PATIENCE).expect("all records are acknowledged");
+    producer.flush(TIMEOUT).expect("all records are acknowledged");
 }
 
 fn config(bootstrap: &str) -> ClientConfig {
@@ -240,7 +240,7 @@ impl Worker {
             .set("transactional.id", format!("{GROUP}-{}", self.partition))
             .set("linger.ms", "0")
             .create()?;
-        producer.init_transactions(PATIENCE)?;
+        producer.init_transactions(TIMEOUT)?;
         let consumer = consumer(&self.bootstrap)?;
         let from = next_offset(&consumer, self.partition)?;
         consumer.assign(&at(INPUT, self.partition, Offset::Offset(from)))?;
@@ -248,16 +248,16 @@ impl Worker {
             producer.begin_transaction()?;
             let next = self.transform(&consumer, &producer)?;
             if self.random.one_in(10) {
-                producer.abort_transaction(PATIENCE)?;
+                producer.abort_transaction(TIMEOUT)?;
                 // Rewind, so that the aborted input is read again.
                 let from = next_offset(&consumer, self.partition)?;
-                consumer.seek(INPUT, self.partition, Offset::Offset(from), PATIENCE)?;
+                consumer.seek(INPUT, self.partition, Offset::Offset(from), TIMEOUT)?;
                 continue;
             }
             let group = consumer.group_metadata().expect("the consumer has a group");
             let offsets = at(INPUT, self.partition, Offset::Offset(next));
-            producer.send_offsets_to_transaction(&offsets, &group, PATIENCE)?;
-            producer.commit_transaction(PATIENCE)?;
+            producer.send_offsets_to_transaction(&offsets, &group, TIMEOUT)?;
+            producer.commit_transaction(TIMEOUT)?;
             self.committed.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
@@ -271,7 +271,7 @@ impl Worker {
     ) -> KafkaResult<i64> {
         let mut next = 0;
         for _ in 0..=self.random.below(BATCH) {
-            let message = consumer.poll(PATIENCE).ok_or(KafkaError::NoMessageReceived)??;
+            let message = consumer.poll(TIMEOUT).ok_or(KafkaError::NoMessageReceived)??;
             let number = std::str::from_utf8(message.payload().unwrap_or_default()).unwrap_or_default();
             let text = format!("{number} in {}", self.partition);
             let record: BaseRecord<'_, (), str> =
@@ -300,7 +300,7 @@ fn at(topic: &str, partition: i32, offset: Offset) -> TopicPartitionList {
 
 /// The group's committed offset, or 0.
 fn next_offset(consumer: &BaseConsumer, partition: i32) -> KafkaResult<i64> {
-    let committed = consumer.committed_offsets(at(INPUT, partition, Offset::Invalid), PATIENCE)?;
+    let committed = consumer.committed_offsets(at(INPUT, partition, Offset::Invalid), TIMEOUT)?;
     match committed.elements()[0].offset() {
         Offset::Offset(offset) => Ok(offset),
         _ => Ok(0),
@@ -315,7 +315,7 @@ fn check(bootstrap: &str, transactions: u64) {
         consumer.assign(&at(OUTPUT, partition, Offset::Beginning)).expect("an assignment");
         let mut next = 0;
         loop {
-            match consumer.poll(PATIENCE).expect("records, or the end of them") {
+            match consumer.poll(TIMEOUT).expect("records, or the end of them") {
                 Ok(message) => {
                     let text = String::from_utf8_lossy(message.payload().unwrap_or_default()).into_owned();
                     assert_eq!(text, format!("{next} in {partition}"), "at offset {}", message.offset());

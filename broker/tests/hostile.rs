@@ -28,7 +28,7 @@ mod wire;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use healthy::Healthy;
+use healthy::HealthyClient;
 use process::Server;
 
 const MIB: u64 = 1 << 20;
@@ -50,14 +50,14 @@ fn under_attack(name: &str, peak_bytes_max: u64, attack: impl FnOnce(&mut Server
 fn under_attack_with(name: &str, settings: &[&str], peak_bytes_max: u64, attack: impl FnOnce(&mut Server)) {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     // Ignore poisoning: a failed test reports its own failure.
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let mut server = Server::start(&format!("hostile-{name}"), &[&["--shards", "2"], settings].concat());
-    let healthy = Healthy::start(server.address());
+    let healthy = HealthyClient::start(server.address());
     let before = server.resident_bytes();
-    server.forget_peak();
-    let began = Instant::now();
+    server.reset_peak();
+    let started = Instant::now();
     attack(&mut server);
-    let took = began.elapsed();
+    let took = started.elapsed();
     server.assert_alive();
     let peak = server.peak_bytes();
     println!("{name}: {took:?}, memory {} MiB before, at most {} MiB", before / MIB, peak / MIB);
@@ -72,12 +72,12 @@ fn under_attack_with(name: &str, settings: &[&str], peak_bytes_max: u64, attack:
 }
 
 #[test]
-fn malformed_frames_are_closed_and_odd_ones_answered() {
+fn malformed_frames_close_the_connection_and_unusual_ones_are_served() {
     under_attack("frames", QUIET_BYTES_MAX, |server| frames::check(server.address()));
 }
 
 #[test]
-fn bodies_of_every_api_are_answered_or_closed() {
+fn garbage_bodies_get_a_response_or_a_disconnect() {
     under_attack("bodies", QUIET_BYTES_MAX + 128 * MIB, bodies::check);
 }
 
@@ -87,17 +87,17 @@ fn requests_of_tiny_elements_stay_within_the_budget() {
 }
 
 #[test]
-fn bad_batches_are_refused_with_kafkas_codes() {
+fn bad_batches_are_rejected_with_kafkas_codes() {
     under_attack("records", QUIET_BYTES_MAX + 64 * MIB, |server| records::bad_batches(server.address()));
 }
 
 #[test]
-fn bombs_do_not_unpack_into_memory() {
+fn compression_bombs_stay_within_the_budget() {
     under_attack("bombs", QUIET_BYTES_MAX + 256 * MIB, |server| records::bombs(server.address()));
 }
 
 #[test]
-fn topics_do_not_appear_without_limit() {
+fn topic_creation_is_limited() {
     under_attack("topics", QUIET_BYTES_MAX + 128 * MIB, |server| topics::check(server.address()));
 }
 
@@ -110,8 +110,8 @@ fn idle_connections_cost_little() {
 }
 
 #[test]
-fn who_does_not_read_is_not_served() {
-    under_attack("deaf", crowds::DEAF_PEAK_BYTES_MAX, crowds::deaf);
+fn clients_that_do_not_read_get_backpressure() {
+    under_attack("deaf", crowds::NON_READING_PEAK_BYTES_MAX, crowds::non_reading);
 }
 
 #[test]
@@ -120,6 +120,6 @@ fn announced_bytes_cost_nothing() {
 }
 
 #[test]
-fn stalled_frames_are_cut_off() {
+fn stalled_connections_are_closed() {
     under_attack("stalled", crowds::STALLED_PEAK_BYTES_MAX, crowds::stalled);
 }

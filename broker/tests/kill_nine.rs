@@ -44,8 +44,8 @@ const ROUNDS: u64 = 20;
 const RESTART_MEDIAN_MAX: Duration = Duration::from_secs(5);
 const RESTART_MAX: Duration = Duration::from_secs(20);
 /// The test fails if nothing is acknowledged for this long.
-const ACK_PATIENCE: Duration = Duration::from_secs(30);
-const FLUSH_PATIENCE: Duration = Duration::from_secs(60);
+const ACK_TIMEOUT: Duration = Duration::from_secs(30);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 const FETCH_BYTES: i32 = 8 << 20;
 
 #[test]
@@ -55,9 +55,9 @@ fn acknowledged_records_survive_kills_on_the_portable_reactor() {
 }
 
 #[test]
-fn acknowledged_records_survive_kills_on_the_reactor_of_this_machine() {
+fn acknowledged_records_survive_kills_on_the_default_reactor() {
     let server = Server::start("kill-nine-auto", &["--shards", "2"]);
-    if server.said().contains("portable") {
+    if server.output().contains("portable") {
         println!("skipped: this host supports only the portable reactor, which has its own test");
         return;
     }
@@ -91,7 +91,7 @@ fn acknowledged_records_survive_kills_while_their_logs_move_between_disks() {
 /// Moves logs back and forth between the directories. Returns how many completed moves it observed.
 fn keep_moving(address: SocketAddr, disks: &[PathBuf; 2], stopping: &AtomicBool) -> usize {
     let mut random = Random::new(seed_of_now());
-    let (mut moved, mut lay_in) = (0, vec![None; PARTITIONS as usize]);
+    let (mut moved, mut last_disk) = (0, vec![None; PARTITIONS as usize]);
     while !stopping.load(Ordering::Relaxed) {
         thread::sleep(random.duration_ms(1, 40));
         let (index, disk) =
@@ -101,13 +101,13 @@ fn keep_moving(address: SocketAddr, disks: &[PathBuf; 2], stopping: &AtomicBool)
         let request = AlterReplicaLogDirsRequest { dirs: vec![dir] };
         // The broker may be down.
         if let Ok(mut wire) = Wire::try_connect(address) {
-            let _ = wire.try_ask::<_, AlterReplicaLogDirsResponse>(2, &request);
+            let _ = wire.try_call::<_, AlterReplicaLogDirsResponse>(2, &request);
         }
-        for (index, lay_in) in lay_in.iter_mut().enumerate() {
-            let lies_in = disks.iter().position(|disk| disk.join(format!("{TOPIC}-{index}")).exists());
-            if lies_in.is_some() && lies_in != *lay_in {
-                moved += usize::from(lay_in.is_some());
-                *lay_in = lies_in;
+        for (index, last_disk) in last_disk.iter_mut().enumerate() {
+            let current_disk = disks.iter().position(|disk| disk.join(format!("{TOPIC}-{index}")).exists());
+            if current_disk.is_some() && current_disk != *last_disk {
+                moved += usize::from(last_disk.is_some());
+                *last_disk = current_disk;
             }
         }
     }
@@ -115,10 +115,10 @@ fn keep_moving(address: SocketAddr, disks: &[PathBuf; 2], stopping: &AtomicBool)
 }
 
 /// Each producer waits for `pause` after each record.
-fn acknowledged_records_survive_kills(mut server: Server, rest: Duration) {
+fn acknowledged_records_survive_kills(mut server: Server, pause: Duration) {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     // Ignore poisoning: a failed test reports its own failure.
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let rounds = from_environment("KILL_NINE_ROUNDS").unwrap_or(ROUNDS);
     let seed = from_environment("KILL_NINE_SEED").unwrap_or_else(seed_of_now);
     println!("seed {seed}, {rounds} rounds");
@@ -131,10 +131,10 @@ fn acknowledged_records_survive_kills(mut server: Server, rest: Duration) {
         .iter()
         .enumerate()
         .map(|(number, codec)| {
-            let producer = Producing {
+            let producer = ProducerThread {
                 number: number as u32,
                 codec,
-                rest,
+                pause,
                 bootstrap: server.bootstrap(),
                 random: Random::new(random.next()),
                 acked: acked.clone(),
@@ -177,33 +177,33 @@ fn round(server: &mut Server, acked: &AtomicU64, random: &mut Random) -> Duratio
         server.kill();
     }
     let before = acked.load(Ordering::Relaxed);
-    let began = Instant::now();
+    let started = Instant::now();
     server.spawn();
     until_acked(server, acked, before);
-    began.elapsed()
+    started.elapsed()
 }
 
 fn until_acked(server: &mut Server, acked: &AtomicU64, before: u64) {
-    let began = Instant::now();
+    let started = Instant::now();
     while acked.load(Ordering::Relaxed) == before {
         server.assert_alive();
-        assert!(began.elapsed() < ACK_PATIENCE, "nothing is acknowledged any more");
+        assert!(started.elapsed() < ACK_TIMEOUT, "nothing is acknowledged any more");
         thread::sleep(Duration::from_millis(1));
     }
 }
 
 /// One producer on a thread of its own.
-struct Producing {
+struct ProducerThread {
     number: u32,
     codec: &'static str,
-    rest: Duration,
+    pause: Duration,
     bootstrap: String,
     random: Random,
     acked: Arc<AtomicU64>,
     stopping: Arc<AtomicBool>,
 }
 
-impl Producing {
+impl ProducerThread {
     fn run(mut self) -> Ledger {
         let ledger = Ledger::new(self.number, PARTITIONS, self.acked.clone());
         let producer: BaseProducer<Ledger> = self.config().create_with_context(ledger).expect("a producer");
@@ -214,9 +214,9 @@ impl Producing {
             let sequence = ledger.next(index);
             Payload { producer: self.number, index, sequence }.write(&mut self.random, &mut bytes);
             loop {
-                let place = Ledger::place(index, sequence);
+                let opaque = Ledger::opaque(index, sequence);
                 let record: BaseRecord<'_, (), [u8], usize> =
-                    BaseRecord::with_opaque_to(TOPIC, place).partition(index).payload(&bytes);
+                    BaseRecord::with_opaque_to(TOPIC, opaque).partition(index).payload(&bytes);
                 match producer.send(record) {
                     Ok(()) => break,
                     Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), _)) => {
@@ -226,9 +226,9 @@ impl Producing {
                 }
             }
             ledger.sent(index);
-            producer.poll(self.rest);
+            producer.poll(self.pause);
         }
-        producer.flush(FLUSH_PATIENCE).expect("every record gets a delivery report");
+        producer.flush(FLUSH_TIMEOUT).expect("every record gets a delivery report");
         let fatal = producer.client().fatal_error();
         assert!(fatal.is_none(), "producer {} gave up: {fatal:?}", self.number);
         producer.client().context().take()
@@ -266,12 +266,12 @@ fn check(server: &Server, ledgers: &[Ledger]) -> u64 {
         let mut next_sequences = vec![0; ledgers.len()];
         let mut next_offset = 0;
         loop {
-            let answer = wire.fetch(TOPIC, index, next_offset, FETCH_BYTES);
-            assert_eq!(answer.error_code, 0, "fetch of {TOPIC}-{index} at {next_offset}");
-            if next_offset == answer.high_watermark {
+            let response = wire.fetch(TOPIC, index, next_offset, FETCH_BYTES);
+            assert_eq!(response.error_code, 0, "fetch of {TOPIC}-{index} at {next_offset}");
+            if next_offset == response.high_watermark {
                 break;
             }
-            for batch in batches(&answer.records.expect("there is more")) {
+            for batch in batches(&response.records.expect("there is more")) {
                 let batch = batch.expect("a valid batch");
                 batch.verify_crc().expect("the batch has a valid CRC");
                 assert_eq!(batch.base_offset(), next_offset, "offsets of {TOPIC}-{index} have no gaps");

@@ -26,11 +26,11 @@ mod process;
 #[path = "server/wire.rs"]
 mod wire;
 
-const FOLDER: &str = "__cluster_metadata-0";
+const METADATA_DIR: &str = "__cluster_metadata-0";
 const NEWEST: &str = "00000000000000000275-0000000001.checkpoint";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const UNKNOWN_TOPIC: i16 = 3;
-const MODEST: &[&str] = &["--shards", "1"];
+const ONE_CORE: &[&str] = &["--shards", "1"];
 
 /// A data directory that Apache Kafka 4.3.1 left.
 fn fixture(name: &str) -> PathBuf {
@@ -52,7 +52,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// The epochs of the log's batches, each with whether it starts with a control batch.
 fn epochs(server: &Server) -> Vec<(i32, bool)> {
-    let log = fs::read(server.data().join(FOLDER).join("00000000000000000000.log")).unwrap();
+    let log = fs::read(server.data().join(METADATA_DIR).join("00000000000000000000.log")).unwrap();
     let mut epochs: Vec<(i32, bool)> = Vec::new();
     for batch in batches(&log).map_while(Result::ok) {
         if epochs.last().is_none_or(|(epoch, _)| *epoch != batch.leader_epoch()) {
@@ -64,7 +64,7 @@ fn epochs(server: &Server) -> Vec<(i32, bool)> {
 
 /// Values of the log's records.
 fn values(server: &Server) -> Vec<Vec<u8>> {
-    let log = fs::read(server.data().join(FOLDER).join("00000000000000000000.log")).unwrap();
+    let log = fs::read(server.data().join(METADATA_DIR).join("00000000000000000000.log")).unwrap();
     let mut values = Vec::new();
     for batch in batches(&log).map_while(Result::ok).filter(|batch| !batch.is_control()) {
         let mut decompressor = Decompressor::new();
@@ -77,9 +77,9 @@ fn values(server: &Server) -> Vec<Vec<u8>> {
 /// Shuts down cleanly. Waits for startup to finish first, because until then a signal just terminates the
 /// process.
 fn stop(server: &mut Server) {
-    let began = Instant::now();
-    while server.said().rfind("listening") < server.said().rfind("became leader of the metadata log") {
-        assert!(began.elapsed() < PATIENCE, "{}", server.said());
+    let started = Instant::now();
+    while server.output().rfind("listening") < server.output().rfind("became leader of the metadata log") {
+        assert!(started.elapsed() < TIMEOUT, "{}", server.output());
         thread::sleep(Duration::from_millis(5));
     }
     assert!(server.stop().success());
@@ -94,7 +94,7 @@ fn assert_serves_orders(server: &Server) {
 
 #[test]
 fn each_start_leads_the_metadata_log_in_a_new_epoch() {
-    let mut server = Server::start("metadata-epochs", MODEST);
+    let mut server = Server::start("metadata-epochs", ONE_CORE);
     server.kill();
     server.start_again();
     stop(&mut server);
@@ -104,8 +104,8 @@ fn each_start_leads_the_metadata_log_in_a_new_epoch() {
 }
 
 #[test]
-fn topics_that_only_a_snapshot_tells_of_are_served() {
-    let mut server = Server::on_data("metadata-snapshot", &fixture("snapshots"), MODEST);
+fn topics_that_exist_only_in_a_snapshot_are_served() {
+    let mut server = Server::on_data("metadata-snapshot", &fixture("snapshots"), ONE_CORE);
     for _ in 0..2 {
         server.start_again();
         assert_serves_orders(&server);
@@ -120,13 +120,13 @@ fn topics_that_only_a_snapshot_tells_of_are_served() {
 
 #[test]
 fn an_older_snapshot_serves_where_the_newest_is_torn() {
-    let mut server = Server::on_data("metadata-torn", &fixture("snapshots"), MODEST);
-    let newest = server.data().join(FOLDER).join(NEWEST);
-    let whole = fs::read(&newest).unwrap();
-    fs::write(&newest, &whole[..whole.len() - 80]).unwrap();
+    let mut server = Server::on_data("metadata-torn", &fixture("snapshots"), ONE_CORE);
+    let newest = server.data().join(METADATA_DIR).join(NEWEST);
+    let intact = fs::read(&newest).unwrap();
+    fs::write(&newest, &intact[..intact.len() - 80]).unwrap();
     server.start_again();
     assert_serves_orders(&server);
-    assert!(server.said().contains(NEWEST), "{}", server.said());
+    assert!(server.output().contains(NEWEST), "{}", server.output());
 }
 
 fn topic(name: &str) -> MetadataRecord {
@@ -141,17 +141,17 @@ fn append(server: &Server, records: &[MetadataRecord]) {
     }
     let mut batch = batch.build().unwrap();
     stamp(&mut batch, 276, 1, None);
-    let log = server.data().join(FOLDER).join("00000000000000000275.log");
+    let log = server.data().join(METADATA_DIR).join("00000000000000000275.log");
     fs::write(&log, [fs::read(&log).unwrap(), batch].concat()).unwrap();
 }
 
 /// Earlier versions without epochs wrote in the first epoch, even after later epochs of Apache Kafka.
 #[test]
-fn what_an_earlier_version_wrote_behind_a_snapshot_counts() {
-    let mut server = Server::on_data("metadata-first-epoch", &fixture("snapshots"), MODEST);
-    let folder = server.data().join(FOLDER);
-    fs::rename(folder.join(NEWEST), folder.join("00000000000000000275-0000000003.checkpoint")).unwrap();
-    let before = folder.join("00000000000000000266.log");
+fn records_of_an_earlier_version_after_a_snapshot_are_applied() {
+    let mut server = Server::on_data("metadata-first-epoch", &fixture("snapshots"), ONE_CORE);
+    let directory = server.data().join(METADATA_DIR);
+    fs::rename(directory.join(NEWEST), directory.join("00000000000000000275-0000000003.checkpoint")).unwrap();
+    let before = directory.join("00000000000000000266.log");
     let mut log = fs::read(&before).unwrap();
     let mut at = 0;
     while at < log.len() {
@@ -182,8 +182,8 @@ fn what_an_earlier_version_wrote_behind_a_snapshot_counts() {
 }
 
 #[test]
-fn a_metadata_transaction_that_never_ended_counts_for_nothing() {
-    let mut server = Server::on_data("metadata-transaction", &fixture("snapshots"), MODEST);
+fn an_unfinished_metadata_transaction_is_ignored() {
+    let mut server = Server::on_data("metadata-transaction", &fixture("snapshots"), ONE_CORE);
     let begin = MetadataRecord::BeginTransaction(BeginTransactionRecord { name: None });
     append(&server, &[begin, topic("half")]);
     for _ in 0..2 {
@@ -197,22 +197,22 @@ fn a_metadata_transaction_that_never_ended_counts_for_nothing() {
 }
 
 #[test]
-fn a_history_with_a_hole_is_refused_and_left_as_it_is() {
-    let mut server = Server::on_data("metadata-hole", &fixture("snapshots"), MODEST);
-    for entry in fs::read_dir(server.data().join(FOLDER)).unwrap().map(Result::unwrap) {
+fn a_metadata_log_with_a_gap_is_refused_and_left_unchanged() {
+    let mut server = Server::on_data("metadata-hole", &fixture("snapshots"), ONE_CORE);
+    for entry in fs::read_dir(server.data().join(METADATA_DIR)).unwrap().map(Result::unwrap) {
         if entry.file_name().to_string_lossy().ends_with(".checkpoint") {
             fs::remove_file(entry.path()).unwrap();
         }
     }
     let before = files(&server.data());
-    let said = server.refused();
-    assert!(said.contains("begins at offset 254, and no snapshot reaches there"), "{said}");
+    let output = server.expect_refusal();
+    assert!(output.contains("begins at offset 254, and no snapshot reaches there"), "{output}");
     assert_eq!(files(&server.data()), before);
 }
 
 #[test]
-fn a_directory_that_was_formatted_begins_with_what_it_was_told() {
-    let mut server = Server::on_data("metadata-formatted", &fixture("formatted"), MODEST);
+fn a_formatted_directory_starts_with_its_bootstrap_records() {
+    let mut server = Server::on_data("metadata-formatted", &fixture("formatted"), ONE_CORE);
     server.start_again();
     Wire::connect(server.address()).create_topic("orders", 1);
     stop(&mut server);
@@ -229,7 +229,7 @@ fn a_directory_that_was_formatted_begins_with_what_it_was_told() {
 
 #[test]
 fn data_of_a_newer_kafka_are_refused_and_left_as_they_are() {
-    let mut server = Server::on_data("metadata-newer", &fixture("formatted"), MODEST);
+    let mut server = Server::on_data("metadata-newer", &fixture("formatted"), ONE_CORE);
     let header = SnapshotHeaderRecord { version: 0, last_contained_log_timestamp: 0 };
     let footer = ControlRecord::SnapshotFooter(SnapshotFooterRecord { version: 0 });
     let control = |record| control_batch(BatchHeader::default(), 0, &[record]).unwrap();
@@ -238,8 +238,8 @@ fn data_of_a_newer_kafka_are_refused_and_left_as_they_are() {
     let file = [control(ControlRecord::SnapshotHeader(header)), batch.build().unwrap(), control(footer)];
     fs::write(server.data().join("bootstrap.checkpoint"), file.concat()).unwrap();
     let before = files(&server.data());
-    let said = server.refused();
-    assert!(said.contains("metadata.version 99 is of a newer Apache Kafka"), "{said}");
+    let output = server.expect_refusal();
+    assert!(output.contains("metadata.version 99 is of a newer Apache Kafka"), "{output}");
     let after = files(&server.data());
     assert_eq!(after.keys().collect::<Vec<_>>(), before.keys().collect::<Vec<_>>());
     assert_eq!(after, before);
@@ -248,7 +248,7 @@ fn data_of_a_newer_kafka_are_refused_and_left_as_they_are() {
 /// The base offsets of the metadata log's segments, and the end offsets of its snapshots.
 fn segments_and_snapshots(server: &Server) -> (Vec<i64>, Vec<i64>) {
     let (mut segments, mut snapshots) = (Vec::new(), Vec::new());
-    for entry in fs::read_dir(server.data().join(FOLDER)).unwrap().map(Result::unwrap) {
+    for entry in fs::read_dir(server.data().join(METADATA_DIR)).unwrap().map(Result::unwrap) {
         let name = entry.file_name().into_string().unwrap();
         let offset = name.get(..20).and_then(|digits| digits.parse::<i64>().ok());
         if name.ends_with(".log") {
@@ -263,24 +263,24 @@ fn segments_and_snapshots(server: &Server) -> (Vec<i64>, Vec<i64>) {
 }
 
 #[test]
-fn history_stays_short_and_what_it_adds_up_to_survives_a_kill() {
-    let rules = [
+fn the_metadata_log_is_trimmed_and_its_state_survives_a_kill() {
+    let settings = [
         "metadata.log.max.record.bytes.between.snapshots=4000",
         "internal.metadata.log.segment.bytes=8000",
         "metadata.max.retention.bytes=40000",
     ];
     let arguments: Vec<&str> =
-        MODEST.iter().copied().chain(rules.iter().flat_map(|rule| ["--set", rule])).collect();
+        ONE_CORE.iter().copied().chain(settings.iter().flat_map(|setting| ["--set", setting])).collect();
     let mut server = Server::start("metadata-short", &arguments);
     let mut wire = Wire::connect(server.address());
     wire.create_topic("kept", 3);
-    let began = Instant::now();
+    let started = Instant::now();
     let mut number = 0;
     // Twice: write until the log's oldest segments are deleted, then kill the broker.
     for _ in 0..2 {
         let (before, _) = segments_and_snapshots(&server);
         while segments_and_snapshots(&server).0[0] <= *before.last().unwrap() {
-            assert!(began.elapsed() < PATIENCE, "{:?}", segments_and_snapshots(&server));
+            assert!(started.elapsed() < TIMEOUT, "{:?}", segments_and_snapshots(&server));
             for _ in 0..20 {
                 wire.create_topic(&format!("topic-{number}"), 1);
                 number += 1;

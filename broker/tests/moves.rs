@@ -29,9 +29,9 @@ mod process;
 mod wire;
 
 /// Moving a small log takes far less.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const SEGMENT_BYTES: usize = 1 << 20;
-const COPY: &str = "t-0.0123456789abcdef0123456789abcdef-future";
+const FUTURE_DIR: &str = "t-0.0123456789abcdef0123456789abcdef-future";
 
 /// A broker with the directories `a` and `b`, and a topic `t` of one partition in `a`.
 struct Disks(Server);
@@ -65,28 +65,28 @@ impl Disks {
         }
     }
 
-    fn ask(&self, path: &Path, topic: &str, index: i32) -> i16 {
+    fn request_move(&self, path: &Path, topic: &str, index: i32) -> i16 {
         let topic = AlterReplicaLogDirTopic { name: topic.to_owned(), partitions: vec![index] };
         let dir = AlterReplicaLogDir { path: path.display().to_string(), topics: vec![topic] };
         let request = AlterReplicaLogDirsRequest { dirs: vec![dir] };
-        let answer: AlterReplicaLogDirsResponse = self.wire().ask(2, &request);
-        answer.results[0].partitions[0].error_code
+        let response: AlterReplicaLogDirsResponse = self.wire().call(2, &request);
+        response.results[0].partitions[0].error_code
     }
 
     fn move_to(&self, dir: &str) {
-        assert_eq!(self.ask(&self.path(dir), "t", 0), 0);
+        assert_eq!(self.request_move(&self.path(dir), "t", 0), 0);
         self.until_in(dir);
     }
 
     /// Waits until the log is in `dir` and nothing is left of it elsewhere.
     fn until_in(&self, dir: &str) {
-        let began = Instant::now();
+        let started = Instant::now();
         let is_there = || {
             let names = ["a", "b"].map(|dir| names(&self.path(dir), "t-0"));
             names[usize::from(dir == "b")] == ["t-0"] && names[usize::from(dir == "a")].is_empty()
         };
         while !is_there() {
-            assert!(began.elapsed() < PATIENCE, "t-0 is not in {dir}: {}", self.0.said());
+            assert!(started.elapsed() < TIMEOUT, "t-0 is not in {dir}: {}", self.0.output());
             thread::sleep(Duration::from_millis(5));
         }
     }
@@ -117,23 +117,27 @@ fn names(dir: &Path, prefix: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_log_moves_to_and_fro_while_it_is_written_and_read() {
+fn a_log_moves_back_and_forth_while_it_is_written_and_read() {
     let disks = Disks::new("moves-busy");
     disks.write(20, 200_000);
-    let is_over = AtomicBool::new(false);
+    let is_stopping = AtomicBool::new(false);
     let written = thread::scope(|scope| {
         let writing = scope.spawn(|| {
             let (mut wire, mut next) = (disks.wire(), 20);
-            while !is_over.load(Ordering::Relaxed) {
-                let answer = wire.produce("t", 0, &batch_of(Codec::None, &[7; 3000]));
-                assert_eq!((answer.error_code, answer.base_offset), (0, next), "no gaps and no duplicates");
+            while !is_stopping.load(Ordering::Relaxed) {
+                let response = wire.produce("t", 0, &batch_of(Codec::None, &[7; 3000]));
+                assert_eq!(
+                    (response.error_code, response.base_offset),
+                    (0, next),
+                    "no gaps and no duplicates"
+                );
                 next += 1;
             }
             next
         });
         let reading = scope.spawn(|| {
             let (mut wire, mut next) = (disks.wire(), 0);
-            while !is_over.load(Ordering::Relaxed) {
+            while !is_stopping.load(Ordering::Relaxed) {
                 let fetched = wire.fetch("t", 0, next, 100_000);
                 assert_eq!(fetched.error_code, 0, "at {next}");
                 for batch in batches(&fetched.records.unwrap_or_default()) {
@@ -147,7 +151,7 @@ fn a_log_moves_to_and_fro_while_it_is_written_and_read() {
             disks.move_to(dir);
             thread::sleep(Duration::from_millis(100));
         }
-        is_over.store(true, Ordering::Relaxed);
+        is_stopping.store(true, Ordering::Relaxed);
         reading.join().expect("the reader");
         writing.join().expect("the writer")
     });
@@ -155,7 +159,7 @@ fn a_log_moves_to_and_fro_while_it_is_written_and_read() {
 }
 
 #[test]
-fn groups_go_on_while_their_log_moves() {
+fn groups_keep_working_while_their_log_moves() {
     let disks = Disks::new("moves-groups");
     let group = "g".to_owned();
     let mut wire = disks.wire();
@@ -173,27 +177,30 @@ fn groups_go_on_while_their_log_moves() {
             topics: vec![topic],
             ..Default::default()
         };
-        let answer: OffsetCommitResponse = wire.ask(8, &request);
-        answer.topics[0].partitions[0].error_code
+        let response: OffsetCommitResponse = wire.call(8, &request);
+        response.topics[0].partitions[0].error_code
     };
-    let began = Instant::now();
+    let started = Instant::now();
     while commit(0) != 0 {
         // The first FindCoordinator triggers the creation of `__consumer_offsets`.
         let request = FindCoordinatorRequest { key: group.clone(), ..Default::default() };
-        let _: FindCoordinatorResponse = disks.wire().ask(3, &request);
-        assert!(began.elapsed() < PATIENCE, "no coordinator");
+        let _: FindCoordinatorResponse = disks.wire().call(3, &request);
+        assert!(started.elapsed() < TIMEOUT, "no coordinator");
     }
-    let folders = || ["a", "b"].map(|dir| names(&disks.path(dir), "__consumer_offsets-"));
+    let directories = || ["a", "b"].map(|dir| names(&disks.path(dir), "__consumer_offsets-"));
     let index = protocol::partitioner::partition_of_coordinator(&group, 50);
     let name = format!("__consumer_offsets-{index}");
     let mut offset = 0;
     for _ in 0..6 {
-        let lies_in = folders().iter().position(|names| names.contains(&name)).expect("the partition's directory exists");
-        assert_eq!(disks.ask(&disks.path(["b", "a"][lies_in]), "__consumer_offsets", index), 0);
-        while !folders()[1 - lies_in].contains(&name) {
+        let current = directories()
+            .iter()
+            .position(|names| names.contains(&name))
+            .expect("the partition's directory exists");
+        assert_eq!(disks.request_move(&disks.path(["b", "a"][current]), "__consumer_offsets", index), 0);
+        while !directories()[1 - current].contains(&name) {
             offset += 1;
-            assert_eq!(commit(offset), 0, "at {offset}: {}", disks.0.said());
-            assert!(began.elapsed() < PATIENCE, "the log did not move: {}", disks.0.said());
+            assert_eq!(commit(offset), 0, "at {offset}: {}", disks.0.output());
+            assert!(started.elapsed() < TIMEOUT, "the log did not move: {}", disks.0.output());
         }
     }
     let request = OffsetFetchRequest {
@@ -201,12 +208,12 @@ fn groups_go_on_while_their_log_moves() {
         topics: Some(vec![OffsetFetchRequestTopic { name: "t".to_owned(), partition_indexes: vec![0] }]),
         ..Default::default()
     };
-    let fetched: OffsetFetchResponse = disks.wire().ask(7, &request);
+    let fetched: OffsetFetchResponse = disks.wire().call(7, &request);
     assert_eq!(fetched.topics[0].partitions[0].committed_offset, offset);
 }
 
 #[test]
-fn a_start_ends_a_move_whatever_was_done_of_it() {
+fn a_restart_completes_a_move_interrupted_at_any_stage() {
     for is_clean in [true, false] {
         let mut disks = Disks::new(if is_clean { "moves-stopped" } else { "moves-killed" });
         disks.write(30, 100_000);
@@ -217,16 +224,16 @@ fn a_start_ends_a_move_whatever_was_done_of_it() {
             }],
             timeout_ms: 10_000,
         };
-        let deleted: DeleteRecordsResponse = disks.wire().ask(2, &delete(3));
+        let deleted: DeleteRecordsResponse = disks.wire().call(2, &delete(3));
         assert_eq!(deleted.topics[0].partitions[0].low_watermark, 3);
         disks.move_to("b");
         let stop =
             |disks: &mut Disks| if is_clean { assert!(disks.0.stop().success()) } else { disks.0.kill() };
-        let (log, copy) = (disks.path("b/t-0"), disks.path("b").join(COPY));
+        let (log, copy) = (disks.path("b/t-0"), disks.path("b").join(FUTURE_DIR));
         for old_is_there in [false, true] {
             stop(&mut disks);
             if old_is_there {
-                copy_folder(&log, &disks.path("a/t-0"));
+                copy_directory(&log, &disks.path("a/t-0"));
             }
             fs::rename(&log, &copy).expect("the test's directory");
             disks.0.start_again();
@@ -235,8 +242,8 @@ fn a_start_ends_a_move_whatever_was_done_of_it() {
         }
         // A copy that had only just started is restarted.
         stop(&mut disks);
-        fs::create_dir(disks.path("a").join(COPY)).expect("a new directory");
-        fs::copy(log.join("partition.metadata"), disks.path("a").join(COPY).join("partition.metadata"))
+        fs::create_dir(disks.path("a").join(FUTURE_DIR)).expect("a new directory");
+        fs::copy(log.join("partition.metadata"), disks.path("a").join(FUTURE_DIR).join("partition.metadata"))
             .expect("a copy");
         disks.0.start_again();
         assert!(disks.read(3).into_iter().eq(3..30));
@@ -247,7 +254,7 @@ fn a_start_ends_a_move_whatever_was_done_of_it() {
 }
 
 #[test]
-fn a_log_stays_where_it_is_if_there_is_no_room_elsewhere() {
+fn a_move_is_abandoned_if_the_target_is_full() {
     let mut server = Server::start("moves-full", &["--shards", "2"]);
     server.kill();
     let small = own_disk(24);
@@ -261,15 +268,15 @@ fn a_log_stays_where_it_is_if_there_is_no_room_elsewhere() {
         |name: &str| format!("{}/moves-small-{}/{name}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
     let dirs = format!("log.dirs={},{}", path("a"), path("data"));
     let arguments = ["--shards", "2", "--set", &dirs, "--set", "reserve_bytes=1048576"];
-    let disks = Disks(Server::start_on("moves-small", &small, &arguments));
+    let disks = Disks(Server::start_wrapped("moves-small", &small, &arguments));
     disks.wire().create_topic("t", 1);
     disks.write(40, 900_000);
     for _ in 0..3 {
-        let told = disks.0.said().matches("cannot be moved").count();
-        assert_eq!(disks.ask(Path::new(&path("data")), "t", 0), 0);
-        let began = Instant::now();
-        while disks.0.said().matches("cannot be moved").count() == told {
-            assert!(began.elapsed() < PATIENCE, "the move was not abandoned");
+        let failures = disks.0.output().matches("cannot be moved").count();
+        assert_eq!(disks.request_move(Path::new(&path("data")), "t", 0), 0);
+        let started = Instant::now();
+        while disks.0.output().matches("cannot be moved").count() == failures {
+            assert!(started.elapsed() < TIMEOUT, "the move was not abandoned");
             disks.write(1, 10);
         }
     }
@@ -277,7 +284,7 @@ fn a_log_stays_where_it_is_if_there_is_no_room_elsewhere() {
     assert!(read.len() > 40 && read.iter().copied().eq(0..read.len() as i64));
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir(to).expect("a new directory");
     for entry in fs::read_dir(from).expect("a directory") {
         let entry = entry.expect("one");
@@ -286,7 +293,7 @@ fn copy_folder(from: &Path, to: &Path) {
 }
 
 #[test]
-fn a_folder_that_is_not_its_own_keeps_no_log_away() {
+fn a_stray_directory_does_not_block_a_move() {
     let disks = Disks::new("moves-stray");
     disks.write(3, 100);
     let old = disks.path("b/t-0");
@@ -294,10 +301,10 @@ fn a_folder_that_is_not_its_own_keeps_no_log_away() {
     fs::write(old.join("partition.metadata"), "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAEA")
         .expect("a new file");
     fs::write(old.join("00000000000000000000.log"), "").expect("a new file");
-    assert_eq!(disks.ask(&disks.path("b"), "t", 0), 0);
-    let began = Instant::now();
+    assert_eq!(disks.request_move(&disks.path("b"), "t", 0), 0);
+    let started = Instant::now();
     while !names(&disks.path("a"), "t-0").is_empty() {
-        assert!(began.elapsed() < PATIENCE, "the log did not move: {}", disks.0.said());
+        assert!(started.elapsed() < TIMEOUT, "the log did not move: {}", disks.0.output());
         thread::sleep(Duration::from_millis(5));
     }
     assert!(disks.read(0).into_iter().eq(0..3));
@@ -306,27 +313,27 @@ fn a_folder_that_is_not_its_own_keeps_no_log_away() {
 }
 
 #[test]
-fn what_cannot_move_is_refused_as_by_kafka_and_what_is_deleted_leaves_nothing() {
+fn invalid_moves_get_kafkas_errors_and_deletion_cleans_up_a_move() {
     let disks = Disks::new("moves-refused");
     disks.write(100, 500_000);
     let [a, b] = ["a", "b"].map(|dir| disks.path(dir));
-    assert_eq!(disks.ask(&disks.path("c"), "t", 0), ErrorCode::LOG_DIR_NOT_FOUND.0);
-    assert_eq!(disks.ask(Path::new("b"), "t", 0), ErrorCode::LOG_DIR_NOT_FOUND.0);
-    assert_eq!(disks.ask(&b, "t", 1), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
-    assert_eq!(disks.ask(&b, "u", 0), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
+    assert_eq!(disks.request_move(&disks.path("c"), "t", 0), ErrorCode::LOG_DIR_NOT_FOUND.0);
+    assert_eq!(disks.request_move(Path::new("b"), "t", 0), ErrorCode::LOG_DIR_NOT_FOUND.0);
+    assert_eq!(disks.request_move(&b, "t", 1), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
+    assert_eq!(disks.request_move(&b, "u", 0), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
     // A move to the log's current directory does nothing, or cancels a move in progress.
-    assert_eq!(disks.ask(&a, "t", 0), 0);
-    assert_eq!(disks.ask(&b, "t", 0), 0);
-    assert_eq!(disks.ask(&a, "t", 0), 0);
+    assert_eq!(disks.request_move(&a, "t", 0), 0);
+    assert_eq!(disks.request_move(&b, "t", 0), 0);
+    assert_eq!(disks.request_move(&a, "t", 0), 0);
     disks.until_in("a");
-    assert_eq!(disks.ask(&b, "t", 0), 0);
+    assert_eq!(disks.request_move(&b, "t", 0), 0);
     let names = vec!["t".to_owned()];
     let request = DeleteTopicsRequest { topic_names: names, timeout_ms: 10_000, ..Default::default() };
-    let deleted: DeleteTopicsResponse = disks.wire().ask(5, &request);
+    let deleted: DeleteTopicsResponse = disks.wire().call(5, &request);
     assert_eq!(deleted.responses[0].error_code, 0);
-    let began = Instant::now();
+    let started = Instant::now();
     while ["a", "b"].iter().any(|dir| !names_of(&disks, dir).is_empty()) {
-        assert!(began.elapsed() < PATIENCE, "the deleted topic left directories behind");
+        assert!(started.elapsed() < TIMEOUT, "the deleted topic left directories behind");
         thread::sleep(Duration::from_millis(5));
     }
 }

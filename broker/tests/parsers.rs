@@ -10,36 +10,36 @@ use storage::disk::memory::Random;
 const SEED: u64 = 1;
 const ROUNDS: usize = 1500;
 /// Characters that are special to some parser, and a multi-byte character that can be split.
-const SIGNS: &[&str] =
+const SPECIAL_TOKENS: &[&str] =
     &[",", "=", "\0", "\x01", "\n", ".", "\"", "\\", "/", "$", "-", "@", ";", "/*", "\u{20ac}"];
 
 fn check(name: &str, parser: fn(&[u8]) -> bool) {
-    let (mut read, mut refused) = (0, 0);
+    let (mut accepted, mut rejected) = (0, 0);
     for file in fs::read_dir(format!("{}/fuzz/seeds/{name}", env!("CARGO_MANIFEST_DIR"))).expect("seeds") {
-        let whole = fs::read(file.expect("a seed").path()).expect("a seed");
+        let original = fs::read(file.expect("a seed").path()).expect("a seed");
         let mut random = Random::new(SEED);
         for _ in 0..ROUNDS {
-            let mut bytes = whole.clone();
-            (0..=random.any() % 3).for_each(|_| change(&mut bytes, &mut random));
-            *(if parser(&bytes) { &mut read } else { &mut refused }) += 1;
+            let mut bytes = original.clone();
+            (0..=random.any() % 3).for_each(|_| mutate(&mut bytes, &mut random));
+            *(if parser(&bytes) { &mut accepted } else { &mut rejected }) += 1;
         }
     }
-    assert!(read > 20 && refused > 20, "{read} accepted, {refused} rejected");
+    assert!(accepted > 20 && rejected > 20, "{accepted} accepted, {rejected} rejected");
 }
 
-fn change(bytes: &mut Vec<u8>, random: &mut Random) {
+fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
     let at = random.any() as usize % (bytes.len() + 1);
-    let place = at..bytes.len().min(at + random.any() as usize % 3);
+    let range = at..bytes.len().min(at + random.any() as usize % 3);
     match random.any() % 8 {
         0 => bytes.truncate(at),
-        1 | 2 => _ = bytes.drain(place),
-        3 | 4 => _ = bytes.splice(place, [random.any() as u8]),
-        _ => _ = bytes.splice(place, SIGNS[random.any() as usize % SIGNS.len()].bytes()),
+        1 | 2 => _ = bytes.drain(range),
+        3 | 4 => _ = bytes.splice(range, [random.any() as u8]),
+        _ => _ = bytes.splice(range, SPECIAL_TOKENS[random.any() as usize % SPECIAL_TOKENS.len()].bytes()),
     }
 }
 
 #[test]
-fn no_messages_let_a_stranger_in() {
+fn no_mutated_sasl_message_authenticates() {
     check("login", parsers::login);
 }
 
@@ -49,16 +49,16 @@ fn no_changed_token_names_another_user() {
 }
 
 #[test]
-fn damaged_keys_are_read_or_refused() {
+fn corrupt_keys_are_parsed_or_rejected() {
     check("keys", parsers::keys);
 }
 
 #[test]
-fn damaged_rules_are_read_or_refused() {
+fn corrupt_rules_are_parsed_or_rejected() {
     check("rules", parsers::rules);
 }
 
 #[test]
-fn no_record_of_tls_is_taken_for_another_kind() {
+fn no_tls_record_is_mistaken_for_another_type() {
     check("records", parsers::records);
 }

@@ -36,15 +36,15 @@ const FLOODED_FOR: Duration = Duration::from_secs(5 + 2 * 11 + 1);
 const SHORT_WINDOW: [&str; 4] = ["--shards", "2", "--set", "quota.window.num=3"];
 const PARTITIONS: i32 = 4;
 const RECORD_BYTES: usize = 1000;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn set_quota(wire: &mut Wire, kind: &str, name: Option<&str>, key: &str, value: f64) {
     let entity = vec![EntityData { entity_type: kind.to_owned(), entity_name: name.map(str::to_owned) }];
     let ops = vec![OpData { key: key.to_owned(), value, remove: false }];
     let entries = vec![EntryData { entity, ops }];
-    let answer: AlterClientQuotasResponse =
-        wire.ask(1, &AlterClientQuotasRequest { entries, validate_only: false });
-    assert_eq!(answer.entries[0].error_code, 0, "{:?}", answer.entries[0].error_message);
+    let response: AlterClientQuotasResponse =
+        wire.call(1, &AlterClientQuotasRequest { entries, validate_only: false });
+    assert_eq!(response.entries[0].error_code, 0, "{:?}", response.entries[0].error_message);
 }
 
 /// Bytes of records that were acknowledged.
@@ -74,25 +74,25 @@ fn producer(server: &Server, client_id: &str, acknowledged: &Acknowledged) -> Th
 }
 
 /// Produces as fast as possible for the given duration.
-fn flood(producer: &ThreadedProducer<Acknowledged>, lasting: Duration) {
-    let (began, payload) = (Instant::now(), [b'x'; RECORD_BYTES]);
+fn flood(producer: &ThreadedProducer<Acknowledged>, duration: Duration) {
+    let (started, payload) = (Instant::now(), [b'x'; RECORD_BYTES]);
     let mut at = 0;
-    while began.elapsed() < lasting {
+    while started.elapsed() < duration {
         at += 1;
         let record = BaseRecord::<(), [u8]>::to("t").partition(at % PARTITIONS).payload(&payload);
         if producer.send(record).is_err() {
             thread::sleep(Duration::from_millis(1));
         }
     }
-    producer.flush(PATIENCE).expect("all records get a delivery report");
+    producer.flush(TIMEOUT).expect("all records get a delivery report");
 }
 
 /// Measures the rate per second after the initial burst.
 fn steady_rate(done: &AtomicU64) -> f64 {
     thread::sleep(Duration::from_secs(5));
-    let (began, before) = (Instant::now(), done.load(Ordering::Relaxed));
+    let (started, before) = (Instant::now(), done.load(Ordering::Relaxed));
     thread::sleep(2 * WINDOW);
-    (done.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64()
+    (done.load(Ordering::Relaxed) - before) as f64 / started.elapsed().as_secs_f64()
 }
 
 #[track_caller]
@@ -101,7 +101,7 @@ fn assert_near(rate: f64, limit: f64) {
 }
 
 #[test]
-fn producers_and_consumers_with_a_quota_are_held_to_it() {
+fn producers_and_consumers_are_throttled_to_their_quota() {
     const PRODUCED: f64 = 600_000.0;
     const CONSUMED: f64 = 1_000_000.0;
     let server = Server::start("quotas-bytes", &["--shards", "2"]);
@@ -113,9 +113,9 @@ fn producers_and_consumers_with_a_quota_are_held_to_it() {
     set_quota(wire, "client-id", Some("held"), "producer_byte_rate", PRODUCED);
     set_quota(wire, "client-id", Some("held"), "consumer_byte_rate", CONSUMED);
 
-    let held = Acknowledged::default();
+    let throttled = Acknowledged::default();
     // Their connections are spread over both cores.
-    let producers = [(); 3].map(|()| producer(&server, "held", &held));
+    let producers = [(); 3].map(|()| producer(&server, "held", &throttled));
     let consumed = AtomicU64::new(0);
     thread::scope(|scope| {
         for producer in &producers {
@@ -123,18 +123,18 @@ fn producers_and_consumers_with_a_quota_are_held_to_it() {
         }
         scope.spawn(|| consume(&server, &consumed, FLOODED_FOR));
         let consuming = scope.spawn(|| steady_rate(&consumed));
-        assert_near(steady_rate(&held.0), PRODUCED);
+        assert_near(steady_rate(&throttled.0), PRODUCED);
         assert_near(consuming.join().expect("the measuring thread finishes"), CONSUMED);
     });
     let before = free.0.load(Ordering::Relaxed);
-    let began = Instant::now();
+    let started = Instant::now();
     flood(&free_producer, Duration::from_secs(1));
-    let rate = (free.0.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64();
+    let rate = (free.0.load(Ordering::Relaxed) - before) as f64 / started.elapsed().as_secs_f64();
     assert!(rate > 2.0 * PRODUCED, "{rate:.0} per second for a client without a quota");
 }
 
 /// Reads the topic again and again.
-fn consume(server: &Server, consumed: &AtomicU64, lasting: Duration) {
+fn consume(server: &Server, consumed: &AtomicU64, duration: Duration) {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", server.bootstrap())
         .set("client.id", "held")
@@ -151,14 +151,14 @@ fn consume(server: &Server, consumed: &AtomicU64, lasting: Duration) {
         assignment.add_partition_offset("t", index, Offset::Beginning).expect("an offset");
     }
     consumer.assign(&assignment).expect("an assignment");
-    let began = Instant::now();
-    while began.elapsed() < lasting {
+    let started = Instant::now();
+    while started.elapsed() < duration {
         match consumer.poll(Duration::from_millis(100)) {
             Some(Ok(message)) => {
                 consumed.fetch_add(message.payload_len() as u64, Ordering::Relaxed);
             }
             Some(Err(KafkaError::PartitionEOF(index))) => {
-                consumer.seek("t", index, Offset::Beginning, PATIENCE).expect("the partition is assigned");
+                consumer.seek("t", index, Offset::Beginning, TIMEOUT).expect("the partition is assigned");
             }
             Some(Err(error)) => panic!("{error}"),
             None => {}
@@ -171,40 +171,43 @@ const CLIENT: Option<&str> = Some("hostile");
 const NO_LIMIT: f64 = 1e12;
 
 fn ping(wire: &mut Wire) -> ApiVersionsResponse {
-    wire.ask(1, &ApiVersionsRequest::default())
+    wire.call(1, &ApiVersionsRequest::default())
 }
 
 /// Whether the client's next request is delayed for its throttle time.
-fn has_to_wait(wire: &mut Wire, told_ms: i32) -> bool {
-    let began = Instant::now();
+fn has_to_wait(wire: &mut Wire, throttle_ms: i32) -> bool {
+    let started = Instant::now();
     ping(wire);
-    began.elapsed().as_millis() as i32 >= told_ms - 50
+    started.elapsed().as_millis() as i32 >= throttle_ms - 50
 }
 
 #[test]
-fn who_produced_too_much_is_told_at_once_and_heard_later() {
+fn a_throttled_producer_gets_its_response_at_once_and_is_then_muted() {
     let server = Server::start("quotas-told", &SHORT_WINDOW);
     let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
     wire.create_topic("t", 1);
     set_quota(other, "client-id", CLIENT, "producer_byte_rate", 1000.0);
     let batch = batch_of(Codec::None, &[b'x'; 800]);
     let mut produce = |version| -> i32 {
-        let answer: ProduceResponse = wire.ask(version, &produce_request("t", 0, Some(&batch), -1));
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-        answer.throttle_time_ms
+        let response: ProduceResponse = wire.call(version, &produce_request("t", 0, Some(&batch), -1));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        response.throttle_time_ms
     };
     assert_eq!((produce(9), produce(3)), (0, 0), "two seconds' worth");
-    let began = Instant::now();
-    let told_ms = produce(9);
-    assert!(began.elapsed() < Duration::from_millis(500) && (500..1500).contains(&told_ms), "{told_ms}");
-    assert!(has_to_wait(wire, told_ms));
+    let started = Instant::now();
+    let throttle_ms = produce(9);
+    assert!(
+        started.elapsed() < Duration::from_millis(500) && (500..1500).contains(&throttle_ms),
+        "{throttle_ms}"
+    );
+    assert!(has_to_wait(wire, throttle_ms));
     // Another connection of the same client, perhaps on another core.
-    let answer: ProduceResponse = other.ask(9, &produce_request("t", 0, Some(&batch), -1));
-    assert!(answer.throttle_time_ms > 0);
+    let response: ProduceResponse = other.call(9, &produce_request("t", 0, Some(&batch), -1));
+    assert!(response.throttle_time_ms > 0);
 }
 
 #[test]
-fn who_reads_too_much_gets_nothing_and_keeps_its_session() {
+fn a_throttled_fetch_is_empty_and_keeps_its_session() {
     let server = Server::start("quotas-fetch", &SHORT_WINDOW);
     let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
     wire.create_topic("t", 1);
@@ -214,24 +217,28 @@ fn who_reads_too_much_gets_nothing_and_keeps_its_session() {
     set_quota(other, "client-id", CLIENT, "consumer_byte_rate", 1000.0);
     let mut request = fetch_request("t", 0, 0, 1000);
     request.session_epoch = 0;
-    let first: FetchResponse = wire.ask(12, &request);
+    let first: FetchResponse = wire.call(12, &request);
     assert!(first.session_id > 0 && first.throttle_time_ms == 0);
     (request.session_id, request.session_epoch) = (first.session_id, 1);
-    let second: FetchResponse = wire.ask(12, &request);
+    let second: FetchResponse = wire.call(12, &request);
     assert_eq!((second.throttle_time_ms, second.responses.len()), (0, 1));
     request.session_epoch = 2;
-    let third: FetchResponse = wire.ask(12, &request);
+    let third: FetchResponse = wire.call(12, &request);
     assert_eq!((third.error_code, third.session_id, third.responses.len()), (0, first.session_id, 0));
     assert!(third.throttle_time_ms > 0);
     assert!(has_to_wait(wire, third.throttle_time_ms));
     set_quota(other, "client-id", CLIENT, "consumer_byte_rate", NO_LIMIT);
     (request.session_epoch, request.topics) = (3, Vec::new());
-    let fourth: FetchResponse = wire.ask(12, &request);
-    assert_eq!((fourth.error_code, fourth.responses.len()), (0, 1), "the session still returns the undelivered partition");
+    let fourth: FetchResponse = wire.call(12, &request);
+    assert_eq!(
+        (fourth.error_code, fourth.responses.len()),
+        (0, 1),
+        "the session still returns the undelivered partition"
+    );
 }
 
 #[test]
-fn changes_of_topics_are_refused_or_held_up_as_the_version_has_it() {
+fn topic_mutations_are_rejected_or_throttled_depending_on_the_version() {
     let server =
         Server::start("quotas-mutations", &["--shards", "2", "--set", "controller.quota.window.num=2"]);
     let [wire, second, third] = &mut [(); 3].map(|()| Wire::connect(server.address()));
@@ -244,42 +251,42 @@ fn changes_of_topics_are_refused_or_held_up_as_the_version_has_it() {
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-        let answer: CreateTopicsResponse = wire.ask(version, &request);
-        (ErrorCode(answer.topics[0].error_code), answer.throttle_time_ms)
+        let response: CreateTopicsResponse = wire.call(version, &request);
+        (ErrorCode(response.topics[0].error_code), response.throttle_time_ms)
     };
     assert_eq!(create(wire, 7, "a", 5), (ErrorCode::NONE, 0), "a client with quota left may exceed it once");
-    let (error, told_ms) = create(wire, 7, "b", 1);
+    let (error, throttle_ms) = create(wire, 7, "b", 1);
     assert_eq!(error, ErrorCode::THROTTLING_QUOTA_EXCEEDED);
-    assert!((20_000..=48_000).contains(&told_ms), "{told_ms}");
-    let (error, told_ms) = create(second, 5, "c", 3);
+    assert!((20_000..=48_000).contains(&throttle_ms), "{throttle_ms}");
+    let (error, throttle_ms) = create(second, 5, "c", 3);
     assert_eq!(error, ErrorCode::NONE);
-    assert!((50_000..=78_000).contains(&told_ms), "{told_ms}");
+    assert!((50_000..=78_000).contains(&throttle_ms), "{throttle_ms}");
     let request =
         DeleteTopicsRequest { topic_names: vec!["a".to_owned()], timeout_ms: 30_000, ..Default::default() };
-    let answer: DeleteTopicsResponse = third.ask(5, &request);
-    assert_eq!(ErrorCode(answer.responses[0].error_code), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+    let response: DeleteTopicsResponse = third.call(5, &request);
+    assert_eq!(ErrorCode(response.responses[0].error_code), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
 }
 
 #[test]
-fn who_takes_too_much_of_a_cores_time_waits_for_a_second_at_most() {
+fn the_request_quota_throttles_for_at_most_a_second() {
     let server = Server::start("quotas-time", &["--shards", "2"]);
     let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
     assert_eq!(ping(wire).throttle_time_ms, 0);
     set_quota(other, "client-id", None, "request_percentage", 1e-6);
-    let told_ms = ping(wire).throttle_time_ms;
-    assert!((1..=1000).contains(&told_ms), "{told_ms}");
-    assert!(has_to_wait(wire, told_ms));
+    let throttle_ms = ping(wire).throttle_time_ms;
+    assert!((1..=1000).contains(&throttle_ms), "{throttle_ms}");
+    assert!(has_to_wait(wire, throttle_ms));
 }
 
 #[test]
-fn an_address_has_no_more_new_connections_than_it_may() {
+fn the_connection_creation_rate_is_limited_per_address() {
     let server = Server::start("quotas-connections", &SHORT_WINDOW);
     let wire = &mut Wire::connect(server.address());
     set_quota(wire, "ip", Some("127.0.0.1"), "connection_creation_rate", 1.0);
     let connect = || {
-        let asked = Wire::connect(server.address())
-            .try_ask::<_, ApiVersionsResponse>(1, &ApiVersionsRequest::default());
-        asked.is_ok()
+        let result = Wire::connect(server.address())
+            .try_call::<_, ApiVersionsResponse>(1, &ApiVersionsRequest::default());
+        result.is_ok()
     };
     assert_eq!([(); 4].map(|()| connect()), [true, true, false, false]);
     set_quota(wire, "ip", Some("127.0.0.1"), "connection_creation_rate", 1000.0);

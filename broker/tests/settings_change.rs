@@ -25,7 +25,7 @@ use protocol::messages::{
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
-use wire::{Heard, Wire, batch_of, frame, produce_request};
+use wire::{Received, Wire, batch_of, frame, produce_request};
 
 #[path = "cli/process.rs"]
 mod commands;
@@ -41,7 +41,7 @@ const GROUP: i8 = 32;
 /// Enough partitions for each core to own some.
 const PARTITIONS: i32 = 8;
 /// The timeout for background work. Generous, because the host may be busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Alters the given settings. A setting without a value is reset to its default.
 fn try_alter(wire: &mut Wire, kind: i8, name: &str, changes: &[(&str, Option<&str>)]) -> ErrorCode {
@@ -56,9 +56,9 @@ fn try_alter(wire: &mut Wire, kind: i8, name: &str, changes: &[(&str, Option<&st
         configs: changes.iter().map(change).collect(),
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let answer: IncrementalAlterConfigsResponse = wire.ask(1, &request);
-    assert_eq!((answer.responses.len(), answer.responses[0].resource_name.as_str()), (1, name));
-    ErrorCode(answer.responses[0].error_code)
+    let response: IncrementalAlterConfigsResponse = wire.call(1, &request);
+    assert_eq!((response.responses.len(), response.responses[0].resource_name.as_str()), (1, name));
+    ErrorCode(response.responses[0].error_code)
 }
 
 #[track_caller]
@@ -73,8 +73,8 @@ fn value(wire: &mut Wire, kind: i8, name: &str, setting: &str) -> String {
         configuration_keys: Some(vec![setting.to_owned()]),
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let answer: DescribeConfigsResponse = wire.ask(4, &request);
-    answer.results[0].configs[0].value.clone().expect("a value")
+    let response: DescribeConfigsResponse = wire.call(4, &request);
+    response.results[0].configs[0].value.clone().expect("a value")
 }
 
 /// Produces a batch to each partition and checks that all have the same outcome: the error code, and whether
@@ -96,7 +96,7 @@ const STAMPED: (ErrorCode, bool) = (ErrorCode::NONE, true);
 const TOO_LARGE: (ErrorCode, bool) = (ErrorCode::MESSAGE_TOO_LARGE, false);
 
 #[test]
-fn changed_settings_hold_for_the_next_request_on_every_core() {
+fn changed_settings_apply_to_the_next_request_on_every_core() {
     let server = Server::start("settings-change", &["--shards", "2"]);
     let wire = &mut Wire::connect(server.address());
     wire.create_topic("t", PARTITIONS);
@@ -131,8 +131,9 @@ fn smaller_segments_begin_with_the_next_batch() {
     let wire = &mut Wire::connect(server.address());
     wire.create_topic("t", PARTITIONS);
     let segments = || {
-        let folders = (0..PARTITIONS).map(|index| server.data().join(format!("t-{index}")));
-        let files = folders.map(|folder| fs::read_dir(folder).expect("a partition's directory").count());
+        let directories = (0..PARTITIONS).map(|index| server.data().join(format!("t-{index}")));
+        let files =
+            directories.map(|directory| fs::read_dir(directory).expect("a partition's directory").count());
         files.collect::<Vec<_>>()
     };
     for _ in 0..3 {
@@ -170,7 +171,7 @@ fn a_brokers_setting_is_the_default_of_every_topic() {
 }
 
 #[test]
-fn what_was_answered_is_still_set_after_a_crash() {
+fn acknowledged_changes_survive_a_crash() {
     let mut server = Server::start("settings-crash", &["--shards", "2"]);
     let wire = &mut Wire::connect(server.address());
     wire.create_topic("t", PARTITIONS);
@@ -208,8 +209,8 @@ fn create_compacted(wire: &mut Wire, name: &str) {
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    let answer: CreateTopicsResponse = wire.ask(5, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
+    let response: CreateTopicsResponse = wire.call(5, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
 }
 
 /// Writes several segments of records with one key to each partition.
@@ -218,8 +219,8 @@ fn fill(wire: &mut Wire, name: &str) {
         for _ in 0..12 {
             let mut batch = BatchBuilder::new(BatchHeader::default());
             batch.append(-1, Some(b"key"), Some(&[b'v'; 500]), &[]).expect("one record fits");
-            let answer = wire.produce(name, index, &batch.build().expect("one record fits"));
-            assert_eq!(answer.error_code, 0);
+            let response = wire.produce(name, index, &batch.build().expect("one record fits"));
+            assert_eq!(response.error_code, 0);
         }
     }
 }
@@ -234,15 +235,15 @@ fn first_offsets(wire: &mut Wire, name: &str) -> Vec<i64> {
 }
 
 fn until_compacted(wire: &mut Wire, name: &str, beyond: i64) {
-    let began = Instant::now();
+    let started = Instant::now();
     while !first_offsets(wire, name).iter().all(|first| *first > beyond) {
-        assert!(began.elapsed() < PATIENCE, "{:?}", first_offsets(wire, name));
+        assert!(started.elapsed() < TIMEOUT, "{:?}", first_offsets(wire, name));
         thread::sleep(Duration::from_millis(20));
     }
 }
 
 #[test]
-fn compaction_that_rests_hears_of_a_shorter_rest_on_every_core_and_after_a_crash() {
+fn a_shorter_cleaner_backoff_applies_at_once_on_every_core_and_after_a_crash() {
     let arguments = ["--shards", "2", "--set", "log.cleaner.backoff.ms=3600000"];
     let mut server = Server::start("settings-cleaner", &arguments);
     let wire = &mut Wire::connect(server.address());
@@ -270,7 +271,7 @@ fn compaction_that_rests_hears_of_a_shorter_rest_on_every_core_and_after_a_crash
 }
 
 /// Sends a heartbeat for a member of group `g`. Returns its epoch and the number of its assigned partitions.
-fn beat(wire: &mut Wire, member: &str, epoch: i32) -> (i32, usize) {
+fn heartbeat(wire: &mut Wire, member: &str, epoch: i32) -> (i32, usize) {
     let request = ConsumerGroupHeartbeatRequest {
         group_id: "g".to_owned(),
         member_id: member.to_owned(),
@@ -281,10 +282,10 @@ fn beat(wire: &mut Wire, member: &str, epoch: i32) -> (i32, usize) {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let answer: ConsumerGroupHeartbeatResponse = wire.ask(1, &request);
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-    let topics = answer.assignment.expect("a full request gets an assignment").topic_partitions;
-    (answer.member_epoch, topics.iter().map(|topic| topic.partitions.len()).sum())
+    let response: ConsumerGroupHeartbeatResponse = wire.call(1, &request);
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+    let topics = response.assignment.expect("a full request gets an assignment").topic_partitions;
+    (response.member_epoch, topics.iter().map(|topic| topic.partitions.len()).sum())
 }
 
 #[test]
@@ -294,7 +295,7 @@ fn verification_of_transactions_is_switched_while_running() {
     wire.create_topic("t", 1);
     for key_type in [0, 1] {
         let request = FindCoordinatorRequest { key: "x".to_owned(), key_type, ..Default::default() };
-        assert_eq!(wire.ask::<_, FindCoordinatorResponse>(3, &request).error_code, 0);
+        assert_eq!(wire.call::<_, FindCoordinatorResponse>(3, &request).error_code, 0);
     }
     let id = Some("x".to_owned());
     let init = InitProducerIdRequest {
@@ -302,7 +303,7 @@ fn verification_of_transactions_is_switched_while_running() {
         transaction_timeout_ms: 60_000,
         ..Default::default()
     };
-    let InitProducerIdResponse { error_code, producer_id, producer_epoch, .. } = wire.ask(3, &init);
+    let InitProducerIdResponse { error_code, producer_id, producer_epoch, .. } = wire.call(3, &init);
     assert_eq!(error_code, 0);
     let header = BatchHeader {
         transactional: true,
@@ -326,8 +327,8 @@ fn verification_of_transactions_is_switched_while_running() {
     };
     // Neither partition was added to the transaction.
     let errors = |wire: &mut Wire| {
-        let produced: ProduceResponse = wire.ask(9, &produce);
-        let committed: TxnOffsetCommitResponse = wire.ask(3, &commit);
+        let produced: ProduceResponse = wire.call(9, &produce);
+        let committed: TxnOffsetCommitResponse = wire.call(3, &commit);
         [
             produced.responses[0].partition_responses[0].error_code,
             committed.topics[0].partitions[0].error_code,
@@ -340,26 +341,26 @@ fn verification_of_transactions_is_switched_while_running() {
 }
 
 #[test]
-fn group_that_waits_for_its_next_assignment_hears_that_it_need_not() {
+fn a_shorter_assignment_interval_applies_to_a_waiting_group() {
     let arguments = ["--shards", "2", "--set", "group.consumer.assignment.interval.ms=15000"];
     let mut server = Server::start("settings-groups", &arguments);
     let wire = &mut Wire::connect(server.address());
     wire.create_topic("t", PARTITIONS);
     let request = FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() };
-    let found: FindCoordinatorResponse = wire.ask(3, &request);
+    let found: FindCoordinatorResponse = wire.call(3, &request);
     assert_eq!(found.error_code, 0, "FindCoordinator responds once __consumer_offsets exists");
-    let (first, count) = beat(wire, "first", 0);
+    let (first, count) = heartbeat(wire, "first", 0);
     assert_eq!(count, 8);
-    let (second, count) = beat(wire, "second", 0);
+    let (second, count) = heartbeat(wire, "second", 0);
     assert_eq!(count, 0);
-    assert_eq!(beat(wire, "first", first), (first, 8));
+    assert_eq!(heartbeat(wire, "first", first), (first, 8));
     let interval = "group.consumer.assignment.interval.ms";
     assert_eq!(try_alter(wire, BROKER, "", &[(interval, Some("15001"))]), ErrorCode::INVALID_REQUEST);
-    assert_eq!(beat(wire, "first", first), (first, 8));
+    assert_eq!(heartbeat(wire, "first", first), (first, 8));
     alter(wire, BROKER, "", &[(interval, Some("0"))]);
-    let (_, count) = beat(wire, "second", second);
+    let (_, count) = heartbeat(wire, "second", second);
     assert!(count <= 4, "partitions that the other member still owns are not reassigned");
-    assert_eq!(beat(wire, "first", first).1, 4);
+    assert_eq!(heartbeat(wire, "first", first).1, 4);
     // The setting applies to groups without their own override, and survives a crash.
     assert_eq!(value(wire, GROUP, "g", "consumer.assignment.interval.ms"), "0");
     alter(wire, GROUP, "g", &[("consumer.assignment.interval.ms", Some("14000"))]);
@@ -371,15 +372,15 @@ fn group_that_waits_for_its_next_assignment_hears_that_it_need_not() {
 }
 
 #[test]
-fn a_logger_says_more_until_it_is_told_not_to() {
+fn a_logger_level_can_be_raised_and_reset() {
     let server = Server::start("settings-loggers", &["--shards", "2"]);
     let wire = &mut Wire::connect(server.address());
-    let told = || {
-        let before = server.said().matches("connection closed").count();
+    let logs_close = || {
+        let before = server.output().matches("connection closed").count();
         Wire::connect(server.address()).send_frame(&[0; 4]).expect("the kernel accepts the bytes");
-        let began = Instant::now();
-        while began.elapsed() < Duration::from_millis(500) {
-            if server.said().matches("connection closed").count() > before {
+        let started = Instant::now();
+        while started.elapsed() < Duration::from_millis(500) {
+            if server.output().matches("connection closed").count() > before {
                 return true;
             }
             thread::sleep(Duration::from_millis(10));
@@ -387,35 +388,38 @@ fn a_logger_says_more_until_it_is_told_not_to() {
         false
     };
     assert_eq!(value(wire, LOGGER, "1", "millstream::net"), "INFO");
-    assert!(!told());
+    assert!(!logs_close());
     alter(wire, LOGGER, "1", &[("millstream::net", Some("DEBUG"))]);
     assert_eq!(value(wire, LOGGER, "1", "millstream::net"), "DEBUG");
-    assert!(told());
+    assert!(logs_close());
     alter(wire, LOGGER, "1", &[("millstream::net", None)]);
-    assert!(!told());
+    assert!(!logs_close());
     assert_eq!(try_alter(wire, LOGGER, "1", &[("no::such", Some("INFO"))]), ErrorCode::INVALID_CONFIG);
 }
 
 /// Whether a new connection gets a response within `timeout`.
-fn is_served(server: &Server, patience: Duration) -> bool {
+fn is_served(server: &Server, timeout: Duration) -> bool {
     let mut wire = Wire::connect(server.address());
-    let asked = wire.send(&frame(0, 1, &ApiVersionsRequest::default()));
-    asked.is_ok() && matches!(wire.hear(patience), Heard::Frame(_))
+    let sent = wire.send(&frame(0, 1, &ApiVersionsRequest::default()));
+    sent.is_ok() && matches!(wire.receive(timeout), Received::Frame(_))
 }
 
 #[test]
-fn more_or_fewer_connections_are_let_in_from_the_next_one_on() {
+fn connection_limits_apply_to_the_next_connection() {
     let server = Server::start("settings-connections", &["--shards", "2", "--set", "max.connections=5000"]);
     let wire = &mut Wire::connect(server.address());
-    assert!(is_served(&server, PATIENCE));
+    assert!(is_served(&server, TIMEOUT));
     alter(wire, BROKER, "1", &[("max.connections.per.ip", Some("1"))]);
-    assert!(!is_served(&server, PATIENCE), "this address is at its connection limit");
+    assert!(!is_served(&server, TIMEOUT), "this address is at its connection limit");
     alter(wire, BROKER, "1", &[("max.connections.per.ip", None), ("max.connections", Some("1"))]);
     let mut waiting = Wire::connect(server.address());
     waiting.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel accepts the bytes");
-    assert!(matches!(waiting.hear(Duration::from_millis(300)), Heard::Silence), "the connection must wait for a free slot");
+    assert!(
+        matches!(waiting.receive(Duration::from_millis(300)), Received::TimedOut),
+        "the connection must wait for a free slot"
+    );
     alter(wire, BROKER, "1", &[("max.connections", None)]);
-    assert!(matches!(waiting.hear(PATIENCE), Heard::Frame(_)));
+    assert!(matches!(waiting.receive(TIMEOUT), Received::Frame(_)));
     let of_listener = "listener.name.plaintext.max.connections";
     alter(wire, BROKER, "1", &[(of_listener, Some("1"))]);
     assert!(!is_served(&server, Duration::from_millis(300)));
@@ -423,7 +427,7 @@ fn more_or_fewer_connections_are_let_in_from_the_next_one_on() {
 }
 
 #[test]
-fn idle_producers_are_forgotten_sooner() {
+fn producer_id_expiration_can_be_shortened() {
     let server = Server::start("settings-producers", &["--shards", "2"]);
     let wire = &mut Wire::connect(server.address());
     wire.create_topic("t", PARTITIONS);
@@ -445,7 +449,7 @@ fn idle_producers_are_forgotten_sooner() {
 }
 
 #[test]
-fn what_would_do_nothing_before_the_next_start_is_refused() {
+fn changes_that_need_a_restart_are_rejected() {
     let server = Server::start("settings-refused", &[]);
     let wire = &mut Wire::connect(server.address());
     for (name, value) in [
@@ -476,7 +480,7 @@ fn settings_without_effect_are_stored_described_and_logged() {
     ] {
         alter(wire, BROKER, resource, &[(name, Some(text))]);
         assert_eq!(value(wire, BROKER, "1", name), text);
-        let log = server.said();
+        let log = server.output();
         assert_eq!(
             log.lines().filter(|it| it.contains(name) && it.contains("no effect")).count(),
             1,
@@ -486,7 +490,7 @@ fn settings_without_effect_are_stored_described_and_logged() {
 }
 
 #[test]
-fn store_that_cannot_be_loaded_is_refused_before_it_is_stored() {
+fn an_unloadable_store_is_rejected_before_it_is_persisted() {
     let fixture = |name: &str| format!("{}/tests/fixtures/tls/{name}", env!("CARGO_MANIFEST_DIR"));
     let mut server = Server::start("settings-stores", &[]);
     server.stop();
@@ -518,11 +522,11 @@ fn store_that_cannot_be_loaded_is_refused_before_it_is_stored() {
     alter(wire, BROKER, "1", &[(trust, copy.to_str())]);
     server.stop();
     fs::remove_file(&copy).expect("a file of ours");
-    assert!(server.refused().contains("the dynamic value cannot be applied"));
+    assert!(server.expect_refusal().contains("the dynamic value cannot be applied"));
 }
 
 #[test]
-fn audit_log_has_refusals_of_http_however_quiet_the_rest_is() {
+fn http_denials_are_audited_at_any_log_level() {
     let http = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
     let settings = [
         &format!("http_listen={http}"),
@@ -534,9 +538,9 @@ fn audit_log_has_refusals_of_http_however_quiet_the_rest_is() {
         Server::start("settings-audit", &settings.iter().flat_map(|it| ["--set", it]).collect::<Vec<_>>());
     assert_eq!(commands::run(&["user", "add", "eve", "-b", &server.bootstrap()], b"x").code, 0);
     alter(&mut Wire::connect(server.address()), LOGGER, "1", &[("root", Some("ERROR"))]);
-    let began = Instant::now();
-    while !server.said().contains("User:eve is Denied operation = DESCRIBE") {
-        assert!(began.elapsed() < PATIENCE, "{}", server.said());
+    let started = Instant::now();
+    while !server.output().contains("User:eve is Denied operation = DESCRIBE") {
+        assert!(started.elapsed() < TIMEOUT, "{}", server.output());
         if let Ok(mut stream) = TcpStream::connect(http) {
             // eve:x
             stream.write_all(b"GET /metrics HTTP/1.0\r\nAuthorization: Basic ZXZlOng=\r\n\r\n").unwrap();
@@ -554,5 +558,5 @@ fn audit_log_has_refusals_of_http_however_quiet_the_rest_is() {
         stream.read_to_string(&mut response).unwrap();
         assert!(response.contains(" 401 "), "{response}");
     }
-    assert_eq!(server.said().matches("HTTP authentication failed").count(), 1, "{}", server.said());
+    assert_eq!(server.output().matches("HTTP authentication failed").count(), 1, "{}", server.output());
 }

@@ -20,50 +20,54 @@ use protocol::messages::{
     JoinGroupRequest, JoinGroupResponse,
 };
 use protocol::records::compression::Codec;
-use started::{Folder, Started};
-use wire::{Heard, Wire, batch_of, fetch_request, frame};
+use started::{StartedBroker, TestDir};
+use wire::{Received, Wire, batch_of, fetch_request, frame};
 
 const SOON: Duration = Duration::from_secs(10);
 const AT_ONCE: Duration = Duration::from_millis(500);
 
 #[test]
-fn connections_over_the_limit_wait_until_others_end() {
-    let folder = Folder::new("connections-max");
-    let broker = Started::on(&folder, "listeners = 'PLAINTEXT://127.0.0.1:0'\nmax.connections = 5\n");
+fn connections_over_the_limit_wait_until_others_close() {
+    let directory = TestDir::new("connections-max");
+    let broker =
+        StartedBroker::on(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\nmax.connections = 5\n");
     let mut crowd: Vec<_> = (0..12).map(|_| Wire::connect(broker.listening()[0])).collect();
     for wire in &mut crowd {
         wire.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel accepts the bytes");
     }
     let mut waiting = crowd.split_off(5);
     for wire in &mut crowd {
-        assert!(matches!(wire.hear(SOON), Heard::Frame(_)));
+        assert!(matches!(wire.receive(SOON), Received::Frame(_)));
     }
-    assert!(waiting.iter_mut().all(|wire| matches!(wire.hear(AT_ONCE / 5), Heard::Silence)));
+    assert!(waiting.iter_mut().all(|wire| matches!(wire.receive(AT_ONCE / 5), Received::TimedOut)));
     crowd.truncate(2);
     for wire in &mut waiting[..3] {
-        assert!(matches!(wire.hear(SOON), Heard::Frame(_)), "waiting connections are served in arrival order");
+        assert!(
+            matches!(wire.receive(SOON), Received::Frame(_)),
+            "waiting connections are served in arrival order"
+        );
     }
-    assert!(matches!(waiting[3].hear(AT_ONCE), Heard::Silence), "the limit of five is reached again");
+    assert!(matches!(waiting[3].receive(AT_ONCE), Received::TimedOut), "the limit of five is reached again");
 }
 
 #[test]
-fn one_address_has_no_more_connections_than_it_may() {
-    let folder = Folder::new("connections-per-ip");
+fn connections_per_address_are_limited() {
+    let directory = TestDir::new("connections-per-ip");
     let limit = "listeners = 'PLAINTEXT://127.0.0.1:0'\nmax.connections.per.ip = 2\n";
-    let broker = Started::on(&folder, limit);
+    let broker = StartedBroker::on(&directory, limit);
     let mut crowd: Vec<_> = (0..3).map(|_| Wire::connect(broker.listening()[0])).collect();
-    let asked = crowd
+    let served = crowd
         .iter_mut()
-        .map(|wire| wire.try_ask::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).is_ok());
-    assert_eq!(asked.collect::<Vec<_>>(), [true, true, false]);
+        .map(|wire| wire.try_call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).is_ok());
+    assert_eq!(served.collect::<Vec<_>>(), [true, true, false]);
 }
 
 /// This holds however long their requests' timeouts are.
 #[test]
-fn clients_that_left_are_let_go_within_seconds() {
-    let folder = Folder::new("left");
+fn disconnected_clients_are_released_within_seconds() {
+    let directory = TestDir::new("left");
     let settings = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 2\n";
-    let broker = Started::on(&folder, settings);
+    let broker = StartedBroker::on(&directory, settings);
     let address = broker.listening()[0];
     let mut stays = Wire::connect(address);
     stays.create_topic("t", 2);
@@ -75,7 +79,7 @@ fn clients_that_left_are_let_go_within_seconds() {
     };
     let member = join(&mut stays, "g");
     assert_eq!(member.error_code, 0);
-    let asked = [
+    let requests = [
         fetch(0, 1, 1),
         fetch(1, 0, 1),
         fetch(0, 0, i32::MAX),
@@ -87,7 +91,7 @@ fn clients_that_left_are_let_go_within_seconds() {
     let leaving: Vec<_> = (0..20)
         .map(|at| {
             let mut wire = Wire::connect(address);
-            wire.send(&asked[at % asked.len()]).expect("sent");
+            wire.send(&requests[at % requests.len()]).expect("sent");
             wire
         })
         .collect();
@@ -98,10 +102,10 @@ fn clients_that_left_are_let_go_within_seconds() {
     until("the closed connections are released", || open() == 1);
 }
 
-fn until(what: &str, is_so: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < SOON, "not within {SOON:?}: {what}");
+fn until(what: &str, condition: impl Fn() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(started.elapsed() < SOON, "not within {SOON:?}: {what}");
         thread::sleep(Duration::from_millis(50));
     }
 }
@@ -119,15 +123,15 @@ fn join_request(group: &str) -> JoinGroupRequest {
 }
 
 fn join(wire: &mut Wire, group: &str) -> JoinGroupResponse {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        let answer: JoinGroupResponse = wire.ask(3, &join_request(group));
-        if answer.error_code == 0 || began.elapsed() > SOON {
-            return answer;
+        let response: JoinGroupResponse = wire.call(3, &join_request(group));
+        if response.error_code == 0 || started.elapsed() > SOON {
+            return response;
         }
         // FindCoordinator triggers the creation of `__consumer_offsets`.
         let request = FindCoordinatorRequest { key: group.to_owned(), ..Default::default() };
-        let _: FindCoordinatorResponse = wire.ask(3, &request);
+        let _: FindCoordinatorResponse = wire.call(3, &request);
         thread::sleep(Duration::from_millis(50));
     }
 }
@@ -137,59 +141,59 @@ fn with_open_files(name: &str, soft: usize, hard: usize) -> Server {
     let script = format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$@\"");
     // With a large backlog the kernel accepts all connections, so the broker has to make them wait.
     let settings = ["--shards", "2", "--set", "socket.listen.backlog.size=4096"];
-    Server::start_on(name, &["sh".to_owned(), "-c".to_owned(), script], &settings)
+    Server::start_wrapped(name, &["sh".to_owned(), "-c".to_owned(), script], &settings)
 }
 
 #[test]
-fn more_partitions_than_the_soft_limit_of_open_files_take_records() {
+fn partitions_beyond_the_soft_limit_of_open_files_accept_records() {
     let server = with_open_files("soft-limit", 128, 1000);
     let mut wire = Wire::connect(server.address());
     wire.create_topic("many", 200);
     let batch = batch_of(Codec::None, b"x");
-    let refused = (0..200).filter(|index| wire.produce("many", *index, &batch).error_code != 0);
-    assert_eq!(refused.count(), 0);
+    let rejected = (0..200).filter(|index| wire.produce("many", *index, &batch).error_code != 0);
+    assert_eq!(rejected.count(), 0);
 }
 
 /// As when the broker's log output goes to a full disk or a closed pipe.
 #[test]
-fn a_log_that_cannot_be_written_ends_nothing() {
+fn unwritable_log_output_does_not_stop_the_broker() {
     let mute = ["sh", "-c", "exec \"$@\" > /dev/full 2>&1"].map(str::to_owned);
-    let mut server = Server::start_on("mute", &mute, &["--shards", "1"]);
+    let mut server = Server::start_wrapped("mute", &mute, &["--shards", "1"]);
     let mut wire = Wire::connect(server.address());
     wire.create_topic("t", 1);
     assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, b"x")).error_code, 0);
     assert!(server.stop().success());
     server.set_arguments(&["--set", "cores=none"]);
     server.spawn();
-    let refused = loop {
+    let exit_status = loop {
         if let Some(status) = server.exit_status() {
             break status;
         }
         thread::sleep(Duration::from_millis(5));
     };
-    assert_eq!(refused.code(), Some(2));
+    assert_eq!(exit_status.code(), Some(2));
 }
 
 /// The limit is set by `ulimit -f` or systemd's `LimitFSIZE`.
 #[test]
-fn a_file_that_may_not_grow_refuses_records_and_nothing_else() {
+fn a_file_size_limit_fails_only_appends_to_that_file() {
     const LIMIT_KIB: usize = 4096;
     let script = format!("ulimit -f {LIMIT_KIB} && exec \"$@\"");
     let mut server =
-        Server::start_on("file-size", &["bash", "-c", &script].map(str::to_owned), &["--shards", "1"]);
+        Server::start_wrapped("file-size", &["bash", "-c", &script].map(str::to_owned), &["--shards", "1"]);
     let mut wire = Wire::connect(server.address());
     wire.create_topic("t", 2);
     let batch = batch_of(Codec::None, &[7; 500_000]);
-    let taken = (0..).take_while(|_| wire.produce("t", 0, &batch).error_code == 0).count();
-    assert!((4..=LIMIT_KIB * 1024 / batch.len()).contains(&taken), "{taken}");
+    let accepted = (0..).take_while(|_| wire.produce("t", 0, &batch).error_code == 0).count();
+    assert!((4..=LIMIT_KIB * 1024 / batch.len()).contains(&accepted), "{accepted}");
     assert_eq!(wire.produce("t", 0, &batch).error_code, ErrorCode::KAFKA_STORAGE_ERROR.0);
     assert_eq!(wire.produce("t", 1, &batch).error_code, 0, "its file is small");
-    assert_eq!(wire.fetch("t", 0, 0, 1).high_watermark, taken as i64);
+    assert_eq!(wire.fetch("t", 0, 0, 1).high_watermark, accepted as i64);
     assert!(server.stop().success());
 }
 
 #[test]
-fn a_crowd_of_clients_leaves_logs_their_files() {
+fn many_connections_leave_file_descriptors_for_logs() {
     const CROWD: usize = 400;
     let mut server = with_open_files("crowd", 300, 300);
     let mut wire = Wire::connect(server.address());
@@ -198,13 +202,13 @@ fn a_crowd_of_clients_leaves_logs_their_files() {
     for wire in &mut crowd {
         wire.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel accepts the bytes");
     }
-    let is_served = |wire: &mut Wire| matches!(wire.hear(Duration::from_millis(20)), Heard::Frame(_));
+    let is_served = |wire: &mut Wire| matches!(wire.receive(Duration::from_millis(20)), Received::Frame(_));
     let served = crowd.iter_mut().map(is_served).filter(|is_served| *is_served).count();
     assert!((150..250).contains(&served), "{served} of {CROWD}");
     for index in 0..20 {
         assert_eq!(wire.produce("t", index, &batch_of(Codec::None, b"x")).error_code, 0, "partition {index}");
     }
     drop(crowd);
-    let _: ApiVersionsResponse = Wire::connect(server.address()).ask(0, &ApiVersionsRequest::default());
+    let _: ApiVersionsResponse = Wire::connect(server.address()).call(0, &ApiVersionsRequest::default());
     assert!(server.stop().success());
 }

@@ -28,19 +28,19 @@ fn on_each_reactor(name: &str, check: fn(process::Server)) {
         process::Server::start(&format!("{name}-{kind}"), &["--shards", "2", "--set", &reactor])
     };
     let server = start("auto");
-    if !server.said().contains("portable") {
+    if !server.output().contains("portable") {
         check(start("portable"));
     }
     check(server);
 }
 
 #[test]
-fn a_stop_answers_what_is_under_way_and_leaves_all_in_order() {
+fn a_shutdown_under_load_completes_requests_in_flight_and_is_clean() {
     on_each_reactor("stop", graceful::under_load);
 }
 
 #[test]
-fn who_waits_for_new_records_does_not_hold_up_a_stop() {
+fn a_waiting_fetch_does_not_delay_shutdown() {
     on_each_reactor("stop-waiting", graceful::with_a_waiting_consumer);
 }
 
@@ -50,13 +50,13 @@ fn a_second_signal_stops_at_once() {
 }
 
 #[test]
-fn what_a_crash_left_of_a_deleted_topic_is_removed_and_in_nobodys_way() {
+fn leftovers_of_a_deleted_topic_are_removed_after_a_crash() {
     on_each_reactor("deletion-left", deletion::leftovers);
 }
 
 #[test]
-fn a_topic_deleted_and_made_again_keeps_what_is_acknowledged() {
-    on_each_reactor("deletion-again", deletion::made_again);
+fn a_recreated_topic_keeps_its_acknowledged_records() {
+    on_each_reactor("deletion-again", deletion::recreated);
 }
 
 #[test]
@@ -95,13 +95,13 @@ fn kills_during_deletions_leave_nothing_of_them() {
 }
 
 #[test]
-fn a_full_disk_refuses_produce_alone_and_heals() {
+fn a_full_disk_rejects_only_produce_and_recovers() {
     full_disk::check();
 }
 
 #[test]
-fn a_full_disk_refuses_changes_of_metadata_and_heals() {
-    full_disk::without_room_for_metadata();
+fn a_full_disk_rejects_metadata_changes_and_recovers() {
+    full_disk::without_space_for_metadata();
 }
 
 fn one_core(name: &str, more: &[&str]) -> process::Server {
@@ -114,14 +114,14 @@ fn deleted_records_stay_deleted_without_a_catalogue() {
 }
 
 #[test]
-fn a_cut_of_what_was_acknowledged_is_said() {
+fn a_loss_of_acknowledged_records_is_logged() {
     lost_catalogue::changed_byte(one_core("changed-byte", &[]));
 }
 
 #[test]
-fn who_had_read_what_is_cut_hears_of_it() {
+fn a_consumer_detects_the_truncation_of_records_it_has_read() {
     let settings = ["--set", "commit_log_bytes=0"];
-    lost_catalogue::cut_with_batches_behind(one_core("batches-behind", &settings));
+    lost_catalogue::lost_sector_before_intact_batches(one_core("batches-behind", &settings));
 }
 
 #[test]
@@ -130,17 +130,17 @@ fn a_copy_of_a_running_broker_is_served_as_far_as_it_goes() {
 }
 
 #[test]
-fn segments_that_apache_kafka_merged_are_taken_as_they_are() {
+fn segments_that_apache_kafka_merged_are_accepted() {
     let settings = ["--set", "log.segment.bytes=1048576"];
-    lost_catalogue::merged_by_somebody_else(one_core("merged", &settings));
+    lost_catalogue::merged_by_kafka(one_core("merged", &settings));
 }
 
 #[test]
-fn a_stop_soon_after_a_crash_leaves_all_logs_in_order() {
+fn a_stop_soon_after_a_crash_closes_all_logs_cleanly() {
     lost_catalogue::stopped_soon_after_a_crash(one_core("stopped-soon", &[]));
 }
 
 #[test]
-fn notes_of_a_running_broker_do_not_replace_those_of_its_stop() {
+fn periodic_checkpoints_do_not_overwrite_those_of_the_shutdown() {
     on_each_reactor("many-stopped-soon", lost_catalogue::many_stopped_soon_after_a_crash);
 }

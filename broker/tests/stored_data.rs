@@ -25,15 +25,15 @@ use std::process::Command;
 use std::{env, fs};
 
 use protocol::records::compression::{Codec, compress, decompress};
-use started::{Folder, Started};
+use started::{StartedBroker, TestDir};
 use wire::Wire;
 
 /// Far above the decompressed size of any fixture.
 const ARCHIVE_BYTES_MAX: usize = 256 << 20;
 
 /// Two data directories, two cores, and no expiration, so that the fixtures stay valid as they age.
-fn settings(folder: &Folder) -> String {
-    let (a, b) = (folder.path("data/a"), folder.path("data/b"));
+fn settings(directory: &TestDir) -> String {
+    let (a, b) = (directory.path("data/a"), directory.path("data/b"));
     format!(
         "log.dirs = '{},{}'
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -55,103 +55,104 @@ fn fixture(name: &str) -> PathBuf {
 }
 
 /// Extracts a fixture into a temporary directory.
-fn unpacked(name: &str) -> Folder {
-    unpacked_as(name, name)
+fn extract(name: &str) -> TestDir {
+    extract_as(name, name)
 }
 
-fn unpacked_as(name: &str, folder: &str) -> Folder {
-    let folder = Folder::new(folder);
-    let packed = fs::read(fixture(name)).expect("a fixture");
-    let archive = decompress(Codec::Zstd, &packed, ARCHIVE_BYTES_MAX).expect("a zstd archive");
-    for (path, bytes) in archive::unpack(&archive) {
-        let path = folder.data().join(path);
+fn extract_as(name: &str, directory: &str) -> TestDir {
+    let directory = TestDir::new(directory);
+    let compressed = fs::read(fixture(name)).expect("a fixture");
+    let archive = decompress(Codec::Zstd, &compressed, ARCHIVE_BYTES_MAX).expect("a zstd archive");
+    for (path, bytes) in archive::extract(&archive) {
+        let path = directory.data().join(path);
         fs::create_dir_all(path.parent().expect("a parent directory")).expect("the test's directory");
         fs::write(path, bytes).expect("a file of our own");
     }
-    folder
+    directory
 }
 
 fn check(name: &str) {
-    check_served(&unpacked(name));
+    check_served(&extract(name));
 }
 
-fn check_served(folder: &Folder) {
-    let broker = Started::on(folder, &settings(folder));
+fn check_served(directory: &TestDir) {
+    let broker = StartedBroker::on(directory, &settings(directory));
     written::check(&mut Wire::connect(broker.listening()[0]));
     assert!(!broker.log().contains("ERROR"), "{}", broker.log());
     // The data also survives a restart.
     broker.stop();
-    let broker = Started::on(folder, &settings(folder));
+    let broker = StartedBroker::on(directory, &settings(directory));
     written::check(&mut Wire::connect(broker.listening()[0]));
 }
 
 #[test]
-fn what_format_1_stored_and_closed_is_there() {
+fn format_1_data_after_a_clean_shutdown_is_served() {
     check("format-1-stopped");
 }
 
 #[test]
-fn what_format_1_acknowledged_before_it_was_killed_is_there() {
+fn format_1_data_after_a_kill_is_served() {
     check("format-1-killed");
 }
 
 #[test]
-fn what_only_the_commit_logs_kept_through_a_power_cut_is_there() {
+fn format_1_data_after_a_power_loss_is_served() {
     check("format-1-power-cut");
 }
 
 /// Apache Kafka 4.3.1 wrote this fixture: a topic with messages of magic 1, and one from which records were
 /// deleted.
 #[test]
-fn what_apache_kafka_kept_since_before_there_were_batches_is_served() {
-    let folder = unpacked("kafka-4.3-trimmed-and-old");
-    let look = |folder: &Folder| {
+fn legacy_messages_written_by_apache_kafka_are_served() {
+    let directory = extract("kafka-4.3-trimmed-and-old");
+    let check_records = |directory: &TestDir| {
         let settings = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\n";
-        let broker = Started::on(folder, settings);
+        let broker = StartedBroker::on(directory, settings);
         let mut wire = Wire::connect(broker.listening()[0]);
         assert_eq!(written::start_of(&mut wire, "trimmed", 0), 5);
         let found = wire.fetch("old", 0, 3, 1 << 20);
         assert_eq!((found.error_code, found.high_watermark), (0, 10));
         let records = found.records.expect("records");
-        let stored = fs::read(folder.data().join("old-0/00000000000000000000.log")).expect("its log");
+        let stored = fs::read(directory.data().join("old-0/00000000000000000000.log")).expect("its log");
         assert!(stored.windows(records.len()).any(|part| part == records), "messages are served as stored");
         assert_eq!(records.windows(3).filter(|part| part == b"old").count(), 7);
         broker.stop();
     };
-    look(&folder);
-    look(&folder);
+    check_records(&directory);
+    check_records(&directory);
     for command in [&["verify"][..], &["dump", "--print-data-log"]] {
         let mut millstream = Command::new(env!("CARGO_BIN_EXE_millstream"));
-        let done = millstream.arg("log").args(command).arg(folder.data()).output().expect("the binary runs");
-        let said = String::from_utf8_lossy(&done.stdout);
-        assert!(done.status.success(), "{said}{}", String::from_utf8_lossy(&done.stderr));
+        let done =
+            millstream.arg("log").args(command).arg(directory.data()).output().expect("the binary runs");
+        let output = String::from_utf8_lossy(&done.stdout);
+        assert!(done.status.success(), "{output}{}", String::from_utf8_lossy(&done.stderr));
         assert!(
-            command[0] == "verify" || (said.contains("magic: 1") && said.contains("payload: old9")),
-            "{said}"
+            command[0] == "verify" || (output.contains("magic: 1") && output.contains("payload: old9")),
+            "{output}"
         );
     }
 }
 
 #[test]
-fn stored_data_is_made_when_asked() {
+fn fixtures_are_generated_on_request() {
     let Some(binary) = env::var_os("MAKE_STORED_DATA") else { return };
     for name in ["format-1-stopped", "format-1-killed", "format-1-power-cut"] {
-        let folder = Folder::new(&format!("make-{name}"));
-        let broker = Started::by(Path::new(&binary), &folder, &settings(&folder));
-        written::write(&mut Wire::connect(broker.listening()[0]), &folder.data());
+        let directory = TestDir::new(&format!("make-{name}"));
+        let broker = StartedBroker::with_binary(Path::new(&binary), &directory, &settings(&directory));
+        written::write(&mut Wire::connect(broker.listening()[0]), &directory.data());
         if name.ends_with("stopped") {
             broker.stop()
         } else {
             drop(broker)
         }
         if name.ends_with("power-cut") {
-            written::lose_page_cache(&folder.data());
+            written::lose_page_cache(&directory.data());
         }
         let mut tar = Command::new("tar");
-        tar.args(["-c", "--sort=name", "--owner=0", "--group=0", "-C"]).arg(folder.path("")).arg("data");
+        tar.args(["-c", "--sort=name", "--owner=0", "--group=0", "-C"]).arg(directory.path("")).arg("data");
         let archive = tar.output().expect("tar is there").stdout;
-        let mut packed = Vec::new();
-        compress(Codec::Zstd, Some(19), &archive, &mut packed);
-        fs::write(fixture(name), packed).expect("the fixture is ours");
+        let mut compressed = Vec::new();
+        compress(Codec::Zstd, Some(19), &archive, &mut compressed);
+        fs::write(fixture(name), compressed).expect("the fixture is ours");
     }
 }

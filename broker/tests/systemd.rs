@@ -13,28 +13,28 @@ use std::time::Duration;
 
 use process::Server;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
-fn systemd_hears_of_the_start_of_life_and_of_the_stop() {
+fn systemd_gets_ready_watchdog_and_stopping_notifications() {
     let path = std::env::temp_dir().join(format!("notify-{}", std::process::id()));
     let socket = UnixDatagram::bind(&path).expect("a socket in the temporary directory");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a nonzero timeout");
-    let hear = || {
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a nonzero timeout");
+    let receive = || {
         let mut message = [0; 256];
         let length = socket.recv(&mut message).expect("a notification arrives in time");
         String::from_utf8_lossy(&message[..length]).trim_end().to_owned()
     };
     let variables = format!("NOTIFY_SOCKET={} WATCHDOG_USEC=400000 WATCHDOG_PID=$$", path.display());
     let as_a_service = ["sh", "-c", &format!("{variables} exec \"$@\"")].map(str::to_owned);
-    let mut server = Server::start_on("systemd", &as_a_service, &[]);
-    let mut heard = BTreeSet::new();
-    while heard.len() < 2 {
-        heard.insert(hear());
+    let mut server = Server::start_wrapped("systemd", &as_a_service, &[]);
+    let mut received = BTreeSet::new();
+    while received.len() < 2 {
+        received.insert(receive());
     }
-    assert_eq!(heard.into_iter().collect::<Vec<_>>(), ["READY=1", "WATCHDOG=1"]);
+    assert_eq!(received.into_iter().collect::<Vec<_>>(), ["READY=1", "WATCHDOG=1"]);
     assert!(server.stop().success());
     // Skip watchdog pings. If STOPPING is never sent, the receive times out.
-    while hear() != "STOPPING=1" {}
+    while receive() != "STOPPING=1" {}
     fs::remove_file(path).expect("our own socket");
 }

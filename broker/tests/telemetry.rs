@@ -19,13 +19,13 @@ use protocol::messages::{
 };
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use started::{Folder, Started};
+use started::{StartedBroker, TestDir};
 use wire::Wire;
 
 const TWO_CORES: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 2\n";
 const WITHOUT_PAGE: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
 const CLIENT_METRICS: i8 = 16;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sets the client metrics subscription.
 fn subscribe(wire: &mut Wire, settings: &[(&str, &str)]) {
@@ -40,13 +40,13 @@ fn subscribe(wire: &mut Wire, settings: &[(&str, &str)]) {
         configs: settings.iter().map(set).collect(),
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let answer: IncrementalAlterConfigsResponse = wire.ask(1, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
+    let response: IncrementalAlterConfigsResponse = wire.call(1, &request);
+    assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses[0].error_message);
 }
 
 /// Waits for a metric to appear on the page, and returns its lines.
-fn shown(broker: &Started, name: &str) -> Vec<String> {
-    let began = Instant::now();
+fn shown(broker: &StartedBroker, name: &str) -> Vec<String> {
+    let started = Instant::now();
     loop {
         let (_, page) = broker.metrics();
         let lines: Vec<String> =
@@ -54,15 +54,15 @@ fn shown(broker: &Started, name: &str) -> Vec<String> {
         if !lines.is_empty() {
             return lines;
         }
-        assert!(began.elapsed() < PATIENCE, "no {name} in {page}");
+        assert!(started.elapsed() < TIMEOUT, "no {name} in {page}");
         thread::sleep(Duration::from_millis(50));
     }
 }
 
 #[test]
-fn librdkafka_pushes_what_it_is_asked_for() {
-    let folder = Folder::new("telemetry-librdkafka");
-    let broker = Started::on(&folder, TWO_CORES);
+fn librdkafka_pushes_the_subscribed_metrics() {
+    let directory = TestDir::new("telemetry-librdkafka");
+    let broker = StartedBroker::on(&directory, TWO_CORES);
     let wire = &mut Wire::connect(broker.listening()[0]);
     let wanted = "org.apache.kafka.producer.connection.,org.apache.kafka.producer.node.";
     subscribe(wire, &[("metrics", wanted), ("interval.ms", "200"), ("match", "client_id=told-.*")]);
@@ -73,7 +73,7 @@ fn librdkafka_pushes_what_it_is_asked_for() {
             .create()
             .expect("a producer");
         producer.send(BaseRecord::<(), str>::to("t").payload("x")).expect("the producer's queue has space");
-        producer.flush(PATIENCE).expect("it is acknowledged");
+        producer.flush(TIMEOUT).expect("it is acknowledged");
         producer
     };
     let _running = [producer("told-\"1\""), producer("not-told")];
@@ -89,23 +89,23 @@ fn librdkafka_pushes_what_it_is_asked_for() {
 }
 
 #[test]
-fn a_client_is_the_same_whatever_core_it_comes_to() {
-    let folder = Folder::new("telemetry-cores");
-    let broker = Started::on(&folder, TWO_CORES);
+fn client_instances_are_shared_between_cores() {
+    let directory = TestDir::new("telemetry-cores");
+    let broker = StartedBroker::on(&directory, TWO_CORES);
     let mut wires = [(); 4].map(|()| {
         let mut wire = Wire::connect(broker.listening()[0]);
-        let _: ApiVersionsResponse = wire.ask(0, &ApiVersionsRequest::default());
+        let _: ApiVersionsResponse = wire.call(0, &ApiVersionsRequest::default());
         wire
     });
     assert_eq!(broker.connections(), [2, 2]);
     subscribe(&mut wires[0], &[("metrics", "a."), ("interval.ms", "3600000")]);
     let new: GetTelemetrySubscriptionsResponse =
-        wires[0].ask(0, &GetTelemetrySubscriptionsRequest::default());
+        wires[0].call(0, &GetTelemetrySubscriptionsRequest::default());
     assert_eq!((new.error_code, new.requested_metrics.join(" ").as_str()), (0, "a."));
     let again = GetTelemetrySubscriptionsRequest { client_instance_id: new.client_instance_id };
     for wire in &mut wires {
-        let answer: GetTelemetrySubscriptionsResponse = wire.ask(0, &again);
-        assert_eq!(ErrorCode(answer.error_code), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+        let response: GetTelemetrySubscriptionsResponse = wire.call(0, &again);
+        assert_eq!(ErrorCode(response.error_code), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
     }
     let push = PushTelemetryRequest {
         client_instance_id: new.client_instance_id,
@@ -113,28 +113,28 @@ fn a_client_is_the_same_whatever_core_it_comes_to() {
         metrics: b"these are no metrics".to_vec().into(),
         ..Default::default()
     };
-    let mut pushed = |at: usize| ErrorCode(wires[at].ask::<_, PushTelemetryResponse>(0, &push).error_code);
+    let mut pushed = |at: usize| ErrorCode(wires[at].call::<_, PushTelemetryResponse>(0, &push).error_code);
     assert_eq!(pushed(1), ErrorCode::INVALID_RECORD);
     assert_eq!(pushed(2), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
     // A changed subscription takes effect on every core.
     subscribe(&mut wires[3], &[("metrics", "b.")]);
     for at in 0..4 {
-        let answer: PushTelemetryResponse = wires[at].ask(0, &push);
-        assert_eq!(ErrorCode(answer.error_code), ErrorCode::UNKNOWN_SUBSCRIPTION_ID);
-        let answer: GetTelemetrySubscriptionsResponse = wires[3 - at].ask(0, &again);
-        assert_eq!((answer.error_code, answer.requested_metrics.join(" ").as_str()), (0, "b."));
+        let response: PushTelemetryResponse = wires[at].call(0, &push);
+        assert_eq!(ErrorCode(response.error_code), ErrorCode::UNKNOWN_SUBSCRIPTION_ID);
+        let response: GetTelemetrySubscriptionsResponse = wires[3 - at].call(0, &again);
+        assert_eq!((response.error_code, response.requested_metrics.join(" ").as_str()), (0, "b."));
     }
 }
 
 #[test]
-fn clients_are_not_asked_where_nobody_would_see_it() {
-    let folder = Folder::new("telemetry-page");
+fn telemetry_is_advertised_only_with_a_metrics_page() {
+    let directory = TestDir::new("telemetry-page");
     for (settings, is_advertised) in [(TWO_CORES, true), (WITHOUT_PAGE, false)] {
-        let broker = Started::on(&folder, settings);
-        let answer: ApiVersionsResponse =
-            Wire::connect(broker.listening()[0]).ask(0, &ApiVersionsRequest::default());
+        let broker = StartedBroker::on(&directory, settings);
+        let response: ApiVersionsResponse =
+            Wire::connect(broker.listening()[0]).call(0, &ApiVersionsRequest::default());
         for key in [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry] {
-            let is_there = answer.api_keys.iter().any(|api| api.api_key == key as i16);
+            let is_there = response.api_keys.iter().any(|api| api.api_key == key as i16);
             assert_eq!(is_there, is_advertised, "{key:?}");
         }
         broker.stop();

@@ -150,8 +150,8 @@ impl Tree {
     }
 }
 
-fn walk(root: &Path, folder: &Path, text: &mut BTreeMap<String, String>) {
-    for entry in fs::read_dir(folder).expect("the tree can be listed") {
+fn walk(root: &Path, directory: &Path, text: &mut BTreeMap<String, String>) {
+    for entry in fs::read_dir(directory).expect("the tree can be listed") {
         let path = entry.expect("the tree can be listed").path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if matches!(name, ".git" | "target" | "node_modules" | "millstream-data" | "__pycache__")
@@ -217,7 +217,9 @@ fn circles_in(tree: &Tree, root: &str, modules: &[&str]) -> Vec<String> {
     }
     uses.retain(|(user, _)| modules.iter().any(|module| Path::new(user).starts_with(module)));
     let closing = uses.iter().filter(|(user, used)| reaches(&uses, used, user));
-    closing.map(|(user, used)| format!("{root}{user}.rs uses `{used}`, which forms an import cycle")).collect()
+    closing
+        .map(|(user, used)| format!("{root}{user}.rs uses `{used}`, which forms an import cycle"))
+        .collect()
 }
 
 fn rank(module: &str) -> Option<usize> {
@@ -255,8 +257,8 @@ fn crates(tree: &Tree) -> Vec<String> {
     for (path, manifest) in
         tree.text.iter().filter(|(path, _)| path.ends_with("/Cargo.toml") && !path.contains("/fuzz/"))
     {
-        let folder = path.trim_end_matches("/Cargo.toml");
-        let Some((_, _, allowed)) = CRATES.iter().find(|(place, ..)| *place == folder) else {
+        let directory = path.trim_end_matches("/Cargo.toml");
+        let Some((_, _, allowed)) = CRATES.iter().find(|(place, ..)| *place == directory) else {
             found.push(format!("{path}: this crate is not listed in broker/tests/tidy.rs"));
             continue;
         };
@@ -271,8 +273,9 @@ fn crates(tree: &Tree) -> Vec<String> {
             if ours && !section.contains("dev-") && !allowed.contains(&name) {
                 found.push(format!("{path}: may not depend on `{name}`"));
             }
-            let machine = ["glommio", "io-uring"].contains(&name) && section.ends_with("dependencies");
-            if machine && !["broker/reactor", "bench-harness"].contains(&folder) {
+            let is_kernel_crate =
+                ["glommio", "io-uring"].contains(&name) && section.ends_with("dependencies");
+            if is_kernel_crate && !["broker/reactor", "bench-harness"].contains(&directory) {
                 found.push(format!("{path}: only broker/reactor may depend on `{name}`"));
             }
         }
@@ -313,9 +316,8 @@ fn sizes(tree: &Tree) -> Vec<String> {
     for (path, code) in tree.sources() {
         let lines = code.lines().count();
         if lines > FILE_LINES_MAX {
-            found.push(format!(
-                "{path}: {lines} lines, {FILE_LINES_MAX} at most; split it by responsibility"
-            ));
+            found
+                .push(format!("{path}: {lines} lines, {FILE_LINES_MAX} at most; split it by responsibility"));
         }
         for at in occurrences(code, "fn ") {
             let Some(open) =
@@ -368,8 +370,8 @@ fn api_files(tree: &Tree) -> Vec<String> {
 
 fn dead_files(tree: &Tree) -> Vec<String> {
     let is_root = |path: &str| {
-        let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
-        let last = folder.rsplit('/').next().unwrap_or_default();
+        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let last = directory.rsplit('/').next().unwrap_or_default();
         path.contains("/fuzz/")
             || name == "build.rs"
             || ["bin", "tests", "benches", "examples"].contains(&last)
@@ -378,8 +380,9 @@ fn dead_files(tree: &Tree) -> Vec<String> {
     let mut open: Vec<String> = tree.code.keys().filter(|path| is_root(path)).cloned().collect();
     let mut alive: BTreeSet<String> = open.iter().cloned().collect();
     while let Some(path) = open.pop() {
-        let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let below = if is_root(&path) { folder.to_owned() } else { path.trim_end_matches(".rs").to_owned() };
+        let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
+        let below =
+            if is_root(&path) { directory.to_owned() } else { path.trim_end_matches(".rs").to_owned() };
         // Inline tests can declare modules too, so search the entire file.
         let (text, code) = (&tree.text[&path], blanked(&tree.text[&path]));
         let named = occurrences(&code, "mod ").filter_map(|at| {
@@ -387,7 +390,7 @@ fn dead_files(tree: &Tree) -> Vec<String> {
             name.chars().all(|c| c == '_' || c.is_alphanumeric()).then(|| format!("{below}/{name}.rs"))
         });
         let by_path = text.split("#[path = \"").skip(1).filter_map(|rest| rest.split('"').next());
-        for file in named.chain(by_path.map(|file| format!("{folder}/{file}"))) {
+        for file in named.chain(by_path.map(|file| format!("{directory}/{file}"))) {
             if tree.code.contains_key(&file) && alive.insert(file.clone()) {
                 open.push(file);
             }
@@ -400,13 +403,13 @@ fn dead_files(tree: &Tree) -> Vec<String> {
 fn links(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.text.iter().filter(|(path, _)| path.ends_with(".md")) {
-        let folder = tree.root.join(path).parent().map(Path::to_path_buf).unwrap_or_default();
+        let directory = tree.root.join(path).parent().map(Path::to_path_buf).unwrap_or_default();
         for (at, _) in text.match_indices("](") {
             let target = text[at + 2..].split([')', ' ', '\n', '#']).next().unwrap_or_default();
             if !target.is_empty()
                 && !target.contains("://")
                 && !target.starts_with("mailto:")
-                && !folder.join(target).exists()
+                && !directory.join(target).exists()
             {
                 found.push(format!("{path}:{}: no file `{target}`", line_of(text, at)));
             }

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use commands::{fails, free_address, run};
-use healthy::Healthy;
+use healthy::HealthyClient;
 use process::Server;
 
 #[path = "cli/process.rs"]
@@ -32,19 +32,19 @@ mod stores;
 mod wire;
 
 /// The timeout for background work. Generous, because the host may be busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn key(name: &str) -> String {
     format!("{}/tests/fixtures/tls/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// A broker with a plaintext listener and a TLS listener.
-struct Encrypted {
+struct TlsBroker {
     server: Server,
     address: String,
 }
 
-impl Encrypted {
+impl TlsBroker {
     fn start(name: &str, settings: &[(&str, &str)]) -> Self {
         let mut server = Server::start(name, &[]);
         server.stop();
@@ -58,22 +58,23 @@ impl Encrypted {
         Self { server, address }
     }
 
-    fn command(&self, arguments: &[&str], properties: &Path, input: &str) -> commands::Done {
+    fn command(&self, arguments: &[&str], properties: &Path, input: &str) -> commands::Outcome {
         let properties = properties.to_str().expect("a path of ours");
-        let whole = [arguments, &["-b", &self.address, "--timeout", "5", "--command-config", properties]];
-        run(&whole.concat(), input.as_bytes())
+        let all_arguments =
+            [arguments, &["-b", &self.address, "--timeout", "5", "--command-config", properties]];
+        run(&all_arguments.concat(), input.as_bytes())
     }
 
     fn socket(&self) -> TcpStream {
         let socket = TcpStream::connect(&self.address).expect("the broker accepts connections");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
+        socket.set_read_timeout(Some(TIMEOUT)).expect("a socket of ours");
         socket
     }
 
     /// Opens a connection and returns it if the broker responds to a request on it.
     fn served(&self, client: &session::Client) -> Option<session::Stream> {
-        let mut stream = session::Stream::new(session::begin(client), self.socket());
-        session::ask(&mut stream).ok().map(|()| stream)
+        let mut stream = session::Stream::new(session::new_connection(client), self.socket());
+        session::round_trip(&mut stream).ok().map(|()| stream)
     }
 
     fn address(&self) -> SocketAddr {
@@ -90,8 +91,8 @@ fn properties(server: &Server, name: &str, settings: &[(&str, &str)]) -> PathBuf
 }
 
 #[test]
-fn who_shows_a_trusted_certificate_is_served_and_nobody_else() {
-    let broker = Encrypted::start(
+fn only_clients_with_a_trusted_certificate_are_served() {
+    let broker = TlsBroker::start(
         "tls",
         &[
             ("ssl.keystore.location", &key("server.p12")),
@@ -125,25 +126,25 @@ fn who_shows_a_trusted_certificate_is_served_and_nobody_else() {
 }
 
 #[test]
-fn keys_are_read_anew_and_broken_ones_change_nothing() {
-    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("keys-{}.pem", std::process::id()));
-    let put = |name: &str| fs::copy(key(name), &place).expect("a file of ours");
+fn keys_are_reloaded_and_invalid_ones_are_ignored() {
+    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("keys-{}.pem", std::process::id()));
+    let put = |name: &str| fs::copy(key(name), &path).expect("a file of ours");
     put("server_encrypted.pem");
-    let location = place.to_str().expect("a path of ours");
+    let location = path.to_str().expect("a path of ours");
     let broker =
-        Encrypted::start("tls-keys", &[("ssl.keystore.location", location), ("ssl.key.password", "geheim")]);
+        TlsBroker::start("tls-keys", &[("ssl.keystore.location", location), ("ssl.key.password", "geheim")]);
     let trust = |name: &str| properties(&broker.server, name, &[("ssl.truststore.location", &key(name))]);
     let (ca, stranger) = (trust("ca.pem"), trust("stranger.pem"));
     let is_served = |properties: &Path| broker.command(&["topic", "list"], properties, "").code == 0;
     let until = |what: &dyn Fn() -> bool| {
-        let began = Instant::now();
+        let started = Instant::now();
         while !what() {
-            assert!(began.elapsed() < PATIENCE, "new keys are not used");
+            assert!(started.elapsed() < TIMEOUT, "new keys are not used");
             thread::sleep(Duration::from_millis(200));
         }
     };
     assert!(is_served(&ca) && !is_served(&stranger));
-    fs::write(&place, "no key at all").expect("a file of ours");
+    fs::write(&path, "no key at all").expect("a file of ours");
     thread::sleep(Duration::from_secs(7));
     assert!(is_served(&ca), "the old key stays");
     // A directly trusted certificate needs no CA, but this one's name does not match the host.
@@ -160,13 +161,13 @@ fn keys_are_read_anew_and_broken_ones_change_nothing() {
     let set = run(&["config", "set", "broker", "1", &other, "-b", &bootstrap], b"");
     assert_eq!(set.code, 0, "{set:?}");
     until(&|| is_served(&ca));
-    fs::remove_file(&place).expect("a file of ours");
+    fs::remove_file(&path).expect("a file of ours");
 }
 
 #[test]
-fn what_is_no_handshake_ends_and_holds_nobody_up() {
-    let broker = Encrypted::start("tls-noise", &[("ssl.keystore.location", &key("server.pem"))]);
-    let healthy = Healthy::start(broker.address());
+fn invalid_handshakes_are_closed_and_delay_no_other_client() {
+    let broker = TlsBroker::start("tls-noise", &[("ssl.keystore.location", &key("server.pem"))]);
+    let healthy = HealthyClient::start(broker.address());
     let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
     let half: Vec<TcpStream> = (0..200)
         .map(|_| {
@@ -180,25 +181,25 @@ fn what_is_no_handshake_ends_and_holds_nobody_up() {
         let mut socket = broker.socket();
         // The broker may close the connection before everything is written.
         let _ = socket.write_all(noise);
-        let mut said = Vec::new();
-        let _ = socket.read_to_end(&mut said);
-        assert!(said.len() < 10, "at most an alert precedes the close");
+        let mut reply = Vec::new();
+        let _ = socket.read_to_end(&mut reply);
+        assert!(reply.len() < 10, "at most an alert precedes the close");
     }
     let plain = TcpStream::connect(broker.address()).expect("the broker accepts connections");
-    plain.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
+    plain.set_read_timeout(Some(TIMEOUT)).expect("a socket of ours");
     (&plain).write_all(&hello).expect("the connection is open");
     assert_eq!((&plain).read(&mut [0; 9]).unwrap_or(0), 0, "a plaintext listener closes the connection");
-    let waited = healthy.stop(Duration::from_secs(5));
-    assert!(waited.mean < Duration::from_secs(1), "{waited:?}");
+    let latencies = healthy.stop(Duration::from_secs(5));
+    assert!(latencies.mean < Duration::from_secs(1), "{latencies:?}");
     drop(half);
 }
 
 /// A client may send its first requests together with the end of the handshake.
 #[test]
-fn what_comes_with_the_end_of_the_handshake_is_answered() {
+fn requests_sent_with_the_end_of_the_handshake_are_served() {
     const REQUESTS: usize = 3000;
-    let broker = Encrypted::start("tls-early", &[("ssl.keystore.location", &key("server.pem"))]);
-    let mut session = session::begin(&session::client(None));
+    let broker = TlsBroker::start("tls-early", &[("ssl.keystore.location", &key("server.pem"))]);
+    let mut session = session::new_connection(&session::client(None));
     let mut socket = broker.socket();
     // ApiVersions 0, with a null client id.
     let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
@@ -217,14 +218,14 @@ fn what_comes_with_the_end_of_the_handshake_is_answered() {
     socket.write_all(&all).expect("the connection is open");
     let mut stream = rustls::Stream::new(&mut session, &mut socket);
     for _ in 0..REQUESTS {
-        assert_eq!(session::answer(&mut stream).expect("a response")[..4], [0, 0, 0, 7]);
+        assert_eq!(session::read_response(&mut stream).expect("a response")[..4], [0, 0, 0, 7]);
     }
 }
 
 /// TLS records and Kafka frames have different boundaries, and each frame's buffer fits only that frame.
 #[test]
-fn requests_of_any_size_are_answered_wherever_records_and_packets_end() {
-    let broker = Encrypted::start("tls-pieces", &[("ssl.keystore.location", &key("server.pem"))]);
+fn requests_are_served_across_any_record_and_packet_boundaries() {
+    let broker = TlsBroker::start("tls-pieces", &[("ssl.keystore.location", &key("server.pem"))]);
     let mut stream = broker.served(&session::client(None)).expect("it is served");
     // ApiVersions 3, whose header has an unknown tagged field of the given length.
     let request = |(number, bytes): (u32, u32)| {
@@ -244,35 +245,35 @@ fn requests_of_any_size_are_answered_wherever_records_and_packets_end() {
             }
         }
         for number in 0..sizes.len() as u32 {
-            let answer = session::answer(&mut stream).expect("a response");
-            assert_eq!(answer[..6], [&number.to_be_bytes()[..], &[0, 0]].concat(), "in pieces of {piece}");
+            let response = session::read_response(&mut stream).expect("a response");
+            assert_eq!(response[..6], [&number.to_be_bytes()[..], &[0, 0]].concat(), "in pieces of {piece}");
         }
     }
 }
 
-fn asking_for_certificates(name: &str, more: &[(&str, &str)]) -> Encrypted {
+fn requiring_certificates(name: &str, more: &[(&str, &str)]) -> TlsBroker {
     let (own, ca) = (key("server.pem"), key("ca.pem"));
     let settings = [
         ("ssl.keystore.location", &*own),
         ("ssl.truststore.location", &*ca),
         ("ssl.client.auth", "required"),
     ];
-    Encrypted::start(name, &[&settings, more].concat())
+    TlsBroker::start(name, &[&settings, more].concat())
 }
 
 #[test]
-fn whom_no_rule_gives_a_name_stays_out() {
-    let broker = asking_for_certificates(
+fn a_certificate_that_matches_no_mapping_rule_is_rejected() {
+    let broker = requiring_certificates(
         "tls-rules",
         &[("ssl.principal.mapping.rules", "RULE:^CN=(.*),OU=Staff$/$1/")],
     );
     assert!(broker.served(&session::client(Some("alice.pem"))).is_none());
-    assert!(broker.server.said().contains("none of `ssl.principal.mapping.rules` fits"));
+    assert!(broker.server.output().contains("none of `ssl.principal.mapping.rules` fits"));
 }
 
 #[test]
-fn a_certificate_is_looked_at_on_every_connection() {
-    let broker = asking_for_certificates("tls-resumed", &[]);
+fn a_certificate_is_verified_on_every_connection() {
+    let broker = requiring_certificates("tls-resumed", &[]);
     let alice = session::client(Some("alice.pem"));
     for _ in 0..3 {
         assert_eq!(broker.served(&alice).unwrap().conn.handshake_kind(), Some(rustls::HandshakeKind::Full));
@@ -280,21 +281,21 @@ fn a_certificate_is_looked_at_on_every_connection() {
 }
 
 #[test]
-fn who_logs_in_needs_a_certificate_only_if_its_listener_says_so() {
+fn sasl_ssl_requires_a_certificate_only_with_a_listener_setting() {
     let settings = [
         ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SASL_SSL"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
         ("listener.name.ssl.ssl.client.auth", "required"),
     ];
-    let nobody = session::client(None);
-    assert!(asking_for_certificates("tls-login", &settings[..2]).served(&nobody).is_some());
-    assert!(asking_for_certificates("tls-both", &settings).served(&nobody).is_none());
+    let anonymous = session::client(None);
+    assert!(requiring_certificates("tls-login", &settings[..2]).served(&anonymous).is_some());
+    assert!(requiring_certificates("tls-both", &settings).served(&anonymous).is_none());
 }
 
 #[test]
-fn certificates_may_stand_in_any_order() {
+fn a_certificate_chain_may_be_in_any_order() {
     let [ca, own] = ["ca.pem", "server.pem"].map(|name| fs::read_to_string(key(name)).unwrap());
-    let broker = Encrypted::start(
+    let broker = TlsBroker::start(
         "tls-order",
         &[("ssl.keystore.key", &own), ("ssl.keystore.certificate.chain", &(ca + &own))],
     );

@@ -22,7 +22,7 @@ use protocol::messages::{
 };
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
-use started::{Folder, Started};
+use started::{StartedBroker, TestDir};
 use wire::{Wire, produce_request};
 
 const ONE_CORE: &str = "
@@ -35,23 +35,23 @@ const TOPIC: &str = "orders";
 const ID: &str = "billing";
 const PARTITIONS: u64 = 64;
 const ROUNDS: u64 = 20;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Allocations are counted over the entire process, so tests run one at a time.
-static TURN: Mutex<()> = Mutex::new(());
+static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 #[test]
-fn partitions_join_together_and_hear_of_the_end_together() {
-    let _turn = TURN.lock();
-    let folder = Folder::new("transaction-costs");
-    let broker = Started::on(&folder, ONE_CORE);
+fn partitions_are_added_and_get_their_markers_in_batches() {
+    let _guard = ONE_AT_A_TIME.lock();
+    let directory = TestDir::new("transaction-costs");
+    let broker = StartedBroker::on(&directory, ONE_CORE);
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic(TOPIC, PARTITIONS as i32);
-    let mut producer = introduce(&mut wire);
-    let began = Instant::now();
+    let mut producer = init_producer(&mut wire);
+    let started = Instant::now();
     while commit_log_writes(&broker) == 0 {
         transact(&mut wire, &mut producer);
-        assert!(began.elapsed() < PATIENCE, "there is no commit log");
+        assert!(started.elapsed() < TIMEOUT, "there is no commit log");
     }
     let records = |wire: &mut Wire| wire.fetch("__transaction_state", 0, 0, 1).high_watermark as u64;
     let before = (records(&mut wire), commit_log_writes(&broker));
@@ -63,13 +63,13 @@ fn partitions_join_together_and_hear_of_the_end_together() {
     assert!(writes < PARTITIONS / 2, "{writes} writes for a transaction");
 }
 
-fn introduce(wire: &mut Wire) -> BatchHeader {
+fn init_producer(wire: &mut Wire) -> BatchHeader {
     let request = FindCoordinatorRequest { key: ID.to_owned(), key_type: 1, ..Default::default() };
-    assert_eq!(wire.ask::<_, FindCoordinatorResponse>(3, &request).error_code, 0);
+    assert_eq!(wire.call::<_, FindCoordinatorResponse>(3, &request).error_code, 0);
     let transactional_id = Some(ID.to_owned());
     let request =
         InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() };
-    let InitProducerIdResponse { error_code, producer_id, producer_epoch, .. } = wire.ask(4, &request);
+    let InitProducerIdResponse { error_code, producer_id, producer_epoch, .. } = wire.call(4, &request);
     assert_eq!(error_code, 0);
     BatchHeader { producer_id, producer_epoch, base_sequence: 0, transactional: true, ..Default::default() }
 }
@@ -83,23 +83,23 @@ fn transact(wire: &mut Wire, producer: &mut BatchHeader) {
     let partitions =
         (0..PARTITIONS as i32).map(|index| PartitionProduceData { index, records: records.clone() });
     request.topic_data[0].partition_data = partitions.collect();
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        let answer: ProduceResponse = wire.ask(12, &request);
-        let mut errors = answer.responses[0].partition_responses.iter().map(|it| ErrorCode(it.error_code));
+        let response: ProduceResponse = wire.call(12, &request);
+        let mut errors = response.responses[0].partition_responses.iter().map(|it| ErrorCode(it.error_code));
         let Some(error) = errors.find(|error| error.is_err()) else { break };
         // The previous transaction's markers took the disk a second to write.
-        assert!(error == ErrorCode::CONCURRENT_TRANSACTIONS && began.elapsed() < PATIENCE, "{error}");
+        assert!(error == ErrorCode::CONCURRENT_TRANSACTIONS && started.elapsed() < TIMEOUT, "{error}");
     }
     let BatchHeader { producer_id, producer_epoch, .. } = *producer;
     let request =
         EndTxnRequest { transactional_id: ID.to_owned(), producer_id, producer_epoch, committed: true };
-    let ended: EndTxnResponse = wire.ask(5, &request);
+    let ended: EndTxnResponse = wire.call(5, &request);
     assert_eq!(ended.error_code, 0);
     producer.producer_epoch = ended.producer_epoch;
 }
 
-fn commit_log_writes(broker: &Started) -> u64 {
+fn commit_log_writes(broker: &StartedBroker) -> u64 {
     let (_, page) = broker.metrics();
     let count =
         page.lines().find_map(|line| line.strip_prefix("millstream_commit_log_writes_total{core=\"0\"} "));

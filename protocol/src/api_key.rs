@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn header_versions_follow_the_body_except_for_the_answer_to_api_versions() {
+    fn header_is_flexible_like_the_body_except_in_api_versions_response() {
         let headers = |key: ApiKey, v| (key.request_header_version(v), key.response_header_version(v));
         assert_eq!(headers(ApiKey::Metadata, 8), (1, 0));
         assert_eq!(headers(ApiKey::Metadata, 9), (2, 1));

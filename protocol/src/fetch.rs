@@ -9,18 +9,20 @@
 //! 12 flexible, diverging epochs; 13 topic ids (KIP-516); 15 replica state (KIP-903); 16 leader endpoints
 //! (KIP-951); 17 directory ids; 18 the follower's high watermark (KIP-1166).
 
-mod answered;
 mod request;
 mod response;
+mod response_view;
 
-pub use answered::{
-    AbortedTransactions, FetchResponseView, FetchedPartition, FetchedPartitions, FetchedTopic, FetchedTopics,
-};
 pub use request::{
     FetchPartition, FetchPartitions, FetchRequestView, FetchTopic, FetchTopics, ForgottenPartitions,
     ForgottenTopic, ForgottenTopics,
 };
-pub use response::{AbortedTransaction, EpochEndOffset, FetchAnswer, FetchResponseWriter, SnapshotId};
+pub use response::{
+    AbortedTransaction, EpochEndOffset, FetchPartitionResponse, FetchResponseWriter, SnapshotId,
+};
+pub use response_view::{
+    AbortedTransactions, FetchResponseView, FetchedPartition, FetchedPartitions, FetchedTopic, FetchedTopics,
+};
 
 use std::ops::RangeInclusive;
 

@@ -164,9 +164,9 @@ pub fn begin_frame(w: &mut Writer) -> FrameStart {
 
 /// Fills in the length prefix. It covers the bytes written since `begin_frame` plus `external_bytes`: parts
 /// of the frame that are sent from other buffers.
-pub fn end_frame(w: &mut Writer, start: FrameStart, bytes_elsewhere: usize) -> Result<(), EncodeError> {
+pub fn end_frame(w: &mut Writer, start: FrameStart, external_bytes: usize) -> Result<(), EncodeError> {
     let FrameStart(at) = start;
-    let bytes = w.len() - at - LENGTH_BYTES + bytes_elsewhere;
+    let bytes = w.len() - at - LENGTH_BYTES + external_bytes;
     let length = i32::try_from(bytes).map_err(|_| EncodeError::TooLong)?;
     w.written_mut()[at..at + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     Ok(())
@@ -178,7 +178,7 @@ mod tests {
     use crate::messages::{ApiVersionsRequest, ApiVersionsResponse, HeartbeatResponse, RequestHeader};
 
     #[test]
-    fn a_length_is_checked_before_anyone_believes_it() {
+    fn frame_length_is_validated() {
         assert_eq!(frame_len([0, 0, 1, 0], 256), Ok(256));
         assert_eq!(frame_len([0; 4], 256), Ok(0));
         assert_eq!(frame_len([0, 0, 1, 1], 256), Err(FrameError::TooLarge { bytes: 257, bytes_max: 256 }));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn request_heads_are_kafkas_request_headers() {
+    fn request_head_matches_the_generated_header() {
         for (key, version, header_version) in [
             (ApiKey::Heartbeat, 3, 1),
             (ApiKey::Heartbeat, 4, 2),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_apis_are_told_from_malformed_headers() {
+    fn unknown_apis_are_distinguished_from_malformed_headers() {
         let decode = |bytes: &[u8]| RequestHead::decode(&mut Reader::new(bytes)).map(|head| head.key);
         assert_eq!(
             decode(&[0, 4, 0, 1, 0, 0, 0, 0, 255, 255]),
@@ -234,14 +234,14 @@ mod tests {
 
     #[test]
     fn frames_carry_their_length_and_the_header_of_their_version() {
-        let answer = response_frame(ApiKey::Heartbeat, 4, 5, &HeartbeatResponse::default()).unwrap();
-        assert_eq!(answer[..], [0, 0, 0, 12, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 0]);
-        let mut r = Reader::new(&answer[LENGTH_BYTES..]);
+        let response = response_frame(ApiKey::Heartbeat, 4, 5, &HeartbeatResponse::default()).unwrap();
+        assert_eq!(response[..], [0, 0, 0, 12, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 0]);
+        let mut r = Reader::new(&response[LENGTH_BYTES..]);
         assert_eq!(decode_response_head(&mut r, ApiKey::Heartbeat, 4), Ok(5));
         assert_eq!(HeartbeatResponse::decode(&mut r, 4), Ok(HeartbeatResponse::default()));
 
-        let answer = response_frame(ApiKey::ApiVersions, 3, 5, &ApiVersionsResponse::default()).unwrap();
-        assert_eq!(answer[..10], [0, 0, 0, 12, 0, 0, 0, 5, 0, 0], "no tags before the error code");
+        let response = response_frame(ApiKey::ApiVersions, 3, 5, &ApiVersionsResponse::default()).unwrap();
+        assert_eq!(response[..10], [0, 0, 0, 12, 0, 0, 0, 5, 0, 0], "no tags before the error code");
 
         let head = RequestHead { key: ApiKey::ApiVersions, version: 0, correlation_id: 1, client_id: None };
         assert_eq!(

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_form_is_kafkas() {
+    fn text_form_matches_kafka() {
         let check = |uuid: Uuid, text: &str| {
             assert_eq!(uuid.to_string(), text);
             assert_eq!(text.parse(), Ok(uuid));

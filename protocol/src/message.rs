@@ -71,7 +71,7 @@ mod tests {
     use crate::messages::{FetchRequest, JoinGroupRequest, MetadataRequest};
 
     #[test]
-    fn a_version_that_does_not_exist_is_refused_both_ways() {
+    fn unknown_version_fails_to_decode_and_encode() {
         for version in [-1, 14, i16::MAX] {
             assert_eq!(MetadataRequest::from_bytes(&[0; 64], version), Err(DecodeError::Version));
             let error = EncodeError::Version { message: "MetadataRequest", version };
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_matters_is_not_dropped() {
+    fn non_ignorable_field_is_not_dropped() {
         let request = MetadataRequest { allow_auto_topic_creation: false, ..Default::default() };
         let error = EncodeError::NoSuchField { field: "AllowAutoTopicCreation", version: 3 };
         assert_eq!(request.to_bytes(3), Err(error));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn null_and_empty_stay_apart() {
+    fn null_and_empty_are_distinct() {
         let (all, none) =
             (MetadataRequest { topics: None, ..Default::default() }, MetadataRequest::default());
         for version in 1..=13 {

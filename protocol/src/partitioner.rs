@@ -47,7 +47,7 @@ mod tests {
     const HASHES: &str = include_str!("../tests/batches/hashes.tsv");
 
     #[test]
-    fn hashes_are_javas() {
+    fn hashes_match_java() {
         let mut rows = 0;
         for line in HASHES.lines().skip(1) {
             let (hex, numbers) = line.split_once('\t').unwrap();

@@ -9,7 +9,7 @@ mod request;
 mod response;
 
 pub use request::{ProducePartition, ProducePartitions, ProduceRequestView, ProduceTopic, ProduceTopics};
-pub use response::{ProduceAnswer, ProduceResponseWriter, RecordErrorAnswer};
+pub use response::{ProducePartitionResponse, ProduceResponseWriter, RecordErrorResponse};
 
 use std::ops::RangeInclusive;
 

@@ -31,7 +31,7 @@ pub mod batch;
 pub mod builder;
 pub mod compression;
 pub mod control;
-pub mod old;
+pub mod legacy;
 pub mod outline;
 pub mod produced;
 pub mod record;

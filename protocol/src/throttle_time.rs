@@ -15,19 +15,19 @@ use crate::primitives::Reader;
 
 const CORRELATION_ID_BYTES: usize = 4;
 
-enum Place {
+enum FieldPosition {
     /// At this byte offset in the frame.
     At(usize),
     /// After variable-length fields.
-    Behind,
+    Variable,
     /// This version has no such field.
-    Nowhere,
+    Absent,
 }
 
 /// Reads the throttle time from the parts of a complete frame. Returns 0 unless the field is at a fixed
 /// offset.
 pub fn read(key: ApiKey, version: i16, parts: &[Bytes]) -> i32 {
-    let Place::At(mut at) = place(key, version) else { return 0 };
+    let FieldPosition::At(mut at) = field_position(key, version) else { return 0 };
     for part in parts {
         if let Some(field) = part.get(at..).and_then(|rest| rest.first_chunk()) {
             return i32::from_be_bytes(*field);
@@ -39,30 +39,30 @@ pub fn read(key: ApiKey, version: i16, parts: &[Bytes]) -> i32 {
 
 /// Sets the throttle time in the parts of a complete frame. Does nothing if the response has no such field.
 pub fn write(key: ApiKey, version: i16, parts: &mut Vec<Bytes>, time_ms: i32) {
-    match place(key, version) {
-        Place::At(at) => replace(parts, at, time_ms),
-        Place::Behind => {
+    match field_position(key, version) {
+        FieldPosition::At(at) => replace(parts, at, time_ms),
+        FieldPosition::Variable => {
             if let Some(frame) = rewritten(key, version, parts, time_ms) {
                 *parts = vec![frame];
             }
         }
-        Place::Nowhere => {}
+        FieldPosition::Absent => {}
     }
 }
 
-fn place(key: ApiKey, version: i16) -> Place {
+fn field_position(key: ApiKey, version: i16) -> FieldPosition {
     use ApiKey as K;
     let since = match key {
-        _ if !key.supports(version) => return Place::Nowhere,
+        _ if !key.supports(version) => return FieldPosition::Absent,
         K::SaslHandshake | K::SaslAuthenticate | K::WriteTxnMarkers | K::DescribeQuorum | K::Envelope => {
-            return Place::Nowhere;
+            return FieldPosition::Absent;
         }
-        K::Vote | K::BeginQuorumEpoch | K::EndQuorumEpoch => return Place::Nowhere,
+        K::Vote | K::BeginQuorumEpoch | K::EndQuorumEpoch => return FieldPosition::Absent,
         K::InitializeShareGroupState
         | K::ReadShareGroupState
         | K::WriteShareGroupState
         | K::DeleteShareGroupState
-        | K::ReadShareGroupStateSummary => return Place::Nowhere,
+        | K::ReadShareGroupStateSummary => return FieldPosition::Absent,
         K::Metadata | K::OffsetCommit | K::OffsetFetch => 3,
         K::ListOffsets | K::JoinGroup => 2,
         K::FindCoordinator
@@ -76,15 +76,15 @@ fn place(key: ApiKey, version: i16) -> Place {
     };
     let head = LENGTH_BYTES + CORRELATION_ID_BYTES + usize::from(key.response_header_version(version) >= 1);
     match key {
-        _ if version < since => Place::Nowhere,
-        K::Produce | K::ApiVersions => Place::Behind,
+        _ if version < since => FieldPosition::Absent,
+        K::Produce | K::ApiVersions => FieldPosition::Variable,
         K::CreateDelegationToken
         | K::RenewDelegationToken
         | K::ExpireDelegationToken
-        | K::DescribeDelegationToken => Place::Behind,
+        | K::DescribeDelegationToken => FieldPosition::Variable,
         // After the error code.
-        K::OffsetDelete => Place::At(head + 2),
-        _ => Place::At(head),
+        K::OffsetDelete => FieldPosition::At(head + 2),
+        _ => FieldPosition::At(head),
     }
 }
 
@@ -106,35 +106,37 @@ fn rewritten(key: ApiKey, version: i16, parts: &[Bytes], time_ms: i32) -> Option
     let frame: BytesMut = parts.iter().flat_map(|part| part.iter().copied()).collect();
     let mut reader = Reader::new(frame.get(LENGTH_BYTES..)?);
     let correlation_id = decode_response_head(&mut reader, key, version).ok()?;
-    let said = Said { key, version, correlation_id };
+    let reencoder = Reencoder { key, version, correlation_id };
     let reader = &mut reader;
     match key {
-        ApiKey::Produce => said.with::<ProduceResponse>(reader, |it| it.throttle_time_ms = time_ms),
-        ApiKey::ApiVersions => said.with::<ApiVersionsResponse>(reader, |it| it.throttle_time_ms = time_ms),
+        ApiKey::Produce => reencoder.with::<ProduceResponse>(reader, |it| it.throttle_time_ms = time_ms),
+        ApiKey::ApiVersions => {
+            reencoder.with::<ApiVersionsResponse>(reader, |it| it.throttle_time_ms = time_ms)
+        }
         ApiKey::CreateDelegationToken => {
-            said.with::<CreateDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
+            reencoder.with::<CreateDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
         }
         ApiKey::RenewDelegationToken => {
-            said.with::<RenewDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
+            reencoder.with::<RenewDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
         }
         ApiKey::ExpireDelegationToken => {
-            said.with::<ExpireDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
+            reencoder.with::<ExpireDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
         }
         ApiKey::DescribeDelegationToken => {
-            said.with::<DescribeDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
+            reencoder.with::<DescribeDelegationTokenResponse>(reader, |it| it.throttle_time_ms = time_ms)
         }
         _ => None,
     }
 }
 
 /// Re-encodes a response frame with a change.
-struct Said {
+struct Reencoder {
     key: ApiKey,
     version: i16,
     correlation_id: i32,
 }
 
-impl Said {
+impl Reencoder {
     fn with<M: Message>(&self, reader: &mut Reader<'_>, change: impl FnOnce(&mut M)) -> Option<Bytes> {
         let mut message = M::decode(reader, self.version).ok()?;
         change(&mut message);
@@ -164,7 +166,7 @@ mod tests {
                     let mut parts = pieces;
                     write(key, version, &mut parts, 0x0102_0304);
                     assert_eq!(parts.concat(), expected, "{key} {version}");
-                    let is_first = matches!(place(key, version), Place::At(_));
+                    let is_first = matches!(field_position(key, version), FieldPosition::At(_));
                     assert_eq!(read(key, version, &parts), if is_first { 0x0102_0304 } else { 0 });
                 }
             }
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_says_it_where_kafkas_does() {
+    fn throttle_time_position_matches_kafka_in_every_response() {
         check!(ProduceResponse FetchResponse ListOffsetsResponse MetadataResponse OffsetCommitResponse OffsetFetchResponse);
         check!(FindCoordinatorResponse JoinGroupResponse HeartbeatResponse LeaveGroupResponse SyncGroupResponse);
         check!(DescribeGroupsResponse ListGroupsResponse ApiVersionsResponse CreateTopicsResponse DeleteTopicsResponse);
@@ -191,10 +193,10 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_a_place_for_it_stays_as_it_is() {
-        let answer = ApiVersionsResponse::default();
+    fn response_without_throttle_time_is_unchanged() {
+        let response = ApiVersionsResponse::default();
         for version in [0, 99] {
-            let frame = response_frame(ApiKey::ApiVersions, 0, 7, &answer).unwrap();
+            let frame = response_frame(ApiKey::ApiVersions, 0, 7, &response).unwrap();
             let mut parts = vec![frame.clone()];
             write(ApiKey::ApiVersions, version, &mut parts, 9);
             assert_eq!(parts, [frame]);

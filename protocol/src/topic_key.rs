@@ -41,8 +41,9 @@ impl<'a> TopicKey<'a> {
         match self {
             Self::Id(id) if by_id => w.uuid(*id),
             Self::Name(name) if !by_id => {
-                let bytes = i16::try_from(name.len())
-                    .expect("topic names come from a request or from the broker, so their length fits in an i16");
+                let bytes = i16::try_from(name.len()).expect(
+                    "topic names come from a request or from the broker, so their length fits in an i16",
+                );
                 if flexible {
                     w.unsigned_varint(bytes as u32 + 1)
                 } else {

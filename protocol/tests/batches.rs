@@ -17,14 +17,14 @@ use serde_json::{Map, Value, json};
 
 const CAP_BYTES: usize = 1 << 20;
 
-fn current() -> impl Iterator<Item = Row> {
+fn magic_2_rows() -> impl Iterator<Item = Row> {
     rows::batches().into_iter().filter(|row| row.magic == 2)
 }
 
 #[test]
 fn every_batch_reads_as_kafka_reads_it() {
     let mut seen = 0;
-    for row in current() {
+    for row in magic_2_rows() {
         let mut walk = batches(&row.bytes);
         let read: Vec<Value> = walk.by_ref().map(|batch| describe(&batch.unwrap())).collect();
         assert_eq!(read, row.read, "{}", row.name());
@@ -35,31 +35,31 @@ fn every_batch_reads_as_kafka_reads_it() {
 }
 
 #[test]
-fn every_batch_is_made_again() {
-    for row in current() {
+fn every_batch_is_rebuilt_identically() {
+    for row in magic_2_rows() {
         for batch in batches(&row.bytes) {
             let batch = batch.unwrap();
-            let made = rebuild(&batch, batch.codec().unwrap());
-            let view = BatchView::parse(&made).unwrap();
+            let rebuilt = rebuild(&batch, batch.codec().unwrap());
+            let view = BatchView::parse(&rebuilt).unwrap();
             view.verify_crc().unwrap();
             if row.codec == "none" {
-                assert_eq!(hex(&made), hex(batch.bytes()), "{}", row.name());
+                assert_eq!(hex(&rebuilt), hex(batch.bytes()), "{}", row.name());
             } else {
                 // Compressed bytes differ between libraries, so compare the decoded content.
-                assert_eq!(meaning(&view), meaning(&batch), "{}", row.name());
+                assert_eq!(content(&view), content(&batch), "{}", row.name());
             }
         }
     }
 }
 
 #[test]
-fn every_codec_says_the_same() {
-    for row in current().filter(|row| row.codec == "none" && !row.kind.starts_with("control")) {
+fn every_codec_preserves_the_records() {
+    for row in magic_2_rows().filter(|row| row.codec == "none" && !row.kind.starts_with("control")) {
         for batch in batches(&row.bytes) {
             let batch = batch.unwrap();
             for codec in Codec::ALL {
-                let made = rebuild(&batch, codec);
-                let view = BatchView::parse(&made).unwrap();
+                let rebuilt = rebuild(&batch, codec);
+                let view = BatchView::parse(&rebuilt).unwrap();
                 let codec = if batch.count() == 0 { Codec::None } else { codec };
                 assert_eq!(view.codec(), Some(codec));
                 assert_eq!(records_of(&view), records_of(&batch), "{} as {codec:?}", row.name());
@@ -69,7 +69,7 @@ fn every_codec_says_the_same() {
 }
 
 #[test]
-fn old_formats_are_recognised_and_refused() {
+fn legacy_formats_are_recognized_and_rejected() {
     let old: Vec<Row> = rows::batches().into_iter().filter(|row| row.magic < 2).collect();
     assert!(old.len() >= 28);
     for row in old {
@@ -79,8 +79,8 @@ fn old_formats_are_recognised_and_refused() {
 }
 
 #[test]
-fn records_that_are_not_as_announced_are_refused() {
-    let row = current().find(|row| row.kind == "headers" && row.codec == "none").unwrap();
+fn records_that_contradict_their_lengths_are_rejected() {
+    let row = magic_2_rows().find(|row| row.kind == "headers" && row.codec == "none").unwrap();
     let walk = |change: &dyn Fn(&mut [u8])| {
         let mut bytes = row.bytes.clone();
         change(&mut bytes);
@@ -142,27 +142,27 @@ fn describe_record(batch: &BatchView<'_>, at: usize, record: &Record<'_>) -> Val
         NO_SEQUENCE => NO_SEQUENCE,
         base => sequence_after(base, at as i32),
     };
-    let mut told = Map::new();
-    told.insert("offset".into(), batch.offset_of(record).into());
-    told.insert("timestamp".into(), batch.timestamp_of(record).into());
-    told.insert("sequence".into(), sequence.into());
-    told.insert("key".into(), record.key.map(hex).into());
-    told.insert("value".into(), record.value.map(hex).into());
+    let mut description = Map::new();
+    description.insert("offset".into(), batch.offset_of(record).into());
+    description.insert("timestamp".into(), batch.timestamp_of(record).into());
+    description.insert("sequence".into(), sequence.into());
+    description.insert("key".into(), record.key.map(hex).into());
+    description.insert("value".into(), record.value.map(hex).into());
     let headers: Vec<Value> =
         record.headers().map(|header| json!([header.key_text(), header.value.map(hex)])).collect();
     if !headers.is_empty() {
-        told.insert("headers".into(), headers.into());
+        description.insert("headers".into(), headers.into());
     }
-    Value::Object(told)
+    Value::Object(description)
 }
 
 /// Describes a batch without its size and checksum, which depend on the compressor.
-fn meaning(batch: &BatchView<'_>) -> Value {
-    let mut told = describe(batch);
-    let fields = told.as_object_mut().unwrap();
+fn content(batch: &BatchView<'_>) -> Value {
+    let mut description = describe(batch);
+    let fields = description.as_object_mut().unwrap();
     fields.remove("size");
     fields.remove("crc");
-    told
+    description
 }
 
 fn records_of(batch: &BatchView<'_>) -> Value {
@@ -181,7 +181,7 @@ fn rebuild(batch: &BatchView<'_>, codec: Codec) -> Vec<u8> {
 }
 
 #[test]
-fn a_builder_counts_up_and_takes_headers_twice() {
+fn builder_assigns_offsets_and_keeps_duplicate_headers() {
     let mut builder = BatchBuilder::new(BatchHeader { base_offset: 7, ..BatchHeader::default() });
     let headers = [Header { key: b"h", value: Some(b"1") }, Header { key: b"h", value: None }];
     assert_eq!(builder.append(50, None, Some(b"v"), &headers), Ok(0));
@@ -198,13 +198,13 @@ fn a_builder_counts_up_and_takes_headers_twice() {
 }
 
 #[test]
-fn control_batches_are_made_again_from_what_they_say() {
+fn control_batches_round_trip() {
     let mut kinds = Vec::new();
-    for row in current().filter(|row| row.kind.starts_with("control")) {
+    for row in magic_2_rows().filter(|row| row.kind.starts_with("control")) {
         let batch = BatchView::parse(&row.bytes).unwrap();
         let control = control::only_record(&batch).unwrap().unwrap();
         let header = BatchHeader::of(&batch).unwrap();
-        let made = match control {
+        let rebuilt = match control {
             ControlRecord::Commit { coordinator_epoch } => {
                 assert_eq!(coordinator_epoch, 9);
                 control::end_transaction(header, batch.max_timestamp(), true, 9)
@@ -217,7 +217,7 @@ fn control_batches_are_made_again_from_what_they_say() {
                 control::control_batch(header, batch.max_timestamp(), std::slice::from_ref(&control)).unwrap()
             }
         };
-        assert_eq!(hex(&made), hex(&row.bytes), "{}", row.name());
+        assert_eq!(hex(&rebuilt), hex(&row.bytes), "{}", row.name());
         kinds.push(control.kind());
     }
     kinds.sort_unstable();
@@ -225,7 +225,7 @@ fn control_batches_are_made_again_from_what_they_say() {
 }
 
 #[test]
-fn control_records_of_later_versions_are_read_as_far_as_they_are_known() {
+fn newer_control_records_decode_their_known_fields() {
     let read = |key: &[u8], value: Option<&[u8]>| {
         let header = BatchHeader { control: true, ..BatchHeader::default() };
         let mut builder = BatchBuilder::new(header);

@@ -9,7 +9,7 @@ mod vectors;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meaning::Shown;
+use meaning::DebugValue;
 use protocol::primitives::Reader;
 use vectors::Vector;
 
@@ -78,10 +78,10 @@ fn check_one(vector: &Vector, siblings: &[&Vector]) -> Result<(), String> {
         return Err("the defaults differ from Kafka's".to_owned());
     }
     if let Some(json) = &vector.json {
-        Shown::parse(&format!("{value:?}")).compare(json, "")?;
+        DebugValue::parse(&format!("{value:?}")).compare(json, "")?;
     }
-    let followed = [vector.bytes.as_slice(), b"and more"].concat();
-    if !value.is_read_from(&followed, vector.version) {
+    let with_trailing = [vector.bytes.as_slice(), b"and more"].concat();
+    if !value.is_read_from(&with_trailing, vector.version) {
         return Err("trailing bytes change the decoded value".to_owned());
     }
     for len in 0..vector.bytes.len() {

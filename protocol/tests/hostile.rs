@@ -11,7 +11,7 @@ mod vectors;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use mutations::{Dice, mutate};
+use mutations::{Rng, mutate};
 use protocol::messages::{
     CreateTopicsRequest, DescribeConfigsRequest, FetchRequest, FindCoordinatorRequest, Message,
     MetadataRequest, OffsetFetchResponse, ProduceRequest,
@@ -73,38 +73,41 @@ fn decode_within_bounds<M: Message>(input: &[u8], version: i16) -> Result<M, Dec
 }
 
 #[test]
-fn no_mutation_of_a_message_panics_or_takes_more_memory_than_it_pays_for() {
+fn mutated_messages_neither_panic_nor_exceed_the_budget() {
     let vectors = vectors::all().unwrap_or_else(vectors::checked_in);
-    let mut dice = Dice::new(SEED);
+    let mut rng = Rng::new(SEED);
     let (mut accepted, mut worst) = (0, 0);
     for at in 0..MUTATIONS {
         let vector = &vectors[at % vectors.len()];
         let codec = codec::find(&vector.message);
         let mut bytes = vector.bytes.clone();
-        mutate(&mut bytes, &mut dice);
+        mutate(&mut bytes, &mut rng);
         // Sometimes decode as another version, since a peer may send the wrong one.
         let versions = (codec.last - codec.first + 1) as usize;
-        let other = codec.first + dice.below(versions) as i16;
-        let version = if dice.below(8) == 0 { other } else { vector.version };
+        let other = codec.first + rng.below(versions) as i16;
+        let version = if rng.below(8) == 0 { other } else { vector.version };
         let (result, peak) = peak_of(|| (codec.accepts)(&mut Reader::new(&bytes), version));
         accepted += usize::from(result.is_ok());
         worst = worst.max(peak);
         assert!(peak <= bound(&bytes), "{} {version}: {peak} bytes for {bytes:02x?}", codec.name);
     }
-    assert!(accepted > MUTATIONS / 10, "only {accepted} mutations were accepted: they no longer exercise the decoders deeply");
+    assert!(
+        accepted > MUTATIONS / 10,
+        "only {accepted} mutations were accepted: they no longer exercise the decoders deeply"
+    );
     assert!(worst > 1000, "allocation accounting is not working");
 }
 
 #[test]
-fn no_noise_panics_any_decoder_of_any_version() {
-    let mut dice = Dice::new(SEED);
+fn random_bytes_do_not_panic_any_decoder() {
+    let mut rng = Rng::new(SEED);
     for codec in codec::MESSAGES {
         for version in codec.first..=codec.last {
             for _ in 0..20 {
-                let len = dice.below(200);
+                let len = rng.below(200);
                 // Small byte values encode small lengths, which let decoding get further.
-                let limit = [3, 40, 256][dice.below(3)];
-                let bytes: Vec<u8> = (0..len).map(|_| dice.below(limit) as u8).collect();
+                let limit = [3, 40, 256][rng.below(3)];
+                let bytes: Vec<u8> = (0..len).map(|_| rng.below(limit) as u8).collect();
                 let (_, peak) = peak_of(|| (codec.accepts)(&mut Reader::new(&bytes), version));
                 assert!(peak <= bound(&bytes), "{} {version}: {peak} bytes for {bytes:02x?}", codec.name);
             }
@@ -114,7 +117,7 @@ fn no_noise_panics_any_decoder_of_any_version() {
 
 #[test]
 fn no_mutation_of_a_request_frame_panics() {
-    let mut dice = Dice::new(SEED);
+    let mut rng = Rng::new(SEED);
     let requests: Vec<_> =
         vectors::checked_in().into_iter().filter(|vector| vector.message.ends_with("Request")).collect();
     for at in 0..MUTATIONS / 10 {
@@ -127,28 +130,28 @@ fn no_mutation_of_a_request_frame_panics() {
             frame.push(0);
         }
         frame.extend(&vector.bytes);
-        mutate(&mut frame, &mut dice);
+        mutate(&mut frame, &mut rng);
         codec::decode_request(&frame);
     }
 }
 
 #[test]
-fn lengths_beyond_the_message_cost_nothing() {
-    let refused = |result: Result<(), DecodeError>, peak: usize| {
+fn oversized_lengths_allocate_nothing() {
+    let assert_rejected = |result: Result<(), DecodeError>, peak: usize| {
         assert_eq!(result, Err(DecodeError::Short));
         assert_eq!(peak, 0);
     };
-    for lie in [0x7fff_ffff_u32, 0x7fff_fffe, 0x00ff_ffff, 1000] {
+    for bogus_len in [0x7fff_ffff_u32, 0x7fff_fffe, 0x00ff_ffff, 1000] {
         // The topic count, first in the classic and then in the compact encoding.
-        let classic = lie.to_be_bytes();
+        let classic = bogus_len.to_be_bytes();
         let (result, peak) = peak_of(|| MetadataRequest::from_bytes(&classic, 1).map(drop));
-        refused(result, peak);
+        assert_rejected(result, peak);
         let mut w = Writer::new();
-        w.unsigned_varint(lie);
+        w.unsigned_varint(bogus_len);
         w.raw(&[0; 30]);
         let compact = w.into_vec();
         let (result, peak) = peak_of(|| MetadataRequest::from_bytes(&compact, 12).map(drop));
-        refused(result, peak);
+        assert_rejected(result, peak);
     }
     // A declared topic name of 32,767 bytes, and declared records of 2 GiB.
     let name = [0, 0, 0, 1, 0x7f, 0xff, b'x'];
@@ -161,11 +164,11 @@ fn lengths_beyond_the_message_cost_nothing() {
 }
 
 #[test]
-fn tagged_fields_without_end_are_refused_or_end_with_the_message() {
+fn tagged_fields_are_bounded_by_the_message() {
     let request = MetadataRequest::default().to_bytes(12).unwrap();
     let with_tags = |tags: &[u8]| [&request[..request.len() - 1], tags].concat();
-    let refused = with_tags(&[0xff, 0xff, 0xff, 0xff, 0x07]);
-    assert_eq!(decode_within_bounds::<MetadataRequest>(&refused, 12), Err(DecodeError::Short));
+    let huge_count = with_tags(&[0xff, 0xff, 0xff, 0xff, 0x07]);
+    assert_eq!(decode_within_bounds::<MetadataRequest>(&huge_count, 12), Err(DecodeError::Short));
     let long = with_tags(&[1, 9, 0xff, 0xff, 0xff, 0xff, 0x0f, 1]);
     assert_eq!(decode_within_bounds::<MetadataRequest>(&long, 12), Err(DecodeError::Short));
     let negative = with_tags(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
@@ -187,7 +190,7 @@ fn tagged_fields_without_end_are_refused_or_end_with_the_message() {
 }
 
 #[test]
-fn a_message_of_tiny_elements_is_too_heavy() {
+fn many_tiny_elements_exceed_the_budget() {
     // An empty string is 1 byte on the wire and 24 in memory.
     let keys = 1_000_000;
     let mut w = Writer::new();
@@ -215,7 +218,7 @@ fn a_message_of_tiny_elements_is_too_heavy() {
 }
 
 #[test]
-fn large_honest_messages_are_affordable() {
+fn large_valid_messages_fit_the_budget() {
     let mut request = CreateTopicsRequest::default();
     request.topics.resize_with(10_000, || protocol::messages::create_topics_request::CreatableTopic {
         name: "orders".to_owned(),
@@ -226,13 +229,15 @@ fn large_honest_messages_are_affordable() {
     let bytes = request.to_bytes(7).unwrap();
     assert_eq!(decode_within_bounds::<CreateTopicsRequest>(&bytes, 7), Ok(request));
 
-    let mut answer = OffsetFetchResponse::default();
-    answer.topics.resize_with(100, || protocol::messages::offset_fetch_response::OffsetFetchResponseTopic {
-        name: "t".to_owned(),
-        partitions: vec![Default::default(); 1000],
+    let mut response = OffsetFetchResponse::default();
+    response.topics.resize_with(100, || {
+        protocol::messages::offset_fetch_response::OffsetFetchResponseTopic {
+            name: "t".to_owned(),
+            partitions: vec![Default::default(); 1000],
+        }
     });
     for version in 1..=7 {
-        let bytes = answer.to_bytes(version).unwrap();
+        let bytes = response.to_bytes(version).unwrap();
         assert!(decode_within_bounds::<OffsetFetchResponse>(&bytes, version).is_ok());
     }
 }

@@ -18,19 +18,21 @@ use std::ops::RangeInclusive;
 
 use account::cost_of;
 use bytes::Bytes;
-use mutations::{Dice, mutate};
+use mutations::{Rng, mutate};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
-use protocol::fetch::{self, FetchAnswer, FetchRequestView, FetchResponseView, FetchResponseWriter};
+use protocol::fetch::{
+    self, FetchPartitionResponse, FetchRequestView, FetchResponseView, FetchResponseWriter,
+};
 use protocol::frame::response_frame;
 use protocol::messages::{FetchRequest, FetchResponse, Message, ProduceRequest, ProduceResponse};
 use protocol::primitives::{DecodeError, Writer};
-use protocol::produce::{self, ProduceAnswer, ProduceRequestView, ProduceResponseWriter};
+use protocol::produce::{self, ProducePartitionResponse, ProduceRequestView, ProduceResponseWriter};
 
 const SEED: u64 = 20_261_121;
 
 #[test]
-fn bytes_of_kafka_read_as_the_generated_messages_do() {
+fn kafka_vectors_decode_like_the_generated_messages() {
     let mut seen = 0;
     for vector in vectors::all().unwrap_or_else(vectors::checked_in) {
         match vector.message.as_str() {
@@ -45,7 +47,7 @@ fn bytes_of_kafka_read_as_the_generated_messages_do() {
 }
 
 #[test]
-fn responses_of_kafka_are_written_as_kafka_writes_them() {
+fn responses_encode_like_kafka_vectors() {
     let mut seen = 0;
     for vector in vectors::all().unwrap_or_else(vectors::checked_in) {
         // We never write unknown tags, and no broker writes null records.
@@ -81,30 +83,30 @@ fn responses_of_kafka_are_written_as_kafka_writes_them() {
 }
 
 #[test]
-fn any_bytes_read_as_the_generated_messages_do() {
-    let mut dice = Dice::new(SEED);
+fn random_messages_decode_like_the_generated_messages() {
+    let mut rng = Rng::new(SEED);
     for round in 0..3_000 {
         let version = version_of(produce::VERSIONS, round);
-        check_produce_request(&make::produce_request(&mut dice, version).to_bytes(version).unwrap(), version);
+        check_produce_request(&make::produce_request(&mut rng, version).to_bytes(version).unwrap(), version);
         let version = version_of(fetch::VERSIONS, round);
-        check_fetch_request(&make::fetch_request(&mut dice, version).to_bytes(version).unwrap(), version);
-        check_fetch_response(&make::fetch_response(&mut dice, version).to_bytes(version).unwrap(), version);
+        check_fetch_request(&make::fetch_request(&mut rng, version).to_bytes(version).unwrap(), version);
+        check_fetch_response(&make::fetch_response(&mut rng, version).to_bytes(version).unwrap(), version);
     }
 }
 
 #[test]
-fn any_response_is_written_as_the_generated_messages_do() {
-    let mut dice = Dice::new(SEED);
+fn random_responses_encode_like_the_generated_messages() {
+    let mut rng = Rng::new(SEED);
     let mut writer = FetchResponseWriter::new();
     for round in 0..3_000 {
         let version = version_of(produce::VERSIONS, round);
-        let response = make::produce_response(&mut dice, version);
+        let response = make::produce_response(&mut rng, version);
         let mut w = Writer::new();
         oracle::write_produce_response(&mut w, &response, version).unwrap();
         assert_eq!(w.into_bytes(), response.to_bytes(version).unwrap(), "version {version}");
 
         let version = version_of(fetch::VERSIONS, round);
-        let response = make::fetch_response(&mut dice, version);
+        let response = make::fetch_response(&mut rng, version);
         let piece_bytes = [1_000_000, 50][round % 2];
         let slices = oracle::gather_fetch_response(&mut writer, &response, version, piece_bytes).unwrap();
         let frame = response_frame(ApiKey::Fetch, version, 77, &response).unwrap();
@@ -113,7 +115,7 @@ fn any_response_is_written_as_the_generated_messages_do() {
 }
 
 #[test]
-fn versions_that_do_not_exist_are_refused() {
+fn unknown_versions_are_rejected() {
     for version in [2, 14] {
         assert_eq!(ProduceRequestView::parse(&[0; 64], version).err(), Some(DecodeError::Version));
         assert!(ProduceResponseWriter::begin(&mut Writer::new(), version, 0).is_err());
@@ -125,26 +127,26 @@ fn versions_that_do_not_exist_are_refused() {
 }
 
 #[test]
-fn damaged_bytes_are_judged_as_the_generated_messages_judge_them() {
-    let mut dice = Dice::new(SEED);
-    let (mut accepted, mut refused) = (0, 0);
+fn corrupt_bytes_are_handled_like_the_generated_messages() {
+    let mut rng = Rng::new(SEED);
+    let (mut accepted, mut rejected) = (0, 0);
     for round in 0..50_000 {
         let version = version_of(produce::VERSIONS, round);
-        let mut body = make::produce_request(&mut dice, version).to_bytes(version).unwrap().to_vec();
-        mutate(&mut body, &mut dice);
-        let produce_is_good = check_damaged_produce_request(&body, version);
+        let mut body = make::produce_request(&mut rng, version).to_bytes(version).unwrap().to_vec();
+        mutate(&mut body, &mut rng);
+        let produce_is_good = check_corrupt_produce_request(&body, version);
         let version = version_of(fetch::VERSIONS, round);
-        let mut body = make::fetch_request(&mut dice, version).to_bytes(version).unwrap().to_vec();
-        mutate(&mut body, &mut dice);
-        let fetch_is_good = check_damaged_fetch_request(&body, version);
-        let mut body = make::fetch_response(&mut dice, version).to_bytes(version).unwrap().to_vec();
-        mutate(&mut body, &mut dice);
-        for is_good in [produce_is_good, fetch_is_good, check_damaged_fetch_response(&body, version)] {
+        let mut body = make::fetch_request(&mut rng, version).to_bytes(version).unwrap().to_vec();
+        mutate(&mut body, &mut rng);
+        let fetch_is_good = check_corrupt_fetch_request(&body, version);
+        let mut body = make::fetch_response(&mut rng, version).to_bytes(version).unwrap().to_vec();
+        mutate(&mut body, &mut rng);
+        for is_good in [produce_is_good, fetch_is_good, check_corrupt_fetch_response(&body, version)] {
             accepted += usize::from(is_good);
-            refused += usize::from(!is_good);
+            rejected += usize::from(!is_good);
         }
     }
-    assert!(accepted > 10_000 && refused > 10_000, "{accepted} accepted, {refused} rejected");
+    assert!(accepted > 10_000 && rejected > 10_000, "{accepted} accepted, {rejected} rejected");
 }
 
 /// Cycles through the versions.
@@ -170,7 +172,7 @@ fn check_fetch_response(body: &[u8], version: i16) {
     assert_eq!(oracle::fetch_response(&view, body), generated, "version {version}");
 }
 
-fn check_damaged_produce_request(body: &[u8], version: i16) -> bool {
+fn check_corrupt_produce_request(body: &[u8], version: i16) -> bool {
     let (view, cost) = cost_of(|| ProduceRequestView::parse(body, version));
     assert_eq!(cost.allocations, 0);
     match (view, ProduceRequest::from_bytes(body, version)) {
@@ -184,7 +186,7 @@ fn check_damaged_produce_request(body: &[u8], version: i16) -> bool {
     true
 }
 
-fn check_damaged_fetch_request(body: &[u8], version: i16) -> bool {
+fn check_corrupt_fetch_request(body: &[u8], version: i16) -> bool {
     let (view, cost) = cost_of(|| FetchRequestView::parse(body, version));
     assert_eq!(cost.allocations, 0);
     match (view, FetchRequest::from_bytes(body, version)) {
@@ -198,7 +200,7 @@ fn check_damaged_fetch_request(body: &[u8], version: i16) -> bool {
     true
 }
 
-fn check_damaged_fetch_response(body: &[u8], version: i16) -> bool {
+fn check_corrupt_fetch_response(body: &[u8], version: i16) -> bool {
     let view = FetchResponseView::parse(body, version);
     match (view, FetchResponse::from_bytes(body, version)) {
         (Ok(view), Ok(generated)) => assert_eq!(oracle::fetch_response(&view, body), generated),
@@ -215,9 +217,9 @@ const TOPICS: usize = 10;
 const PARTITIONS: usize = 100;
 
 #[test]
-fn walking_a_request_allocates_nothing() {
-    let mut dice = Dice::new(SEED);
-    let mut wide = make::produce_request(&mut dice, 9);
+fn iterating_a_request_allocates_nothing() {
+    let mut rng = Rng::new(SEED);
+    let mut wide = make::produce_request(&mut rng, 9);
     wide.topic_data.resize_with(TOPICS, Default::default);
     wide.topic_data
         .iter_mut()
@@ -229,7 +231,7 @@ fn walking_a_request_allocates_nothing() {
     });
     assert_eq!((walked, cost.allocations), (TOPICS * PARTITIONS, 0));
 
-    let mut wide = make::fetch_request(&mut dice, 18);
+    let mut wide = make::fetch_request(&mut rng, 18);
     wide.topics.resize_with(TOPICS, Default::default);
     wide.topics.iter_mut().for_each(|topic| topic.partitions.resize_with(PARTITIONS, Default::default));
     let body = wide.to_bytes(18).unwrap();
@@ -269,7 +271,9 @@ fn fetch_response(writer: &mut FetchResponseWriter, records: &Bytes, slices: &mu
     for _ in 0..TOPICS {
         writer.topic("topic".into(), PARTITIONS).unwrap();
         for index in 0..PARTITIONS as i32 {
-            writer.partition(&FetchAnswer::error(index, ErrorCode::NONE), [records.clone()]).unwrap();
+            writer
+                .partition(&FetchPartitionResponse::error(index, ErrorCode::NONE), [records.clone()])
+                .unwrap();
         }
     }
     writer.finish(&[], slices).unwrap();
@@ -280,7 +284,7 @@ fn produce_response(w: &mut Writer) {
     for _ in 0..TOPICS {
         writer.topic("topic".into(), PARTITIONS).unwrap();
         for index in 0..PARTITIONS as i32 {
-            writer.partition(&ProduceAnswer::error(index, ErrorCode::NONE)).unwrap();
+            writer.partition(&ProducePartitionResponse::error(index, ErrorCode::NONE)).unwrap();
         }
     }
     writer.finish(0, &[]).unwrap();

@@ -11,7 +11,7 @@ mod vectors;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{self as theirs, ApiKey, RequestKind, ResponseKind};
 use kafka_protocol::protocol::{Decodable, Encodable};
-use mutations::{Dice, mutate};
+use mutations::{Rng, mutate};
 use protocol::primitives::Reader;
 
 /// The number of mutations, which produce values that no vector contains.
@@ -19,7 +19,7 @@ const MUTATIONS: usize = 200_000;
 
 /// Decodes and re-encodes with the other crate. Returns `None` if it does not know the version or has
 /// different limits.
-fn there_and_back(
+fn round_trip(
     message: &str,
     key: Option<i16>,
     version: i16,
@@ -28,18 +28,18 @@ fn there_and_back(
     let mut bytes = Bytes::copy_from_slice(bytes);
     let mut out = BytesMut::new();
     let api = key.and_then(|key| ApiKey::try_from(key).ok());
-    let knows = |api: &ApiKey| {
+    let supports = |api: &ApiKey| {
         let stable =
             protocol::api_key::ApiKey::from_i16(*api as i16).is_some_and(|key| key.supports(version));
         stable && (api.valid_versions().min..=api.valid_versions().max).contains(&version)
     };
     let result = match (api, message) {
-        (Some(api), name) if name.ends_with("Request") && knows(&api) => {
+        (Some(api), name) if name.ends_with("Request") && supports(&api) => {
             RequestKind::decode(api, &mut bytes, version)
                 .and_then(|it| it.encode(&mut out, version))
                 .map_err(|e| format!("{e:#}"))
         }
-        (Some(api), name) if name.ends_with("Response") && knows(&api) => {
+        (Some(api), name) if name.ends_with("Response") && supports(&api) => {
             ResponseKind::decode(api, &mut bytes, version)
                 .and_then(|it| it.encode(&mut out, version))
                 .map_err(|e| format!("{e:#}"))
@@ -73,7 +73,7 @@ fn plain<M: Decodable + Encodable>(
 
 #[test]
 fn another_implementation_reads_what_we_write_and_writes_what_we_read() {
-    let mut dice = Dice::new(7);
+    let mut rng = Rng::new(7);
     let (mut compared, mut mutated) = (0, 0);
     let mut wrong = Vec::new();
     let vectors = vectors::all().unwrap_or_else(vectors::checked_in);
@@ -82,11 +82,11 @@ fn another_implementation_reads_what_we_write_and_writes_what_we_read() {
         for round in 0..=MUTATIONS / vectors.len() {
             let mut bytes = vector.bytes.clone();
             if round > 0 {
-                mutate(&mut bytes, &mut dice);
+                mutate(&mut bytes, &mut rng);
             }
             let Ok(value) = (codec.decode)(&mut Reader::new(&bytes), vector.version) else { continue };
             let ours = value.encode(vector.version).expect("a decoded message can be encoded");
-            let Some(theirs) = there_and_back(codec.name, codec.key, vector.version, &ours) else { continue };
+            let Some(theirs) = round_trip(codec.name, codec.key, vector.version, &ours) else { continue };
             compared += 1;
             mutated += usize::from(round > 0);
             if theirs.as_ref() != Ok(&ours) {

@@ -10,7 +10,7 @@ use protocol::error_code::ErrorCode;
 use protocol::records::batch::{BatchHeader, BatchView, stamp};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::{Codec, Decompressor};
-use protocol::records::produced::{RecordFault, Refusal, Rules, accept, only_batch};
+use protocol::records::produced::{BatchRejection, RecordFault, Rules, accept, only_batch};
 use rows::{Append, hex};
 
 /// Shortly after the timestamps of the recorded batches.
@@ -39,13 +39,13 @@ fn rules_of(topic_kind: &str) -> Rules {
     }
 }
 
-fn judge(records: &[u8], rules: &Rules) -> Result<Vec<u8>, Refusal> {
+fn validate(records: &[u8], rules: &Rules) -> Result<Vec<u8>, BatchRejection> {
     let batch = only_batch(records, 8)?;
     accept(batch, rules, NOW_MS, &mut Decompressor::new()).map(|batch| batch.into_owned())
 }
 
 #[test]
-fn batches_fare_as_they_did_with_kafka() {
+fn validation_results_match_kafka() {
     let batches = rows::batches();
     let mut seen = 0;
     for row in rows::appends() {
@@ -68,11 +68,11 @@ fn batches_fare_as_they_did_with_kafka() {
 fn check(row: &Append, sent: &[u8]) {
     let name = format!("{:?} to {}", row.batch, row.topic_kind);
     let rules = rules_of(&row.topic_kind);
-    match judge(sent, &rules) {
-        Err(refusal) => {
-            assert_eq!(refusal.error_code(), ErrorCode(row.error), "{name}: {refusal}");
-            let blamed: Vec<i32> = refusal.records().iter().map(|one| one.index).collect();
-            assert_eq!(blamed, row.record_errors, "{name}");
+    match validate(sent, &rules) {
+        Err(rejection) => {
+            assert_eq!(rejection.error_code(), ErrorCode(row.error), "{name}: {rejection}");
+            let invalid_records: Vec<i32> = rejection.records().iter().map(|one| one.index).collect();
+            assert_eq!(invalid_records, row.record_errors, "{name}");
         }
         Ok(mut accepted) => {
             assert_eq!(row.error, 0, "{name} was rejected by Kafka");
@@ -85,7 +85,7 @@ fn check(row: &Append, sent: &[u8]) {
             if rules.codec.is_some_and(|codec| codec.name() != row.batch[1] && codec != Codec::None) {
                 // We and Kafka compress with different libraries, so compare the decompressed content.
                 assert_eq!(BatchHeader::of(&accepted), BatchHeader::of(&stored), "{name}");
-                assert_eq!(unpacked(&accepted), unpacked(&stored), "{name}");
+                assert_eq!(decompressed(&accepted), decompressed(&stored), "{name}");
             } else {
                 assert_eq!(hex(accepted.bytes()), hex(stored.bytes()), "{name}");
             }
@@ -93,7 +93,7 @@ fn check(row: &Append, sent: &[u8]) {
     }
 }
 
-fn unpacked(batch: &BatchView<'_>) -> String {
+fn decompressed(batch: &BatchView<'_>) -> String {
     let mut decompressor = Decompressor::new();
     hex(decompressor.decompress(batch.codec().unwrap(), batch.records_bytes(), 1 << 20).unwrap())
 }
@@ -113,10 +113,10 @@ fn resealed(mut batch: Vec<u8>, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 #[test]
-fn faults_have_kafkas_codes() {
+fn invalid_batches_get_kafkas_error_codes() {
     let good = sample(BatchHeader::default());
-    assert_eq!(judge(&good, &RULES).as_ref(), Ok(&good));
-    let code = |records: &[u8]| judge(records, &RULES).map_err(|refusal| refusal.error_code().0);
+    assert_eq!(validate(&good, &RULES).as_ref(), Ok(&good));
+    let code = |records: &[u8]| validate(records, &RULES).map_err(|rejection| rejection.error_code().0);
     let resealed = |change: &dyn Fn(&mut Vec<u8>)| code(&resealed(good.clone(), |batch| change(batch)));
     // These codes were observed on a Kafka broker.
     assert_eq!(code(b""), Err(87), "nothing");
@@ -140,10 +140,10 @@ fn faults_have_kafkas_codes() {
 }
 
 #[test]
-fn what_kafka_puts_right_is_put_right() {
+fn max_timestamp_and_offset_deltas_are_corrected() {
     let good = sample(BatchHeader::default());
     let wrong_max = resealed(good.clone(), |batch| batch[35..43].fill(1));
-    assert_eq!(judge(&wrong_max, &RULES).as_ref(), Ok(&good));
+    assert_eq!(validate(&wrong_max, &RULES).as_ref(), Ok(&good));
     // Kafka keeps a wrong offset delta in an uncompressed batch; we always correct it.
     for codec in Codec::ALL {
         let header = BatchHeader { codec, ..BatchHeader::default() };
@@ -151,53 +151,56 @@ fn what_kafka_puts_right_is_put_right() {
         builder.append_at(0, NOW_MS, Some(b"k"), Some(b"v"), [].into_iter()).unwrap();
         builder.append_at(0, NOW_MS - 5, None, Some(b"w"), [].into_iter()).unwrap();
         let wrong_delta = resealed(builder.build().unwrap(), |batch| batch[26] = 1);
-        assert_eq!(judge(&wrong_delta, &RULES).unwrap(), sample(header), "{codec:?}");
+        assert_eq!(validate(&wrong_delta, &RULES).unwrap(), sample(header), "{codec:?}");
     }
 }
 
 #[test]
-fn size_is_judged_before_and_after_compression() {
+fn size_is_checked_before_and_after_recompression() {
     let bytes_max = 1_000;
     let rules = Rules { message_bytes_max: bytes_max, ..RULES };
     let mut builder = BatchBuilder::new(BatchHeader { codec: Codec::Gzip, ..BatchHeader::default() });
     builder.append(NOW_MS, None, Some(&[0; 2_000]), &[]).unwrap();
-    let packed = builder.build().unwrap();
-    assert!(judge(&packed, &rules).is_ok());
-    let unpacking = Rules { codec: Some(Codec::None), ..rules };
-    assert!(matches!(judge(&packed, &unpacking), Err(Refusal::TooLarge { .. })));
-    let bytes = packed.len();
+    let compressed = builder.build().unwrap();
+    assert!(validate(&compressed, &rules).is_ok());
+    let uncompressed_topic = Rules { codec: Some(Codec::None), ..rules };
+    assert!(matches!(validate(&compressed, &uncompressed_topic), Err(BatchRejection::TooLarge { .. })));
+    let bytes = compressed.len();
     let small = Rules { message_bytes_max: bytes - 1, ..RULES };
-    assert_eq!(judge(&packed, &small), Err(Refusal::TooLarge { bytes, bytes_max: bytes - 1 }));
+    assert_eq!(validate(&compressed, &small), Err(BatchRejection::TooLarge { bytes, bytes_max: bytes - 1 }));
     let tight = Rules { unpacked_bytes_max: 1_999, ..RULES };
     assert_eq!(
-        judge(&packed, &tight).map_err(|refusal| refusal.error_code()),
+        validate(&compressed, &tight).map_err(|rejection| rejection.error_code()),
         Err(ErrorCode::MESSAGE_TOO_LARGE)
     );
 }
 
 #[test]
-fn zstd_needs_a_request_that_knows_it() {
-    let packed = sample(BatchHeader { codec: Codec::Zstd, ..BatchHeader::default() });
-    assert_eq!(only_batch(&packed, 6).unwrap_err().error_code(), ErrorCode::UNSUPPORTED_COMPRESSION_TYPE);
-    assert!(only_batch(&packed, 7).is_ok());
+fn zstd_requires_produce_version_7() {
+    let compressed = sample(BatchHeader { codec: Codec::Zstd, ..BatchHeader::default() });
+    assert_eq!(only_batch(&compressed, 6).unwrap_err().error_code(), ErrorCode::UNSUPPORTED_COMPRESSION_TYPE);
+    assert!(only_batch(&compressed, 7).is_ok());
 }
 
 #[test]
 fn timestamps_are_compared_with_the_clock() {
     let batch = sample(BatchHeader::default());
-    let blamed = |rules: Rules, now_ms: i64| {
+    let invalid_records = |rules: Rules, now_ms: i64| {
         let accepted = accept(only_batch(&batch, 8).unwrap(), &rules, now_ms, &mut Decompressor::new());
-        accepted.map(drop).map_err(|refusal| {
-            refusal.records().iter().map(|one| (one.index, one.reason)).collect::<Vec<_>>()
+        accepted.map(drop).map_err(|rejection| {
+            rejection.records().iter().map(|one| (one.index, one.reason)).collect::<Vec<_>>()
         })
     };
     let (first, second) = ((0, RecordFault::Timestamp(NOW_MS)), (1, RecordFault::Timestamp(NOW_MS - 5)));
     let strict = Rules { timestamp_before_max_ms: 10, timestamp_after_max_ms: 20, ..RULES };
-    assert_eq!(blamed(strict, NOW_MS), Ok(()));
-    assert_eq!(blamed(strict, NOW_MS + 6), Err(vec![second]));
-    assert_eq!(blamed(strict, NOW_MS + 11), Err(vec![first, second]));
-    assert_eq!(blamed(strict, NOW_MS - 20), Ok(()));
-    assert_eq!(blamed(strict, NOW_MS - 21), Err(vec![first]));
-    assert_eq!(blamed(Rules { log_append_time: true, ..strict }, 0), Ok(()));
-    assert_eq!(blamed(Rules { compacted: true, ..RULES }, NOW_MS), Err(vec![(1, RecordFault::NoKey)]));
+    assert_eq!(invalid_records(strict, NOW_MS), Ok(()));
+    assert_eq!(invalid_records(strict, NOW_MS + 6), Err(vec![second]));
+    assert_eq!(invalid_records(strict, NOW_MS + 11), Err(vec![first, second]));
+    assert_eq!(invalid_records(strict, NOW_MS - 20), Ok(()));
+    assert_eq!(invalid_records(strict, NOW_MS - 21), Err(vec![first]));
+    assert_eq!(invalid_records(Rules { log_append_time: true, ..strict }, 0), Ok(()));
+    assert_eq!(
+        invalid_records(Rules { compacted: true, ..RULES }, NOW_MS),
+        Err(vec![(1, RecordFault::NoKey)])
+    );
 }

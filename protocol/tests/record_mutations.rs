@@ -10,7 +10,7 @@ mod mutations;
 mod rows;
 
 use account::cost_of;
-use mutations::{Dice, mutate};
+use mutations::{Rng, mutate};
 use protocol::records::batch::{self, BatchHeader, BatchView, batches, stamp};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::{Codec, DecompressError, Decompressor, compress, decompress};
@@ -32,29 +32,37 @@ fn bound(input: &[u8]) -> usize {
 #[derive(Default)]
 struct Reached {
     parsed: usize,
-    walked: usize,
+    iterated: usize,
     accepted: usize,
 }
 
 #[test]
-fn no_mutation_of_a_batch_panics_or_takes_more_memory_than_it_may() {
+fn mutated_batches_neither_panic_nor_exceed_the_memory_limit() {
     let rows: Vec<rows::Row> =
         rows::batches().into_iter().filter(|row| row.bytes.len() < 10_000 && row.magic == 2).collect();
-    let mut dice = Dice::new(SEED);
+    let mut rng = Rng::new(SEED);
     let mut reached = Reached::default();
     for at in 0..MUTATIONS {
         let mut bytes = rows[at % rows.len()].bytes.clone();
-        mutate(&mut bytes, &mut dice);
+        mutate(&mut bytes, &mut rng);
         // Usually fix the checksum, as an attacker would; otherwise the checksum alone rejects a corrupt
         // batch.
-        if dice.below(4) > 0 {
-            reseal(&mut bytes, dice.below(2) == 0);
+        if rng.below(4) > 0 {
+            reseal(&mut bytes, rng.below(2) == 0);
         }
-        let ((), cost) = cost_of(|| look_at(&bytes, &mut reached));
+        let ((), cost) = cost_of(|| exercise(&bytes, &mut reached));
         assert!(cost.peak <= bound(&bytes), "{} bytes for {bytes:02x?}", cost.peak);
     }
-    assert!(reached.parsed > MUTATIONS / 3, "{} parsed: mutations no longer exercise the parser deeply", reached.parsed);
-    assert!(reached.walked > MUTATIONS / 10, "{} iterated: mutations no longer exercise the record decoder deeply", reached.walked);
+    assert!(
+        reached.parsed > MUTATIONS / 3,
+        "{} parsed: mutations no longer exercise the parser deeply",
+        reached.parsed
+    );
+    assert!(
+        reached.iterated > MUTATIONS / 10,
+        "{} iterated: mutations no longer exercise the record decoder deeply",
+        reached.iterated
+    );
     assert!(
         reached.accepted > MUTATIONS / 50,
         "{} accepted: mutations no longer exercise validation deeply",
@@ -77,7 +85,7 @@ fn reseal(bytes: &mut [u8], with_offset: bool) {
 }
 
 /// Runs every operation that a broker performs on a batch.
-fn look_at(bytes: &[u8], reached: &mut Reached) {
+fn exercise(bytes: &[u8], reached: &mut Reached) {
     let mut decompressor = Decompressor::new();
     for view in batches(bytes) {
         let Ok(view) = view else { break };
@@ -90,10 +98,10 @@ fn look_at(bytes: &[u8], reached: &mut Reached) {
             format!("{view:?}"),
         );
         let Ok(records) = view.records(&mut decompressor, CAP_BYTES) else { continue };
-        let mut whole = true;
+        let mut is_valid = true;
         for record in records {
             let Ok(record) = record else {
-                whole = false;
+                is_valid = false;
                 break;
             };
             let _ = (view.offset_of(&record), view.timestamp_of(&record), record.headers().count());
@@ -101,7 +109,7 @@ fn look_at(bytes: &[u8], reached: &mut Reached) {
                 let _ = ControlRecord::decode(&record);
             }
         }
-        reached.walked += usize::from(whole);
+        reached.iterated += usize::from(is_valid);
     }
     let rules = Rules {
         log_append_time: false,
@@ -125,25 +133,25 @@ fn look_at(bytes: &[u8], reached: &mut Reached) {
 }
 
 #[test]
-fn no_mutation_of_compressed_bytes_panics_or_takes_more_memory_than_it_may() {
-    let mut dice = Dice::new(SEED);
+fn mutated_compressed_data_neither_panics_nor_exceeds_the_memory_limit() {
+    let mut rng = Rng::new(SEED);
     let words: Vec<u8> = (0..3_000u32).flat_map(|i| format!("word {} ", i % 97).into_bytes()).collect();
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-        let mut packed = Vec::new();
-        compress(codec, None, &words, &mut packed);
+        let mut compressed = Vec::new();
+        compress(codec, None, &words, &mut compressed);
         let mut decompressor = Decompressor::new();
         for _ in 0..4_000 {
-            let mut bytes = packed.clone();
-            mutate(&mut bytes, &mut dice);
+            let mut bytes = compressed.clone();
+            mutate(&mut bytes, &mut rng);
             let (out, cost) = cost_of(|| decompressor.decompress(codec, &bytes, CAP_BYTES).map(<[u8]>::len));
             assert!(out.is_err() || out.is_ok_and(|len| len <= CAP_BYTES));
             assert!(cost.peak <= bound(&bytes), "{codec:?}: {} bytes", cost.peak);
         }
         for _ in 0..4_000 {
-            let noise: Vec<u8> = (0..dice.below(200)).map(|_| dice.next() as u8).collect();
+            let noise: Vec<u8> = (0..rng.below(200)).map(|_| rng.next() as u8).collect();
             // Start with the codec's magic and header, or use only random bytes.
-            let kept = if dice.below(3) == 0 { 0 } else { dice.below(20) };
-            let bytes = [&packed[..kept], &noise].concat();
+            let kept = if rng.below(3) == 0 { 0 } else { rng.below(20) };
+            let bytes = [&compressed[..kept], &noise].concat();
             let (out, cost) = cost_of(|| decompressor.decompress(codec, &bytes, CAP_BYTES).map(<[u8]>::len));
             assert!(out.is_err() || out.is_ok_and(|len| len <= CAP_BYTES));
             assert!(cost.peak <= bound(&bytes), "{codec:?}: {} bytes", cost.peak);
@@ -152,7 +160,7 @@ fn no_mutation_of_compressed_bytes_panics_or_takes_more_memory_than_it_may() {
 }
 
 #[test]
-fn bombs_do_not_go_off() {
+fn decompression_bombs_stop_at_the_limit() {
     const BOMB_BYTES: usize = 64 << 20;
     let cap_bytes = 1 << 20;
     let zeros = vec![0; BOMB_BYTES];
@@ -167,7 +175,7 @@ fn bombs_do_not_go_off() {
 }
 
 #[test]
-fn bombs_in_a_batch_do_not_go_off_when_it_is_produced() {
+fn produced_decompression_bombs_are_rejected() {
     let rules = Rules {
         log_append_time: false,
         compacted: false,
@@ -185,15 +193,15 @@ fn bombs_in_a_batch_do_not_go_off_when_it_is_produced() {
         builder.append(0, None, Some(&zeros), &[]).unwrap();
         let bomb = builder.build().unwrap();
         let mut decompressor = Decompressor::new();
-        let (verdict, cost) =
+        let (result, cost) =
             cost_of(|| accept(BatchView::parse(&bomb).unwrap(), &rules, 0, &mut decompressor).map(|_| ()));
-        assert!(verdict.is_err(), "{codec:?}");
+        assert!(result.is_err(), "{codec:?}");
         assert!(cost.peak <= 4 * rules.unpacked_bytes_max, "{codec:?}: {} bytes", cost.peak);
     }
 }
 
 #[test]
-fn announced_sizes_are_not_believed() {
+fn declared_sizes_are_not_trusted() {
     let cap_bytes = 100 << 20;
     // A zstd frame with one empty block that declares 2^56 bytes, and one that declares exactly the limit.
     for size in [1u64 << 56, 100 << 20] {

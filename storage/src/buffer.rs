@@ -63,15 +63,15 @@ impl Buffer {
         self.capacity
     }
 
-    pub fn room(&self) -> usize {
+    pub fn spare_capacity(&self) -> usize {
         self.capacity - self.len
     }
 
     /// Appends `bytes`. The caller has checked that they fit.
     pub fn extend(&mut self, bytes: &[u8]) {
-        assert!(bytes.len() <= self.room(), "buffer overrun");
+        assert!(bytes.len() <= self.spare_capacity(), "buffer overrun");
         let end = self.len + bytes.len();
-        self.whole()[end - bytes.len()..end].copy_from_slice(bytes);
+        self.as_mut_capacity()[end - bytes.len()..end].copy_from_slice(bytes);
         self.len = end;
     }
 
@@ -85,12 +85,12 @@ impl Buffer {
     pub fn pad_to_block(&mut self) {
         let end = self.len.next_multiple_of(BLOCK_BYTES);
         let from = self.len;
-        self.whole()[from..end].fill(0);
+        self.as_mut_capacity()[from..end].fill(0);
         self.len = end;
     }
 
     /// The entire allocation, filled or not, as the target of a device read.
-    pub fn whole(&mut self) -> &mut [u8] {
+    pub fn as_mut_capacity(&mut self) -> &mut [u8] {
         // SAFETY: the memory is initialised, owned, and borrowed mutably through self.
         unsafe { std::slice::from_raw_parts_mut(self.start.as_ptr(), self.capacity) }
     }
@@ -111,7 +111,7 @@ impl AsRef<[u8]> for Buffer {
 impl AsMut<[u8]> for Buffer {
     fn as_mut(&mut self) -> &mut [u8] {
         let len = self.len;
-        &mut self.whole()[..len]
+        &mut self.as_mut_capacity()[..len]
     }
 }
 
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frozen_bytes_are_what_was_filled_in_and_aligned() {
+    fn frozen_bytes_keep_content_and_alignment() {
         let mut buffer = Buffer::heap(5000);
         assert_eq!(buffer.capacity(), 2 * BLOCK_BYTES);
         buffer.extend(b"abc");

@@ -37,27 +37,27 @@ impl TailCache {
 
     /// Reserves capacity for a read-ahead window. Returns false if the budget is used up, because a window
     /// evicted before its reader arrives is a wasted read.
-    pub(crate) fn begin_ahead(&self, bytes: usize) -> bool {
-        let under_way = self.ahead_bytes.get() + bytes;
-        let has_room = self.ahead.held_bytes.get() + under_way <= self.ahead.limit_bytes;
-        if has_room {
-            self.ahead_bytes.set(under_way);
+    pub(crate) fn try_reserve_ahead(&self, bytes: usize) -> bool {
+        let in_flight = self.ahead_bytes.get() + bytes;
+        let has_capacity = self.ahead.held_bytes.get() + in_flight <= self.ahead.limit_bytes;
+        if has_capacity {
+            self.ahead_bytes.set(in_flight);
         }
-        has_room
+        has_capacity
     }
 
-    pub(crate) fn end_ahead(&self, bytes: usize) {
+    pub(crate) fn release_ahead(&self, bytes: usize) {
         self.ahead_bytes.set(self.ahead_bytes.get() - bytes);
     }
 
-    pub(crate) fn keep_ahead(&self, shelf: &Rc<Shelf>, chunk: Chunk) {
-        self.ahead.put(shelf, chunk);
+    pub(crate) fn insert_ahead(&self, list: &Rc<ChunkList>, chunk: Chunk) {
+        self.ahead.put(list, chunk);
     }
 
     /// Removes and returns the read-ahead chunk that holds `offset`.
-    pub(crate) fn take_ahead(&self, shelf: &Shelf, offset: i64) -> Option<Chunk> {
-        let at = shelf.chunks.borrow().iter().position(|(_, chunk)| chunk.holds(offset))?;
-        self.ahead.remove(shelf, at)
+    pub(crate) fn take_ahead(&self, list: &ChunkList, offset: i64) -> Option<Chunk> {
+        let at = list.chunks.borrow().iter().position(|(_, chunk)| chunk.holds(offset))?;
+        self.ahead.remove(list, at)
     }
 
     /// Evicts read-ahead chunks that have stayed unused since the previous call. Call this periodically.
@@ -71,29 +71,29 @@ impl TailCache {
     }
 
     /// Evicts everything. Used when memory runs low.
-    pub fn keep_nothing(&self) {
+    pub fn clear(&self) {
         self.tails.evict_all();
         self.windows.evict_all();
         self.ahead.evict_all();
     }
 
-    pub(crate) fn keep_tail(&self, shelf: &Rc<Shelf>, chunk: Chunk) {
-        self.tails.put(shelf, chunk);
+    pub(crate) fn insert_tail(&self, list: &Rc<ChunkList>, chunk: Chunk) {
+        self.tails.put(list, chunk);
     }
 
-    pub(crate) fn keep_window(&self, shelf: &Rc<Shelf>, chunk: Chunk) {
-        while shelf.len() >= WINDOWS_PER_LOG {
-            self.windows.take_oldest(shelf);
+    pub(crate) fn insert_window(&self, list: &Rc<ChunkList>, chunk: Chunk) {
+        while list.len() >= WINDOWS_PER_LOG {
+            self.windows.remove_oldest(list);
         }
-        self.windows.put(shelf, chunk);
+        self.windows.put(list, chunk);
     }
 
-    pub(crate) fn forget_ahead(&self, shelf: &Shelf) {
-        self.ahead.clear(shelf);
+    pub(crate) fn evict_ahead(&self, list: &ChunkList) {
+        self.ahead.clear(list);
     }
 
     /// Evicts the tail chunks below `offset` and all windows, because the log's content there was replaced.
-    pub(crate) fn forget_before(&self, tails: &Shelf, windows: &Shelf, offset: i64) {
+    pub(crate) fn evict_before(&self, tails: &ChunkList, windows: &ChunkList, offset: i64) {
         while tails.chunks.borrow().front().is_some_and(|(_, chunk)| chunk.next_offset <= offset) {
             self.tails.remove(tails, 0);
         }
@@ -101,7 +101,7 @@ impl TailCache {
     }
 
     /// Evicts all tail chunks and windows of one log.
-    pub(crate) fn forget(&self, tails: &Shelf, windows: &Shelf) {
+    pub(crate) fn evict_log(&self, tails: &ChunkList, windows: &ChunkList) {
         self.tails.clear(tails);
         self.windows.clear(windows);
     }
@@ -144,12 +144,12 @@ impl Chunk {
 
 /// The cached chunks of one log, oldest first.
 #[derive(Default)]
-pub(crate) struct Shelf {
+pub(crate) struct ChunkList {
     /// Chunks with their ids, which increase from front to back.
     chunks: RefCell<VecDeque<(u64, Chunk)>>,
 }
 
-impl Shelf {
+impl ChunkList {
     /// The chunk with the batch that holds `offset`. Requires the chunks to be sorted by offset.
     pub(crate) fn find(&self, offset: i64) -> Option<Chunk> {
         let chunks = self.chunks.borrow();
@@ -181,7 +181,7 @@ struct Budget {
     held_chunks: Cell<usize>,
     next_id: Cell<u64>,
     /// Oldest first. May refer to chunks that were already removed.
-    queue: RefCell<VecDeque<(Weak<Shelf>, u64)>>,
+    queue: RefCell<VecDeque<(Weak<ChunkList>, u64)>>,
 }
 
 impl Budget {
@@ -195,37 +195,37 @@ impl Budget {
         }
     }
 
-    fn put(&self, shelf: &Rc<Shelf>, chunk: Chunk) {
-        self.count(chunk.memory_bytes, 1);
-        if !self.supersede(shelf, &chunk) {
+    fn put(&self, list: &Rc<ChunkList>, chunk: Chunk) {
+        self.charge(chunk.memory_bytes, 1);
+        if !self.supersede(list, &chunk) {
             let id = self.next_id.get();
             self.next_id.set(id + 1);
-            shelf.chunks.borrow_mut().push_back((id, chunk));
-            self.queue.borrow_mut().push_back((Rc::downgrade(shelf), id));
+            list.chunks.borrow_mut().push_back((id, chunk));
+            self.queue.borrow_mut().push_back((Rc::downgrade(list), id));
         }
         while self.held_bytes.get() > self.limit_bytes && self.evict_oldest() {}
-        self.sweep();
+        self.prune_queue();
     }
 
     /// Replaces the last chunk if `chunk` covers it. This is common: a log that grows in small steps rewrites
     /// the same block repeatedly.
-    fn supersede(&self, shelf: &Shelf, chunk: &Chunk) -> bool {
-        let mut chunks = shelf.chunks.borrow_mut();
+    fn supersede(&self, list: &ChunkList, chunk: &Chunk) -> bool {
+        let mut chunks = list.chunks.borrow_mut();
         let Some((_, last)) = chunks.back_mut() else { return false };
         let covers = chunk.covers(last);
         if covers {
-            self.uncount(last.memory_bytes);
+            self.refund(last.memory_bytes);
             *last = chunk.clone();
         }
         covers
     }
 
     fn evict_oldest(&self) -> bool {
-        let Some((shelf, id)) = self.queue.borrow_mut().pop_front() else { return false };
-        if let Some(shelf) = shelf.upgrade()
-            && let Some(at) = shelf.position(id)
+        let Some((list, id)) = self.queue.borrow_mut().pop_front() else { return false };
+        if let Some(list) = list.upgrade()
+            && let Some(at) = list.position(id)
         {
-            self.remove(&shelf, at);
+            self.remove(&list, at);
         }
         true
     }
@@ -240,39 +240,39 @@ impl Budget {
         }
     }
 
-    fn take_oldest(&self, shelf: &Shelf) {
-        if shelf.len() > 0 {
-            self.remove(shelf, 0);
+    fn remove_oldest(&self, list: &ChunkList) {
+        if list.len() > 0 {
+            self.remove(list, 0);
         }
     }
 
-    fn clear(&self, shelf: &Shelf) {
-        while shelf.len() > 0 {
-            self.remove(shelf, 0);
+    fn clear(&self, list: &ChunkList) {
+        while list.len() > 0 {
+            self.remove(list, 0);
         }
     }
 
-    fn remove(&self, shelf: &Shelf, at: usize) -> Option<Chunk> {
-        let (_, chunk) = shelf.chunks.borrow_mut().remove(at)?;
-        self.uncount(chunk.memory_bytes);
+    fn remove(&self, list: &ChunkList, at: usize) -> Option<Chunk> {
+        let (_, chunk) = list.chunks.borrow_mut().remove(at)?;
+        self.refund(chunk.memory_bytes);
         Some(chunk)
     }
 
     /// Drops stale queue entries, so that the queue stays proportional to the cached chunks. The cost is
     /// amortized over insertions.
-    fn sweep(&self) {
+    fn prune_queue(&self) {
         let mut queue = self.queue.borrow_mut();
         if queue.len() > 2 * self.held_chunks.get() + 64 {
-            queue.retain(|(shelf, id)| shelf.upgrade().is_some_and(|shelf| shelf.position(*id).is_some()));
+            queue.retain(|(list, id)| list.upgrade().is_some_and(|list| list.position(*id).is_some()));
         }
     }
 
-    fn count(&self, bytes: usize, chunks: usize) {
+    fn charge(&self, bytes: usize, chunks: usize) {
         self.held_bytes.set(self.held_bytes.get() + bytes);
         self.held_chunks.set(self.held_chunks.get() + chunks);
     }
 
-    fn uncount(&self, bytes: usize) {
+    fn refund(&self, bytes: usize) {
         self.held_bytes.set(self.held_bytes.get() - bytes);
         self.held_chunks.set(self.held_chunks.get() - 1);
     }
@@ -299,54 +299,54 @@ mod tests {
     }
 
     #[test]
-    fn oldest_goes_first_whichever_log_it_belongs_to() {
+    fn oldest_chunk_of_any_log_is_evicted_first() {
         let cache = TailCache::new(960);
-        let (a, b) = (Rc::new(Shelf::default()), Rc::new(Shelf::default()));
-        cache.keep_tail(&a, chunk(0, 10, 0, 300));
-        cache.keep_tail(&b, chunk(0, 10, 0, 300));
-        cache.keep_tail(&a, chunk(10, 20, 300, 300));
+        let (a, b) = (Rc::new(ChunkList::default()), Rc::new(ChunkList::default()));
+        cache.insert_tail(&a, chunk(0, 10, 0, 300));
+        cache.insert_tail(&b, chunk(0, 10, 0, 300));
+        cache.insert_tail(&a, chunk(10, 20, 300, 300));
         assert!(a.find(5).is_none() && a.find(15).is_some() && b.find(5).is_some());
-        cache.keep_tail(&b, chunk(10, 20, 300, 300));
+        cache.insert_tail(&b, chunk(10, 20, 300, 300));
         assert!(b.find(5).is_none() && b.find(19).is_some() && b.find(20).is_none());
         assert_eq!(cache.held_bytes(), 600);
-        cache.forget(&a, &Shelf::default());
-        cache.forget(&b, &Shelf::default());
+        cache.evict_log(&a, &ChunkList::default());
+        cache.evict_log(&b, &ChunkList::default());
         assert_eq!(cache.held_bytes(), 0);
     }
 
     #[test]
     fn rewritten_block_is_held_once() {
         let cache = TailCache::new(1 << 20);
-        let shelf = Rc::new(Shelf::default());
+        let list = Rc::new(ChunkList::default());
         for next in 1..1000 {
-            cache.keep_tail(&shelf, chunk(0, next, 0, 4096));
+            cache.insert_tail(&list, chunk(0, next, 0, 4096));
         }
-        assert_eq!((shelf.len(), cache.held_bytes()), (1, 4096));
-        assert!(shelf.find(998).is_some());
-        cache.keep_tail(&shelf, chunk(998, 1003, 4096, 4096));
-        assert_eq!(shelf.find(998).unwrap().first_offset, 998);
-        assert_eq!(shelf.find(997).unwrap().first_offset, 0);
+        assert_eq!((list.len(), cache.held_bytes()), (1, 4096));
+        assert!(list.find(998).is_some());
+        cache.insert_tail(&list, chunk(998, 1003, 4096, 4096));
+        assert_eq!(list.find(998).unwrap().first_offset, 998);
+        assert_eq!(list.find(997).unwrap().first_offset, 0);
     }
 
     #[test]
-    fn queue_stays_in_proportion_to_what_is_held() {
+    fn eviction_queue_stays_proportional_to_cached_chunks() {
         let cache = TailCache::new(1 << 20);
         for _ in 0..1000 {
-            let shelf = Rc::new(Shelf::default());
-            cache.keep_tail(&shelf, chunk(0, 1, 0, 10));
-            cache.forget(&shelf, &Shelf::default());
+            let list = Rc::new(ChunkList::default());
+            cache.insert_tail(&list, chunk(0, 1, 0, 10));
+            cache.evict_log(&list, &ChunkList::default());
         }
         assert!(cache.tails.queue.borrow().len() <= 70);
         assert_eq!(cache.held_bytes(), 0);
     }
 
     #[test]
-    fn windows_do_not_push_out_tails() {
+    fn windows_do_not_evict_tails() {
         let cache = TailCache::new(8000);
-        let (tails, windows) = (Rc::new(Shelf::default()), Rc::new(Shelf::default()));
-        cache.keep_tail(&tails, chunk(90, 100, 0, 5000));
+        let (tails, windows) = (Rc::new(ChunkList::default()), Rc::new(ChunkList::default()));
+        cache.insert_tail(&tails, chunk(90, 100, 0, 5000));
         for at in 0..20 {
-            cache.keep_window(&windows, chunk(at, at + 1, 0, 100));
+            cache.insert_window(&windows, chunk(at, at + 1, 0, 100));
         }
         assert!(tails.find(95).is_some());
         assert!(windows.find_any(19).is_some() && windows.find_any(10).is_some());

@@ -27,13 +27,13 @@ use bytes::Bytes;
 use protocol::ids::Uuid;
 
 use crate::Error;
-use crate::checkpoint::read_whole;
+use crate::checkpoint::read_small_file;
 use crate::disk::{Class, Disk, Mode, Sync};
-use crate::format::{ASIDE, Damage};
+use crate::format::{Corruption, TEMP_SUFFIX};
 
 /// The merged content of the catalogue files of all cores.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct MergedCatalogue {
     /// By topic and partition.
     pub entries: BTreeMap<(String, i32), Entry>,
     /// The seal, if all usable files have the same one.
@@ -43,76 +43,76 @@ pub struct Known {
     /// The first sequence number for this run, higher than that of any file.
     pub next_sequence: u64,
     /// Files that are entirely or partly unusable. Their partitions are recovered from the log files.
-    pub unusable: Vec<(String, Damage)>,
+    pub unusable: Vec<(String, Corruption)>,
     /// Files written before another implementation ran on the data. Their partitions are also recovered from
     /// the log files.
     pub outdated: Vec<String>,
 }
 
-impl Known {
+impl MergedCatalogue {
     /// Merges the files of several cores. If a partition has two entries, the one written later wins. Files
     /// from an epoch before `since` are outdated.
-    pub fn merge(files: impl IntoIterator<Item = (String, Result<Decoded, Damage>)>, since: i32) -> Self {
-        let mut known = Self::default();
+    pub fn merge(files: impl IntoIterator<Item = (String, Result<Decoded, Corruption>)>, since: i32) -> Self {
+        let mut merged = Self::default();
         let mut sequences = BTreeMap::new();
         let mut seals = Vec::new();
         for (name, decoded) in files {
-            known.cores.extend(parse_file_name(&name));
+            merged.cores.extend(parse_file_name(&name));
             let decoded = match decoded {
                 Ok(decoded) => decoded,
-                Err(damage) => {
-                    known.unusable.push((name, damage));
+                Err(corruption) => {
+                    merged.unusable.push((name, corruption));
                     continue;
                 }
             };
             let sequence = decoded.header.sequence;
-            known.next_sequence = known.next_sequence.max(sequence.saturating_add(1));
+            merged.next_sequence = merged.next_sequence.max(sequence.saturating_add(1));
             if decoded.header.epoch < since {
-                known.outdated.push(name);
+                merged.outdated.push(name);
                 continue;
             }
             seals.push(decoded.header.seal);
-            known.unusable.extend(decoded.damage.map(|damage| (name, damage)));
+            merged.unusable.extend(decoded.damage.map(|corruption| (name, corruption)));
             for entry in decoded.entries {
                 let key = (entry.topic.clone(), entry.partition);
                 if sequences.get(&key).is_none_or(|held| *held < sequence) {
                     sequences.insert(key.clone(), sequence);
-                    known.entries.insert(key, entry);
+                    merged.entries.insert(key, entry);
                 }
             }
         }
-        known.cores.sort_unstable();
+        merged.cores.sort_unstable();
         let first = seals.first().copied().flatten();
-        known.seal = first.filter(|first| seals.iter().all(|seal| *seal == Some(*first)));
-        known
+        merged.seal = first.filter(|first| seals.iter().all(|seal| *seal == Some(*first)));
+        merged
     }
 }
 
 /// Reads and merges the catalogue files in a data directory, ignoring those from an epoch before `since`.
 /// Fails only on an I/O error.
-pub async fn read_all(disk: &dyn Disk, directory_id: Uuid, since: i32) -> Result<Known, Error> {
+pub async fn read_all(disk: &dyn Disk, directory_id: Uuid, since: i32) -> Result<MergedCatalogue, Error> {
     let mut files = Vec::new();
     for entry in disk.list("").await.map_err(|error| Error::io("", error))? {
         if entry.is_dir || parse_file_name(&entry.name).is_none() {
             continue;
         }
-        let decoded = match read_whole(disk, &entry.name, FILE_BYTES_MAX).await {
+        let decoded = match read_small_file(disk, &entry.name, FILE_BYTES_MAX).await {
             Ok(bytes) => decode(&bytes.unwrap_or_default(), directory_id),
-            Err(Error::Corrupt { position, found, .. }) => Err(Damage { position, found }),
+            Err(Error::Corrupt { position, found, .. }) => Err(Corruption { position, found }),
             Err(error) => return Err(error),
         };
         files.push((entry.name, decoded));
     }
-    Ok(Known::merge(files, since))
+    Ok(MergedCatalogue::merge(files, since))
 }
 
 /// Atomically replaces one core's catalogue file. Writes in pieces, so that other tasks can run in between.
 /// The caller may reuse the frames of unchanged partitions.
 pub async fn write(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result<(), Error> {
     let path = file_name(header.core);
-    let aside = format!("{path}{ASIDE}");
+    let temp_path = format!("{path}{TEMP_SUFFIX}");
     let failed = |error| Error::io(&path, error);
-    let file = disk.open(&aside, Mode::BufferedCreate).await.map_err(failed)?;
+    let file = disk.open(&temp_path, Mode::BufferedCreate).await.map_err(failed)?;
     let mut position = 0;
     let mut piece = encode(header, frames);
     let mut frames = frames.iter();
@@ -130,7 +130,7 @@ pub async fn write(disk: &dyn Disk, header: &Header, frames: &[Frame]) -> Result
     }
     // Order: fsync before the rename, or a crash could leave a partial file under the final name.
     file.sync().await.map_err(failed)?;
-    disk.rename(&aside, &path).await.map_err(failed)?;
+    disk.rename(&temp_path, &path).await.map_err(failed)?;
     disk.sync_dir("").await.map_err(failed)
 }
 

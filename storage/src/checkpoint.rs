@@ -11,8 +11,8 @@ use protocol::ids::Uuid;
 use crate::Error;
 use crate::disk::{Class, Disk, Mode, Sync};
 use crate::format::{
-    ASIDE, CHECKPOINT_VERSION, CLEAN_SHUTDOWN_VERSION, Damage, META_PROPERTIES_VERSION,
-    PARTITION_METADATA_VERSION,
+    CHECKPOINT_VERSION, CLEAN_SHUTDOWN_VERSION, Corruption, META_PROPERTIES_VERSION,
+    PARTITION_METADATA_VERSION, TEMP_SUFFIX,
 };
 
 /// A line of `recovery-point-`, `log-start-`, `replication-` and `cleaner-offset-checkpoint`.
@@ -66,20 +66,22 @@ pub struct MetaProperties {
 /// Replaces a file atomically: after a crash it has either the old or the new content. Its directory must
 /// exist.
 pub async fn write_atomically(disk: &dyn Disk, path: &str, bytes: Vec<u8>) -> Result<(), Error> {
-    let aside = format!("{path}{ASIDE}");
+    let temp_path = format!("{path}{TEMP_SUFFIX}");
     let failed = |error| Error::io(path, error);
-    let file =
-        disk.open(&aside, Mode::BufferedCreate).await.map_err(|error| Error::opening(&aside, error))?;
+    let file = disk
+        .open(&temp_path, Mode::BufferedCreate)
+        .await
+        .map_err(|error| Error::opening(&temp_path, error))?;
     file.write_at(0, Bytes::from(bytes), Sync::Later, Class::Background).await.map_err(failed)?;
     // Order: fsync before the rename, or a crash could leave an empty file under the final name.
     file.sync().await.map_err(failed)?;
-    disk.rename(&aside, path).await.map_err(failed)?;
+    disk.rename(&temp_path, path).await.map_err(failed)?;
     disk.sync_dir(parent(path)).await.map_err(failed)
 }
 
 /// Reads an entire file, or returns `None` if it does not exist. A file larger than `bytes_max` is reported
 /// as corrupt.
-pub async fn read_whole(disk: &dyn Disk, path: &str, bytes_max: usize) -> Result<Option<Bytes>, Error> {
+pub async fn read_small_file(disk: &dyn Disk, path: &str, bytes_max: usize) -> Result<Option<Bytes>, Error> {
     let failed = |error| Error::io(path, error);
     let file = match disk.open(path, Mode::Buffered).await {
         Ok(file) => file,
@@ -88,18 +90,20 @@ pub async fn read_whole(disk: &dyn Disk, path: &str, bytes_max: usize) -> Result
     };
     let len = file.len().await.map_err(failed)?;
     let Some(len) = usize::try_from(len).ok().filter(|len| *len <= bytes_max) else {
-        return Err(
-            Damage::new(bytes_max, format!("file has {len} bytes, more than the limit of {bytes_max}")).at(path)
-        );
+        return Err(Corruption::new(
+            bytes_max,
+            format!("file has {len} bytes, more than the limit of {bytes_max}"),
+        )
+        .at(path));
     };
     let bytes = file.read_at(0, len, Class::Background).await.map_err(failed)?;
     if bytes.len() < len {
-        return Err(Damage::new(bytes.len(), "unexpected end of file while reading").at(path));
+        return Err(Corruption::new(bytes.len(), "unexpected end of file while reading").at(path));
     }
     Ok(Some(bytes))
 }
 
-pub fn parse_offsets(bytes: &[u8]) -> Result<Vec<PartitionOffset>, Damage> {
+pub fn parse_offsets(bytes: &[u8]) -> Result<Vec<PartitionOffset>, Corruption> {
     parse_checkpoint(bytes, |line| {
         let [topic, partition, offset] = words(line)?;
         let partition = partition.parse().ok().filter(|partition: &i32| *partition >= 0)?;
@@ -113,7 +117,7 @@ pub fn print_offsets(entries: &[PartitionOffset]) -> Vec<u8> {
     )
 }
 
-pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<EpochStart>, Damage> {
+pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<EpochStart>, Corruption> {
     parse_checkpoint(bytes, |line| {
         let [epoch, start_offset] = words(line)?;
         Some(EpochStart { epoch: epoch.parse().ok()?, start_offset: start_offset.parse().ok()? })
@@ -124,7 +128,7 @@ pub fn print_epochs(entries: &[EpochStart]) -> Vec<u8> {
     print_checkpoint(entries.iter().map(|entry| format!("{} {}\n", entry.epoch, entry.start_offset)))
 }
 
-pub fn parse_compacted(bytes: &[u8]) -> Result<Vec<CompactedSegment>, Damage> {
+pub fn parse_compacted(bytes: &[u8]) -> Result<Vec<CompactedSegment>, Corruption> {
     parse_checkpoint(bytes, |line| {
         let [base_offset, next_offset, bytes, max_timestamp, offset_of_max_timestamp, state] = words(line)?;
         let found = CompactedSegment {
@@ -152,7 +156,7 @@ pub fn print_compacted(entries: &[CompactedSegment]) -> Vec<u8> {
     }))
 }
 
-pub fn parse_truncations(bytes: &[u8]) -> Result<Vec<Truncation>, Damage> {
+pub fn parse_truncations(bytes: &[u8]) -> Result<Vec<Truncation>, Corruption> {
     parse_checkpoint(bytes, |line| {
         let [offset, end_offset] = words(line)?;
         Some(Truncation { offset: offset.parse().ok()?, end_offset: end_offset.parse().ok()? })
@@ -164,7 +168,7 @@ pub fn print_truncations(entries: &[Truncation]) -> Vec<u8> {
 }
 
 /// Parses the single line of `millstream-log-start`.
-pub(crate) fn parse_log_start(bytes: &[u8]) -> Result<Option<i64>, Damage> {
+pub(crate) fn parse_log_start(bytes: &[u8]) -> Result<Option<i64>, Corruption> {
     Ok(parse_checkpoint(bytes, |line| line.trim().parse().ok())?.first().copied())
 }
 
@@ -176,13 +180,13 @@ const PENDING: &str = "pending";
 const IN_PLACE: &str = "in-place";
 
 /// Parses `partition.metadata` and returns the topic id.
-pub fn parse_partition_metadata(bytes: &[u8]) -> Result<Uuid, Damage> {
+pub fn parse_partition_metadata(bytes: &[u8]) -> Result<Uuid, Corruption> {
     let mut lines = Lines::of(bytes)?;
     let version = lines.next_with(|line| line.strip_prefix("version:")?.trim().parse::<u32>().ok())?;
     lines.check_version(version, PARTITION_METADATA_VERSION)?;
     let id = lines.next_with(|line| line.strip_prefix("topic_id:")?.trim().parse::<Uuid>().ok())?;
     if id.is_zero() {
-        return Err(lines.wrong("topic id is zero"));
+        return Err(lines.error("topic id is zero"));
     }
     Ok(id)
 }
@@ -192,7 +196,7 @@ pub fn print_partition_metadata(topic_id: Uuid) -> Vec<u8> {
 }
 
 /// Parses the subset of Java properties syntax that Kafka uses in this file. Unknown keys are skipped.
-pub fn parse_meta_properties(bytes: &[u8]) -> Result<MetaProperties, Damage> {
+pub fn parse_meta_properties(bytes: &[u8]) -> Result<MetaProperties, Corruption> {
     let mut lines = Lines::of(bytes)?;
     let (mut version, mut cluster_id, mut node_id, mut directory_id) = (None, None, None, None);
     while let Some(line) = lines.next() {
@@ -200,19 +204,19 @@ pub fn parse_meta_properties(bytes: &[u8]) -> Result<MetaProperties, Damage> {
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
-        let Some((key, value)) = line.split_once('=') else { return Err(lines.wrong("expected key=value")) };
+        let Some((key, value)) = line.split_once('=') else { return Err(lines.error("expected key=value")) };
         let value = value.trim().replace('\\', "");
         match key.trim_end() {
             "version" => version = Some(lines.number(&value)?),
             "node.id" => node_id = Some(lines.number(&value)?),
             "cluster.id" => cluster_id = Some(value),
             "directory.id" => {
-                directory_id = Some(value.parse().map_err(|_| lines.wrong("invalid directory id"))?)
+                directory_id = Some(value.parse().map_err(|_| lines.error("invalid directory id"))?)
             }
             _ => {}
         }
     }
-    let missing = |name: &str| lines.wrong(&format!("{name} is missing"));
+    let missing = |name: &str| lines.error(&format!("{name} is missing"));
     lines.check_version(version.ok_or_else(|| missing("version"))?, META_PROPERTIES_VERSION)?;
     Ok(MetaProperties {
         cluster_id: cluster_id.ok_or_else(|| missing("cluster.id"))?,
@@ -221,12 +225,12 @@ pub fn parse_meta_properties(bytes: &[u8]) -> Result<MetaProperties, Damage> {
     })
 }
 
-pub fn print_meta_properties(facts: &MetaProperties) -> Vec<u8> {
-    let mut text = format!("cluster.id={}\n", facts.cluster_id);
-    if let Some(directory_id) = facts.directory_id {
+pub fn print_meta_properties(properties: &MetaProperties) -> Vec<u8> {
+    let mut text = format!("cluster.id={}\n", properties.cluster_id);
+    if let Some(directory_id) = properties.directory_id {
         text += &format!("directory.id={directory_id}\n");
     }
-    text += &format!("node.id={}\nversion={META_PROPERTIES_VERSION}\n", facts.node_id);
+    text += &format!("node.id={}\nversion={META_PROPERTIES_VERSION}\n", properties.node_id);
     text.into_bytes()
 }
 
@@ -236,8 +240,8 @@ pub fn parse_clean_shutdown(bytes: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(bytes).ok()?;
     let fields = text.trim().strip_prefix('{')?.strip_suffix('}')?;
     let field = |name: &str| {
-        let of_that_name = |field: &str| field.split_once(':').is_some_and(|(key, _)| key.trim() == name);
-        let value = fields.split(',').find(|field| of_that_name(field))?.split_once(':')?.1;
+        let has_name = |field: &str| field.split_once(':').is_some_and(|(key, _)| key.trim() == name);
+        let value = fields.split(',').find(|field| has_name(field))?.split_once(':')?.1;
         value.trim().parse::<i64>().ok()
     };
     (field("\"version\"")? == i64::from(CLEAN_SHUTDOWN_VERSION)).then(|| field("\"brokerEpoch\""))?
@@ -248,7 +252,7 @@ pub fn print_clean_shutdown(broker_epoch: i64) -> Vec<u8> {
 }
 
 /// Parses a version line, a count line and that many entries. Kafka: an empty file has no entries.
-fn parse_checkpoint<T>(bytes: &[u8], entry: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, Damage> {
+fn parse_checkpoint<T>(bytes: &[u8], entry: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, Corruption> {
     if bytes.is_empty() {
         return Ok(Vec::new());
     }
@@ -259,10 +263,10 @@ fn parse_checkpoint<T>(bytes: &[u8], entry: impl Fn(&str) -> Option<T>) -> Resul
     // The count is untrusted, so it is only compared and never used to size the vector.
     let mut entries = Vec::new();
     while let Some(line) = lines.next() {
-        entries.push(entry(line).ok_or_else(|| lines.wrong("malformed entry"))?);
+        entries.push(entry(line).ok_or_else(|| lines.error("malformed entry"))?);
     }
     if entries.len() as u64 != u64::from(count) {
-        return Err(lines.wrong(&format!("found {} entries, expected {count}", entries.len())));
+        return Err(lines.error(&format!("found {} entries, expected {count}", entries.len())));
     }
     Ok(entries)
 }
@@ -283,7 +287,7 @@ fn words<const N: usize>(line: &str) -> Option<[&str; N]> {
 }
 
 fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(folder, _)| folder)
+    path.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 
 /// A line iterator that tracks its position for error messages.
@@ -295,9 +299,9 @@ struct Lines<'a> {
 }
 
 impl<'a> Lines<'a> {
-    fn of(bytes: &'a [u8]) -> Result<Self, Damage> {
-        let rest =
-            std::str::from_utf8(bytes).map_err(|error| Damage::new(error.valid_up_to(), "invalid UTF-8"))?;
+    fn of(bytes: &'a [u8]) -> Result<Self, Corruption> {
+        let rest = std::str::from_utf8(bytes)
+            .map_err(|error| Corruption::new(error.valid_up_to(), "invalid UTF-8"))?;
         Ok(Self { rest, number: 0, position: 0, next_position: 0 })
     }
 
@@ -313,21 +317,25 @@ impl<'a> Lines<'a> {
         Some(line.strip_suffix('\r').unwrap_or(line))
     }
 
-    fn next_with<T>(&mut self, parse: impl Fn(&'a str) -> Option<T>) -> Result<T, Damage> {
-        let line = self.next().ok_or_else(|| self.wrong("unexpected end of file"))?;
-        parse(line).ok_or_else(|| self.wrong("malformed line"))
+    fn next_with<T>(&mut self, parse: impl Fn(&'a str) -> Option<T>) -> Result<T, Corruption> {
+        let line = self.next().ok_or_else(|| self.error("unexpected end of file"))?;
+        parse(line).ok_or_else(|| self.error("malformed line"))
     }
 
-    fn number<T: std::str::FromStr>(&self, text: &str) -> Result<T, Damage> {
-        text.parse().map_err(|_| self.wrong("invalid number"))
+    fn number<T: std::str::FromStr>(&self, text: &str) -> Result<T, Corruption> {
+        text.parse().map_err(|_| self.error("invalid number"))
     }
 
-    fn check_version(&self, found: u32, known: u32) -> Result<(), Damage> {
-        if found == known { Ok(()) } else { Err(self.wrong(&format!("unsupported version {found}, expected {known}"))) }
+    fn check_version(&self, found: u32, expected: u32) -> Result<(), Corruption> {
+        if found == expected {
+            Ok(())
+        } else {
+            Err(self.error(&format!("unsupported version {found}, expected {expected}")))
+        }
     }
 
-    fn wrong(&self, what: &str) -> Damage {
-        Damage::new(self.position, format!("line {}: {what}", self.number))
+    fn error(&self, message: &str) -> Corruption {
+        Corruption::new(self.position, format!("line {}: {message}", self.number))
     }
 }
 
@@ -350,10 +358,10 @@ mod tests {
     }
 
     #[test]
-    fn wrong_line_is_named() {
+    fn error_names_the_invalid_line() {
         let check = |text: &str, position, found: &str| {
-            let damage = parse_offsets(text.as_bytes()).expect_err(text);
-            assert_eq!((damage.position, damage.found.as_str()), (position, found), "{text:?}");
+            let corruption = parse_offsets(text.as_bytes()).expect_err(text);
+            assert_eq!((corruption.position, corruption.found.as_str()), (position, found), "{text:?}");
         };
         assert_eq!(parse_offsets(b""), Ok(Vec::new()), "Kafka leaves unused checkpoint files empty");
         assert_eq!((parse_epochs(b""), parse_compacted(b"")), (Ok(Vec::new()), Ok(Vec::new())));
@@ -372,27 +380,24 @@ mod tests {
         let id = Uuid([7; 16]);
         assert_eq!(parse_partition_metadata(&print_partition_metadata(id)), Ok(id));
         let zero = print_partition_metadata(Uuid::ZERO);
-        assert_eq!(
-            parse_partition_metadata(&zero).unwrap_err().found,
-            "line 2: topic id is zero"
-        );
+        assert_eq!(parse_partition_metadata(&zero).unwrap_err().found, "line 2: topic id is zero");
     }
 
     #[test]
-    fn meta_properties_are_read_whatever_else_is_in_them() {
-        let facts =
+    fn meta_properties_ignore_comments_and_unknown_keys() {
+        let properties =
             MetaProperties { cluster_id: "a:b".to_owned(), node_id: 4, directory_id: Some(Uuid([9; 16])) };
-        assert_eq!(parse_meta_properties(&print_meta_properties(&facts)).unwrap(), facts);
+        assert_eq!(parse_meta_properties(&print_meta_properties(&properties)).unwrap(), properties);
         let text = "#\r\n!x\n\nother=1\nversion=1\n cluster.id = a\\:b\nnode.id=4\n";
         let found = parse_meta_properties(text.as_bytes()).unwrap();
-        assert_eq!(found, MetaProperties { directory_id: None, ..facts });
+        assert_eq!(found, MetaProperties { directory_id: None, ..properties });
         let error = parse_meta_properties(b"version=1\nnode.id=4\n").unwrap_err();
         assert!(error.found.contains("cluster.id is missing"), "{error}");
         assert!(parse_meta_properties(b"version=0\nbroker.id=4\ncluster.id=x\nnode.id=1").is_err());
     }
 
     #[test]
-    fn clean_shutdown_tells_the_broker_epoch_if_it_can() {
+    fn clean_shutdown_file_yields_the_broker_epoch_if_valid() {
         assert_eq!(parse_clean_shutdown(&print_clean_shutdown(14)), Some(14));
         assert_eq!(parse_clean_shutdown(b" { \"brokerEpoch\" : -1, \"version\" : 0 } "), Some(-1));
         for text in ["", "{}", "{\"version\":1,\"brokerEpoch\":14}", "{\"version\":0}", "{:,:}"] {
@@ -406,9 +411,9 @@ mod tests {
             let disk = MemoryDisk::new(seed);
             disk.put("t-0/facts", b"old");
             let executor = Executor::new(seed);
-            let theirs = disk.clone();
+            let task_disk = disk.clone();
             executor.spawn(async move {
-                write_atomically(&theirs, "t-0/facts", b"new".to_vec()).await.unwrap();
+                write_atomically(&task_disk, "t-0/facts", b"new".to_vec()).await.unwrap();
             });
             let is_done = !executor.run_for(seed % 40);
             let found = disk.crash(seed).contents("t-0/facts").expect("the file always exists");
@@ -429,12 +434,12 @@ mod tests {
     }
 
     #[test]
-    fn whole_file_is_read_up_to_the_limit_only() {
+    fn file_larger_than_the_limit_is_rejected() {
         let disk = MemoryDisk::new(1);
         disk.put("facts", b"12345");
         let read = |path: &'static str, limit| {
             let disk = disk.clone();
-            Executor::new(1).block_on(async move { read_whole(&disk, path, limit).await })
+            Executor::new(1).block_on(async move { read_small_file(&disk, path, limit).await })
         };
         assert_eq!(read("facts", 5).unwrap().unwrap(), "12345");
         assert!(matches!(read("facts", 4), Err(Error::Corrupt { .. })));

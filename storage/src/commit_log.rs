@@ -17,10 +17,10 @@
 
 mod backlog;
 mod group;
-mod left;
+mod leftover;
+mod maintenance;
 mod regions;
 mod space;
-mod upkeep;
 mod writer;
 
 use std::cell::{Cell, RefCell};
@@ -32,8 +32,8 @@ use std::task::{Poll, Waker};
 pub(crate) use self::backlog::TailSize;
 use self::backlog::{Backlog, Entry};
 pub use self::group::Frame;
-pub(crate) use self::group::{FrameHead, without_revoked};
-pub use self::left::{Left, file_name, parse_file_name};
+pub(crate) use self::group::{FrameHeader, without_revoked};
+pub use self::leftover::{LeftoverCommitLog, file_name, parse_file_name};
 use self::regions::{Regions, Registration};
 use self::space::Space;
 use self::writer::Writer;
@@ -84,14 +84,14 @@ pub struct CommitLog {
     failure: RefCell<Option<Error>>,
     /// A log was dropped with batches that only this file holds, so the entire file must be kept for the next
     /// startup.
-    is_kept: Cell<bool>,
+    must_keep_file: Cell<bool>,
     /// Tasks waiting for a group commit or for maintenance to finish.
-    waiting: RefCell<Vec<Waker>>,
+    waiters: RefCell<Vec<Waker>>,
 }
 
 /// Write counters since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Written {
+pub struct WriteStats {
     /// Number of group commits.
     pub rounds: u64,
     /// Number of frames, one per flush of a log.
@@ -147,8 +147,8 @@ impl CommitLog {
             space: RefCell::default(),
             backlog: RefCell::new(Backlog::new(limits)),
             failure: RefCell::default(),
-            is_kept: Cell::new(false),
-            waiting: RefCell::default(),
+            must_keep_file: Cell::new(false),
+            waiters: RefCell::default(),
         })
     }
 
@@ -156,7 +156,7 @@ impl CommitLog {
         self.number
     }
 
-    pub fn written(&self) -> Written {
+    pub fn written(&self) -> WriteStats {
         self.writer.borrow().written
     }
 
@@ -179,8 +179,8 @@ impl CommitLog {
         self.backlog.borrow_mut().track(membership, size, was_written);
     }
 
-    pub(crate) fn keep_all(&self) {
-        self.is_kept.set(true);
+    pub(crate) fn keep_file(&self) {
+        self.must_keep_file.set(true);
     }
 
     /// Removes the file after all logs were closed. Returns false and keeps the file if a log's segments
@@ -189,11 +189,12 @@ impl CommitLog {
         let this = Rc::clone(self);
         Box::pin(async move {
             this.fail(Error::Fenced("the commit log was closed".to_owned()));
-            this.until(|| !this.space.borrow().is_running).await;
-            if this.is_kept.get() || this.regions.borrow().members().any(|log| log.needs_commit_log()) {
+            this.wait_until(|| !this.space.borrow().is_running).await;
+            if this.must_keep_file.get() || this.regions.borrow().members().any(|log| log.needs_commit_log())
+            {
                 return Ok(false);
             }
-            remove_if_there(&*this.disk, &this.name).await.map(|()| true)
+            remove_if_exists(&*this.disk, &this.name).await.map(|()| true)
         })
     }
 
@@ -205,19 +206,19 @@ impl CommitLog {
         self.failure.borrow_mut().get_or_insert(error);
     }
 
-    async fn until(&self, is_so: impl Fn() -> bool) {
+    async fn wait_until(&self, condition: impl Fn() -> bool) {
         poll_fn(|context| {
-            if is_so() {
+            if condition() {
                 return Poll::Ready(());
             }
-            self.waiting.borrow_mut().push(context.waker().clone());
+            self.waiters.borrow_mut().push(context.waker().clone());
             Poll::Pending
         })
         .await;
     }
 
     fn wake_all(&self) {
-        self.waiting.take().into_iter().for_each(Waker::wake);
+        self.waiters.take().into_iter().for_each(Waker::wake);
     }
 }
 
@@ -235,11 +236,11 @@ pub async fn remove_marker(disk: &dyn Disk) -> Result<bool, Error> {
     // Order: fsync the directory first, so that a power loss cannot bring back a commit log without its
     // marker.
     disk.sync_dir("").await.map_err(failed)?;
-    remove_if_there(disk, MARKER).await?;
+    remove_if_exists(disk, MARKER).await?;
     disk.sync_dir("").await.map_err(failed).map(|()| true)
 }
 
-async fn remove_if_there(disk: &dyn Disk, name: &str) -> Result<(), Error> {
+async fn remove_if_exists(disk: &dyn Disk, name: &str) -> Result<(), Error> {
     match disk.remove(name).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io(name, error)),
         _ => Ok(()),

@@ -11,8 +11,8 @@
 //! rewrites the log from its start up to that point.
 
 pub(crate) mod key_offsets;
-pub(crate) mod made;
 pub(crate) mod rewrite;
+pub(crate) mod segment_builder;
 pub(crate) mod transactions;
 
 use std::ops::Range;
@@ -23,7 +23,7 @@ use crate::log::SegmentInfo;
 
 /// The state of a log that is needed to decide whether to compact it.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct CompactionSummary {
     pub segments: Vec<SegmentInfo>,
     pub start_offset: i64,
     /// Below this offset all transactions are complete and all records are durable.
@@ -43,37 +43,37 @@ pub struct Cleanable {
 
 impl Cleanable {
     /// Computes the cleanable range. `checkpoint` is the offset at which the last compaction ended.
-    pub fn of(facts: &Facts, checkpoint: i64, min_lag_ms: i64, now_ms: i64) -> Self {
-        let Some(first) = facts.segments.first() else { return Self::default() };
-        let log_end = facts.segments.last().map_or(0, |last| last.next_offset);
+    pub fn of(summary: &CompactionSummary, checkpoint: i64, min_lag_ms: i64, now_ms: i64) -> Self {
+        let Some(first) = summary.segments.first() else { return Self::default() };
+        let log_end = summary.segments.last().map_or(0, |last| last.next_offset);
         // Kafka: a checkpoint outside the log is ignored.
-        let is_usable = (facts.start_offset..=log_end).contains(&checkpoint);
-        let first_dirty = if is_usable { checkpoint } else { facts.start_offset.max(first.base_offset) };
+        let is_usable = (summary.start_offset..=log_end).contains(&checkpoint);
+        let first_dirty = if is_usable { checkpoint } else { summary.start_offset.max(first.base_offset) };
         let is_too_young = |segment: &SegmentInfo| {
             min_lag_ms > 0
                 && segment.next_offset > first_dirty
                 && segment.max_timestamp > now_ms.saturating_sub(min_lag_ms)
         };
-        let is_out_of_reach = |segment: &&SegmentInfo| {
-            segment.is_active || segment.next_offset > facts.stable_offset || is_too_young(segment)
+        let is_uncleanable = |segment: &&SegmentInfo| {
+            segment.is_active || segment.next_offset > summary.stable_offset || is_too_young(segment)
         };
-        let end = facts.segments.iter().find(is_out_of_reach).map_or(log_end, |segment| segment.base_offset);
+        let end = summary.segments.iter().find(is_uncleanable).map_or(log_end, |segment| segment.base_offset);
         let bytes = |offsets: Range<i64>| {
-            let inside = facts.segments.iter().filter(|segment| offsets.contains(&segment.base_offset));
+            let inside = summary.segments.iter().filter(|segment| offsets.contains(&segment.base_offset));
             inside.map(|segment| u64::from(segment.bytes)).sum()
         };
         // The segment in which the clean section ends counts as dirty.
-        let border = facts.segments.iter().rfind(|segment| segment.base_offset <= first_dirty);
-        let border = border.map_or(first.base_offset, |segment| segment.base_offset);
+        let boundary = summary.segments.iter().rfind(|segment| segment.base_offset <= first_dirty);
+        let boundary = boundary.map_or(first.base_offset, |segment| segment.base_offset);
         Self {
             first_dirty,
             end,
-            clean_bytes: bytes(i64::MIN..border),
-            dirty_bytes: bytes(border..end.max(border)),
+            clean_bytes: bytes(i64::MIN..boundary),
+            dirty_bytes: bytes(boundary..end.max(boundary)),
         }
     }
 
-    pub fn is_any(&self) -> bool {
+    pub fn has_work(&self) -> bool {
         self.dirty_bytes > 0 && self.end > self.first_dirty
     }
 
@@ -104,7 +104,7 @@ pub type Job = Box<dyn FnOnce() + Send>;
 
 /// Callbacks from the caller that keep compaction from delaying other work.
 #[derive(Clone)]
-pub struct Means {
+pub struct CompactionHooks {
     /// Runs a job of up to a few milliseconds where it blocks no other task.
     pub offload: Rc<dyn Fn(Job) -> LocalFuture<'static, ()>>,
     /// Called with the number of bytes just read or written, to yield to other tasks and enforce an I/O rate
@@ -114,7 +114,7 @@ pub struct Means {
 
 /// The results of one compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Compacted {
+pub struct CompactionStats {
     /// The new first offset of the dirty section.
     pub first_dirty: i64,
     pub read_bytes: u64,
@@ -128,7 +128,7 @@ pub struct Compacted {
 
 /// A sealed segment that compaction reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
+pub(crate) struct SourceSegment {
     pub(crate) base_offset: i64,
     pub(crate) bytes: u32,
     pub(crate) next_offset: i64,
@@ -136,7 +136,7 @@ pub(crate) struct Source {
 
 /// Groups adjacent segments that are merged into one. A group does not exceed `segment_bytes` or the offset
 /// range of an index.
-pub(crate) fn groups(sources: &[Source], segment_bytes: u32) -> Vec<Range<usize>> {
+pub(crate) fn groups(sources: &[SourceSegment], segment_bytes: u32) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut bytes = 0;
     for (at, source) in sources.iter().enumerate() {
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     /// Builds segments of 100 offsets and 100 bytes each. The last one is active.
-    fn facts(max_timestamps: &[i64]) -> Facts {
+    fn summary(max_timestamps: &[i64]) -> CompactionSummary {
         let info = |(at, max_timestamp): (usize, &i64)| SegmentInfo {
             base_offset: at as i64 * 100,
             next_offset: at as i64 * 100 + 100,
@@ -172,56 +172,59 @@ mod tests {
             is_active: at + 1 == max_timestamps.len(),
         };
         let segments: Vec<SegmentInfo> = max_timestamps.iter().enumerate().map(info).collect();
-        Facts { segments, start_offset: 0, stable_offset: i64::MAX }
+        CompactionSummary { segments, start_offset: 0, stable_offset: i64::MAX }
     }
 
-    fn cleanable(facts: &Facts, checkpoint: i64, min_lag_ms: i64) -> (i64, i64, u64, u64) {
+    fn cleanable(summary: &CompactionSummary, checkpoint: i64, min_lag_ms: i64) -> (i64, i64, u64, u64) {
         let Cleanable { first_dirty, end, clean_bytes, dirty_bytes } =
-            Cleanable::of(facts, checkpoint, min_lag_ms, 1000);
+            Cleanable::of(summary, checkpoint, min_lag_ms, 1000);
         (first_dirty, end, clean_bytes, dirty_bytes)
     }
 
     #[test]
-    fn active_segment_and_what_is_undecided_are_out_of_reach() {
-        let mut log = facts(&[0, 0, 0, 0]);
+    fn active_segment_and_open_transactions_are_uncleanable() {
+        let mut log = summary(&[0, 0, 0, 0]);
         assert_eq!(cleanable(&log, 0, 0), (0, 300, 0, 300));
         assert_eq!(cleanable(&log, 200, 0), (200, 300, 200, 100));
         log.stable_offset = 250;
         assert_eq!(cleanable(&log, 100, 0), (100, 200, 100, 100));
         log.stable_offset = 20;
-        assert!(!Cleanable::of(&log, 0, 0, 0).is_any());
+        assert!(!Cleanable::of(&log, 0, 0, 0).has_work());
         assert_eq!(cleanable(&log, 200, 0), (200, 0, 200, 0));
     }
 
     #[test]
     fn segment_in_which_the_clean_part_ends_is_dirty() {
-        assert_eq!(cleanable(&facts(&[0, 0, 0, 0]), 150, 0), (150, 300, 100, 200));
-        assert_eq!(Cleanable::of(&facts(&[0, 0, 0, 0]), 150, 0, 0).dirty_ratio(), 2.0 / 3.0);
+        assert_eq!(cleanable(&summary(&[0, 0, 0, 0]), 150, 0), (150, 300, 100, 200));
+        assert_eq!(Cleanable::of(&summary(&[0, 0, 0, 0]), 150, 0, 0).dirty_ratio(), 2.0 / 3.0);
     }
 
     #[test]
-    fn checkpoint_outside_the_log_counts_for_nothing() {
-        let mut log = facts(&[0, 0, 0]);
+    fn checkpoint_outside_the_log_is_ignored() {
+        let mut log = summary(&[0, 0, 0]);
         assert_eq!(cleanable(&log, 301, 0).0, 0);
         log.start_offset = 120;
         assert_eq!(cleanable(&log, 100, 0), (120, 200, 100, 100));
     }
 
     #[test]
-    fn young_segments_wait_once_they_are_dirty() {
-        let log = facts(&[100, 990, 100, 0]);
+    fn dirty_segments_wait_for_the_minimum_lag() {
+        let log = summary(&[100, 990, 100, 0]);
         assert_eq!(cleanable(&log, 0, 10).1, 300);
         assert_eq!(cleanable(&log, 0, 11).1, 100);
         assert_eq!(cleanable(&log, 200, 11).1, 300);
-        assert_eq!(Cleanable::of(&Facts { segments: Vec::new(), ..log }, 7, 0, 0), Cleanable::default());
+        assert_eq!(
+            Cleanable::of(&CompactionSummary { segments: Vec::new(), ..log }, 7, 0, 0),
+            Cleanable::default()
+        );
     }
 
     #[test]
-    fn neighbours_share_a_segment_while_they_fit() {
-        let bounds = |sources: &[Source], bytes| -> Vec<(usize, usize)> {
+    fn adjacent_segments_are_grouped_while_they_fit() {
+        let bounds = |sources: &[SourceSegment], bytes| -> Vec<(usize, usize)> {
             groups(sources, bytes).into_iter().map(|group| (group.start, group.end)).collect()
         };
-        let source = |base_offset, bytes, next_offset| Source { base_offset, bytes, next_offset };
+        let source = |base_offset, bytes, next_offset| SourceSegment { base_offset, bytes, next_offset };
         let sources = [source(0, 40, 10), source(10, 40, 20), source(20, 40, 30), source(30, 200, 40)];
         assert_eq!(bounds(&sources, 100), [(0, 2), (2, 3), (3, 4)]);
         assert_eq!(bounds(&sources, 1000), [(0, 4)]);

@@ -15,11 +15,11 @@ use crate::format::{PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::log::Log;
 
 /// Awaited after each step with the number of bytes copied. An error aborts the copy.
-pub type Pause = Rc<dyn Fn(usize) -> LocalFuture<'static, Result<(), Error>>>;
+pub type CopyThrottle = Rc<dyn Fn(usize) -> LocalFuture<'static, Result<(), Error>>>;
 
 /// The part of a segment that only compaction can still change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lasting {
+pub struct StableSegment {
     pub base_offset: i64,
     /// Size of the durable content.
     pub bytes: u32,
@@ -28,49 +28,49 @@ pub struct Lasting {
 }
 
 /// An in-progress copy of a log's directory to another disk.
-pub struct Copy {
-    from: Place,
-    to: Place,
-    pause: Pause,
+pub struct LogCopier {
+    from: Location,
+    to: Location,
+    pause: CopyThrottle,
     class: Class,
     /// The log's swap counter at the last check.
     swaps: u64,
     /// Files that have been copied completely.
-    whole: BTreeSet<String>,
+    complete_files: BTreeSet<String>,
     /// Bytes copied so far, per file.
-    begun: BTreeMap<String, u64>,
+    copied_bytes: BTreeMap<String, u64>,
 }
 
-struct Place {
+struct Location {
     disk: Rc<dyn Disk>,
-    folder: String,
+    directory: String,
 }
 
-impl Place {
+impl Location {
     fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.folder)
+        format!("{}/{name}", self.directory)
     }
 
     async fn list(&self) -> Result<Vec<Entry>, Error> {
-        match self.disk.list(&self.folder).await {
+        match self.disk.list(&self.directory).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            listed => listed.map_err(|error| Error::io(&self.folder, error)),
+            listed => listed.map_err(|error| Error::io(&self.directory, error)),
         }
     }
 }
 
-impl Copy {
+impl LogCopier {
     /// The destination `to` must not exist yet.
-    pub fn new(from: (Rc<dyn Disk>, String), to: (Rc<dyn Disk>, String), pause: Pause) -> Self {
-        let place = |(disk, folder)| Place { disk, folder };
+    pub fn new(from: (Rc<dyn Disk>, String), to: (Rc<dyn Disk>, String), pause: CopyThrottle) -> Self {
+        let location = |(disk, directory)| Location { disk, directory };
         Self {
-            from: place(from),
-            to: place(to),
+            from: location(from),
+            to: location(to),
             pause,
             class: Class::Background,
             swaps: 0,
-            whole: BTreeSet::new(),
-            begun: BTreeMap::new(),
+            complete_files: BTreeSet::new(),
+            copied_bytes: BTreeMap::new(),
         }
     }
 
@@ -79,17 +79,17 @@ impl Copy {
         if self.from.list().await?.is_empty() {
             return Ok(0);
         }
-        self.look_at(log);
-        self.begin().await?;
+        self.reset_if_compacted(log);
+        self.create_destination().await?;
         let mut copied = 0;
-        for Lasting { base_offset, bytes, is_sealed } in log.lasting() {
+        for StableSegment { base_offset, bytes, is_sealed } in log.stable_segments() {
             let content = segment_file_name(base_offset, SegmentFile::Log);
             if !is_sealed {
-                copied += self.copy(&content, Some(u64::from(bytes))).await?;
+                copied += self.copy_file(&content, Some(u64::from(bytes))).await?;
                 continue;
             }
             for file in FILES {
-                copied += self.copy(&segment_file_name(base_offset, file), None).await?;
+                copied += self.copy_file(&segment_file_name(base_offset, file), None).await?;
             }
         }
         Ok(copied)
@@ -103,10 +103,10 @@ impl Copy {
             return Ok(false);
         }
         self.class = Class::Append;
-        self.look_at(log);
-        self.begin().await?;
+        self.reset_if_compacted(log);
+        self.create_destination().await?;
         for entry in &entries {
-            self.copy(&entry.name, None).await?;
+            self.copy_file(&entry.name, None).await?;
         }
         for entry in self.to.list().await? {
             if !entries.iter().any(|kept| kept.name == entry.name) {
@@ -114,39 +114,43 @@ impl Copy {
                 self.to.disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
             }
         }
-        self.to.disk.sync_dir(&self.to.folder).await.map_err(|error| Error::io(&self.to.folder, error))?;
+        self.to
+            .disk
+            .sync_dir(&self.to.directory)
+            .await
+            .map_err(|error| Error::io(&self.to.directory, error))?;
         Ok(true)
     }
 
     /// Discards all progress if compaction has replaced segments since the last check.
-    fn look_at(&mut self, log: &Log) {
-        if self.swaps != log.swaps() {
-            self.swaps = log.swaps();
-            self.whole.clear();
-            self.begun.clear();
+    fn reset_if_compacted(&mut self, log: &Log) {
+        if self.swaps != log.swap_count() {
+            self.swaps = log.swap_count();
+            self.complete_files.clear();
+            self.copied_bytes.clear();
         }
     }
 
     /// Creates the destination directory and copies `partition.metadata` before any other file.
-    async fn begin(&mut self) -> Result<(), Error> {
-        if self.whole.contains(PARTITION_METADATA) {
+    async fn create_destination(&mut self) -> Result<(), Error> {
+        if self.complete_files.contains(PARTITION_METADATA) {
             return Ok(());
         }
-        let failed = |error| Error::opening(&self.to.folder, error);
-        self.to.disk.create_dir(&self.to.folder).await.map_err(failed)?;
-        self.copy(PARTITION_METADATA, None).await?;
-        let failed = |error| Error::io(&self.to.folder, error);
-        self.to.disk.sync_dir(&self.to.folder).await.map_err(failed)?;
+        let failed = |error| Error::opening(&self.to.directory, error);
+        self.to.disk.create_dir(&self.to.directory).await.map_err(failed)?;
+        self.copy_file(PARTITION_METADATA, None).await?;
+        let failed = |error| Error::io(&self.to.directory, error);
+        self.to.disk.sync_dir(&self.to.directory).await.map_err(failed)?;
         self.to.disk.sync_dir("").await.map_err(failed)
     }
 
     /// Continues copying a file up to `stable_bytes`, or to its end if that is `None`. A missing source file
     /// is not an error.
-    async fn copy(&mut self, name: &str, lasting: Option<u64>) -> Result<u64, Error> {
-        let begun = self.begun.get(name).copied().unwrap_or(0);
+    async fn copy_file(&mut self, name: &str, stable_bytes: Option<u64>) -> Result<u64, Error> {
+        let copied_bytes = self.copied_bytes.get(name).copied().unwrap_or(0);
         // Skip the last, partial block, which is still being rewritten.
-        let end = lasting.map_or(u64::MAX, |bytes| bytes - bytes % BLOCK_BYTES as u64);
-        if self.whole.contains(name) || begun >= end {
+        let end = stable_bytes.map_or(u64::MAX, |bytes| bytes - bytes % BLOCK_BYTES as u64);
+        if self.complete_files.contains(name) || copied_bytes >= end {
             return Ok(0);
         }
         let (from, to) = (self.from.path(name), self.to.path(name));
@@ -157,7 +161,7 @@ impl Copy {
         let opening = self.to.disk.open(&to, Mode::DirectCreate).await;
         let target = opening.map_err(|error| Error::opening(&to, error))?;
         let failed = |error| Error::io(&to, error);
-        let mut position = begun;
+        let mut position = copied_bytes;
         while position < end {
             let wanted = (end - position).min(STEP_BYTES as u64) as usize;
             let reading = source.read_at(position, wanted, self.class).await;
@@ -175,13 +179,13 @@ impl Copy {
                 break;
             }
         }
-        if lasting.is_none() {
+        if stable_bytes.is_none() {
             target.truncate(position).await.map_err(failed)?;
-            self.whole.insert(name.to_owned());
+            self.complete_files.insert(name.to_owned());
         }
         target.sync().await.map_err(failed)?;
-        self.begun.insert(name.to_owned(), position);
-        Ok(position - begun)
+        self.copied_bytes.insert(name.to_owned(), position);
+        Ok(position - copied_bytes)
     }
 }
 
@@ -207,10 +211,10 @@ mod tests {
     use super::*;
     use crate::cache::TailCache;
     use crate::disk::memory::{Executor, MemoryDisk};
-    use crate::log::{LogConfig, LogDir, Offsets, Stamp};
+    use crate::log::{LogConfig, LogIdentity, Offsets, Stamp};
 
-    fn dir() -> LogDir {
-        LogDir { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) }
+    fn dir() -> LogIdentity {
+        LogIdentity { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) }
     }
 
     fn append(log: &Log, count: usize) {
@@ -231,13 +235,13 @@ mod tests {
                 let config = LogConfig { segment_bytes: 20_000, ..LogConfig::default() };
                 let cache = Rc::new(TailCache::new(1 << 20));
                 let log = Log::open(disks[0].clone(), dir(), config, None, cache, 0).await.unwrap();
-                let pause: Pause = Rc::new(|_| Box::pin(std::future::ready(Ok(()))));
-                let place = |at: usize| (disks[at].clone(), dir().folder());
-                let mut copy = Copy::new(place(0), place(1), pause);
+                let pause: CopyThrottle = Rc::new(|_| Box::pin(std::future::ready(Ok(()))));
+                let location = |at: usize| (disks[at].clone(), dir().directory());
+                let mut copy = LogCopier::new(location(0), location(1), pause);
                 for count in [seed as usize, 30, 1, 70] {
                     append(&log, count);
                     log.flush().await;
-                    log.upkeep().await;
+                    log.maintain().await;
                     copy.catch_up(&log).await.unwrap();
                 }
                 // Delete segments that were already copied.

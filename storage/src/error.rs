@@ -34,10 +34,10 @@ impl Error {
 
     /// Wraps an error from opening or creating a file or directory. Such a failure has written nothing.
     pub fn opening(path: &str, source: io::Error) -> Self {
-        let is_short = matches!(source.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock)
-            || lacks_room(&source)
-            || lacks_files(&source);
-        match is_short {
+        let is_retriable = matches!(source.kind(), io::ErrorKind::OutOfMemory | io::ErrorKind::WouldBlock)
+            || is_out_of_space(&source)
+            || is_out_of_descriptors(&source);
+        match is_retriable {
             true => Self::Short { path: path.to_owned(), source: Arc::new(source) },
             false => Self::io(path, source),
         }
@@ -47,14 +47,14 @@ impl Error {
     pub fn is_full(&self) -> bool {
         match self {
             Self::Full => true,
-            Self::Io { source, .. } | Self::Short { source, .. } => lacks_room(source),
+            Self::Io { source, .. } | Self::Short { source, .. } => is_out_of_space(source),
             _ => false,
         }
     }
 
     /// Whether the cause is a lack of disk space, file descriptors or memory. Stored data is intact, and a
     /// retry may succeed.
-    pub fn passes(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Full | Self::Short { .. } => true,
             Self::Io { source, .. } => is_shortage(source),
@@ -64,17 +64,17 @@ impl Error {
 }
 
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
-    lacks_room(error) || lacks_files(error) || error.kind() == io::ErrorKind::OutOfMemory
+    is_out_of_space(error) || is_out_of_descriptors(error) || error.kind() == io::ErrorKind::OutOfMemory
 }
 
 /// Whether the device is full, or a quota or file size limit (`ulimit -f`) is exceeded.
-fn lacks_room(error: &io::Error) -> bool {
+fn is_out_of_space(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }
 
 /// Whether file descriptors ran out. Only `open` returns these errors, whichever operation it was part of.
-fn lacks_files(error: &io::Error) -> bool {
+fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 
@@ -86,14 +86,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shortages_pass_and_faults_do_not() {
+    fn shortages_are_transient_and_device_faults_are_not() {
         // EMFILE, ENOMEM, EFBIG, ENOSPC, EDQUOT; EIO, EROFS.
-        for (errno, passes) in
+        for (errno, is_transient) in
             [(24, true), (12, true), (27, true), (28, true), (122, true), (5, false), (30, false)]
         {
             let error = || io::Error::from_raw_os_error(errno);
-            assert_eq!(Error::io("f", error()).passes(), passes, "{}", error());
-            assert_eq!(Error::opening("f", error()).passes(), passes, "{}", error());
+            assert_eq!(Error::io("f", error()).is_transient(), is_transient, "{}", error());
+            assert_eq!(Error::opening("f", error()).is_transient(), is_transient, "{}", error());
         }
     }
 }

@@ -67,7 +67,7 @@ pub const METADATA_LOG: &str = "__cluster_metadata-0";
 pub const QUORUM_STATE: &str = "quorum-state";
 
 /// Suffix of a temporary file that is renamed once complete.
-pub const ASIDE: &str = ".tmp";
+pub const TEMP_SUFFIX: &str = ".tmp";
 
 /// Suffix of a segment that compaction is writing. It becomes [`SWAP`] until the old segments have been
 /// renamed.
@@ -88,7 +88,7 @@ pub enum SegmentFile {
 
 /// The state of a segment file, as shown by the last suffix of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fate {
+pub enum FileState {
     InUse,
     /// Pending deletion and no longer referenced.
     Deleted,
@@ -106,8 +106,12 @@ const SUFFIXES: [(SegmentFile, &str); 5] = [
     (SegmentFile::Snapshot, "snapshot"),
 ];
 
-const FATES: [(Fate, &str); 4] =
-    [(Fate::InUse, ""), (Fate::Deleted, DELETED), (Fate::Cleaned, CLEANED), (Fate::Swap, SWAP)];
+const STATE_SUFFIXES: [(FileState, &str); 4] = [
+    (FileState::InUse, ""),
+    (FileState::Deleted, DELETED),
+    (FileState::Cleaned, CLEANED),
+    (FileState::Swap, SWAP),
+];
 
 /// A segment file's name, such as `00000000000000000042.timeindex`.
 pub fn segment_file_name(base_offset: i64, file: SegmentFile) -> String {
@@ -116,26 +120,26 @@ pub fn segment_file_name(base_offset: i64, file: SegmentFile) -> String {
 }
 
 /// The inverse of [`segment_file_name`]. Returns `None` if `name` is not a segment file.
-pub fn parse_segment_file_name(name: &str) -> Option<(i64, SegmentFile, Fate)> {
+pub fn parse_segment_file_name(name: &str) -> Option<(i64, SegmentFile, FileState)> {
     let (digits, rest) = name.split_once('.')?;
     if digits.len() != OFFSET_DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     let offset = digits.parse().ok()?;
-    let (suffix, fate) = rest.find('.').map_or((rest, ""), |dot| rest.split_at(dot));
+    let (suffix, state) = rest.find('.').map_or((rest, ""), |dot| rest.split_at(dot));
     let (file, _) = SUFFIXES.iter().find(|(_, known)| *known == suffix)?;
-    let (fate, _) = FATES.iter().find(|(_, known)| *known == fate)?;
-    Some((offset, *file, *fate))
+    let (state, _) = STATE_SUFFIXES.iter().find(|(_, known)| *known == state)?;
+    Some((offset, *file, *state))
 }
 
 /// The position and description of invalid data in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
+pub struct Corruption {
     pub position: u64,
     pub found: String,
 }
 
-impl Damage {
+impl Corruption {
     pub fn new(position: usize, found: impl Into<String>) -> Self {
         Self { position: position as u64, found: found.into() }
     }
@@ -146,16 +150,16 @@ impl Damage {
     }
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "at byte {}: {}", self.position, self.found)
     }
 }
 
-impl std::error::Error for Damage {}
+impl std::error::Error for Corruption {}
 
 /// The `N` bytes of a number at position `at`. The caller has checked the bounds.
-pub(crate) fn number<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+pub(crate) fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes[at..at + N].try_into().expect("the slice has N bytes")
 }
 
@@ -164,16 +168,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn segment_names_are_kafkas() {
+    fn segment_names_match_kafka() {
         assert_eq!(segment_file_name(252, SegmentFile::TimeIndex), "00000000000000000252.timeindex");
         assert_eq!(segment_file_name(i64::MAX, SegmentFile::Log), "09223372036854775807.log");
         for (file, _) in SUFFIXES {
             let name = segment_file_name(7, file);
-            assert_eq!(parse_segment_file_name(&name), Some((7, file, Fate::InUse)));
-            assert_eq!(parse_segment_file_name(&format!("{name}.deleted")), Some((7, file, Fate::Deleted)));
+            assert_eq!(parse_segment_file_name(&name), Some((7, file, FileState::InUse)));
+            assert_eq!(
+                parse_segment_file_name(&format!("{name}.deleted")),
+                Some((7, file, FileState::Deleted))
+            );
         }
         let swap = parse_segment_file_name("00000000000000000000.log.swap");
-        assert_eq!(swap, Some((0, SegmentFile::Log, Fate::Swap)));
+        assert_eq!(swap, Some((0, SegmentFile::Log, FileState::Swap)));
         for name in [
             "0.log",
             "00000000000000000000",

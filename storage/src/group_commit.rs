@@ -153,7 +153,7 @@ impl GroupCommit {
                     self.is_held_back.set(true);
                     return self.queue.borrow_mut().push_front(scheduled);
                 }
-                Staging::Busy | Staging::Refused => flush_directly(scheduled),
+                Staging::Busy | Staging::Rejected => flush_directly(scheduled),
             }
         }
     }

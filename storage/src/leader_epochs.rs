@@ -33,8 +33,8 @@ impl LeaderEpochs {
         if self.entries.last().is_some_and(|last| last.epoch == epoch && last.start_offset <= offset) {
             return false;
         }
-        let contradicts = |entry: &EpochStart| entry.epoch > epoch || entry.start_offset >= offset;
-        let kept = self.entries.iter().position(contradicts).unwrap_or(self.entries.len());
+        let conflicts = |entry: &EpochStart| entry.epoch > epoch || entry.start_offset >= offset;
+        let kept = self.entries.iter().position(conflicts).unwrap_or(self.entries.len());
         self.entries.truncate(kept);
         // If the removed epochs had no batches and the previous entry has this epoch, that entry continues.
         if self.latest() != Some(epoch) {
@@ -44,7 +44,7 @@ impl LeaderEpochs {
     }
 
     /// Copies the entries of `other` that start in `[from, before)`.
-    pub fn go_on_as(&mut self, other: &Self, from: i64, before: i64) {
+    pub fn extend_from(&mut self, other: &Self, from: i64, before: i64) {
         for entry in other.entries.iter().filter(|entry| (from..before).contains(&entry.start_offset)) {
             self.assign(entry.epoch, entry.start_offset);
         }
@@ -88,9 +88,9 @@ impl LeaderEpochs {
     /// Returns true if the cache changed.
     pub fn truncate_start(&mut self, start_offset: i64) -> bool {
         let after = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
-        let Some(reigning) = after.checked_sub(1) else { return false };
-        let is_changed = reigning > 0 || self.entries[reigning].start_offset < start_offset;
-        self.entries.drain(..reigning);
+        let Some(current) = after.checked_sub(1) else { return false };
+        let is_changed = current > 0 || self.entries[current].start_offset < start_offset;
+        self.entries.drain(..current);
         self.entries[0].start_offset = start_offset;
         is_changed
     }
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn later_assignment_wins_over_what_contradicts_it() {
+    fn later_assignment_replaces_conflicting_entries() {
         assert_eq!(starts(&epochs_of(&[(0, 0), (2, 10), (1, 20)])), [(0, 0), (1, 20)]);
         assert_eq!(starts(&epochs_of(&[(0, 0), (2, 10), (3, 5)])), [(0, 0), (3, 5)]);
         assert_eq!(starts(&epochs_of(&[(2, 10), (2, 5)])), [(2, 5)]);
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn end_of_an_epoch_is_the_start_of_the_next() {
         let epochs = epochs_of(&[(2, 10), (4, 20), (7, 30)]);
-        let check = |epoch, answer| assert_eq!(epochs.end_offset_for(epoch, 50), answer, "epoch {epoch}");
+        let check = |epoch, expected| assert_eq!(epochs.end_offset_for(epoch, 50), expected, "epoch {epoch}");
         check(-1, None);
         check(-2, Some((-2, 10)));
         check(0, Some((0, 10)));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_keeps_what_reigns_within_the_log() {
+    fn truncation_keeps_the_epochs_within_the_log() {
         let mut epochs = epochs_of(&[(2, 10), (4, 20), (7, 30)]);
         assert!(!epochs.truncate_end(31) && epochs.truncate_end(30));
         assert_eq!(starts(&epochs), [(2, 10), (4, 20)]);

@@ -2,6 +2,7 @@
 //! of requests, leaders or clocks; the caller supplies the time and schedules the work. All file access goes
 //! through [`disk::Disk`], which the reactor implements for real disks and [`disk::memory`] for tests.
 
+mod batch_info;
 pub mod buffer;
 pub mod cache;
 pub mod catalogue;
@@ -13,12 +14,11 @@ pub mod copy;
 pub mod data_dir;
 pub mod disk;
 pub mod error;
-mod facts;
-pub mod folder;
 pub mod format;
 pub mod group_commit;
 pub mod leader_epochs;
 pub mod log;
+pub mod partition_dir;
 pub mod producers;
 pub mod recovery;
 pub mod retention;

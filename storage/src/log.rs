@@ -12,25 +12,25 @@
 //! retried. Neither does a failure to write an auxiliary file, such as an index, which is written later.
 
 mod activity;
-mod ahead;
 mod append;
 mod commit;
 mod compact;
-mod end;
+mod deferred;
 mod files;
 mod flush;
-mod late;
+mod lifecycle;
 mod lookup;
+mod maintenance;
 mod missing;
 mod open;
 mod read;
-mod refused;
+mod read_ahead;
+mod rejected;
 mod remove;
 mod replay;
 mod start;
 mod truncate;
-mod upkeep;
-mod waiting;
+mod waiters;
 mod write;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
@@ -43,51 +43,51 @@ use protocol::ids::Uuid;
 use protocol::records::batch::NO_TIMESTAMP;
 
 use self::activity::{Activities, Activity};
-use self::ahead::Ahead;
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
 use self::commit::Committer;
+use self::deferred::DeferredJob;
 pub(crate) use self::files::{read_aborted, read_indexes};
 pub use self::flush::Flushed;
-use self::late::Late;
-pub use self::lookup::Timestamped;
+pub use self::lookup::TimestampAndOffset;
 pub use self::read::{ReadOutcome, Slices};
-use self::refused::Refused;
-use self::remove::{Aside, Doomed, DoomedUnsynced};
-pub use self::replay::{GivenUp, Why};
-pub use self::waiting::Durable;
-use self::waiting::Waiting;
+use self::read_ahead::ReadAhead;
+use self::rejected::RejectedProducers;
+use self::remove::{PendingDeletion, RenamedSegment, UnsyncedDeletion};
+pub use self::replay::{DiscardReason, DiscardedRange};
+pub use self::waiters::Durable;
+use self::waiters::Waiters;
 use crate::Error;
-use crate::cache::{Shelf, TailCache};
+use crate::cache::{ChunkList, TailCache};
 pub use crate::config::{Durability, LogConfig};
-use crate::copy::Lasting;
-use crate::data_dir::folder_name;
+use crate::copy::StableSegment;
+use crate::data_dir::partition_dir_name;
 use crate::disk::{Disk, LocalFuture};
-pub use crate::folder::Removal;
 use crate::format::{SegmentFile, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
+pub use crate::partition_dir::Removal;
 use crate::producers::{Producer, Producers};
-use crate::recovery::Cut;
-use crate::segment::{OnDisk, Open, Segment};
+use crate::recovery::TruncatedRange;
+use crate::segment::{OnDisk, OpenSegment, Segment};
 
 /// Identifies the partition that a log belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogDir {
+pub struct LogIdentity {
     pub topic: String,
     pub partition: i32,
     /// Zero if unknown. `partition.metadata` is then neither written nor checked.
     pub topic_id: Uuid,
 }
 
-impl LogDir {
+impl LogIdentity {
     /// The log's directory, `<topic>-<partition>`, relative to the data directory.
-    pub fn folder(&self) -> String {
-        folder_name(&self.topic, self.partition)
+    pub fn directory(&self) -> String {
+        partition_dir_name(&self.topic, self.partition)
     }
 }
 
-impl fmt::Display for LogDir {
+impl fmt::Display for LogIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.folder())
+        f.write_str(&self.directory())
     }
 }
 
@@ -106,22 +106,22 @@ pub struct SegmentInfo {
 pub struct Log {
     disk: Rc<dyn Disk>,
     cache: Rc<TailCache>,
-    tails: Rc<Shelf>,
-    windows: Rc<Shelf>,
+    tails: Rc<ChunkList>,
+    windows: Rc<ChunkList>,
     /// Read-ahead state, created on the first read of old records.
-    ahead: OnceCell<Box<Ahead>>,
-    dir: LogDir,
+    ahead: OnceCell<Box<ReadAhead>>,
+    dir: LogIdentity,
     config: RefCell<Rc<LogConfig>>,
     /// The disk-full flag, shared by all logs of a data directory.
     is_full: RefCell<Option<Rc<Cell<bool>>>>,
     state: RefCell<State>,
-    waiting: Waiting,
+    waiters: Waiters,
     /// Set if the core has a commit log.
     committer: OnceCell<Box<Committer>>,
     /// The log is queued in a [`GroupCommit`](crate::group_commit::GroupCommit) or being flushed by it.
     pub(crate) is_scheduled: Cell<bool>,
     /// Commit logs of earlier runs may hold this log's batches up to this offset.
-    left_offset: Cell<i64>,
+    leftover_offset: Cell<i64>,
 }
 
 /// The mutable state of a log. Never borrowed across an await.
@@ -137,7 +137,7 @@ struct State {
     /// The log start offset is at least this after any crash.
     saved_start_offset: i64,
     /// Maintenance has to save the log start offset.
-    wants_start_saved: bool,
+    needs_start_checkpoint: bool,
     end_offset: i64,
     durable_offset: i64,
     /// Followers have fetched batches up to this offset.
@@ -152,37 +152,37 @@ struct State {
     undo: VecDeque<Undo>,
     fence: Option<Error>,
     /// Part of a flush that was rolled back may still be on disk.
-    has_remains: bool,
-    has_folder: bool,
+    has_rolled_back_data: bool,
+    has_directory: bool,
     /// See [`Log::is_stalled`].
     is_stalled: bool,
     activities: Activities,
     /// Segments that were removed from the log and whose files are not yet renamed, oldest first.
-    doomed: VecDeque<Doomed>,
+    pending_deletion: VecDeque<PendingDeletion>,
     /// Removed segments that a power loss could still shorten. No later segment file may be created until
     /// they are fsynced or deleted.
-    doomed_unsynced: Vec<DoomedUnsynced>,
+    unsynced_deletions: Vec<UnsyncedDeletion>,
     /// Segments renamed to `.deleted` that are waiting for their deletion delay, oldest first.
-    aside: VecDeque<Aside>,
+    renamed: VecDeque<RenamedSegment>,
     /// Maintenance hit a full disk and is paused until a write succeeds.
-    upkeep_refused: bool,
+    is_maintenance_paused: bool,
     /// Segment removal also hit a full disk, for example when creating the file that must exist before the
     /// last segment is deleted.
-    removal_refused: bool,
+    is_removal_paused: bool,
     readers: files::Readers,
     /// Offset of the producer snapshot from the last clean close. It is obsolete once a newer one exists.
     stray_snapshot: Option<NonZero<i64>>,
     /// Boxed, because there are many logs and most never need it.
-    unusual: Option<Box<Unusual>>,
+    rare: Option<Box<RareState>>,
 }
 
 #[derive(Default)]
-struct Unusual {
+struct RareState {
     /// Truncations made by recovery, kept until the caller collects them.
-    cuts: Vec<Cut>,
+    truncations: Vec<TruncatedRange>,
     /// Maintenance jobs that failed and will be retried.
-    late: Vec<Late>,
-    refused: Refused,
+    deferred: Vec<DeferredJob>,
+    rejected: RejectedProducers,
 }
 
 struct Undo {
@@ -227,7 +227,7 @@ impl Log {
         bytes
     }
 
-    pub fn dir(&self) -> &LogDir {
+    pub fn dir(&self) -> &LogIdentity {
         &self.dir
     }
 
@@ -247,18 +247,18 @@ impl Log {
     }
 
     /// The part of each segment that only compaction can still change, oldest first.
-    pub fn lasting(&self) -> Vec<Lasting> {
-        let lasting = |segment: &Segment| Lasting {
+    pub fn stable_segments(&self) -> Vec<StableSegment> {
+        let stable_segments = |segment: &Segment| StableSegment {
             base_offset: segment.base_offset,
             bytes: segment.written_bytes(),
             is_sealed: segment.open.is_none(),
         };
-        self.state.borrow().segments.iter().map(lasting).collect()
+        self.state.borrow().segments.iter().map(stable_segments).collect()
     }
 
     /// A counter that changes whenever compaction or truncation replaces segment files.
-    pub(crate) fn swaps(&self) -> u64 {
-        self.state.borrow().activities.swaps()
+    pub(crate) fn swap_count(&self) -> u64 {
+        self.state.borrow().activities.swap_count()
     }
 
     pub fn is_compacting(&self) -> bool {
@@ -281,10 +281,10 @@ impl Log {
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         let mut state = self.state.borrow_mut();
         state.producers.replicated_up_to(high_watermark);
-        let undecided = state.producers.first_unstable_offset().unwrap_or(i64::MAX);
+        let first_unstable = state.producers.first_unstable_offset().unwrap_or(i64::MAX);
         // An open transaction may have started below the log start offset; its remaining records are still
         // undecided.
-        undecided.max(state.start_offset).min(high_watermark)
+        first_unstable.max(state.start_offset).min(high_watermark)
     }
 
     /// Markers below the high watermark can no longer be lost; see [`Producers::replicated_up_to`].
@@ -328,14 +328,19 @@ impl Log {
 
     /// Sets the disk-full flag. While it is true, appends are rejected with [`Error::Full`]. All logs on a
     /// disk share one flag, whose owner periodically compares the free space with the reserve.
-    pub fn watch_room(&self, is_full: Rc<Cell<bool>>) {
+    pub fn set_disk_full_flag(&self, is_full: Rc<Cell<bool>>) {
         *self.is_full.borrow_mut() = Some(is_full);
     }
 
     /// Returns, once, the ranges that recovery truncated or found missing. The caller that opened the log
     /// should report them.
-    pub fn take_cuts(&self) -> Vec<Cut> {
-        self.state.borrow_mut().unusual.as_mut().map(|it| std::mem::take(&mut it.cuts)).unwrap_or_default()
+    pub fn take_truncations(&self) -> Vec<TruncatedRange> {
+        self.state
+            .borrow_mut()
+            .rare
+            .as_mut()
+            .map(|it| std::mem::take(&mut it.truncations))
+            .unwrap_or_default()
     }
 
     /// The reason why the log is fenced, if it is.
@@ -347,7 +352,7 @@ impl Log {
     /// deleted.
     pub fn failed(self: &Rc<Self>) -> LocalFuture<'static, Option<Error>> {
         let (log, all) = (Rc::clone(self), self.durable(i64::MAX));
-        Box::pin(async move { all.await.err().filter(|_| !log.is_running(Activity::End)) })
+        Box::pin(async move { all.await.err().filter(|_| !log.is_running(Activity::Close)) })
     }
 
     /// Resolves when everything below `next_offset` is durable, or can never become so. To wait for an
@@ -356,13 +361,13 @@ impl Log {
     pub fn durable(self: &Rc<Self>, next_offset: i64) -> Durable {
         let state = self.state.borrow();
         if next_offset <= state.durable_offset {
-            return Durable::over(Ok(()));
+            return Durable::ready(Ok(()));
         }
         if let Some(fence) = &state.fence {
-            return Durable::over(Err(fence.clone()));
+            return Durable::ready(Err(fence.clone()));
         }
         let is_appended = next_offset <= state.end_offset;
-        let id = self.waiting.register(next_offset, is_appended);
+        let id = self.waiters.register(next_offset, is_appended);
         Durable::new(Rc::clone(self), next_offset, id)
     }
 
@@ -371,7 +376,7 @@ impl Log {
     }
 
     fn path(&self, base_offset: i64, file: SegmentFile) -> String {
-        format!("{}/{}", self.dir.folder(), segment_file_name(base_offset, file))
+        format!("{}/{}", self.dir.directory(), segment_file_name(base_offset, file))
     }
 
     /// Fences the log, so that it accepts no more appends. The first reason is kept.
@@ -391,9 +396,9 @@ impl Log {
         };
         self.report_tail(false);
         if let Some(fence) = fence {
-            self.waiting.fail(i64::MIN, true, &fence);
+            self.waiters.fail(i64::MIN, true, &fence);
         }
-        self.waiting.wake_idle();
+        self.waiters.wake_idle();
     }
 }
 
@@ -416,7 +421,7 @@ impl State {
         Some(&mut self.segments[at])
     }
 
-    fn open_mut(&mut self, base_offset: i64) -> Option<&mut Open> {
+    fn open_mut(&mut self, base_offset: i64) -> Option<&mut OpenSegment> {
         self.segment_mut(base_offset)?.open.as_deref_mut()
     }
 
@@ -437,21 +442,21 @@ impl State {
 
     /// Whether any segment has a file.
     fn is_on_disk(&self) -> bool {
-        let is_there = |segment: &Segment| {
-            segment.open.as_ref().is_none_or(|open| !matches!(open.on_disk, OnDisk::Nothing))
+        let has_file = |segment: &Segment| {
+            segment.open.as_ref().is_none_or(|open| !matches!(open.on_disk, OnDisk::NotCreated))
         };
-        self.segments.iter().any(is_there)
+        self.segments.iter().any(has_file)
     }
 }
 
 impl Drop for Log {
     fn drop(&mut self) {
-        self.cache.forget(&self.tails, &self.windows);
+        self.cache.evict_log(&self.tails, &self.windows);
         self.leave_commit_log();
     }
 }
 
 /// Whether `timestamp` is set. Negative values mean that there is none.
-fn is_time(timestamp: i64) -> bool {
+fn has_timestamp(timestamp: i64) -> bool {
     timestamp > NO_TIMESTAMP
 }

@@ -38,7 +38,7 @@ pub struct Batch {
 impl Batch {
     /// The sequence number of the last record. Sequence numbers wrap around to 0.
     pub fn last_sequence(&self) -> i32 {
-        if self.is_counted() { increment(self.base_sequence, self.last_offset_delta) } else { NO_SEQUENCE }
+        if self.has_sequence() { increment(self.base_sequence, self.last_offset_delta) } else { NO_SEQUENCE }
     }
 
     fn at(&self, base_offset: i64, timestamp: i64) -> Sequence {
@@ -50,7 +50,7 @@ impl Batch {
         }
     }
 
-    fn is_counted(&self) -> bool {
+    fn has_sequence(&self) -> bool {
         self.base_sequence > NO_SEQUENCE
     }
 }
@@ -83,7 +83,7 @@ pub struct Marker {
 
 /// A transaction completed by a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Completed {
+pub struct CompletedTransaction {
     pub producer_id: i64,
     pub first_offset: i64,
     /// The offset of the marker.
@@ -107,7 +107,7 @@ pub struct Producer {
     pub last_timestamp: i64,
     /// When the producer last wrote, by this broker's clock, or -1 if unknown. Its record timestamps may be
     /// far older.
-    heard_ms: i64,
+    last_write_ms: i64,
     /// The open transaction's first offset.
     pub transaction_start: Option<i64>,
     window: Window,
@@ -135,7 +135,7 @@ impl Producers {
     /// Checks whether a client's batch may be appended, without changing any state.
     pub fn check(&self, batch: &Batch) -> Check {
         let Some(producer) = self.entries.get(&batch.producer_id) else { return Check::Append };
-        if !batch.is_counted() {
+        if !batch.has_sequence() {
             return if batch.epoch < producer.epoch { Check::InvalidEpoch } else { Check::Append };
         }
         if let Some(sequence) = producer.find(batch) {
@@ -161,10 +161,10 @@ impl Producers {
     /// authoritative.
     pub fn apply(&mut self, batch: &Batch, base_offset: i64, timestamp: i64) {
         if self.entries.len() >= PRODUCERS_MAX && !self.entries.contains_key(&batch.producer_id) {
-            self.forget_longest_silent();
+            self.evict_longest_idle();
         }
         let producer = self.entries.entry(batch.producer_id).or_default();
-        producer.take_epoch(batch.epoch);
+        producer.set_epoch(batch.epoch);
         producer.window.push(batch.at(base_offset, timestamp));
         producer.last_timestamp = timestamp;
         if batch.is_transactional && producer.transaction_start.is_none() {
@@ -198,15 +198,20 @@ impl Producers {
     }
 
     /// Records a marker stored at `offset`. Returns the transaction that it completed, if one was open.
-    pub fn apply_marker(&mut self, marker: &Marker, offset: i64, timestamp: i64) -> Option<Completed> {
+    pub fn apply_marker(
+        &mut self,
+        marker: &Marker,
+        offset: i64,
+        timestamp: i64,
+    ) -> Option<CompletedTransaction> {
         let producer = self.entries.entry(marker.producer_id).or_default();
-        producer.take_epoch(marker.epoch);
+        producer.set_epoch(marker.epoch);
         producer.coordinator_epoch = marker.coordinator_epoch;
         producer.last_timestamp = timestamp;
         let first_offset = producer.transaction_start.take()?;
         self.open.remove(&first_offset);
         self.unreplicated.insert(first_offset, offset);
-        Some(Completed {
+        Some(CompletedTransaction {
             producer_id: marker.producer_id,
             first_offset,
             last_offset: offset,
@@ -222,7 +227,7 @@ impl Producers {
     }
 
     /// The last stable offset after `completed`, for the aborted transaction index.
-    pub fn last_stable_offset_after(&self, completed: &Completed) -> i64 {
+    pub fn last_stable_offset_after(&self, completed: &CompletedTransaction) -> i64 {
         let others = self.open.iter().find(|(_, producer_id)| **producer_id != completed.producer_id);
         others.map_or(completed.last_offset.saturating_add(1), |(first_offset, _)| *first_offset)
     }
@@ -233,22 +238,22 @@ impl Producers {
     }
 
     /// Records that a producer wrote at `now_ms`.
-    pub fn heard(&mut self, producer_id: i64, now_ms: i64) {
+    pub fn record_write(&mut self, producer_id: i64, now_ms: i64) {
         if let Some(producer) = self.entries.get_mut(&producer_id) {
-            producer.heard_ms = now_ms;
+            producer.last_write_ms = now_ms;
         }
     }
 
     /// Restarts the idle time of all producers, because the time of their last write is not persisted.
-    pub fn heard_all(&mut self, now_ms: i64) {
-        self.entries.values_mut().for_each(|producer| producer.heard_ms = now_ms);
+    pub fn reset_idle_times(&mut self, now_ms: i64) {
+        self.entries.values_mut().for_each(|producer| producer.last_write_ms = now_ms);
     }
 
     /// After a truncation, copies from the `later` state what the log does not store: when each producer last
     /// wrote, and which markers are replicated.
-    pub fn remember(&mut self, later: &Self) {
+    pub fn inherit_from(&mut self, later: &Self) {
         for (id, producer) in &mut self.entries {
-            producer.heard_ms = later.entries.get(id).map_or(-1, |later| later.heard_ms);
+            producer.last_write_ms = later.entries.get(id).map_or(-1, |later| later.last_write_ms);
         }
         self.unreplicated.retain(|first_offset, _| later.unreplicated.contains_key(first_offset));
     }
@@ -289,7 +294,7 @@ impl Producers {
     }
 
     /// Undoes a producer's last append after a rollback. `before` is its state before that append.
-    pub fn take_back(&mut self, producer_id: i64, before: Option<Producer>) {
+    pub fn roll_back(&mut self, producer_id: i64, before: Option<Producer>) {
         if let Some(now) = self.entries.remove(&producer_id)
             && let Some(first_offset) = now.transaction_start
         {
@@ -323,11 +328,11 @@ impl Producers {
     }
 
     /// Evicts many producers at once, to amortize the search for those idle for longest.
-    fn forget_longest_silent(&mut self) {
+    fn evict_longest_idle(&mut self) {
         let mut idle: Vec<(i64, i64)> = self
             .iter()
             .filter(|(_, producer)| producer.transaction_start.is_none())
-            .map(|(id, producer)| (producer.last_heard_ms(), id))
+            .map(|(id, producer)| (producer.last_activity_ms(), id))
             .collect();
         idle.sort_unstable();
         for (_, id) in idle.into_iter().take(PRODUCERS_MAX / 16) {
@@ -342,7 +347,7 @@ impl Default for Producer {
             epoch: NO_EPOCH,
             coordinator_epoch: NO_COORDINATOR,
             last_timestamp: -1,
-            heard_ms: -1,
+            last_write_ms: -1,
             transaction_start: None,
             window: Window::default(),
         }
@@ -360,7 +365,7 @@ impl Producer {
     ) -> Self {
         let mut window = Window::default();
         batches.into_iter().for_each(|batch| window.push(batch));
-        Self { epoch, coordinator_epoch, last_timestamp, heard_ms: -1, transaction_start, window }
+        Self { epoch, coordinator_epoch, last_timestamp, last_write_ms: -1, transaction_start, window }
     }
 
     /// The producer's most recent batches, oldest first.
@@ -393,7 +398,7 @@ impl Producer {
     }
 
     /// Switches to `epoch`, discarding the batches of any other epoch.
-    fn take_epoch(&mut self, epoch: i16) {
+    fn set_epoch(&mut self, epoch: i16) {
         if epoch != self.epoch {
             self.epoch = epoch;
             self.window = Window::default();
@@ -401,11 +406,11 @@ impl Producer {
     }
 
     fn is_expired(&self, now_ms: i64, expiry_ms: i64) -> bool {
-        self.transaction_start.is_none() && now_ms.saturating_sub(self.last_heard_ms()) >= expiry_ms
+        self.transaction_start.is_none() && now_ms.saturating_sub(self.last_activity_ms()) >= expiry_ms
     }
 
-    fn last_heard_ms(&self) -> i64 {
-        if self.heard_ms < 0 { self.last_timestamp } else { self.heard_ms }
+    fn last_activity_ms(&self) -> i64 {
+        if self.last_write_ms < 0 { self.last_timestamp } else { self.last_write_ms }
     }
 }
 

@@ -44,8 +44,8 @@
 //! other segment only the part that its index does not cover. An entry with a recovery offset but no segments
 //! represents Kafka's own recovery point checkpoint.
 
-mod cut;
 mod listing;
+mod report;
 mod retries;
 pub(crate) mod scan;
 mod segments;
@@ -53,20 +53,20 @@ mod swaps;
 mod tail;
 pub(crate) mod truncation;
 
-pub use self::cut::{Cut, Reason};
-pub use self::tail::{Verdict, judge};
-pub use crate::segment::tail::Place;
+pub use self::report::{TruncatedRange, TruncationReason};
+pub use self::tail::{TailVerdict, classify_tail};
+pub use crate::segment::tail::BatchBoundary;
 
 use std::collections::{BTreeSet, VecDeque};
 
 use self::listing::Listing;
 use crate::Error;
 use crate::catalogue::{self, Entry};
-use crate::checkpoint::{parse_epochs, parse_partition_metadata, read_whole};
+use crate::checkpoint::{parse_epochs, parse_partition_metadata, read_small_file};
 use crate::disk::Disk;
-use crate::format::{Damage, LEADER_EPOCHS, PARTITION_METADATA, SegmentFile, segment_file_name};
+use crate::format::{Corruption, LEADER_EPOCHS, PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
-use crate::log::{LogConfig, LogDir, read_aborted};
+use crate::log::{LogConfig, LogIdentity, read_aborted};
 use crate::producers::{Producers, decode_snapshot};
 use crate::segment::Segment;
 
@@ -79,26 +79,26 @@ pub(crate) struct Recovered {
     pub(crate) producers: Producers,
     pub(crate) epochs: LeaderEpochs,
     /// Segments entirely below the log start offset, which are pending deletion.
-    pub(crate) doomed: VecDeque<i64>,
+    pub(crate) pending_deletion: VecDeque<i64>,
     /// The ranges that were truncated or found missing, to be reported.
-    pub(crate) cuts: Vec<Cut>,
+    pub(crate) truncations: Vec<TruncatedRange>,
 }
 
 /// Recovers the log in the partition's directory. Returns `None` if there is no log.
 pub(crate) async fn recover(
     disk: &dyn Disk,
-    dir: &LogDir,
+    dir: &LogIdentity,
     config: &LogConfig,
     known: Option<&Entry>,
     now_ms: i64,
 ) -> Result<Option<Recovered>, Error> {
-    let folder = dir.folder();
-    let Some(listing) = Listing::read(disk, &folder, known).await? else { return Ok(None) };
-    check_identity(disk, dir, &folder).await?;
+    let directory = dir.directory();
+    let Some(listing) = Listing::read(disk, &directory, known).await? else { return Ok(None) };
+    check_identity(disk, dir, &directory).await?;
     let known = listing.known.as_deref();
     let mut recovery = Recovery {
         disk,
-        folder,
+        directory,
         config,
         known,
         now_ms,
@@ -108,11 +108,11 @@ pub(crate) async fn recover(
         scanned_offset: 0,
         replay_from: 0,
         segments: Vec::new(),
-        is_described: known.is_some_and(|known| !known.segments.is_empty()),
-        cuts: Vec::new(),
+        trusts_catalogue: known.is_some_and(|known| !known.segments.is_empty()),
+        truncations: Vec::new(),
     };
-    recovery.check_aborted().await?;
-    recovery.check_described(&listing).await?;
+    recovery.check_aborted_indexes().await?;
+    recovery.check_catalogue(&listing).await?;
     recovery.load_epochs().await?;
     let mut snapshots = listing.snapshots.clone();
     loop {
@@ -125,19 +125,20 @@ pub(crate) async fn recover(
     }
 }
 
-async fn check_identity(disk: &dyn Disk, dir: &LogDir, folder: &str) -> Result<(), Error> {
-    let path = format!("{folder}/{PARTITION_METADATA}");
-    let Some(bytes) = read_whole(disk, &path, TEXT_BYTES_MAX).await? else { return Ok(()) };
-    let found = parse_partition_metadata(&bytes).map_err(|damage| damage.at(&path))?;
+async fn check_identity(disk: &dyn Disk, dir: &LogIdentity, directory: &str) -> Result<(), Error> {
+    let path = format!("{directory}/{PARTITION_METADATA}");
+    let Some(bytes) = read_small_file(disk, &path, TEXT_BYTES_MAX).await? else { return Ok(()) };
+    let found = parse_partition_metadata(&bytes).map_err(|corruption| corruption.at(&path))?;
     if dir.topic_id.is_zero() || found == dir.topic_id {
         return Ok(());
     }
-    Err(Damage::new(0, format!("the directory has topic id {found}, expected {}", dir.topic_id)).at(&path))
+    Err(Corruption::new(0, format!("the directory has topic id {found}, expected {}", dir.topic_id))
+        .at(&path))
 }
 
 struct Recovery<'a> {
     disk: &'a dyn Disk,
-    folder: String,
+    directory: String,
     config: &'a LogConfig,
     known: Option<&'a Entry>,
     now_ms: i64,
@@ -151,18 +152,18 @@ struct Recovery<'a> {
     replay_from: i64,
     segments: Vec<Segment>,
     /// The catalogue's list of segments is usable.
-    is_described: bool,
-    cuts: Vec<Cut>,
+    trusts_catalogue: bool,
+    truncations: Vec<TruncatedRange>,
 }
 
 impl Recovery<'_> {
     fn path(&self, base_offset: i64, file: SegmentFile) -> String {
-        format!("{}/{}", self.folder, segment_file_name(base_offset, file))
+        format!("{}/{}", self.directory, segment_file_name(base_offset, file))
     }
 
     /// The segments that the catalogue lists.
-    fn described(&self) -> &[catalogue::Segment] {
-        self.known.filter(|_| self.is_described).map_or(&[], |known| &known.segments)
+    fn catalogued_segments(&self) -> &[catalogue::Segment] {
+        self.known.filter(|_| self.trusts_catalogue).map_or(&[], |known| &known.segments)
     }
 
     /// The recovery point's offset, or 0 if unknown. Everything below it was on stable storage.
@@ -178,11 +179,11 @@ impl Recovery<'_> {
     /// Ignores the catalogue's segments if an aborted transaction index has fewer entries than the catalogue
     /// counted. Rebuilding those entries needs earlier producer state than the catalogue's, so a snapshot is
     /// used instead.
-    async fn check_aborted(&mut self) -> Result<(), Error> {
-        for segment in self.described().iter().filter(|segment| segment.aborted_index_entries > 0) {
-            let aborted = read_aborted(self.disk, &self.folder, segment.base_offset).await?;
+    async fn check_aborted_indexes(&mut self) -> Result<(), Error> {
+        for segment in self.catalogued_segments().iter().filter(|segment| segment.aborted_index_entries > 0) {
+            let aborted = read_aborted(self.disk, &self.directory, segment.base_offset).await?;
             if aborted.entries().len() < segment.aborted_index_entries as usize {
-                self.is_described = false;
+                self.trusts_catalogue = false;
                 return Ok(());
             }
         }
@@ -190,13 +191,14 @@ impl Recovery<'_> {
     }
 
     async fn load_epochs(&mut self) -> Result<(), Error> {
-        if let Some(known) = self.known.filter(|_| self.is_described) {
+        if let Some(known) = self.known.filter(|_| self.trusts_catalogue) {
             self.saved_epochs = LeaderEpochs::new(known.epochs());
             return Ok(());
         }
-        let path = format!("{}/{LEADER_EPOCHS}", self.folder);
-        let Some(bytes) = read_whole(self.disk, &path, TEXT_BYTES_MAX).await? else { return Ok(()) };
-        self.saved_epochs = LeaderEpochs::new(parse_epochs(&bytes).map_err(|damage| damage.at(&path))?);
+        let path = format!("{}/{LEADER_EPOCHS}", self.directory);
+        let Some(bytes) = read_small_file(self.disk, &path, TEXT_BYTES_MAX).await? else { return Ok(()) };
+        self.saved_epochs =
+            LeaderEpochs::new(parse_epochs(&bytes).map_err(|corruption| corruption.at(&path))?);
         Ok(())
     }
 
@@ -207,21 +209,21 @@ impl Recovery<'_> {
         snapshots: &mut BTreeSet<i64>,
         listing: &Listing<'_>,
     ) -> Result<Option<i64>, Error> {
-        if let Some(known) = self.known.filter(|_| self.is_described) {
+        if let Some(known) = self.known.filter(|_| self.trusts_catalogue) {
             self.producers = known.producers();
             self.replay_from = known.recovery.offset;
             return Ok(None);
         }
         while let Some(offset) = snapshots.pop_last() {
             let path = self.path(offset, SegmentFile::Snapshot);
-            let bytes = match read_whole(self.disk, &path, SNAPSHOT_BYTES_MAX).await {
+            let bytes = match read_small_file(self.disk, &path, SNAPSHOT_BYTES_MAX).await {
                 Err(Error::Corrupt { .. }) => continue,
                 read => read?.unwrap_or_default(),
             };
             // Skip a corrupt snapshot. An older one only makes recovery take longer.
             let Ok(entries) = decode_snapshot(&bytes) else { continue };
             self.producers = Producers::from_snapshot(&entries, self.now_ms, i64::MAX);
-            self.expect_retries(offset, listing).await?;
+            self.load_recent_batches(offset, listing).await?;
             self.replay_from = offset;
             return Ok(Some(offset));
         }
@@ -236,13 +238,13 @@ impl Recovery<'_> {
         // A start offset beyond the end dates from when the log was longer.
         let start_offset = self.known.map_or(first, |known| known.log_start_offset.max(first));
         let start_offset = if start_offset > end_offset { first } else { start_offset };
-        self.epochs.go_on_as(&self.saved_epochs, self.scanned_offset, end_offset);
+        self.epochs.extend_from(&self.saved_epochs, self.scanned_offset, end_offset);
         self.epochs.truncate_start(start_offset);
-        self.remove_strays(&listing.snapshots, end_offset).await?;
+        self.remove_stray_snapshots(&listing.snapshots, end_offset).await?;
         // Order: fsync directory entries that a killed process left unsynced, before anything depends on
         // them.
-        for folder in [self.folder.as_str(), ""] {
-            self.disk.sync_dir(folder).await.map_err(|error| Error::io(folder, error))?;
+        for directory in [self.directory.as_str(), ""] {
+            self.disk.sync_dir(directory).await.map_err(|error| Error::io(directory, error))?;
         }
         Ok(Recovered {
             segments: self.segments,
@@ -250,13 +252,13 @@ impl Recovery<'_> {
             end_offset,
             producers: self.producers,
             epochs: self.epochs,
-            doomed: listing.doomed.clone(),
-            cuts: self.cuts,
+            pending_deletion: listing.pending_deletion.clone(),
+            truncations: self.truncations,
         })
     }
 
     /// Kafka: of the snapshots that match no segment's base offset, only the newest is kept.
-    async fn remove_strays(&self, snapshots: &BTreeSet<i64>, end_offset: i64) -> Result<(), Error> {
+    async fn remove_stray_snapshots(&self, snapshots: &BTreeSet<i64>, end_offset: i64) -> Result<(), Error> {
         let newest = snapshots.range(..=end_offset).next_back();
         for offset in snapshots {
             let has_segment = self.segments.iter().any(|segment| segment.base_offset == *offset);

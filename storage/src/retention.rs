@@ -14,7 +14,7 @@ pub struct Limits {
 
 /// The segments to delete from the start of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Due {
+pub struct DeletableSegments {
     pub segments: usize,
     pub bytes: u64,
     /// The log start offset after the deletion.
@@ -23,13 +23,13 @@ pub struct Due {
 
 /// Selects the segments to delete. This may include the active segment, which an empty one then replaces.
 /// Data that is not durable is never deleted.
-pub fn due(
+pub fn deletable_segments(
     segments: &[SegmentInfo],
     start_offset: i64,
     durable_offset: i64,
     limits: &Limits,
     now_ms: i64,
-) -> Due {
+) -> DeletableSegments {
     let is_removable = |segment: &SegmentInfo| {
         segment.next_offset <= durable_offset && !(segment.is_active && segment.bytes == 0)
     };
@@ -38,11 +38,11 @@ pub fn due(
     let mut count = below_start(&segments[..removable], start_offset);
     count += beyond_size(&segments[count..], removable - count, limits.bytes);
     count += expired(&segments[count..removable], limits.ms, now_ms);
-    let gone = &segments[..count];
-    Due {
+    let deleted = &segments[..count];
+    DeletableSegments {
         segments: count,
-        bytes: gone.iter().map(|segment| u64::from(segment.bytes)).sum(),
-        start_offset: gone.last().map_or(start_offset, |last| last.next_offset.max(start_offset)),
+        bytes: deleted.iter().map(|segment| u64::from(segment.bytes)).sum(),
+        start_offset: deleted.last().map_or(start_offset, |last| last.next_offset.max(start_offset)),
     }
 }
 
@@ -59,14 +59,14 @@ fn beyond_size(segments: &[SegmentInfo], removable: usize, bytes_max: Option<u64
     if surplus == 0 && bytes < bytes_max {
         return 0;
     }
-    let goes = |segment: &&SegmentInfo| match surplus.checked_sub(segment.bytes.into()) {
+    let is_deletable = |segment: &&SegmentInfo| match surplus.checked_sub(segment.bytes.into()) {
         Some(left) => {
             surplus = left;
             true
         }
         None => false,
     };
-    segments[..removable].iter().take_while(goes).count()
+    segments[..removable].iter().take_while(is_deletable).count()
 }
 
 /// Counts the segments that have expired by time. A future timestamp keeps its segment, and all later ones,
@@ -82,33 +82,33 @@ mod tests {
     use super::*;
 
     /// Builds segments of ten offsets each from (bytes, largest timestamp) pairs. The last one is active.
-    fn segments(facts: &[(u32, i64)]) -> Vec<SegmentInfo> {
+    fn segments(specs: &[(u32, i64)]) -> Vec<SegmentInfo> {
         let info = |(at, (bytes, max_timestamp)): (usize, &(u32, i64))| SegmentInfo {
             base_offset: at as i64 * 10,
             next_offset: at as i64 * 10 + 10,
             bytes: *bytes,
             max_timestamp: *max_timestamp,
-            is_active: at + 1 == facts.len(),
+            is_active: at + 1 == specs.len(),
         };
-        facts.iter().enumerate().map(info).collect()
+        specs.iter().enumerate().map(info).collect()
     }
 
-    fn start(facts: &[(u32, i64)], limits: Limits, now_ms: i64) -> i64 {
-        due(&segments(facts), 0, i64::MAX, &limits, now_ms).start_offset
+    fn start(specs: &[(u32, i64)], limits: Limits, now_ms: i64) -> i64 {
+        deletable_segments(&segments(specs), 0, i64::MAX, &limits, now_ms).start_offset
     }
 
     const FOREVER: Limits = Limits { ms: None, bytes: None };
 
     #[test]
-    fn segments_go_by_their_largest_timestamp_and_in_order() {
+    fn segments_expire_in_order_by_largest_timestamp() {
         let limits = Limits { ms: Some(100), ..FOREVER };
-        let facts = [(1, 1000), (1, 1050), (1, 900), (1, 2000)];
-        assert_eq!(start(&facts, limits, 1100), 0);
-        assert_eq!(start(&facts, limits, 1101), 10);
-        assert_eq!(start(&facts, limits, 1151), 30, "an older segment after it is deleted too");
-        assert_eq!(start(&facts, limits, 2101), 40, "the active segment is deleted too");
-        assert_eq!(start(&facts, FOREVER, i64::MAX), 0);
-        assert_eq!(start(&facts, Limits { ms: Some(0), ..FOREVER }, 1001), 10);
+        let specs = [(1, 1000), (1, 1050), (1, 900), (1, 2000)];
+        assert_eq!(start(&specs, limits, 1100), 0);
+        assert_eq!(start(&specs, limits, 1101), 10);
+        assert_eq!(start(&specs, limits, 1151), 30, "an older segment after it is deleted too");
+        assert_eq!(start(&specs, limits, 2101), 40, "the active segment is deleted too");
+        assert_eq!(start(&specs, FOREVER, i64::MAX), 0);
+        assert_eq!(start(&specs, Limits { ms: Some(0), ..FOREVER }, 1001), 10);
     }
 
     #[test]
@@ -118,36 +118,49 @@ mod tests {
     }
 
     #[test]
-    fn size_counts_whole_segments_and_never_leaves_too_little() {
+    fn size_retention_never_keeps_less_than_the_limit() {
         let limits = |bytes| Limits { bytes: Some(bytes), ..FOREVER };
-        let facts = [(100, 0), (100, 0), (100, 0), (50, 0)];
+        let specs = [(100, 0), (100, 0), (100, 0), (50, 0)];
         for (bytes, expected) in
             [(1000, 0), (350, 0), (251, 0), (250, 10), (150, 20), (50, 30), (49, 30), (0, 40)]
         {
-            assert_eq!(start(&facts, limits(bytes), 0), expected, "{bytes}");
+            assert_eq!(start(&specs, limits(bytes), 0), expected, "{bytes}");
         }
     }
 
     #[test]
-    fn time_looks_at_what_size_has_left() {
+    fn time_retention_applies_after_size_retention() {
         let limits = Limits { ms: Some(10), bytes: Some(200) };
-        let facts = [(100, 5000), (100, 0), (100, 5000)];
-        assert_eq!(start(&facts, limits, 1000), 20);
+        let specs = [(100, 5000), (100, 0), (100, 5000)];
+        assert_eq!(start(&specs, limits, 1000), 20);
     }
 
     #[test]
-    fn empty_active_segment_and_what_is_not_durable_stay() {
+    fn empty_active_segment_and_non_durable_data_are_kept() {
         let limits = Limits { ms: Some(0), bytes: Some(0) };
         assert_eq!(start(&[(100, 0), (0, -1)], limits, 1000), 10);
-        let facts = segments(&[(100, 0), (100, 0), (100, 0)]);
-        assert_eq!(due(&facts, 0, 19, &limits, 1000), Due { segments: 1, bytes: 100, start_offset: 10 });
-        assert_eq!(due(&facts, 0, 9, &limits, 1000), Due { segments: 0, bytes: 0, start_offset: 0 });
+        let specs = segments(&[(100, 0), (100, 0), (100, 0)]);
+        assert_eq!(
+            deletable_segments(&specs, 0, 19, &limits, 1000),
+            DeletableSegments { segments: 1, bytes: 100, start_offset: 10 }
+        );
+        assert_eq!(
+            deletable_segments(&specs, 0, 9, &limits, 1000),
+            DeletableSegments { segments: 0, bytes: 0, start_offset: 0 }
+        );
     }
 
     #[test]
-    fn segments_below_the_start_go_whatever_the_limits() {
-        let facts = segments(&[(100, 0), (100, 0), (100, 0)]);
-        assert_eq!(due(&facts, 25, 30, &FOREVER, 0), Due { segments: 2, bytes: 200, start_offset: 25 });
-        assert_eq!(due(&facts, 30, 30, &FOREVER, 0).segments, 2, "this rule does not delete the active segment");
+    fn segments_below_the_start_offset_are_always_deleted() {
+        let specs = segments(&[(100, 0), (100, 0), (100, 0)]);
+        assert_eq!(
+            deletable_segments(&specs, 25, 30, &FOREVER, 0),
+            DeletableSegments { segments: 2, bytes: 200, start_offset: 25 }
+        );
+        assert_eq!(
+            deletable_segments(&specs, 30, 30, &FOREVER, 0).segments,
+            2,
+            "this rule does not delete the active segment"
+        );
     }
 }

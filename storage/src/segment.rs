@@ -16,26 +16,26 @@ use protocol::records::batch::NO_TIMESTAMP;
 
 use self::aborted_index::AbortedIndex;
 use self::offset_index::OffsetIndex;
-use self::tail::{Place, Tail};
+use self::tail::{BatchBoundary, Tail};
 use self::time_index::TimeIndex;
+use crate::batch_info::BatchInfo;
 use crate::config::LogConfig;
 use crate::disk::{BLOCK_BYTES, File};
-use crate::facts::Facts;
-use crate::format::{OFFSET_INDEX_ENTRY_BYTES, SEGMENT_BYTES_MAX, TIME_INDEX_ENTRY_BYTES, number};
+use crate::format::{OFFSET_INDEX_ENTRY_BYTES, SEGMENT_BYTES_MAX, TIME_INDEX_ENTRY_BYTES, bytes_at};
 
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
     /// Size of all batches, written or not. The file may be longer while the segment is open.
     pub(crate) bytes: u32,
-    pub(crate) latest: Latest,
+    pub(crate) latest: MaxTimestamp,
     /// A sealed segment's aborted transaction index, cached on first use.
     pub(crate) aborted: Option<Rc<AbortedIndex>>,
     /// `None` once the segment is sealed.
-    pub(crate) open: Option<Box<Open>>,
+    pub(crate) open: Option<Box<OpenSegment>>,
 }
 
 impl Segment {
-    pub(crate) fn sealed(base_offset: i64, bytes: u32, latest: Latest) -> Self {
+    pub(crate) fn sealed(base_offset: i64, bytes: u32, latest: MaxTimestamp) -> Self {
         Self { base_offset, bytes, latest, aborted: None, open: None }
     }
 }
@@ -43,15 +43,15 @@ impl Segment {
 /// The largest timestamp so far, and the last offset of the first batch that has it, as in Kafka's time
 /// index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Latest {
+pub(crate) struct MaxTimestamp {
     pub(crate) timestamp: i64,
     pub(crate) offset: i64,
 }
 
-impl Latest {
+impl MaxTimestamp {
     pub(crate) const NONE: Self = Self { timestamp: NO_TIMESTAMP, offset: -1 };
 
-    pub(crate) fn see(&mut self, batch: &Facts) {
+    pub(crate) fn record_batch(&mut self, batch: &BatchInfo) {
         if batch.max_timestamp > self.timestamp {
             *self = Self { timestamp: batch.max_timestamp, offset: batch.last_offset };
         }
@@ -60,7 +60,7 @@ impl Latest {
 
 /// The state of a segment that is not sealed. It tracks four positions, in ascending order: `synced`, the end
 /// of the written data (where the tail starts), `durable`, and the end of the tail.
-pub(crate) struct Open {
+pub(crate) struct OpenSegment {
     pub(crate) tail: Tail,
     pub(crate) indexes: Indexes,
     /// The end of the data that readers may see, and the point to which a failed append rolls back.
@@ -71,7 +71,7 @@ pub(crate) struct Open {
     pub(crate) first_timestamp: i64,
     pub(crate) created_ms: i64,
     pub(crate) on_disk: OnDisk,
-    pub(crate) room: Room,
+    pub(crate) preallocation: Preallocation,
     /// The producer snapshot for the base offset, until it has been written to its file.
     pub(crate) snapshot: Option<Vec<u8>>,
     /// The number of bytes covered by the index files on disk.
@@ -81,10 +81,10 @@ pub(crate) struct Open {
     /// The number of aborted transactions that a catalogue entry may rely on.
     pub(crate) aborted_due: usize,
     /// The indexes may lack entries before this position, because recovery skipped that range.
-    pub(crate) gap: Option<Place>,
+    pub(crate) gap: Option<BatchBoundary>,
 }
 
-impl Open {
+impl OpenSegment {
     /// Starts an empty tail after content that is on stable storage up to `mark`.
     pub(crate) fn continue_at(&mut self, base_offset: i64, mark: Mark) {
         (self.tail, self.durable, self.synced) = (Tail::new(base_offset, mark), mark, mark);
@@ -103,9 +103,9 @@ impl Open {
 /// The state of an open segment's file.
 pub(crate) enum OnDisk {
     /// The file does not exist yet.
-    Nothing,
+    NotCreated,
     /// The file exists, but has not been used since the log was opened.
-    Untouched,
+    Unopened,
     /// The file is open, and its last block and indexes are in memory.
     Ready(Rc<dyn File>),
 }
@@ -125,7 +125,7 @@ impl OnDisk {
 
 /// A file that may be longer than its content, because of preallocation or block padding.
 #[derive(Clone)]
-pub(crate) struct Padded {
+pub(crate) struct PaddedFile {
     pub(crate) file: Rc<dyn File>,
     pub(crate) bytes: u32,
 }
@@ -133,20 +133,20 @@ pub(crate) struct Padded {
 /// The end of a batch, with the segment's largest timestamp up to that point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
-    pub(crate) end: Place,
-    pub(crate) latest: Latest,
+    pub(crate) end: BatchBoundary,
+    pub(crate) latest: MaxTimestamp,
 }
 
 /// Space preallocated beyond a file's content. It reads as zeros but is not zero-filled, because a device
 /// cache flush covers all earlier writes, and appends would have to wait for the zeros.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct Preallocation {
     /// The file is allocated up to this position.
     pub(crate) reserved: u64,
     /// The size of the next preallocation, which doubles each time.
     pub(crate) step: u64,
     /// Preallocation failed and is not retried until the next successful flush.
-    pub(crate) is_refused: bool,
+    pub(crate) has_failed: bool,
     pub(crate) flushes: u32,
 }
 
@@ -173,7 +173,7 @@ impl Indexes {
     }
 
     /// Indexes the batch at `position` if an entry is due. As in Kafka, `latest` already includes the batch.
-    pub(crate) fn see(&mut self, batch: &Facts, position: u32, latest: Latest) {
+    pub(crate) fn record_batch(&mut self, batch: &BatchInfo, position: u32, latest: MaxTimestamp) {
         if self.unindexed > self.interval_bytes {
             self.offsets.append(batch.last_offset, position);
             self.times.append(latest.timestamp, latest.offset);
@@ -183,7 +183,7 @@ impl Indexes {
     }
 
     /// Puts the entries loaded from disk before the entries added in memory meanwhile.
-    pub(crate) fn go_on_from(&mut self, mut loaded: Self, base_offset: i64, config: &LogConfig) {
+    pub(crate) fn prepend(&mut self, mut loaded: Self, base_offset: i64, config: &LogConfig) {
         let bytes = config.segment_index_bytes as usize;
         let offsets = [loaded.offsets.encode(), self.offsets.encode()].concat();
         let times = [loaded.times.encode(), self.times.encode()].concat();
@@ -201,14 +201,15 @@ impl Indexes {
     }
 
     /// A copy of the offset and time indexes without the entries before `place`.
-    pub(crate) fn from(&self, place: Place, base_offset: i64, config: &LogConfig) -> Self {
+    pub(crate) fn suffix_from(&self, place: BatchBoundary, base_offset: i64, config: &LogConfig) -> Self {
         let bytes = config.segment_index_bytes as usize;
         let relative = place.offset - base_offset;
-        let field = |entry: &[u8], at| i64::from(u32::from_be_bytes(number(entry, at)));
-        let offsets = kept(&self.offsets.encode(), OFFSET_INDEX_ENTRY_BYTES, |entry| {
+        let field = |entry: &[u8], at| i64::from(u32::from_be_bytes(bytes_at(entry, at)));
+        let offsets = filter_entries(&self.offsets.encode(), OFFSET_INDEX_ENTRY_BYTES, |entry| {
             field(entry, 4) >= i64::from(place.position)
         });
-        let times = kept(&self.times.encode(), TIME_INDEX_ENTRY_BYTES, |entry| field(entry, 8) >= relative);
+        let times =
+            filter_entries(&self.times.encode(), TIME_INDEX_ENTRY_BYTES, |entry| field(entry, 8) >= relative);
         let mut rest = Self::new(base_offset, config);
         // A suffix of a valid index is valid too.
         rest.offsets = OffsetIndex::decode(base_offset, bytes, &offsets).unwrap_or(rest.offsets);
@@ -231,23 +232,24 @@ impl Indexes {
 impl Segment {
     /// A new segment with no batches and no file.
     pub(crate) fn fresh(base_offset: i64, config: &LogConfig, now_ms: i64) -> Self {
-        let begin = Mark { end: Place { position: 0, offset: base_offset }, latest: Latest::NONE };
-        let open = Open {
-            tail: Tail::new(base_offset, begin),
+        let start =
+            Mark { end: BatchBoundary { position: 0, offset: base_offset }, latest: MaxTimestamp::NONE };
+        let open = OpenSegment {
+            tail: Tail::new(base_offset, start),
             indexes: Indexes::new(base_offset, config),
-            durable: begin,
-            synced: begin,
+            durable: start,
+            synced: start,
             first_timestamp: NO_TIMESTAMP,
             created_ms: now_ms,
-            on_disk: OnDisk::Nothing,
-            room: Room::default(),
+            on_disk: OnDisk::NotCreated,
+            preallocation: Preallocation::default(),
             snapshot: None,
             indexed_bytes: 0,
             aborted_saved: 0,
             aborted_due: 0,
             gap: None,
         };
-        Self { open: Some(Box::new(open)), ..Self::sealed(base_offset, 0, Latest::NONE) }
+        Self { open: Some(Box::new(open)), ..Self::sealed(base_offset, 0, MaxTimestamp::NONE) }
     }
 
     /// Size of the batches written to the file.
@@ -255,8 +257,8 @@ impl Segment {
         self.open.as_ref().map_or(self.bytes, |open| open.tail.written().end.position)
     }
 
-    pub(crate) fn padded(&self) -> Option<Padded> {
-        Some(Padded { file: self.open.as_ref()?.on_disk.file()?, bytes: self.bytes })
+    pub(crate) fn padded(&self) -> Option<PaddedFile> {
+        Some(PaddedFile { file: self.open.as_ref()?.on_disk.file()?, bytes: self.bytes })
     }
 
     /// Size of the batches that are not durable yet.
@@ -267,22 +269,22 @@ impl Segment {
     }
 
     /// Updates the segment's size, timestamps and indexes for a batch just appended at `position`.
-    pub(crate) fn see(&mut self, batch: &Facts, position: u32) {
-        self.latest.see(batch);
+    pub(crate) fn record_batch(&mut self, batch: &BatchInfo, position: u32) {
+        self.latest.record_batch(batch);
         self.bytes = position + batch.bytes;
         if let Some(open) = &mut self.open {
             if position == 0 {
                 open.first_timestamp = batch.max_timestamp;
             }
-            open.indexes.see(batch, position, self.latest);
+            open.indexes.record_batch(batch, position, self.latest);
         }
     }
 
     pub(crate) fn set_durable(&mut self, mark: Mark) {
         if let Some(open) = &mut self.open {
             open.durable = mark;
-            open.room.flushes = open.room.flushes.saturating_add(1);
-            open.room.is_refused = false;
+            open.preallocation.flushes = open.preallocation.flushes.saturating_add(1);
+            open.preallocation.has_failed = false;
         }
     }
 
@@ -307,28 +309,29 @@ impl Segment {
     }
 
     /// Whether more space should be preallocated.
-    pub(crate) fn wants_room(&self, config: &LogConfig) -> bool {
+    pub(crate) fn needs_preallocation(&self, config: &LogConfig) -> bool {
         let Some(open) = &self.open else { return false };
-        let room = &open.room;
-        let is_used = room.flushes >= FLUSHES_BEFORE_ROOM && matches!(open.on_disk, OnDisk::Ready(_));
-        let step = room.step.max(ROOM_BYTES_MIN);
+        let preallocation = &open.preallocation;
+        let is_used =
+            preallocation.flushes >= FLUSHES_BEFORE_PREALLOCATION && matches!(open.on_disk, OnDisk::Ready(_));
+        let step = preallocation.step.max(PREALLOCATION_BYTES_MIN);
         is_used
-            && !room.is_refused
-            && room.reserved < room_max(config)
-            && u64::from(self.bytes) + step / 2 > room.reserved
+            && !preallocation.has_failed
+            && preallocation.reserved < preallocation_max(config)
+            && u64::from(self.bytes) + step / 2 > preallocation.reserved
     }
 }
 
-fn kept(encoded: &[u8], entry_bytes: usize, is_kept: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+fn filter_entries(encoded: &[u8], entry_bytes: usize, is_kept: impl Fn(&[u8]) -> bool) -> Vec<u8> {
     encoded.chunks_exact(entry_bytes).filter(|entry| is_kept(entry)).flatten().copied().collect()
 }
 
 /// Preallocation stops at the size at which the segment rolls.
-pub(crate) fn room_max(config: &LogConfig) -> u64 {
+pub(crate) fn preallocation_max(config: &LogConfig) -> u64 {
     u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX).next_multiple_of(BLOCK_BYTES as u64)
 }
 
-pub(crate) const ROOM_BYTES_MIN: u64 = 64 << 10;
-pub(crate) const ROOM_BYTES_MAX: u64 = 8 << 20;
+pub(crate) const PREALLOCATION_BYTES_MIN: u64 = 64 << 10;
+pub(crate) const PREALLOCATION_BYTES_MAX: u64 = 8 << 20;
 /// Preallocate only after this many flushes, because a log written once or twice may never be written again.
-const FLUSHES_BEFORE_ROOM: u32 = 2;
+const FLUSHES_BEFORE_PREALLOCATION: u32 = 2;

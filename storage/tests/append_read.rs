@@ -56,7 +56,7 @@ fn nothing_is_seen_before_it_is_durable() {
 }
 
 #[test]
-fn a_flush_tells_what_it_carried() {
+fn flush_reports_batches_and_bytes() {
     let world = World::new(1);
     let log = world.open(None);
     let flush_once = |log: &Rc<Log>| world.executor.block_on(log.flush_once());
@@ -74,10 +74,10 @@ fn a_flush_tells_what_it_carried() {
 }
 
 #[test]
-fn log_without_an_append_leaves_no_trace() {
+fn log_without_appends_creates_no_files() {
     let world = World::new(1);
     let log = world.open(None);
-    assert!(!log.needs_flush() && !log.wants_upkeep());
+    assert!(!log.needs_flush() && !log.needs_maintenance());
     let entry = world.executor.block_on(log.close()).unwrap();
     assert!(entry.is_clean && entry.segments.is_empty());
     assert_eq!(world.disk.paths(), Vec::<String>::new());
@@ -106,7 +106,7 @@ fn appends_during_a_write_join_the_next_one() {
 }
 
 #[test]
-fn limits_of_a_read_are_kept() {
+fn read_respects_its_limits() {
     let world = World::new(1);
     let log = world.open(None);
     let one = batch(2, 100, 0);
@@ -116,7 +116,7 @@ fn limits_of_a_read_are_kept() {
     let bytes = one.len();
     for is_cached in [true, false] {
         if !is_cached {
-            world.cache.keep_nothing();
+            world.cache.clear();
         }
         let read = |from, bytes_max, before, at_least_one| {
             let slices = world.read_before(&log, from, bytes_max, before, at_least_one).unwrap();
@@ -126,7 +126,11 @@ fn limits_of_a_read_are_kept() {
         assert_eq!(read(0, 3 * bytes - 1, i64::MAX, false), (0, 4, 2 * bytes));
         assert_eq!(read(0, 10 * bytes, 7, false), (0, 6, 3 * bytes));
         assert_eq!(read(5, 10 * bytes, 8, false), (4, 8, 2 * bytes), "from the batch that holds the offset");
-        assert_eq!(read(18, 1, i64::MAX, true), (18, 20, bytes), "the first batch is returned regardless of its size");
+        assert_eq!(
+            read(18, 1, i64::MAX, true),
+            (18, 20, bytes),
+            "the first batch is returned regardless of its size"
+        );
         assert_eq!(read(18, 1, i64::MAX, false), (18, 18, 0));
         assert_eq!(read(20, 1000, i64::MAX, true), (20, 20, 0));
         assert_eq!(read(3, 1000, 3, true), (3, 3, 0));
@@ -176,14 +180,14 @@ fn old_batches_come_from_disk_and_recent_ones_do_not() {
 }
 
 #[test]
-fn one_who_catches_up_reads_the_disk_in_large_pieces() {
+fn lagging_reader_uses_large_disk_reads() {
     let world = World::new(1);
     let log = world.open(None);
     for _ in 0..300 {
         log.append(&batch(1, 1000, 0), stamp(), NOW_MS).unwrap();
     }
     world.settle(&log);
-    world.cache.keep_nothing();
+    world.cache.clear();
     let cache = Rc::new(TailCache::new(8 << 20));
     let world = World { cache, ..world };
     let entry = world.executor.block_on(log.close()).unwrap();
@@ -194,17 +198,17 @@ fn one_who_catches_up_reads_the_disk_in_large_pieces() {
 }
 
 /// Builds a log of 300 batches of about 1,000 bytes, none of them cached.
-fn cold(world: World) -> (World, Rc<Log>) {
-    cold_with(world, 300, 1, 1000)
+fn uncached_log(world: World) -> (World, Rc<Log>) {
+    uncached_log_with(world, 300, 1, 1000)
 }
 
-fn cold_with(world: World, batches: usize, records: usize, bytes: usize) -> (World, Rc<Log>) {
+fn uncached_log_with(world: World, batches: usize, records: usize, bytes: usize) -> (World, Rc<Log>) {
     let log = world.open(None);
     for _ in 0..batches {
         log.append(&batch(records, bytes, 0), stamp(), NOW_MS).unwrap();
     }
     world.settle(&log);
-    world.cache.keep_nothing();
+    world.cache.clear();
     let entry = world.executor.block_on(log.close()).unwrap();
     let world = World { cache: Rc::new(TailCache::new(8 << 20)), ..world };
     let log = world.open(Some(entry));
@@ -224,8 +228,8 @@ fn read_next(world: &World, log: &Rc<Log>, from: &mut i64) -> bool {
 }
 
 #[test]
-fn one_who_reads_in_order_finds_the_next_window_in_memory() {
-    let (world, log) = cold(World::new(1));
+fn sequential_reader_finds_the_next_window_prefetched() {
+    let (world, log) = uncached_log(World::new(1));
     let mut from = 0;
     assert!(!read_next(&world, &log, &mut from));
     assert!(log.read_ahead().is_none(), "one read is not a sequential pattern");
@@ -240,8 +244,8 @@ fn one_who_reads_in_order_finds_the_next_window_in_memory() {
 }
 
 #[test]
-fn one_who_reads_in_order_has_the_disk_asked_for_little_more_than_he_gets() {
-    let (world, log) = cold_with(World::new(1), 100, 10, 3000);
+fn sequential_reader_has_low_read_amplification() {
+    let (world, log) = uncached_log_with(World::new(1), 100, 10, 3000);
     let mut from = 0;
     while from < log.end_offset() {
         read_next(&world, &log, &mut from);
@@ -251,8 +255,8 @@ fn one_who_reads_in_order_has_the_disk_asked_for_little_more_than_he_gets() {
 }
 
 #[test]
-fn one_who_comes_while_his_window_is_read_ahead_waits_for_it() {
-    let (world, log) = cold(World::new(1));
+fn reader_waits_for_read_ahead_in_flight() {
+    let (world, log) = uncached_log(World::new(1));
     let mut from = 0;
     read_next(&world, &log, &mut from);
     read_next(&world, &log, &mut from);
@@ -269,20 +273,20 @@ fn one_who_comes_while_his_window_is_read_ahead_waits_for_it() {
 }
 
 #[test]
-fn reading_ahead_for_many_logs_keeps_to_its_room() {
-    let (world, first) = cold(World::new(1));
+fn read_ahead_for_many_logs_stays_within_its_budget() {
+    let (world, first) = uncached_log(World::new(1));
     let world = World { cache: Rc::new(TailCache::new(1 << 20)), ..world };
     let entry = world.executor.block_on(first.close()).unwrap();
     // A quarter of the cache holds two windows of 112 KiB.
     let logs = [(); 3].map(|()| world.open(Some(entry.clone())));
-    let begun = logs.each_ref().map(|log| {
+    let prefetches = logs.each_ref().map(|log| {
         let mut from = 0;
         read_next(&world, log, &mut from);
         read_next(&world, log, &mut from);
         log.read_ahead()
     });
-    assert_eq!(begun.each_ref().map(Option::is_some), [true, true, false]);
-    drop(begun);
+    assert_eq!(prefetches.each_ref().map(Option::is_some), [true, true, false]);
+    drop(prefetches);
     drop(logs);
     let log = world.open(Some(entry));
     let mut from = 0;
@@ -292,27 +296,27 @@ fn reading_ahead_for_many_logs_keeps_to_its_room() {
 }
 
 #[test]
-fn what_was_read_ahead_and_nobody_comes_for_gives_its_room_back() {
-    let (world, first) = cold(World::new(1));
+fn unused_read_ahead_is_evicted() {
+    let (world, first) = uncached_log(World::new(1));
     let world = World { cache: Rc::new(TailCache::new(512 << 10)), ..world };
     let entry = world.executor.block_on(first.close()).unwrap();
     let logs = [(); 2].map(|()| world.open(Some(entry.clone())));
-    let begins = |log: &Rc<Log>| {
+    let try_prefetch = |log: &Rc<Log>| {
         let mut from = 0;
         read_next(&world, log, &mut from);
         read_next(&world, log, &mut from);
         log.read_ahead()
     };
-    world.executor.block_on(begins(&logs[0]).expect("the budget holds one window"));
+    world.executor.block_on(try_prefetch(&logs[0]).expect("the budget holds one window"));
     world.cache.age();
-    assert!(begins(&logs[1]).is_none(), "the window is kept until the second call of age");
+    assert!(try_prefetch(&logs[1]).is_none(), "the window is kept until the second call of age");
     world.cache.age();
-    assert!(begins(&logs[1]).is_some());
+    assert!(try_prefetch(&logs[1]).is_some());
 }
 
 #[test]
-fn two_who_come_for_the_same_have_the_disk_asked_once() {
-    let (world, log) = cold_with(World::new(1), 100, 10, 3000);
+fn concurrent_readers_share_one_disk_read() {
+    let (world, log) = uncached_log_with(World::new(1), 100, 10, 3000);
     let before = world.disk.counters().bytes_read;
     let [first, second] = [(); 2].map(|()| match log.read(0, 128 << 10, i64::MAX, true) {
         ReadOutcome::Later(read) => read,
@@ -329,10 +333,10 @@ fn two_who_come_for_the_same_have_the_disk_asked_once() {
 }
 
 #[test]
-fn readers_from_different_places_come_to_need_the_same_windows() {
-    let (world, log) = cold_with(World::new(1), 100, 10, 3000);
+fn readers_from_different_offsets_converge_on_the_same_windows() {
+    let (world, log) = uncached_log_with(World::new(1), 100, 10, 3000);
     let ends = |mut from: i64| {
-        world.cache.keep_nothing();
+        world.cache.clear();
         let mut ends = Vec::new();
         while from < log.end_offset() {
             read_next(&world, &log, &mut from);
@@ -346,21 +350,21 @@ fn readers_from_different_places_come_to_need_the_same_windows() {
 }
 
 #[test]
-fn ten_readers_a_window_apart_have_the_disk_asked_once() {
-    let (world, log) = cold_with(World::new(1), 100, 10, 3000);
+fn ten_readers_a_window_apart_share_disk_reads() {
+    let (world, log) = uncached_log_with(World::new(1), 100, 10, 3000);
     let entry = world.executor.block_on(log.close()).unwrap();
     let world = World { cache: Rc::new(TailCache::new(16 << 20)), ..world };
     let log = world.open(Some(entry));
     let mut readers = [0; 10];
-    for turn in 1..=20 {
-        for (at, from) in readers.iter_mut().take(turn).enumerate() {
-            assert_eq!(read_next(&world, &log, from), at > 0, "reader {at} in round {turn}");
+    for round in 1..=20 {
+        for (at, from) in readers.iter_mut().take(round).enumerate() {
+            assert_eq!(read_next(&world, &log, from), at > 0, "reader {at} in round {round}");
         }
     }
 }
 
 #[test]
-fn log_closed_in_order_opens_without_touching_the_disk() {
+fn cleanly_closed_log_opens_without_disk_access() {
     let world = World::with(1, small_segments());
     let log = world.open(None);
     let mut expected = Vec::new();
@@ -391,7 +395,7 @@ fn log_closed_in_order_opens_without_touching_the_disk() {
 }
 
 #[test]
-fn files_of_a_closed_log_are_cut_to_their_content() {
+fn files_of_a_closed_log_are_truncated_to_their_content() {
     let world = World::with(1, small_segments());
     let log = world.open(None);
     for at in 0..60 {
@@ -432,7 +436,11 @@ fn segments_roll_by_size_time_and_offsets() {
     world.append(&log, &batch(1, 10, 10_011));
     assert_eq!(bases(&log), [0, 2, 3], "too old");
     log.append(&batch(1, 10, -1), stamp(), NOW_MS + 10_000).unwrap();
-    assert_eq!(bases(&log), [0, 2, 3], "a batch without a timestamp does not roll a segment whose first batch has one");
+    assert_eq!(
+        bases(&log),
+        [0, 2, 3],
+        "a batch without a timestamp does not roll a segment whose first batch has one"
+    );
     let keep = Stamp { offsets: Offsets::Keep, ..stamp() };
     let far = stamped(&batch(1, 10, 10_011), 5 + i64::from(i32::MAX));
     log.append(&far, keep, NOW_MS).unwrap();
@@ -442,7 +450,7 @@ fn segments_roll_by_size_time_and_offsets() {
 }
 
 #[test]
-fn kept_offsets_and_epochs_are_those_of_the_leader() {
+fn follower_append_keeps_the_leaders_offsets_and_epochs() {
     let world = World::new(1);
     let log = world.open(None);
     let keep = Stamp { leader_epoch: 99, log_append_time: None, offsets: Offsets::Keep };
@@ -462,7 +470,7 @@ fn kept_offsets_and_epochs_are_those_of_the_leader() {
 }
 
 #[test]
-fn bytes_that_are_not_one_batch_are_refused() {
+fn bytes_that_are_not_one_batch_are_rejected() {
     let world = World::new(1);
     let log = world.open(None);
     let one = batch(1, 10, 0);
@@ -473,7 +481,7 @@ fn bytes_that_are_not_one_batch_are_refused() {
 }
 
 #[test]
-fn start_moves_on_and_old_segments_go() {
+fn advancing_the_start_offset_deletes_old_segments() {
     let world = World::with(1, small_segments());
     let log = world.open(None);
     for at in 0..100 {
@@ -507,9 +515,9 @@ fn deleted_log_is_gone_at_once_and_its_files_step_by_step() {
     let log = world.open(None);
     world.append(&log, &batch(1, 900, 0));
     let mut removal = world.executor.block_on(log.delete(protocol::ids::Uuid([0xab; 16]))).unwrap();
-    assert_eq!(removal.folder(), format!("topic-3.{}-delete", "ab".repeat(16)));
-    assert!(world.disk.paths().iter().all(|path| path.starts_with(removal.folder())));
-    assert!(world.disk.is_durable(removal.folder()));
+    assert_eq!(removal.directory(), format!("topic-3.{}-delete", "ab".repeat(16)));
+    assert!(world.disk.paths().iter().all(|path| path.starts_with(removal.directory())));
+    assert!(world.disk.is_durable(removal.directory()));
     assert_eq!(world.cache.held_bytes(), 0);
     let log = world.open(None);
     assert_eq!(log.end_offset(), 0);
@@ -522,7 +530,7 @@ fn deleted_log_is_gone_at_once_and_its_files_step_by_step() {
 }
 
 #[test]
-fn appends_hit_space_that_was_written_before() {
+fn appends_use_preallocated_space() {
     let world = World::new(1);
     let log = world.open(None);
     let mut beyond = 0;
@@ -545,11 +553,11 @@ fn idle_log_takes_little_memory() {
 
 /// Apache Kafka's cleaner can leave empty segments.
 #[test]
-fn empty_segments_are_passed_over_before_they_are_sealed() {
+fn reads_skip_empty_unsealed_segments() {
     let world = World::new(1);
     let last = stamped(&batch(1, 10, NOW_MS), 20);
     for (base_offset, content) in [(0, &[][..]), (10, &[]), (20, &last)] {
-        world.disk.put(&format!("{}/{base_offset:020}.log", world::dir().folder()), content);
+        world.disk.put(&format!("{}/{base_offset:020}.log", world::dir().directory()), content);
     }
     let log = world.open(None);
     assert_eq!(world.read(&log, 0, 1000).unwrap().parts, [last]);

@@ -17,18 +17,18 @@ use storage::{catalogue, checkpoint, data_dir};
 const ROUNDS: u64 = 20_000;
 
 /// Passes many corrupted versions of a fixture to `parse`.
-fn torment(fixture: &str, parse: impl Fn(&[u8])) {
+fn fuzz_fixture(fixture: &str, parse: impl Fn(&[u8])) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/kafka-4.3").join(fixture);
-    torment_bytes(&fs::read(path).expect("the fixture is readable"), parse);
+    fuzz_bytes(&fs::read(path).expect("the fixture is readable"), parse);
 }
 
-fn torment_bytes(clean: &[u8], parse: impl Fn(&[u8])) {
+fn fuzz_bytes(clean: &[u8], parse: impl Fn(&[u8])) {
     for seed in 0..ROUNDS {
-        parse(&damaged(clean, &mut Random::new(seed)));
+        parse(&corrupted(clean, &mut Random::new(seed)));
     }
 }
 
-fn damaged(clean: &[u8], random: &mut Random) -> Vec<u8> {
+fn corrupted(clean: &[u8], random: &mut Random) -> Vec<u8> {
     let mut bytes = clean.to_vec();
     for _ in 0..=random.below(4) {
         let at = random.below(bytes.len() as u64 + 1) as usize;
@@ -48,8 +48,8 @@ fn damaged(clean: &[u8], random: &mut Random) -> Vec<u8> {
 }
 
 #[test]
-fn damaged_offset_index_does_no_harm() {
-    torment("clean/plain-0/00000000000000000252.index", |bytes| {
+fn corrupt_offset_index_does_not_panic() {
+    fuzz_fixture("clean/plain-0/00000000000000000252.index", |bytes| {
         for base_offset in [0, 252, i64::MAX - 9] {
             if let Ok(mut index) = OffsetIndex::decode(base_offset, 65_536, bytes) {
                 assert!(index.len() <= bytes.len() / 8);
@@ -65,8 +65,8 @@ fn damaged_offset_index_does_no_harm() {
 }
 
 #[test]
-fn damaged_time_index_does_no_harm() {
-    torment("clean/plain-0/00000000000000000126.timeindex", |bytes| {
+fn corrupt_time_index_does_not_panic() {
+    fuzz_fixture("clean/plain-0/00000000000000000126.timeindex", |bytes| {
         for base_offset in [0, 126, i64::MAX - 9] {
             if let Ok(mut index) = TimeIndex::decode(base_offset, 65_536, bytes) {
                 assert!(index.len() <= bytes.len() / 12);
@@ -82,8 +82,8 @@ fn damaged_time_index_does_no_harm() {
 }
 
 #[test]
-fn damaged_aborted_index_does_no_harm() {
-    torment("recovered/txn-0/00000000000000000000.txnindex", |bytes| {
+fn corrupt_aborted_index_does_not_panic() {
+    fuzz_fixture("recovered/txn-0/00000000000000000000.txnindex", |bytes| {
         if let Ok(mut index) = AbortedIndex::decode(bytes) {
             index.collect(0, i64::MAX, &mut Vec::new());
             index.truncate(7);
@@ -93,8 +93,8 @@ fn damaged_aborted_index_does_no_harm() {
 
 /// The checksum is often recomputed, so that the code behind the checksum is exercised too.
 #[test]
-fn damaged_snapshot_does_no_harm() {
-    torment("recovered/codecs-0/00000000000000000052.snapshot", |bytes| {
+fn corrupt_snapshot_does_not_panic() {
+    fuzz_fixture("recovered/codecs-0/00000000000000000052.snapshot", |bytes| {
         let mut bytes = bytes.to_vec();
         if bytes.len() >= 6 && bytes[0] == 0 {
             let crc = protocol::crc32c::crc32c(&bytes[6..]);
@@ -121,13 +121,13 @@ fn damaged_snapshot_does_no_harm() {
 }
 
 #[test]
-fn damaged_checkpoints_do_no_harm() {
-    torment("clean/recovery-point-offset-checkpoint", |bytes| {
+fn corrupt_checkpoints_do_not_panic() {
+    fuzz_fixture("clean/recovery-point-offset-checkpoint", |bytes| {
         if let Ok(entries) = checkpoint::parse_offsets(bytes) {
             assert_eq!(checkpoint::parse_offsets(&checkpoint::print_offsets(&entries)), Ok(entries));
         }
     });
-    torment("recovered/txn-0/leader-epoch-checkpoint", |bytes| {
+    fuzz_fixture("recovered/txn-0/leader-epoch-checkpoint", |bytes| {
         if let Ok(entries) = checkpoint::parse_epochs(bytes) {
             let mut epochs = LeaderEpochs::new(entries);
             epochs.end_offset_for(3, 100);
@@ -138,25 +138,25 @@ fn damaged_checkpoints_do_no_harm() {
 }
 
 #[test]
-fn damaged_facts_do_no_harm() {
-    torment("clean/meta.properties", |bytes| drop(checkpoint::parse_meta_properties(bytes)));
-    torment("clean/.kafka_cleanshutdown", |bytes| {
+fn corrupt_metadata_files_do_not_panic() {
+    fuzz_fixture("clean/meta.properties", |bytes| drop(checkpoint::parse_meta_properties(bytes)));
+    fuzz_fixture("clean/.kafka_cleanshutdown", |bytes| {
         checkpoint::parse_clean_shutdown(bytes);
     });
-    torment("clean/txn-0/partition.metadata", |bytes| drop(checkpoint::parse_partition_metadata(bytes)));
+    fuzz_fixture("clean/txn-0/partition.metadata", |bytes| drop(checkpoint::parse_partition_metadata(bytes)));
 }
 
 #[test]
-fn odd_names_do_no_harm() {
+fn malformed_file_names_do_not_panic() {
     for name in [
         "two-parts-1",
         "to-be-deleted-0.fff1961972b1451dbbad90ad5fe762e0-delete",
         "00000000000000000252.timeindex.deleted",
         "millstream-catalogue-12",
     ] {
-        torment_bytes(name.as_bytes(), |bytes| {
+        fuzz_bytes(name.as_bytes(), |bytes| {
             let name = String::from_utf8_lossy(bytes);
-            data_dir::parse_folder_name(&name);
+            data_dir::parse_partition_dir_name(&name);
             format::parse_segment_file_name(&name);
             catalogue::parse_file_name(&name);
         });
@@ -164,7 +164,7 @@ fn odd_names_do_no_harm() {
 }
 
 #[test]
-fn damaged_catalogue_does_no_harm() {
+fn corrupt_catalogue_does_not_panic() {
     let entry = |topic: &str| catalogue::Entry {
         topic: topic.to_owned(),
         recovery: catalogue::RecoveryPoint { offset: 10, position: 5, max_timestamp: 9 },
@@ -177,7 +177,7 @@ fn damaged_catalogue_does_no_harm() {
     let frames = ["a", "a-topic-with-a-long-name"].map(|topic| catalogue::Frame::new(&entry(topic)));
     let mut bytes = catalogue::encode(&header, &frames);
     frames.iter().for_each(|frame| bytes.extend_from_slice(frame.as_bytes()));
-    torment_bytes(&bytes, |bytes| {
+    fuzz_bytes(&bytes, |bytes| {
         if let Ok(decoded) = catalogue::decode(bytes, directory_id) {
             // The 32-bit checksum is strong enough that no modified entry gets through.
             for found in decoded.entries {

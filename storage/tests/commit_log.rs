@@ -16,11 +16,11 @@ use std::task::{Context, Waker};
 use protocol::ids::Uuid;
 use storage::Error;
 use storage::cache::TailCache;
-use storage::commit_log::{CommitLog, Left, Limits, MARKER, parse_file_name, remove_marker};
+use storage::commit_log::{CommitLog, LeftoverCommitLog, Limits, MARKER, parse_file_name, remove_marker};
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Executor, Fault, MemoryDisk, Operation, Random};
 use storage::group_commit::GroupCommit;
-use storage::log::{GivenUp, Log, LogConfig, LogDir, ReadOutcome, Stamp, Why};
+use storage::log::{DiscardReason, DiscardedRange, Log, LogConfig, LogIdentity, ReadOutcome, Stamp};
 
 use world::{NOW_MS, batch, split, split_bytes, stamp, stamped};
 
@@ -39,8 +39,8 @@ struct Core {
     logs: Vec<Rc<Log>>,
     appended: Vec<Vec<Vec<u8>>>,
     /// The rolled-back batches of each log, by offset. One may reappear after a crash if nothing replaced it.
-    taken_back: Vec<BTreeMap<usize, Vec<Vec<u8>>>>,
-    given_up: Vec<Vec<GivenUp>>,
+    rolled_back: Vec<BTreeMap<usize, Vec<Vec<u8>>>>,
+    discarded: Vec<Vec<DiscardedRange>>,
     acked: Rc<RefCell<[i64; LOGS]>>,
     runs: u64,
     has_fault: bool,
@@ -79,8 +79,8 @@ impl Core {
             commit_log,
             logs: Vec::new(),
             appended: vec![Vec::new(); LOGS],
-            taken_back: vec![BTreeMap::new(); LOGS],
-            given_up: Vec::new(),
+            rolled_back: vec![BTreeMap::new(); LOGS],
+            discarded: Vec::new(),
             acked: Rc::default(),
             runs: 0,
             has_fault: false,
@@ -94,21 +94,21 @@ impl Core {
     fn open(&mut self) -> Result<(), Error> {
         self.runs += 1;
         let disk: Rc<dyn Disk> = Rc::new(self.disk.clone());
-        let (left, config, shared) = (self.left()?, self.config.clone(), Rc::clone(&disk));
+        let (leftover, config, shared) = (self.leftover_frames()?, self.config.clone(), Rc::clone(&disk));
         let logs = self.executor.block_on(async move {
             let cache = Rc::new(TailCache::new(8000));
-            let (mut logs, mut given_up) = (Vec::new(), Vec::new());
+            let (mut logs, mut discarded) = (Vec::new(), Vec::new());
             for at in 0..LOGS {
                 let (disk, config, cache) = (Rc::clone(&shared), config.clone(), Rc::clone(&cache));
                 let log = Log::open(disk, dir(at), config, None, cache, NOW_MS).await?;
-                let mut frames = left.frames.clone();
+                let mut frames = leftover.frames.clone();
                 frames.retain(|frame| frame.topic_id == log.dir().topic_id);
-                given_up.push(log.replay(frames, NOW_MS).await?);
+                discarded.push(log.replay(frames, NOW_MS).await?);
                 logs.push(log);
             }
-            Ok::<_, Error>((logs, given_up))
+            Ok::<_, Error>((logs, discarded))
         });
-        (self.logs, self.given_up) = logs?;
+        (self.logs, self.discarded) = logs?;
         for name in self.names() {
             self.executor.block_on(self.disk.remove(&name)).unwrap();
         }
@@ -130,11 +130,13 @@ impl Core {
         names.filter(|name| parse_file_name(name).is_some()).collect()
     }
 
-    fn left(&self) -> Result<Left, Error> {
-        let mut all = Left::default();
+    fn leftover_frames(&self) -> Result<LeftoverCommitLog, Error> {
+        let mut all = LeftoverCommitLog::default();
         for name in self.names() {
             let disk = self.disk.clone();
-            all.frames.extend(self.executor.block_on(async move { Left::read(&disk, &name).await })?.frames);
+            all.frames.extend(
+                self.executor.block_on(async move { LeftoverCommitLog::read(&disk, &name).await })?.frames,
+            );
         }
         Ok(all)
     }
@@ -145,7 +147,7 @@ impl Core {
         let Ok(appended) = log.append(&plain, stamp(), NOW_MS) else { return };
         let first = usize::try_from(appended.base_offset).unwrap();
         for (offset, batch) in self.appended[at].split_off(first).into_iter().enumerate() {
-            self.taken_back[at].entry(first + offset).or_default().push(batch);
+            self.rolled_back[at].entry(first + offset).or_default().push(batch);
         }
         self.appended[at].push(stamped(&plain, appended.base_offset));
         let (waiting, acked) = (log.durable(appended.last_offset + 1), Rc::clone(&self.acked));
@@ -156,32 +158,32 @@ impl Core {
                 acked[at] = acked[at].max(next_offset);
             }
         });
-        self.work(at);
+        self.spawn_work(at);
     }
 
-    fn work(&mut self, at: usize) {
+    fn spawn_work(&mut self, at: usize) {
         let log = &self.logs[at];
         match &self.group_commit {
             _ if !log.needs_flush() => {}
             Some(group_commit) => group_commit.schedule(log, Rc::<costs::Observer>::default()),
             None => self.executor.spawn(log.flush()),
         }
-        if log.wants_upkeep() {
-            self.executor.spawn(log.upkeep());
+        if log.needs_maintenance() {
+            self.executor.spawn(log.maintain());
         }
-        if self.commit_log.wants_upkeep() && self.random.one_in(3) {
-            let upkeep = self.commit_log.upkeep();
-            self.executor.spawn(async move { drop(upkeep.await) });
+        if self.commit_log.needs_maintenance() && self.random.one_in(3) {
+            let maintenance = self.commit_log.maintain();
+            self.executor.spawn(async move { drop(maintenance.await) });
         }
     }
 
     fn run_all(&mut self) {
         self.executor.run();
-        while self.commit_log.wants_upkeep()
-            || self.logs.iter().any(|log| log.needs_flush() || log.wants_upkeep())
+        while self.commit_log.needs_maintenance()
+            || self.logs.iter().any(|log| log.needs_flush() || log.needs_maintenance())
         {
             for at in 0..LOGS {
-                self.work(at);
+                self.spawn_work(at);
             }
             self.executor.run();
         }
@@ -197,11 +199,11 @@ impl Core {
         }
     }
 
-    fn some_steps(&mut self, count: u64) {
+    fn run_random_steps(&mut self, count: u64) {
         for _ in 0..count {
             let at = self.random.below(LOGS as u64) as usize;
             if self.may_run_full && self.random.one_in(12) {
-                self.run_full_or_not();
+                self.toggle_disk_full();
             }
             match self.random.below(30) {
                 0 => self.append(at, 20_000),
@@ -211,7 +213,7 @@ impl Core {
                 4..9 => {
                     let steps = self.random.below(30);
                     self.executor.run_for(steps);
-                    self.work(at);
+                    self.spawn_work(at);
                 }
                 _ => {
                     let bytes = self.random.below(900) as usize;
@@ -222,15 +224,15 @@ impl Core {
     }
 
     /// Randomly injects `ENOSPC`, even for overwrites, or clears all faults.
-    fn run_full_or_not(&mut self) {
+    fn toggle_disk_full(&mut self) {
         self.disk.heal();
         if self.random.one_in(2) {
-            let place = ["commit", ".log", ""][self.random.below(3) as usize];
+            let path_part = ["commit", ".log", ""][self.random.below(3) as usize];
             let (operation, after) = (
                 [Operation::Write, Operation::Truncate][self.random.below(2) as usize],
                 self.random.below(4),
             );
-            let fault = Fault::on(operation).path(place).after(after).errno(ENOSPC);
+            let fault = Fault::on(operation).path(path_part).after(after).errno(ENOSPC);
             self.disk.fail(if self.random.one_in(2) { fault.sticky() } else { fault });
         }
     }
@@ -276,12 +278,12 @@ impl Core {
             }
         }
         self.open().unwrap();
-        assert!(self.given_up.iter().all(Vec::is_empty), "{:?}", self.given_up);
+        assert!(self.discarded.iter().all(Vec::is_empty), "{:?}", self.discarded);
         for (at, acked) in acked.iter().enumerate() {
             let end = self.logs[at].end_offset();
             assert!(end >= *acked, "log {at}: acknowledged up to {acked}, recovered up to {end}");
             assert_eq!(end, self.logs[at].durable_offset());
-            self.take_over(at, usize::try_from(*acked).unwrap());
+            self.adopt_recovered(at, usize::try_from(*acked).unwrap());
         }
         *self.acked.borrow_mut() = std::array::from_fn(|at| self.logs[at].end_offset());
     }
@@ -290,21 +292,21 @@ impl Core {
 impl Core {
     /// Checks a recovered log and adopts its content. An unacknowledged offset may hold any batch that ever
     /// had it.
-    fn take_over(&mut self, at: usize, acked: usize) {
+    fn adopt_recovered(&mut self, at: usize, acked: usize) {
         let found = self.batches(at);
         for (offset, batch) in found.iter().enumerate() {
             let is_known = self.appended[at].get(offset) == Some(batch)
                 || (offset >= acked
-                    && self.taken_back[at].get(&offset).is_some_and(|known| known.contains(batch)));
+                    && self.rolled_back[at].get(&offset).is_some_and(|known| known.contains(batch)));
             assert!(is_known, "log {at}, offset {offset}, acknowledged up to {acked}");
         }
         self.appended[at] = found;
-        self.taken_back[at].clear();
+        self.rolled_back[at].clear();
     }
 
     /// Crashes and truncates the first log's file to its first `batches`, as if unsynced data was lost or the
     /// file was an older copy.
-    fn cut_file(&mut self, batches: usize) {
+    fn crash_and_truncate_file(&mut self, batches: usize) {
         self.executor.kill();
         self.disk = self.disk.kill(1);
         let bytes: usize = self.appended[0][..batches].iter().map(Vec::len).sum();
@@ -314,7 +316,7 @@ impl Core {
     }
 
     /// Simulates another broker that starts on the segment files alone and appends in a new leader epoch.
-    fn lead_elsewhere(&self, batches: usize) -> Vec<Vec<u8>> {
+    fn append_as_other_leader(&self, batches: usize) -> Vec<Vec<u8>> {
         let (disk, config): (Rc<dyn Disk>, _) = (Rc::new(self.disk.clone()), self.config.clone());
         let opening = Log::open(disk, dir(0), config, None, Rc::new(TailCache::new(0)), NOW_MS);
         let log = self.executor.block_on(opening).unwrap();
@@ -335,8 +337,8 @@ impl Core {
     }
 }
 
-fn dir(at: usize) -> LogDir {
-    LogDir { topic: format!("topic-{at}"), partition: at as i32, topic_id: Uuid([at as u8 + 1; 16]) }
+fn dir(at: usize) -> LogIdentity {
+    LogIdentity { topic: format!("topic-{at}"), partition: at as i32, topic_id: Uuid([at as u8 + 1; 16]) }
 }
 
 fn path(at: usize) -> String {
@@ -344,13 +346,13 @@ fn path(at: usize) -> String {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_whenever_the_power_goes() {
+fn acknowledged_data_survives_power_loss_at_any_point() {
     for seed in 0..1500 {
         let mut core = Core::any(seed);
         core.warm_up();
         for _ in 0..4 {
             let steps = 10 + core.random.below(150);
-            core.some_steps(steps);
+            core.run_random_steps(steps);
             let loses_power = !core.random.one_in(4);
             core.crash(loses_power);
         }
@@ -358,14 +360,14 @@ fn nothing_acknowledged_is_lost_whenever_the_power_goes() {
 }
 
 #[test]
-fn what_finds_no_room_is_taken_back_and_does_not_come_back_behind_others() {
+fn appends_rolled_back_on_a_full_disk_do_not_reappear() {
     for seed in 0..600 {
         let mut core = Core::any(seed);
         core.warm_up();
         for _ in 0..4 {
             core.may_run_full = true;
             let steps = 10 + core.random.below(150);
-            core.some_steps(steps);
+            core.run_random_steps(steps);
             if core.random.one_in(2) {
                 core.disk.heal();
                 core.may_run_full = false;
@@ -373,9 +375,12 @@ fn what_finds_no_room_is_taken_back_and_does_not_come_back_behind_others() {
                 core.run_all();
                 (0..LOGS).for_each(|at| core.append(at, 50));
                 core.run_all();
-                let is_well =
+                let is_healthy =
                     |log: &Rc<Log>| log.durable_offset() == log.end_offset() && log.fenced().is_none();
-                assert!(core.logs.iter().all(is_well), "seed {seed}: all appends must succeed once space is available");
+                assert!(
+                    core.logs.iter().all(is_healthy),
+                    "seed {seed}: all appends must succeed once space is available"
+                );
             }
             let loses_power = core.random.one_in(2);
             core.crash(loses_power);
@@ -384,7 +389,7 @@ fn what_finds_no_room_is_taken_back_and_does_not_come_back_behind_others() {
 }
 
 /// Builds a core whose first log has ten batches, the last ones in the commit log.
-fn core_with_ten(seed: u64) -> Core {
+fn core_with_ten_batches(seed: u64) -> Core {
     let mut core = Core::new(seed, 1 << 20);
     core.config.segment_bytes = 1 << 20;
     core.crash(false);
@@ -393,52 +398,56 @@ fn core_with_ten(seed: u64) -> Core {
         core.append(0, 100);
         core.run_all();
     }
-    assert!(core.left().unwrap().frames.len() >= 5);
+    assert!(core.leftover_frames().unwrap().frames.len() >= 5);
     core.executor.block_on(core.logs[0].sync()).unwrap();
     core
 }
 
 #[test]
-fn log_that_went_on_elsewhere_keeps_its_own_history() {
+fn replay_discards_batches_superseded_by_a_later_leader() {
     for others in [1, 3, 9] {
-        let mut core = core_with_ten(1);
-        core.cut_file(7);
-        let theirs = core.lead_elsewhere(others);
-        assert_eq!(theirs.len(), 7 + others);
+        let mut core = core_with_ten_batches(1);
+        core.crash_and_truncate_file(7);
+        let other_batches = core.append_as_other_leader(others);
+        assert_eq!(other_batches.len(), 7 + others);
         core.open().unwrap();
-        assert_eq!(core.given_up[0], [GivenUp { first_offset: 7, last_offset: 9, why: Why::Superseded }]);
-        assert_eq!(core.batches(0), theirs);
-        assert!(core.given_up[1..].iter().all(Vec::is_empty));
+        assert_eq!(
+            core.discarded[0],
+            [DiscardedRange { first_offset: 7, last_offset: 9, why: DiscardReason::Superseded }]
+        );
+        assert_eq!(core.batches(0), other_batches);
+        assert!(core.discarded[1..].iter().all(Vec::is_empty));
     }
 }
 
 #[test]
-fn nothing_is_given_up_if_nobody_wrote_meanwhile() {
-    let mut core = core_with_ten(2);
-    core.cut_file(7);
-    assert_eq!(core.lead_elsewhere(0).len(), 7);
+fn replay_discards_nothing_if_no_later_leader_wrote() {
+    let mut core = core_with_ten_batches(2);
+    core.crash_and_truncate_file(7);
+    assert_eq!(core.append_as_other_leader(0).len(), 7);
     core.open().unwrap();
-    assert!(core.given_up[0].is_empty());
+    assert!(core.discarded[0].is_empty());
     core.read(0);
     assert_eq!(core.logs[0].end_offset(), 10);
 }
 
 #[test]
-fn log_older_than_its_commit_log_goes_on_from_its_own_end() {
-    let mut core = core_with_ten(3);
-    let left = core.left().unwrap().frames;
+fn log_older_than_its_commit_log_continues_from_its_own_end() {
+    let mut core = core_with_ten_batches(3);
+    let leftover = core.leftover_frames().unwrap().frames;
     let first =
-        left.iter().filter(|frame| frame.topic_id == dir(0).topic_id).map(|frame| frame.follows).min();
+        leftover.iter().filter(|frame| frame.topic_id == dir(0).topic_id).map(|frame| frame.follows).min();
     let first = usize::try_from(first.unwrap()).unwrap();
-    core.cut_file(first - 1);
+    core.crash_and_truncate_file(first - 1);
     let old = core.names().remove(0);
     let old = (old.clone(), core.disk.contents(&old).unwrap());
     core.open().unwrap();
-    let missing = GivenUp { first_offset: first as i64 - 1, last_offset: 9, why: Why::Missing };
-    assert_eq!(core.given_up[0], [missing]);
+    let missing =
+        DiscardedRange { first_offset: first as i64 - 1, last_offset: 9, why: DiscardReason::Missing };
+    assert_eq!(core.discarded[0], [missing]);
     assert_eq!(core.logs[0].end_offset(), first as i64 - 1);
     // After one more append, the old frames would line up again unless they are revoked.
-    core.executor.block_on(core.logs[0].disown_left()).unwrap();
+    core.executor.block_on(core.logs[0].revoke_discarded()).unwrap();
     core.appended[0].truncate(first - 1);
     core.acked.borrow_mut()[0] = 0;
     core.append(0, 60);
@@ -449,14 +458,14 @@ fn log_older_than_its_commit_log_goes_on_from_its_own_end() {
 }
 
 #[test]
-fn file_that_cannot_be_made_is_tried_again_and_leaves_nothing() {
+fn failed_file_creation_is_cleaned_up_and_retried() {
     let disk = MemoryDisk::new(1);
     let executor = Executor::new(1);
     let commit_log = CommitLog::new(Rc::new(disk.clone()), 0, 1, 99, 1 << 20);
     for operation in [Operation::Open, Operation::Allocate, Operation::Write, Operation::SyncDir] {
         disk.fail(Fault::on(operation).errno(ENOSPC));
         let error = executor.block_on(commit_log.prepare()).unwrap_err();
-        assert!(error.passes());
+        assert!(error.is_transient());
         assert!(disk.paths().iter().all(|path| path == MARKER), "{operation:?}");
     }
     executor.block_on(commit_log.prepare()).unwrap();
@@ -464,7 +473,7 @@ fn file_that_cannot_be_made_is_tried_again_and_leaves_nothing() {
 }
 
 #[test]
-fn appends_of_many_logs_go_together() {
+fn appends_of_many_logs_share_a_group_commit() {
     let mut core = Core::new(1, 1 << 20);
     core.warm_up();
     core.warm_up();
@@ -484,7 +493,7 @@ fn appends_of_many_logs_go_together() {
 }
 
 #[test]
-fn a_log_that_is_never_quiet_is_flushed_once_when_asked() {
+fn sync_of_a_busy_log_issues_one_fsync() {
     for seed in 0..200 {
         let mut core = Core::new(seed, 1 << 20);
         if core.config.segment_bytes < 1 << 19 {
@@ -512,7 +521,7 @@ fn a_log_that_is_never_quiet_is_flushed_once_when_asked() {
 fn closing_leaves_everything_in_the_logs_own_files() {
     let mut core = Core::new(2, 1 << 20);
     core.warm_up();
-    core.some_steps(100);
+    core.run_random_steps(100);
     core.run_all();
     assert!(core.commit_log.written().frames > 0);
     for log in &core.logs {
@@ -528,7 +537,7 @@ fn closing_leaves_everything_in_the_logs_own_files() {
 }
 
 #[test]
-fn full_region_is_used_again_and_its_logs_have_it_all() {
+fn regions_are_reused_without_data_loss() {
     let mut core = Core::new(3, 64 << 10);
     core.warm_up();
     for _ in 0..400 {
@@ -541,7 +550,7 @@ fn full_region_is_used_again_and_its_logs_have_it_all() {
 }
 
 #[test]
-fn group_that_fails_fences_its_logs_and_nobody_else() {
+fn failed_group_fences_only_its_own_logs() {
     let mut core = Core::new(4, 1 << 20);
     core.warm_up();
     core.warm_up();
@@ -555,7 +564,11 @@ fn group_that_fails_fences_its_logs_and_nobody_else() {
     assert_eq!(fenced, [true, true, false, false, false, false]);
     core.append(2, 100);
     core.run_all();
-    assert_eq!(core.logs[2].durable_offset(), core.logs[2].end_offset(), "the log writes its segment directly");
+    assert_eq!(
+        core.logs[2].durable_offset(),
+        core.logs[2].end_offset(),
+        "the log writes its segment directly"
+    );
     core.crash(true);
 }
 
@@ -577,7 +590,7 @@ fn core_with_a_stuck_log(seed: u64) -> (Core, i64) {
 }
 
 #[test]
-fn log_that_cannot_flush_its_own_file_loses_nothing() {
+fn failed_segment_fsync_loses_no_data() {
     let (mut core, end) = core_with_a_stuck_log(5);
     assert!(core.logs[0].fenced().is_some());
     core.read(0);
@@ -585,7 +598,10 @@ fn log_that_cannot_flush_its_own_file_loses_nothing() {
         (1..LOGS).for_each(|at| core.append(at, 200));
         core.run_all();
     }
-    assert!(!core.executor.block_on(core.commit_log.remove()).unwrap(), "the commit log holds the only durable copy");
+    assert!(
+        !core.executor.block_on(core.commit_log.remove()).unwrap(),
+        "the commit log holds the only durable copy"
+    );
     core.crash(true);
     assert_eq!(core.logs[0].end_offset(), end);
 }
@@ -597,7 +613,7 @@ fn file_stays_if_a_log_needs_it_while_others_write_their_own() {
 
 fn file_stays_after(steps: u64) {
     let (mut core, end) = core_with_a_stuck_log(8 + steps);
-    while !core.commit_log.wants_upkeep() {
+    while !core.commit_log.needs_maintenance() {
         for at in 1..LOGS {
             let plain = batch(1, 200, NOW_MS);
             let appended = core.logs[at].append(&plain, stamp(), NOW_MS).unwrap();
@@ -606,16 +622,19 @@ fn file_stays_after(steps: u64) {
         }
         core.executor.run();
     }
-    let upkeep = core.commit_log.upkeep();
-    core.executor.spawn(async move { drop(upkeep.await) });
+    let maintenance = core.commit_log.maintain();
+    core.executor.spawn(async move { drop(maintenance.await) });
     core.executor.run_for(steps);
-    assert!(!core.executor.block_on(core.commit_log.remove()).unwrap(), "the commit log holds the only durable copy");
+    assert!(
+        !core.executor.block_on(core.commit_log.remove()).unwrap(),
+        "the commit log holds the only durable copy"
+    );
     core.crash(true);
     assert_eq!(core.logs[0].end_offset(), end);
 }
 
 #[test]
-fn damage_in_the_middle_is_told_and_a_torn_end_is_not_damage() {
+fn corruption_in_the_middle_is_reported_but_a_torn_end_is_not() {
     let mut core = Core::new(6, 1 << 20);
     core.warm_up();
     core.warm_up();
@@ -624,16 +643,16 @@ fn damage_in_the_middle_is_told_and_a_torn_end_is_not_damage() {
         core.executor.run();
     }
     let name = core.names().remove(0);
-    let frames = core.left().unwrap().frames.len();
+    let frames = core.leftover_frames().unwrap().frames.len();
     let round = core.disk.contents(&name).unwrap();
     let starts: Vec<usize> =
         (0..round.len()).step_by(4096).filter(|at| round[*at..].starts_with(b"MSTRMCMT")).collect();
     let (middle, last) = (starts[starts.len() - 3], starts[starts.len() - 1]);
     core.disk.flip_bit(&name, last as u64 + 50, 1);
-    assert!(core.left().unwrap().frames.len() < frames, "a corrupt last group counts as torn");
+    assert!(core.leftover_frames().unwrap().frames.len() < frames, "a corrupt last group counts as torn");
     core.disk.flip_bit(&name, last as u64 + 50, 1);
     core.disk.flip_bit(&name, middle as u64 + 50, 1);
-    match core.left() {
+    match core.leftover_frames() {
         Err(Error::Corrupt { path, position, .. }) => assert_eq!((path, position), (name, middle as u64)),
         other => panic!("{other:?}"),
     }
@@ -655,10 +674,15 @@ fn corruption_of_the_last_group_of_an_earlier_region_is_reported() {
         core.logs[0].append(&batch(1, 10, NOW_MS), stamp(), NOW_MS).unwrap();
         core.executor.block_on(core.logs[0].flush());
     }
-    let (frames, mut unnoticed) = (core.left().unwrap().frames.len(), Vec::new());
+    let (frames, mut unnoticed) = (core.leftover_frames().unwrap().frames.len(), Vec::new());
     for start in starts(&core) {
         core.disk.flip_bit(&name, start + 50, 1);
-        unnoticed.extend(core.left().ok().map(|left| frames - left.frames.len()).filter(|lost| *lost > 0));
+        unnoticed.extend(
+            core.leftover_frames()
+                .ok()
+                .map(|leftover| frames - leftover.frames.len())
+                .filter(|lost| *lost > 0),
+        );
         core.disk.flip_bit(&name, start + 50, 1);
     }
     assert!(frames > 4, "the frames must span more than one region");
@@ -679,14 +703,14 @@ fn a_copy_with_regions_of_different_moments_is_read() {
     for (earlier, later) in moments.iter().zip(&moments[9..]) {
         for copied in [4096, 4096 + (16 << 10)] {
             core.disk.put(&name, &[&earlier[..copied], &later[copied..]].concat());
-            core.left().unwrap();
+            core.leftover_frames().unwrap();
         }
     }
 }
 
 #[test]
-fn marker_is_there_for_as_long_as_a_commit_log_is() {
-    let mut core = core_with_ten(1);
+fn marker_exists_as_long_as_a_commit_log_does() {
+    let mut core = core_with_ten_batches(1);
     let has_marker = |core: &Core, disk: &MemoryDisk| {
         core.executor.block_on(disk.list("")).unwrap().iter().any(|it| it.is_dir && it.name == MARKER)
     };
@@ -701,7 +725,7 @@ fn marker_is_there_for_as_long_as_a_commit_log_is() {
 }
 
 #[test]
-fn what_a_follower_has_fetched_outlasts_a_full_disk() {
+fn batches_fetched_by_a_follower_survive_a_full_disk() {
     let mut core = Core::with(1, Limits { file_bytes: 1 << 20, ..Limits::default() }, true);
     core.warm_up();
     let (log, end) = (Rc::clone(&core.logs[0]), core.logs[0].end_offset());
@@ -722,7 +746,7 @@ fn what_a_follower_has_fetched_outlasts_a_full_disk() {
 }
 
 #[test]
-fn a_segment_is_cut_to_its_content_before_the_next_one_exists() {
+fn segment_is_truncated_to_its_content_before_the_next_is_created() {
     let mut core = Core::new(1, 1 << 20);
     core.config.segment_bytes = 6000;
     core.crash(false);
@@ -735,14 +759,14 @@ fn a_segment_is_cut_to_its_content_before_the_next_one_exists() {
 }
 
 #[test]
-fn file_that_was_not_finished_holds_nothing() {
+fn partly_created_file_holds_no_frames() {
     let core = Core::new(7, 1 << 20);
     let name = core.names().remove(0);
-    let whole = core.disk.contents(&name).unwrap();
-    for len in [0, 100, 4096, whole.len()] {
+    let original = core.disk.contents(&name).unwrap();
+    for len in [0, 100, 4096, original.len()] {
         core.disk.put(&name, &vec![0; len]);
-        assert!(core.left().unwrap().frames.is_empty());
+        assert!(core.leftover_frames().unwrap().frames.is_empty());
     }
     core.disk.put(&name, b"something else");
-    assert!(matches!(core.left(), Err(Error::Corrupt { .. })));
+    assert!(matches!(core.leftover_frames(), Err(Error::Corrupt { .. })));
 }

@@ -11,12 +11,12 @@ use std::cell::Cell;
 use std::future::pending;
 use std::rc::Rc;
 
-use cleaning::{CODECS, KeyValue, keyed, means, one, records_of, task, tombstone};
+use cleaning::{CODECS, KeyValue, hooks, keyed, records_of, single_record, task, tombstone};
 use protocol::records::batch::{BatchHeader, BatchView};
 use protocol::records::compression::Codec;
 use protocol::records::control::end_transaction;
 use storage::catalogue::Entry;
-use storage::compaction::{Cleanable, Means, Task};
+use storage::compaction::{Cleanable, CompactionHooks, Task};
 use storage::disk::LocalFuture;
 use storage::disk::memory::{ENOSPC, Fault, Operation, pause};
 use storage::log::{Log, LogConfig, ReadOutcome};
@@ -40,7 +40,7 @@ fn filled(world: &World, batches: &[Vec<u8>]) -> Rc<Log> {
 fn seal(world: &World, log: &Rc<Log>) {
     let count = log.segments().len();
     while log.segments().len() == count {
-        world.append(log, &one("last", &"x".repeat(300)));
+        world.append(log, &single_record("last", &"x".repeat(300)));
     }
     world.settle(log);
 }
@@ -61,8 +61,9 @@ fn kept(records: &[(i64, &str, Option<&str>)]) -> Vec<(i64, String, Option<Strin
 #[test]
 fn newest_record_of_each_key_stays_at_its_offset() {
     let world = World::with(1, config());
-    let batches: Vec<Vec<u8>> =
-        (0..60).map(|at| one(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90)))).collect();
+    let batches: Vec<Vec<u8>> = (0..60)
+        .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
+        .collect();
     let log = filled(&world, &batches);
     let (before, end) = (log.segments(), log.end_offset());
     let compacted = world.compact_all(&log, NOW_MS);
@@ -100,18 +101,18 @@ fn batch_keeps_offsets_sequence_times_and_codec() {
             let stamp = storage::log::Stamp { log_append_time: log_append_time.then_some(777), ..stamp() };
             log.append(&keyed(header, 1000, &records), stamp, NOW_MS).unwrap();
             world.settle(&log);
-            world.append(&log, &one("d", "later"));
+            world.append(&log, &single_record("d", "later"));
             seal(&world, &log);
             let before = world.read(&log, 0, 1).unwrap().parts.concat();
             world.compact_all(&log, NOW_MS);
             let after = world.read(&log, 0, 1).unwrap().parts.concat();
             let (before, after) = (BatchView::parse(&before).unwrap(), BatchView::parse(&after).unwrap());
-            let facts = |batch: &BatchView<'_>| {
+            let header_fields = |batch: &BatchView<'_>| {
                 let sequence = (batch.producer_id(), batch.producer_epoch(), batch.base_sequence());
                 let offsets = (batch.base_offset(), batch.last_offset(), batch.last_sequence());
                 (sequence, offsets, batch.codec(), batch.has_log_append_time(), batch.leader_epoch())
             };
-            assert_eq!(facts(&after), facts(&before));
+            assert_eq!(header_fields(&after), header_fields(&before));
             assert_eq!(after.count(), 3);
             let records = world.records(&log);
             let times: Vec<(i64, i64)> =
@@ -123,9 +124,9 @@ fn batch_keeps_offsets_sequence_times_and_codec() {
 }
 
 #[test]
-fn tombstones_go_once_their_horizon_has_passed() {
+fn tombstones_are_removed_after_their_delete_horizon() {
     let world = World::with(1, config());
-    let log = filled(&world, &[one("a", "1"), one("b", "1"), tombstone("a")]);
+    let log = filled(&world, &[single_record("a", "1"), single_record("b", "1"), tombstone("a")]);
     let compact = |now_ms| {
         let task = Task { delete_retention_ms: 500, ..task(&log, 0, now_ms) };
         world.compact(&log, task).unwrap();
@@ -161,12 +162,12 @@ fn marker(producer_id: i64, commit: bool) -> Vec<u8> {
 }
 
 #[test]
-fn aborted_records_go_and_markers_follow_when_nothing_is_left_of_them() {
+fn aborted_records_are_removed_and_their_markers_later() {
     let world = World::with(1, config());
     let log = filled(
         &world,
         &[
-            one("a", "old"),
+            single_record("a", "old"),
             transactional(1, 0, &[("a", "aborted")]),
             marker(1, false),
             transactional(2, 0, &[("b", "committed")]),
@@ -195,18 +196,18 @@ fn aborted_records_go_and_markers_follow_when_nothing_is_left_of_them() {
     assert_eq!(offsets(&log), [0, 3, 4, 5, 6]);
     assert_eq!(found(&world, &log)[0], (0, "a".to_owned(), Some("old".to_owned())));
     // Committed batches keep their markers.
-    world.append(&log, &one("b", "new"));
-    world.append(&log, &one("c", "new"));
+    world.append(&log, &single_record("b", "new"));
+    world.append(&log, &single_record("c", "new"));
     seal(&world, &log);
     compact(20_000).unwrap();
     assert_eq!(offsets(&log), [0, 3, 4, 5, 6], "each producer's last batch is kept, empty");
 }
 
 #[test]
-fn nothing_undecided_is_touched() {
+fn open_transactions_are_not_compacted() {
     let world = World::with(1, config());
     let log = world.open(None);
-    for batch in [one("a", "1"), one("a", "2")] {
+    for batch in [single_record("a", "1"), single_record("a", "2")] {
         world.append(&log, &batch);
     }
     seal(&world, &log);
@@ -215,8 +216,8 @@ fn nothing_undecided_is_touched() {
     seal(&world, &log);
     seal(&world, &log);
     world.compact_all(&log, NOW_MS);
-    let facts = log.compaction_facts();
-    assert!(Cleanable::of(&facts, 0, 0, NOW_MS).end <= decided);
+    let summary = log.compaction_summary();
+    assert!(Cleanable::of(&summary, 0, 0, NOW_MS).end <= decided);
     assert!(found(&world, &log).iter().any(|(_, key, value)| key == "a" && value.as_deref() == Some("2")));
 }
 
@@ -228,7 +229,9 @@ fn last_batch_of_each_producer_survives_empty() {
         let header = BatchHeader { producer_id, producer_epoch: 3, base_sequence, ..BatchHeader::default() };
         keyed(header, 1000, &[(Some(key.into()), Some(b"v".to_vec()))])
     };
-    for batch in [of(1, 0, "a"), of(1, 1, "b"), of(2, 9, "a"), one("a", "new"), one("b", "new")] {
+    for batch in
+        [of(1, 0, "a"), of(1, 1, "b"), of(2, 9, "a"), single_record("a", "new"), single_record("b", "new")]
+    {
         world.append(&log, &batch);
     }
     seal(&world, &log);
@@ -253,10 +256,10 @@ fn last_batch_of_each_producer_survives_empty() {
 }
 
 #[test]
-fn records_without_a_key_go() {
+fn records_without_a_key_are_removed() {
     let world = World::with(1, config());
     let keyless = keyed(BatchHeader::default(), 1000, &[(None, Some(b"x".to_vec()))]);
-    let log = filled(&world, &[keyless, one("a", "1")]);
+    let log = filled(&world, &[keyless, single_record("a", "1")]);
     world.compact_all(&log, NOW_MS);
     assert_eq!(found(&world, &log), kept(&[(1, "a", Some("1"))]));
 }
@@ -264,13 +267,14 @@ fn records_without_a_key_go() {
 #[test]
 fn little_memory_takes_several_passes() {
     let world = World::with(1, config());
-    let batches: Vec<Vec<u8>> = (0..600).map(|at| one(&format!("k{}", at % 200), &format!("{at}"))).collect();
+    let batches: Vec<Vec<u8>> =
+        (0..600).map(|at| single_record(&format!("k{}", at % 200), &format!("{at}"))).collect();
     let log = filled(&world, &batches);
     let mut first_dirty = 0;
     let mut passes = 0;
     loop {
         let task = Task { key_bytes_max: 2000, ..task(&log, first_dirty, NOW_MS) };
-        if !task.cleanable.is_any() {
+        if !task.cleanable.has_work() {
             break;
         }
         let compacted = world.compact(&log, task).unwrap();
@@ -285,9 +289,10 @@ fn little_memory_takes_several_passes() {
 }
 
 #[test]
-fn log_that_holds_nothing_twice_is_left_as_it_is() {
+fn log_without_duplicate_keys_is_unchanged() {
     let world = World::with(1, config());
-    let batches: Vec<Vec<u8>> = (0..30).map(|at| one(&format!("k{at}"), &"v".repeat(500))).collect();
+    let batches: Vec<Vec<u8>> =
+        (0..30).map(|at| single_record(&format!("k{at}"), &"v".repeat(500))).collect();
     let log = filled(&world, &batches);
     let before = world.read_all(&log, 1000).unwrap();
     world.disk.reset_counters();
@@ -298,15 +303,16 @@ fn log_that_holds_nothing_twice_is_left_as_it_is() {
 }
 
 #[test]
-fn readers_in_the_middle_go_on_unharmed() {
+fn concurrent_readers_are_unaffected() {
     for seed in 0..150 {
         let mut world = World::with(seed, config());
         world.cache = Rc::new(storage::cache::TailCache::new(0));
-        let batches: Vec<Vec<u8>> =
-            (0..40).map(|at| one(&format!("k{}", at % 9), &format!("{at}{}", "v".repeat(90)))).collect();
+        let batches: Vec<Vec<u8>> = (0..40)
+            .map(|at| single_record(&format!("k{}", at % 9), &format!("{at}{}", "v".repeat(90))))
+            .collect();
         let log = filled(&world, &batches);
         world.executor.spawn({
-            let compacting = log.compact(task(&log, 0, NOW_MS), means());
+            let compacting = log.compact(task(&log, 0, NOW_MS), hooks());
             async move { compacting.await.map(drop).unwrap() }
         });
         let mut seen = Vec::new();
@@ -333,15 +339,16 @@ fn readers_in_the_middle_go_on_unharmed() {
 }
 
 #[test]
-fn crash_at_any_step_leaves_the_old_or_the_new() {
+fn crash_at_any_step_leaves_the_old_or_the_new_segments() {
     for seed in 0..600 {
         let world = World::with(seed, config());
-        let batches: Vec<Vec<u8>> =
-            (0..50).map(|at| one(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90)))).collect();
+        let batches: Vec<Vec<u8>> = (0..50)
+            .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
+            .collect();
         let log = filled(&world, &batches);
         let stale = log.checkpoint();
         world.executor.spawn({
-            let compacting = log.compact(task(&log, 0, NOW_MS), means());
+            let compacting = log.compact(task(&log, 0, NOW_MS), hooks());
             async move { compacting.await.map(drop).unwrap() }
         });
         world.executor.run_for(seed * 2);
@@ -378,11 +385,12 @@ fn check_all_keys(world: &World, known: Option<Entry>, seed: u64) {
 }
 
 #[test]
-fn full_disk_costs_nothing_but_the_compaction() {
+fn full_disk_fails_only_the_compaction() {
     for after in 0..12 {
         let world = World::with(1, config());
-        let batches: Vec<Vec<u8>> =
-            (0..50).map(|at| one(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90)))).collect();
+        let batches: Vec<Vec<u8>> = (0..50)
+            .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
+            .collect();
         let log = filled(&world, &batches);
         let operation = [Operation::Write, Operation::Open][after as usize % 2];
         world.disk.fail(Fault::on(operation).path("0.").errno(ENOSPC).after(after / 2));
@@ -395,20 +403,21 @@ fn full_disk_costs_nothing_but_the_compaction() {
 }
 
 #[test]
-fn segments_that_leave_meanwhile_do_no_harm() {
+fn segments_can_be_deleted_during_compaction() {
     for seed in 0..200 {
         let world = World::with(seed, config());
-        let batches: Vec<Vec<u8>> =
-            (0..50).map(|at| one(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90)))).collect();
+        let batches: Vec<Vec<u8>> = (0..50)
+            .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
+            .collect();
         let log = filled(&world, &batches);
         world.executor.spawn({
-            let compacting = log.compact(task(&log, 0, NOW_MS), means());
+            let compacting = log.compact(task(&log, 0, NOW_MS), hooks());
             async move { _ = compacting.await }
         });
         world.executor.run_for(seed * 3);
         let start = 1 + (seed % 45) as i64;
         log.delete_before(start, NOW_MS).unwrap();
-        world.executor.spawn(log.upkeep());
+        world.executor.spawn(log.maintain());
         world.executor.run();
         world.settle(&log);
         assert!(log.fenced().is_none(), "seed {seed}");
@@ -424,14 +433,15 @@ fn segments_that_leave_meanwhile_do_no_harm() {
 }
 
 #[test]
-fn log_can_be_closed_or_deleted_in_the_middle() {
+fn log_can_be_closed_or_deleted_during_compaction() {
     for seed in 0..200 {
         let world = World::with(seed, config());
-        let batches: Vec<Vec<u8>> =
-            (0..50).map(|at| one(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90)))).collect();
+        let batches: Vec<Vec<u8>> = (0..50)
+            .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
+            .collect();
         let log = filled(&world, &batches);
         world.executor.spawn({
-            let compacting = log.compact(task(&log, 0, NOW_MS), means());
+            let compacting = log.compact(task(&log, 0, NOW_MS), hooks());
             async move { _ = compacting.await }
         });
         world.executor.run_for(seed * 3);
@@ -448,38 +458,43 @@ fn log_can_be_closed_or_deleted_in_the_middle() {
 }
 
 /// Hooks that throttle with the given `pause` function.
-fn pausing(pause: impl Fn(u64) -> LocalFuture<'static, ()> + 'static) -> Means {
-    Means { pause: Rc::new(pause), ..means() }
+fn hooks_with_pause(pause: impl Fn(u64) -> LocalFuture<'static, ()> + 'static) -> CompactionHooks {
+    CompactionHooks { pause: Rc::new(pause), ..hooks() }
 }
 
 #[test]
-fn every_byte_read_and_written_is_told() {
+fn every_byte_read_and_written_is_throttled() {
     let world = World::with(1, config());
-    let batches: Vec<Vec<u8>> =
-        (0..50).map(|at| one(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90)))).collect();
+    let batches: Vec<Vec<u8>> = (0..50)
+        .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
+        .collect();
     let log = filled(&world, &batches);
-    let told = Rc::new(Cell::new(0));
-    let counting = pausing({
-        let told = told.clone();
+    let reported = Rc::new(Cell::new(0));
+    let counting = hooks_with_pause({
+        let reported = reported.clone();
         move |bytes| {
-            told.set(told.get() + bytes);
+            reported.set(reported.get() + bytes);
             Box::pin(pause(1))
         }
     });
-    let done = world.executor.block_on(log.compact(task(&log, 0, NOW_MS), counting)).unwrap();
-    assert_eq!(told.get(), done.read_bytes + done.written_bytes);
-    assert_eq!(done.read_bytes, 2 * done.bytes_before, "the data is read once for the keys and once for the rewrite");
-    assert!(done.written_bytes >= done.bytes_after && done.bytes_after > 0);
+    let stats = world.executor.block_on(log.compact(task(&log, 0, NOW_MS), counting)).unwrap();
+    assert_eq!(reported.get(), stats.read_bytes + stats.written_bytes);
+    assert_eq!(
+        stats.read_bytes,
+        2 * stats.bytes_before,
+        "the data is read once for the keys and once for the rewrite"
+    );
+    assert!(stats.written_bytes >= stats.bytes_after && stats.bytes_after > 0);
 }
 
 #[test]
-fn nothing_that_it_wrote_is_left_for_an_append_to_flush() {
+fn compaction_leaves_no_unsynced_output() {
     let world = World::with(1, config());
     let batches: Vec<Vec<u8>> =
-        (0..50).map(|at| one(&format!("k{at}"), &format!("{at}{}", "v".repeat(90)))).collect();
+        (0..50).map(|at| single_record(&format!("k{at}"), &format!("{at}{}", "v".repeat(90)))).collect();
     let log = filled(&world, &[batches.clone(), batches].concat());
     let seen = Rc::new(Cell::new(0));
-    let looking = pausing({
+    let checking = hooks_with_pause({
         let (disk, seen) = (world.disk.clone(), seen.clone());
         move |_| {
             for path in disk.paths().iter().filter(|path| path.ends_with(".log.cleaned")) {
@@ -489,21 +504,22 @@ fn nothing_that_it_wrote_is_left_for_an_append_to_flush() {
             Box::pin(pause(1))
         }
     });
-    world.executor.block_on(log.compact(task(&log, 0, NOW_MS), looking)).unwrap();
+    world.executor.block_on(log.compact(task(&log, 0, NOW_MS), checking)).unwrap();
     assert!(seen.get() > 0, "the check must have seen compaction output");
 }
 
 /// Closing or deleting a log does not wait for the throttle, however low the rate limit.
 #[test]
-fn pause_without_an_end_holds_up_nobody() {
+fn endless_pause_does_not_block_close_or_delete() {
     for pauses in 0..16 {
         for is_deleted in [false, true] {
             let world = World::with(pauses, config());
-            let batches: Vec<Vec<u8>> =
-                (0..50).map(|at| one(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90)))).collect();
+            let batches: Vec<Vec<u8>> = (0..50)
+                .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
+                .collect();
             let log = filled(&world, &batches);
             let left = Cell::new(pauses);
-            let halting = pausing(move |_| match left.get().checked_sub(1) {
+            let halting = hooks_with_pause(move |_| match left.get().checked_sub(1) {
                 Some(fewer) => {
                     left.set(fewer);
                     Box::pin(pause(1))
@@ -534,10 +550,11 @@ fn pause_without_an_end_holds_up_nobody() {
 
 /// Simulates the files that Kafka's cleaner leaves when it is killed between steps.
 #[test]
-fn swaps_that_kafka_did_not_finish_are_finished() {
+fn swaps_interrupted_in_kafka_are_completed() {
     let world = World::with(1, config());
-    let batches: Vec<Vec<u8>> =
-        (0..50).map(|at| one(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90)))).collect();
+    let batches: Vec<Vec<u8>> = (0..50)
+        .map(|at| single_record(&format!("k{}", at % 7), &format!("{at}{}", "v".repeat(90))))
+        .collect();
     let log = filled(&world, &batches);
     world.executor.block_on(log.close()).unwrap();
     let old: Vec<(String, Vec<u8>)> = world
@@ -580,7 +597,7 @@ fn swaps_that_kafka_did_not_finish_are_finished() {
 }
 
 #[test]
-fn compressed_batch_without_records_is_one_nobody_stumbles_over() {
+fn emptied_compressed_batch_stays_readable() {
     let world = World::with(1, config());
     let header = BatchHeader {
         codec: Codec::Zstd,
@@ -589,7 +606,8 @@ fn compressed_batch_without_records_is_one_nobody_stumbles_over() {
         base_sequence: 0,
         ..BatchHeader::default()
     };
-    let log = filled(&world, &[keyed(header, 1000, &[(Some(b"a".to_vec()), None)]), one("a", "new")]);
+    let log =
+        filled(&world, &[keyed(header, 1000, &[(Some(b"a".to_vec()), None)]), single_record("a", "new")]);
     for _ in 0..3 {
         world.compact_all(&log, NOW_MS);
         assert_eq!(found(&world, &log), kept(&[(1, "a", Some("new"))]));

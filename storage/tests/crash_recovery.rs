@@ -9,7 +9,7 @@ use std::rc::Rc;
 use protocol::records::batch::BatchHeader;
 use storage::Error;
 use storage::catalogue::Entry;
-use storage::log::{Log, LogConfig, LogDir};
+use storage::log::{Log, LogConfig, LogIdentity};
 use world::{NOW_MS, World, batch, dir, of_producer, stamp, stamped};
 
 fn filled(world: &World, count: i64) -> (Rc<Log>, Vec<Vec<u8>>) {
@@ -24,7 +24,7 @@ fn filled(world: &World, count: i64) -> (Rc<Log>, Vec<Vec<u8>>) {
 }
 
 #[test]
-fn acknowledged_batches_survive_a_power_cut_with_any_catalogue() {
+fn acknowledged_batches_survive_power_loss_with_any_catalogue() {
     let config = LogConfig { segment_bytes: 5000, index_interval_bytes: 500, ..LogConfig::default() };
     for seed in 0..20 {
         let world = World::with(seed, config.clone());
@@ -37,8 +37,8 @@ fn acknowledged_batches_survive_a_power_cut_with_any_catalogue() {
         }
         let good = log.checkpoint();
         // One more append is in flight.
-        let unsure = batch(1, 700, 33);
-        log.append(&unsure, stamp(), NOW_MS).unwrap();
+        let in_flight = batch(1, 700, 33);
+        log.append(&in_flight, stamp(), NOW_MS).unwrap();
         world.executor.spawn(log.flush());
         world.executor.run_for(seed);
         let known = [Some(good), Some(stale), None][seed as usize % 3].clone();
@@ -47,14 +47,14 @@ fn acknowledged_batches_survive_a_power_cut_with_any_catalogue() {
         let found = world.read_all(&log, 3000).unwrap();
         assert_eq!(found[..33], expected);
         if found.len() > 33 {
-            assert_eq!(found[33..], [stamped(&unsure, 33)]);
+            assert_eq!(found[33..], [stamped(&in_flight, 33)]);
         }
         world.append(&log, &batch(1, 700, 99));
     }
 }
 
 #[test]
-fn recovery_reads_what_lies_behind_the_checkpoint_and_no_more() {
+fn recovery_reads_only_beyond_the_checkpoint() {
     let world = World::new(1);
     let (log, _) = filled(&world, 3000);
     let known = log.checkpoint();
@@ -68,7 +68,7 @@ fn recovery_reads_what_lies_behind_the_checkpoint_and_no_more() {
     let read = world.disk.counters().bytes_read;
     assert!(read < 250_000, "{read} bytes were read of {}", log.size_bytes());
     // Maintenance rebuilds the missing index entries, so that reads can seek directly.
-    assert!(log.wants_upkeep());
+    assert!(log.needs_maintenance());
     world.settle(&log);
     world.disk.reset_counters();
     assert_eq!(world.read(&log, 2900, 1000).unwrap().first_offset, 2900);
@@ -76,7 +76,7 @@ fn recovery_reads_what_lies_behind_the_checkpoint_and_no_more() {
 }
 
 #[test]
-fn process_that_is_killed_loses_nothing_later_either() {
+fn data_recovered_after_a_kill_survives_a_later_power_loss() {
     // The data that recovery read may not be durable yet, so it must be fsynced before more is appended.
     for seed in 0..30 {
         let world = World::new(seed);
@@ -99,7 +99,7 @@ fn process_that_is_killed_loses_nothing_later_either() {
 }
 
 #[test]
-fn producers_are_known_again_after_a_crash() {
+fn producer_state_is_recovered_after_a_crash() {
     let sent = |base_sequence: i32| {
         let header =
             BatchHeader { producer_id: 4, producer_epoch: 1, base_sequence, ..BatchHeader::default() };
@@ -126,7 +126,7 @@ fn producers_are_known_again_after_a_crash() {
 }
 
 #[test]
-fn producers_are_known_for_as_long_as_they_write_however_old_their_records_are() {
+fn active_producers_do_not_expire_by_record_timestamp() {
     let config = LogConfig { segment_bytes: 500, producer_expiry_ms: 1000, ..LogConfig::default() };
     let sent = |base_sequence| {
         let header =
@@ -153,7 +153,7 @@ fn producers_are_known_for_as_long_as_they_write_however_old_their_records_are()
 }
 
 #[test]
-fn five_batches_may_be_sent_again_though_a_snapshot_has_only_the_last() {
+fn five_batches_can_be_retried_after_loading_a_snapshot() {
     let sent = |base_sequence| {
         let header =
             BatchHeader { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchHeader::default() };
@@ -178,7 +178,7 @@ fn five_batches_may_be_sent_again_though_a_snapshot_has_only_the_last() {
 }
 
 #[test]
-fn epochs_are_known_again_after_a_crash() {
+fn leader_epochs_are_recovered_after_a_crash() {
     let world = World::new(1);
     let log = world.open(None);
     let of_epoch = |leader_epoch| storage::log::Stamp { leader_epoch, ..stamp() };
@@ -195,24 +195,24 @@ fn epochs_are_known_again_after_a_crash() {
 }
 
 #[test]
-fn entry_of_another_topic_of_that_name_is_not_believed() {
+fn entry_with_another_topic_id_is_ignored() {
     let world = World::new(1);
     let (log, _) = filled(&world, 3);
     let entry = world.executor.block_on(log.close()).unwrap();
     let disk = Rc::new(world.disk.clone());
-    let other = LogDir { topic_id: protocol::ids::Uuid([8; 16]), ..dir() };
-    let opening = |dir: LogDir, known: Option<Entry>| {
+    let other = LogIdentity { topic_id: protocol::ids::Uuid([8; 16]), ..dir() };
+    let opening = |dir: LogIdentity, known: Option<Entry>| {
         let (config, cache) = (world.config.clone(), Rc::clone(&world.cache));
         world.executor.block_on(Log::open(disk.clone(), dir, config, known, cache, NOW_MS))
     };
     let outcome = opening(other.clone(), Some(entry));
     assert!(matches!(outcome, Err(Error::Corrupt { path, .. }) if path.ends_with("partition.metadata")));
-    let other = LogDir { topic: "another".to_owned(), ..other };
+    let other = LogIdentity { topic: "another".to_owned(), ..other };
     assert_eq!(opening(other, None).unwrap().end_offset(), 0);
 }
 
 #[test]
-fn stale_clean_entry_is_found_out_before_anything_is_overwritten() {
+fn stale_clean_entry_is_detected_before_any_overwrite() {
     let world = World::new(1);
     let (log, _) = filled(&world, 3);
     let entry = world.executor.block_on(log.close()).unwrap();

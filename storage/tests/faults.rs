@@ -20,7 +20,7 @@ fn idempotent(base_sequence: i32, bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn failed_write_fences_the_log_for_good() {
+fn failed_write_fences_the_log_until_reopened() {
     let world = World::new(1);
     let log = world.open(None);
     let first = batch(1, 100, 0);
@@ -32,10 +32,10 @@ fn failed_write_fences_the_log_for_good() {
     assert!(matches!(world.executor.block_on(waiting), Err(Error::Fenced(_))));
     assert!(matches!(world.executor.block_on(later), Err(Error::Fenced(_))));
     for _ in 0..3 {
-        let refused = log.append(&batch(1, 100, 0), stamp(), NOW_MS);
-        assert!(matches!(refused, Err(AppendError::Storage(Error::Fenced(_)))));
+        let rejected = log.append(&batch(1, 100, 0), stamp(), NOW_MS);
+        assert!(matches!(rejected, Err(AppendError::Storage(Error::Fenced(_)))));
     }
-    assert!(!log.needs_flush() && !log.wants_upkeep());
+    assert!(!log.needs_flush() && !log.needs_maintenance());
     assert_eq!(log.durable_offset(), 1);
     assert_eq!(world.read_all(&log, 1000).unwrap(), [stamped(&first, 0)], "durable data stays readable");
     assert!(world.executor.block_on(log.close()).is_err());
@@ -46,7 +46,7 @@ fn failed_write_fences_the_log_for_good() {
 }
 
 #[test]
-fn failed_flush_of_a_new_name_is_never_acknowledged() {
+fn append_is_not_acknowledged_if_file_creation_fails() {
     for operation in
         [Operation::CreateDir, Operation::Open, Operation::SyncDir, Operation::Sync, Operation::Rename]
     {
@@ -62,7 +62,7 @@ fn failed_flush_of_a_new_name_is_never_acknowledged() {
 }
 
 #[test]
-fn full_disk_takes_appends_back_and_heals() {
+fn full_disk_rolls_back_appends_and_recovers() {
     let world = World::new(1);
     let log = world.open(None);
     world.append(&log, &idempotent(0, 100));
@@ -77,8 +77,8 @@ fn full_disk_takes_appends_back_and_heals() {
     assert_eq!((log.end_offset(), log.durable_offset()), (1, 1), "the append was rolled back");
     assert_eq!(world.read_all(&log, 1 << 20).unwrap().len(), 1);
     // The producer state was rolled back too, so the same batch is expected again.
-    let refused = log.append(&idempotent(2, 10), stamp(), NOW_MS);
-    assert!(matches!(refused, Err(AppendError::OutOfOrderSequence)));
+    let rejected = log.append(&idempotent(2, 10), stamp(), NOW_MS);
+    assert!(matches!(rejected, Err(AppendError::OutOfOrderSequence)));
     world.disk.set_capacity(1 << 30);
     let again = world.append(&log, &idempotent(1, 20_000));
     assert_eq!((again.base_offset, again.duplicate), (1, false));
@@ -92,14 +92,14 @@ fn full_disk_takes_appends_back_and_heals() {
 
 /// An unknown producer may start at any sequence number, but not with a batch sent after a rejected one.
 #[test]
-fn nothing_gets_ahead_of_a_producers_first_batch_that_had_no_room() {
+fn later_batches_cannot_overtake_a_rejected_first_batch() {
     let world = World::new(1);
     let log = world.open(None);
     world.append(&log, &batch(1, 100, 0));
     let is_full = Rc::new(Cell::new(true));
-    log.watch_room(Rc::clone(&is_full));
-    let refused = log.append(&idempotent(0, 10), stamp(), NOW_MS);
-    assert!(matches!(refused, Err(AppendError::Storage(Error::Full))));
+    log.set_disk_full_flag(Rc::clone(&is_full));
+    let rejected = log.append(&idempotent(0, 10), stamp(), NOW_MS);
+    assert!(matches!(rejected, Err(AppendError::Storage(Error::Full))));
     is_full.set(false);
     let space = world.disk.space().unwrap();
     world.disk.set_capacity(space.total_bytes - space.free_bytes);
@@ -110,8 +110,8 @@ fn nothing_gets_ahead_of_a_producers_first_batch_that_had_no_room() {
     assert_eq!(log.end_offset(), 1, "both appends were rolled back");
     world.disk.set_capacity(1 << 30);
     for ahead in [1, 2] {
-        let refused = log.append(&idempotent(ahead, 10), stamp(), NOW_MS);
-        assert!(matches!(refused, Err(AppendError::OutOfOrderSequence)), "{ahead}");
+        let rejected = log.append(&idempotent(ahead, 10), stamp(), NOW_MS);
+        assert!(matches!(rejected, Err(AppendError::OutOfOrderSequence)), "{ahead}");
     }
     for sequence in [0, 1, 2] {
         world.append(&log, &idempotent(sequence, 10));
@@ -119,7 +119,7 @@ fn nothing_gets_ahead_of_a_producers_first_batch_that_had_no_room() {
 }
 
 #[test]
-fn no_room_for_the_first_file_is_no_fault_either() {
+fn no_space_for_the_first_file_does_not_fence() {
     for (operation, after) in
         [(Operation::CreateDir, 0), (Operation::Open, 0), (Operation::Open, 1), (Operation::SyncDir, 1)]
     {
@@ -136,7 +136,7 @@ fn no_room_for_the_first_file_is_no_fault_either() {
 }
 
 #[test]
-fn what_cannot_be_opened_for_a_moment_fences_nothing() {
+fn transient_open_failure_does_not_fence() {
     const ENOMEM: i32 = 12;
     const EMFILE: i32 = 24;
     for errno in [ENOMEM, EMFILE] {
@@ -144,14 +144,15 @@ fn what_cannot_be_opened_for_a_moment_fences_nothing() {
             let world = World::with(1, LogConfig { segment_bytes: 2000, ..LogConfig::default() });
             let log = world.open(None);
             world.disk.fail(Fault::on(Operation::Open).after(after).errno(errno));
-            let mut refused = 0;
+            let mut rejected = 0;
             while log.end_offset() < 10 {
                 let appended = log.append(&batch(1, 900, 0), stamp(), NOW_MS).unwrap();
                 let waiting = log.durable(appended.last_offset + 1);
                 world.settle(&log);
-                refused += u32::from(world.executor.block_on(waiting).is_err_and(|error| error.passes()));
+                rejected +=
+                    u32::from(world.executor.block_on(waiting).is_err_and(|error| error.is_transient()));
             }
-            assert!(log.fenced().is_none() && refused <= 1, "{errno} {after}");
+            assert!(log.fenced().is_none() && rejected <= 1, "{errno} {after}");
             assert_eq!(world.read_all(&log, 1 << 20).unwrap().len(), 10);
             world.executor.block_on(log.close()).unwrap();
         }
@@ -159,12 +160,12 @@ fn what_cannot_be_opened_for_a_moment_fences_nothing() {
 }
 
 #[test]
-fn reserve_refuses_appends_at_once_and_nothing_else() {
+fn disk_full_flag_rejects_only_appends() {
     let world = World::new(1);
     let log = world.open(None);
     world.append(&log, &batch(1, 100, 0));
     let is_full = Rc::new(Cell::new(true));
-    log.watch_room(Rc::clone(&is_full));
+    log.set_disk_full_flag(Rc::clone(&is_full));
     assert!(matches!(log.append(&batch(1, 1, 0), stamp(), NOW_MS), Err(AppendError::Storage(Error::Full))));
     assert_eq!(world.read_all(&log, 1000).unwrap().len(), 1);
     assert_eq!(log.delete_before(1, NOW_MS).unwrap(), 1);
@@ -193,7 +194,7 @@ fn segments_are_removed_from_a_full_disk() {
 }
 
 #[test]
-fn failed_upkeep_loses_nothing_that_was_acknowledged() {
+fn failed_maintenance_loses_nothing_that_was_acknowledged() {
     let config = LogConfig { segment_bytes: 2000, ..LogConfig::default() };
     for operation in [Operation::Truncate, Operation::Rename, Operation::Sync, Operation::Remove] {
         for after in 0..4 {
@@ -220,7 +221,7 @@ fn failed_upkeep_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn a_file_that_can_be_made_anew_fences_nothing() {
+fn failed_write_of_a_rebuildable_file_does_not_fence() {
     let files = ["leader-epoch-checkpoint", ".snapshot", ".timeindex", ".index"];
     for operation in [Operation::Open, Operation::Write, Operation::Sync, Operation::Rename] {
         for file in files {
@@ -228,19 +229,23 @@ fn a_file_that_can_be_made_anew_fences_nothing() {
             let log = world.open(None);
             world.disk.fail(Fault::on(operation).path(file).sticky());
             (0..9).for_each(|_| _ = world.append(&log, &batch(1, 900, 0)));
-            let told = log.take_late();
+            let reported = log.take_maintenance_errors();
             assert!(
-                !told.is_empty() && told.iter().all(|error| error.to_string().contains(file)),
-                "{told:?}"
+                !reported.is_empty() && reported.iter().all(|error| error.to_string().contains(file)),
+                "{reported:?}"
             );
-            log.retry_upkeep();
+            log.retry_maintenance();
             world.settle(&log);
-            assert!(log.take_late().is_empty(), "{operation:?} of {file} is reported once");
+            assert!(log.take_maintenance_errors().is_empty(), "{operation:?} of {file} is reported once");
             world.disk.reset_counters();
             world.append(&log, &batch(1, 10, 0));
-            assert_eq!(world.disk.counters().of(Operation::Rename), 0, "the job is not retried on each append");
+            assert_eq!(
+                world.disk.counters().of(Operation::Rename),
+                0,
+                "the job is not retried on each append"
+            );
             world.disk.heal();
-            log.retry_upkeep();
+            log.retry_maintenance();
             world.settle(&log);
             assert!(world.disk.paths().iter().any(|path| path.contains(file)), "{file} was written");
             let entry = world.executor.block_on(log.close()).unwrap();
@@ -250,7 +255,7 @@ fn a_file_that_can_be_made_anew_fences_nothing() {
 }
 
 #[test]
-fn less_durability_waits_for_no_flush_and_says_what_would_last() {
+fn written_durability_skips_fsync_and_checkpoints_only_synced_data() {
     let config = LogConfig { durability: Durability::Written, ..LogConfig::default() };
     let world = World::with(1, config);
     let log = world.open(None);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use protocol::ids::Uuid;
 use storage::checkpoint::{self, EpochStart, PartitionOffset};
-use storage::data_dir::{self, FolderState};
+use storage::data_dir::{self, PartitionDirState};
 use storage::disk::memory::{Executor, MemoryDisk};
 use storage::format::{self, SegmentFile};
 use storage::leader_epochs::LeaderEpochs;
@@ -27,15 +27,15 @@ fn bytes_of(path: &str) -> Vec<u8> {
     fs::read(root().join(path)).expect("the fixture is readable")
 }
 
-fn files_below(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("the fixture directory is readable") {
+fn files_below(directory: &Path, found: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).expect("the fixture directory is readable") {
         let path = entry.expect("the directory entry is readable").path();
         if path.is_dir() { files_below(&path, found) } else { found.push(path) }
     }
 }
 
 /// Decodes and re-encodes a file. Returns `None` for kinds of file that are not compared.
-fn written_back(name: &str, bytes: &[u8]) -> Option<Vec<u8>> {
+fn round_trip(name: &str, bytes: &[u8]) -> Option<Vec<u8>> {
     if let Some((base_offset, file, _)) = format::parse_segment_file_name(name) {
         return match file {
             SegmentFile::Log => None,
@@ -75,7 +75,7 @@ fn every_file_is_written_back_byte_for_byte() {
     for path in files {
         let name = path.file_name().and_then(|name| name.to_str()).expect("the file name is UTF-8");
         let bytes = fs::read(&path).expect("the fixture is readable");
-        if let Some(again) = written_back(name, &bytes) {
+        if let Some(again) = round_trip(name, &bytes) {
             assert_eq!(again, bytes, "{}", path.display());
             compared += 1;
         }
@@ -84,7 +84,7 @@ fn every_file_is_written_back_byte_for_byte() {
 }
 
 #[test]
-fn indexes_say_what_kafkas_dump_tool_says() {
+fn indexes_match_kafkas_dump_tool() {
     let index =
         OffsetIndex::decode(0, INDEX_BYTES, &bytes_of("clean/plain-0/00000000000000000000.index")).unwrap();
     assert_eq!(index.len(), 125);
@@ -100,7 +100,7 @@ fn indexes_say_what_kafkas_dump_tool_says() {
 }
 
 #[test]
-fn aborted_transactions_are_those_kafka_noted() {
+fn aborted_transactions_match_kafka() {
     let index = AbortedIndex::decode(&bytes_of("recovered/txn-0/00000000000000000000.txnindex")).unwrap();
     let aborted = |first_offset, last_offset, last_stable_offset| AbortedTransaction {
         producer_id: 10,
@@ -112,7 +112,7 @@ fn aborted_transactions_are_those_kafka_noted() {
 }
 
 #[test]
-fn producers_go_on_where_kafka_left_them() {
+fn producer_state_continues_from_kafkas_snapshot() {
     let entries = decode_snapshot(&bytes_of("clean/txn-0/00000000000000000011.snapshot")).unwrap();
     let open = SnapshotEntry {
         producer_id: 11,
@@ -151,29 +151,36 @@ fn checkpoints_and_identity_are_read() {
     let epochs = checkpoint::parse_epochs(&bytes_of("recovered/txn-0/leader-epoch-checkpoint")).unwrap();
     assert_eq!(epochs.last(), Some(&EpochStart { epoch: 4, start_offset: 22 }));
     assert_eq!(LeaderEpochs::new(epochs).end_offset_for(1, 22), Some((0, 11)));
-    let facts = checkpoint::parse_meta_properties(&bytes_of("clean/meta.properties")).unwrap();
-    assert_eq!((facts.cluster_id.as_str(), facts.node_id), ("zmE1gFuzQd-CdiCFOypd2w", 1));
-    assert_eq!(facts.directory_id.map(|id| id.to_string()).as_deref(), Some("IafTKGUCTOyelOMqok-1Pg"));
-    assert_eq!(checkpoint::parse_meta_properties(&checkpoint::print_meta_properties(&facts)), Ok(facts));
+    let properties = checkpoint::parse_meta_properties(&bytes_of("clean/meta.properties")).unwrap();
+    assert_eq!((properties.cluster_id.as_str(), properties.node_id), ("zmE1gFuzQd-CdiCFOypd2w", 1));
+    assert_eq!(properties.directory_id.map(|id| id.to_string()).as_deref(), Some("IafTKGUCTOyelOMqok-1Pg"));
+    assert_eq!(
+        checkpoint::parse_meta_properties(&checkpoint::print_meta_properties(&properties)),
+        Ok(properties)
+    );
     assert_eq!(checkpoint::parse_clean_shutdown(&bytes_of("clean/.kafka_cleanshutdown")), Some(14));
 }
 
 #[test]
-fn directory_is_taken_over_as_it_is() {
+fn kafka_data_directory_is_adopted_unchanged() {
     let disk = MemoryDisk::new(1);
     let mut files = Vec::new();
     files_below(&root().join("clean"), &mut files);
     for path in files {
-        let name = path.strip_prefix(root().join("clean")).expect("the path is under the fixture root").to_str().expect("the path is UTF-8");
+        let name = path
+            .strip_prefix(root().join("clean"))
+            .expect("the path is under the fixture root")
+            .to_str()
+            .expect("the path is UTF-8");
         disk.put(name, &fs::read(&path).expect("the fixture is readable"));
     }
     disk.put("to-be-deleted-0.fff1961972b1451dbbad90ad5fe762e0-delete/partition.metadata", b"");
-    let (listing, facts) = Executor::new(1).block_on(async {
+    let (listing, properties) = Executor::new(1).block_on(async {
         let listing = data_dir::list_partitions(&disk).await.unwrap();
         (listing, data_dir::identify(&disk, "zmE1gFuzQd-CdiCFOypd2w", 1, Uuid([1; 16])).await.unwrap())
     });
     let names: Vec<&str> = listing.partitions.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["codecs-0", "compacted-0", "plain-0", "trimmed-0", "txn-0"]);
-    assert_eq!(listing.set_aside[0].1.state, FolderState::Deleted);
-    assert_eq!(disk.contents("meta.properties"), Some(bytes_of("clean/meta.properties")), "{facts:?}");
+    assert_eq!(listing.set_aside[0].1.state, PartitionDirState::Deleted);
+    assert_eq!(disk.contents("meta.properties"), Some(bytes_of("clean/meta.properties")), "{properties:?}");
 }

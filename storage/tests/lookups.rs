@@ -34,7 +34,7 @@ fn latest(world: &World, log: &Rc<Log>) -> Option<(i64, i64)> {
 }
 
 #[test]
-fn first_record_that_is_late_enough_is_found_in_every_codec() {
+fn timestamp_lookup_works_with_every_codec() {
     for codec in Codec::ALL {
         let world =
             World::with(1, LogConfig { segment_bytes: 400, index_interval_bytes: 0, ..LogConfig::default() });
@@ -62,7 +62,7 @@ fn first_record_that_is_late_enough_is_found_in_every_codec() {
 }
 
 #[test]
-fn largest_time_is_that_of_a_record_still_there() {
+fn max_timestamp_ignores_deleted_records() {
     for segment_bytes in [200, 400, 1 << 20] {
         let config = LogConfig { segment_bytes, index_interval_bytes: 0, ..LogConfig::default() };
         let world = World::with(1, config);
@@ -87,7 +87,7 @@ fn largest_time_is_that_of_a_record_still_there() {
 }
 
 #[test]
-fn what_is_not_durable_is_not_found_by_time() {
+fn timestamp_lookup_ignores_non_durable_records() {
     let world = World::new(1);
     let log = world.open(None);
     assert_eq!((offset_at(&world, &log, 0), latest(&world, &log)), (None, None));
@@ -99,7 +99,7 @@ fn what_is_not_durable_is_not_found_by_time() {
 }
 
 #[test]
-fn time_of_append_is_that_of_all_records() {
+fn log_append_time_applies_to_all_records() {
     let world = World::new(1);
     let log = world.open(None);
     let stamped = Stamp { log_append_time: Some(5000), ..stamp() };
@@ -139,7 +139,7 @@ fn times_are_found_after_a_restart() {
 
 const PRODUCER: i64 = 7;
 
-fn sent(base_sequence: i32) -> Vec<u8> {
+fn transactional_batch(base_sequence: i32) -> Vec<u8> {
     let header = BatchHeader {
         producer_id: PRODUCER,
         producer_epoch: 0,
@@ -185,21 +185,21 @@ fn aborted_transactions_survive_restarts_of_every_kind() {
         let mut checkpoints: Vec<Entry> = Vec::new();
         let mut sequence = 0;
         for round in 0..12 {
-            let begin = log.end_offset();
+            let first_offset = log.end_offset();
             for _ in 0..3 {
-                world.append(&log, &sent(sequence));
+                world.append(&log, &transactional_batch(sequence));
                 sequence += 1;
-                assert_eq!(log.producers().first_unstable_offset(), Some(begin));
-                assert_eq!(log.last_stable_offset(log.durable_offset()), begin);
+                assert_eq!(log.producers().first_unstable_offset(), Some(first_offset));
+                assert_eq!(log.last_stable_offset(log.durable_offset()), first_offset);
             }
             checkpoints.push(log.checkpoint());
             let is_commit = round % 3 == 0;
             let end = world.append(&log, &marker(is_commit, 0));
             if !is_commit {
-                expected.push(aborted(begin, end.base_offset));
+                expected.push(aborted(first_offset, end.base_offset));
             }
             let marker = end.base_offset;
-            assert_eq!(log.last_stable_offset(marker), begin, "the marker may still be lost");
+            assert_eq!(log.last_stable_offset(marker), first_offset, "the marker may still be lost");
             assert_eq!(log.last_stable_offset(marker + 1), marker + 1);
             assert_eq!(log.producers().first_unstable_offset(), None);
             checkpoints.push(log.checkpoint());
@@ -242,14 +242,14 @@ fn aborted_transactions_survive_an_index_that_cannot_be_written() {
         world.disk.fail(Fault::on(Operation::Write).path(".txnindex").sticky());
         let mut expected = Vec::new();
         for round in 0..6 {
-            let begin = world.append(&log, &sent(round)).base_offset;
-            expected.push(aborted(begin, world.append(&log, &marker(false, 0)).base_offset));
+            let first_offset = world.append(&log, &transactional_batch(round)).base_offset;
+            expected.push(aborted(first_offset, world.append(&log, &marker(false, 0)).base_offset));
         }
         assert!(log.fenced().is_none());
         assert_eq!(aborted_in(&world, &log, 0, i64::MAX), expected);
         if healed {
             world.disk.heal();
-            log.retry_upkeep();
+            log.retry_maintenance();
             world.settle(&log);
         }
         let checkpoint = log.checkpoint();
@@ -270,8 +270,8 @@ fn aborted_transactions_are_saved_for_a_checkpoint_and_not_one_by_one() {
         let world = World::new(1);
         let log = world.open(None);
         let abort = |round| {
-            let begin = world.append(&log, &sent(round)).base_offset;
-            aborted(begin, world.append(&log, &marker(false, 0)).base_offset)
+            let first_offset = world.append(&log, &transactional_batch(round)).base_offset;
+            aborted(first_offset, world.append(&log, &marker(false, 0)).base_offset)
         };
         let mut expected: Vec<_> = (0..20).map(abort).collect();
         let checkpoint = log.checkpoint();
@@ -288,14 +288,14 @@ fn aborted_transactions_are_saved_for_a_checkpoint_and_not_one_by_one() {
 }
 
 #[test]
-fn indexes_of_what_is_flushed_take_no_aborted_transaction_out_of_its_file() {
+fn saving_indexes_never_shortens_the_transaction_index() {
     let world = World::with(1, LogConfig { durability: Durability::Written, ..LogConfig::default() });
     let log = world.open(None);
-    for batch in [sent(0), marker(false, 0), batch(5, 1 << 20, 0)] {
+    for batch in [transactional_batch(0), marker(false, 0), batch(5, 1 << 20, 0)] {
         world.append(&log, &batch);
     }
     world.executor.block_on(log.sync()).unwrap();
-    for batch in [sent(1), marker(false, 0)] {
+    for batch in [transactional_batch(1), marker(false, 0)] {
         log.append(&batch, stamp(), NOW_MS).unwrap();
     }
     log.checkpoint();
@@ -305,14 +305,14 @@ fn indexes_of_what_is_flushed_take_no_aborted_transaction_out_of_its_file() {
 }
 
 #[test]
-fn marker_of_a_replaced_coordinator_is_refused() {
+fn marker_of_a_fenced_coordinator_is_rejected() {
     let world = World::new(1);
     let log = world.open(None);
-    world.append(&log, &sent(0));
+    world.append(&log, &transactional_batch(0));
     let plain =
         BatchHeader { producer_id: PRODUCER, producer_epoch: 0, base_sequence: 1, ..BatchHeader::default() };
-    let refused = log.append(&of_producer(plain, 1, 5, 0), stamp(), NOW_MS);
-    assert!(matches!(refused, Err(AppendError::InvalidTransactionState)));
+    let rejected = log.append(&of_producer(plain, 1, 5, 0), stamp(), NOW_MS);
+    assert!(matches!(rejected, Err(AppendError::InvalidTransactionState)));
     world.append(&log, &marker(false, 3));
     assert!(matches!(log.append(&marker(false, 2), stamp(), NOW_MS), Err(AppendError::CoordinatorFenced)));
 }

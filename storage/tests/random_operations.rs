@@ -30,21 +30,21 @@ fn run_seeds(from: u64, to: u64) {
 const SEEDS: u64 = 6000;
 
 #[test]
-fn what_is_acknowledged_stays_1() {
+fn acknowledged_data_survives_1() {
     run_seeds(0, 1500);
 }
 
 #[test]
-fn what_is_acknowledged_stays_2() {
+fn acknowledged_data_survives_2() {
     run_seeds(1500, 3000);
 }
 
 #[test]
-fn what_is_acknowledged_stays_3() {
+fn acknowledged_data_survives_3() {
     run_seeds(3000, 4500);
 }
 
 #[test]
-fn what_is_acknowledged_stays_4() {
+fn acknowledged_data_survives_4() {
     run_seeds(4500, SEEDS);
 }

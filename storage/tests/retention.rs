@@ -41,7 +41,7 @@ fn files(world: &World, end: &str) -> Vec<String> {
 }
 
 #[test]
-fn old_segments_go_and_readers_are_told_where_the_log_starts() {
+fn expired_segments_are_deleted_and_the_start_offset_advances() {
     let world = World::with(1, config());
     let log = filled(&world, 10);
     let limits = Limits { ms: Some(100), bytes: None };
@@ -54,7 +54,7 @@ fn old_segments_go_and_readers_are_told_where_the_log_starts() {
 }
 
 #[test]
-fn size_is_kept_to_by_whole_segments() {
+fn size_retention_deletes_entire_segments() {
     let world = World::with(1, config());
     let log = filled(&world, 10);
     let bytes = log.size_bytes();
@@ -65,7 +65,7 @@ fn size_is_kept_to_by_whole_segments() {
 }
 
 #[test]
-fn last_segment_goes_too_and_the_log_goes_on_behind_it() {
+fn log_continues_after_its_active_segment_is_deleted() {
     let world = World::with(1, config());
     let log = filled(&world, 5);
     assert_eq!(expire(&world, &log, Limits { ms: Some(0), bytes: None }, 1000), 5);
@@ -79,7 +79,7 @@ fn last_segment_goes_too_and_the_log_goes_on_behind_it() {
 }
 
 #[test]
-fn room_is_given_back_after_the_delay() {
+fn space_is_freed_after_the_delay() {
     let world = World::with(1, config());
     let log = filled(&world, 10);
     assert_eq!(log.next_sweep_ms(), None);
@@ -95,7 +95,7 @@ fn room_is_given_back_after_the_delay() {
 }
 
 #[test]
-fn clean_end_and_recovery_leave_nothing_behind() {
+fn close_and_recovery_remove_deleted_files() {
     for crashes in [false, true] {
         let world = World::with(1, config());
         let log = filled(&world, 10);
@@ -115,7 +115,7 @@ fn clean_end_and_recovery_leave_nothing_behind() {
 }
 
 #[test]
-fn records_without_a_time_go_by_the_time_of_their_file() {
+fn segments_without_timestamps_expire_by_modification_time() {
     let world = World::with(1, config());
     let log = world.open(None);
     for _ in 0..10 {
@@ -135,7 +135,7 @@ fn crash_at_any_step_leaves_no_hole() {
         let stale = log.checkpoint();
         let due = world.executor.block_on(log.expire(Limits { ms: Some(100), bytes: None }, 250)).unwrap();
         let fresh = log.checkpoint();
-        world.executor.spawn(log.upkeep());
+        world.executor.spawn(log.maintain());
         world.executor.run_for(seed * 2);
         if seed % 3 == 0 {
             world.executor.spawn(async move { log.sweep(i64::MAX).await.unwrap() });
@@ -152,19 +152,19 @@ fn crash_at_any_step_leaves_no_hole() {
 }
 
 #[test]
-fn full_disk_holds_up_no_removal_for_ever() {
+fn removal_is_retried_after_a_full_disk() {
     let world = World::with(1, config());
     let log = filled(&world, 10);
     world.disk.fail(Fault::on(Operation::Rename).path(".log").errno(ENOSPC));
     expire(&world, &log, Limits { ms: Some(100), bytes: None }, 1000);
     assert!(log.fenced().is_none());
-    log.retry_upkeep();
+    log.retry_maintenance();
     world.settle(&log);
     assert_eq!(files(&world, ".log").len(), 1);
 }
 
 #[test]
-fn many_segments_go_with_few_flushes() {
+fn many_segments_are_deleted_with_few_fsyncs() {
     let world = World::with(1, config());
     let log = filled(&world, 900);
     world.disk.reset_counters();
@@ -174,12 +174,12 @@ fn many_segments_go_with_few_flushes() {
 }
 
 #[test]
-fn delay_is_not_waited_for_when_room_is_short() {
+fn delay_is_skipped_when_the_disk_is_full() {
     let world = World::with(1, config());
     let log = filled(&world, 10);
     expire(&world, &log, Limits { ms: Some(100), bytes: None }, 1000);
     let is_full = Rc::new(std::cell::Cell::new(false));
-    log.watch_room(is_full.clone());
+    log.set_disk_full_flag(is_full.clone());
     assert_eq!(log.next_sweep_ms(), Some(1000 + DELAY_MS));
     is_full.set(true);
     assert_eq!(log.next_sweep_ms(), Some(i64::MIN));

@@ -11,7 +11,7 @@ use storage::Error;
 use storage::catalogue::Entry;
 use storage::disk::memory::MemoryDisk;
 use storage::log::LogConfig;
-use storage::recovery::Reason;
+use storage::recovery::TruncationReason;
 use world::{World, batch, stamped};
 
 const LOG: &str = "topic-3/00000000000000000000.log";
@@ -47,21 +47,21 @@ fn recovered(file: &[u8], batches: &[Vec<u8>], known: Option<Entry>) -> Result<u
 }
 
 #[test]
-fn file_cut_anywhere_keeps_the_whole_batches() {
+fn file_truncated_anywhere_keeps_its_complete_batches() {
     let batches = content(&[100, 700, 1]);
     let file = batches.concat();
     for len in 0..=file.len() {
         let mut end = 0;
-        let whole = batches.iter().take_while(|batch| {
+        let intact = batches.iter().take_while(|batch| {
             end += batch.len();
             end <= len
         });
-        assert_eq!(recovered(&file[..len], &batches, None).unwrap(), whole.count(), "{len} bytes");
+        assert_eq!(recovered(&file[..len], &batches, None).unwrap(), intact.count(), "{len} bytes");
     }
 }
 
 #[test]
-fn zeros_behind_the_content_are_no_damage() {
+fn trailing_zeros_are_not_corruption() {
     let batches = content(&[100, 700, 1]);
     for zeros in [1, 60, 61, 5000, 70_000] {
         let mut file = batches.concat();
@@ -71,12 +71,12 @@ fn zeros_behind_the_content_are_no_damage() {
 }
 
 #[test]
-fn sectors_that_did_not_arrive_end_the_log_before_their_batch() {
+fn unwritten_sector_truncates_the_log_before_its_batch() {
     let batches = content(&[100, 3000, 20, 5000, 20]);
-    let whole = batches.concat();
-    for sector in 0..whole.len().div_ceil(512) {
-        let mut file = whole.clone();
-        let range = sector * 512..((sector + 1) * 512).min(whole.len());
+    let intact = batches.concat();
+    for sector in 0..intact.len().div_ceil(512) {
+        let mut file = intact.clone();
+        let range = sector * 512..((sector + 1) * 512).min(intact.len());
         file[range.clone()].fill(0);
         let mut end = 0;
         let before = batches.iter().take_while(|batch| {
@@ -88,17 +88,17 @@ fn sectors_that_did_not_arrive_end_the_log_before_their_batch() {
 }
 
 #[test]
-fn byte_that_changed_in_a_written_batch_is_damage_even_at_the_end() {
+fn changed_byte_is_corruption_even_near_the_end() {
     let batches = content(&[100, 3000, 20]);
-    let whole = batches.concat();
-    let begin = batches[0].len();
+    let intact = batches.concat();
+    let start = batches[0].len();
     // Skip the length field, whose corruption can look like an incomplete longer batch.
-    for position in (begin + 16..begin + batches[1].len()).step_by(97) {
-        let mut file = whole.clone();
+    for position in (start + 16..start + batches[1].len()).step_by(97) {
+        let mut file = intact.clone();
         file[position] ^= 4;
         match recovered(&file, &batches, None) {
             Err(Error::Corrupt { path, position, .. }) => {
-                assert_eq!((path.as_str(), position), (LOG, begin as u64))
+                assert_eq!((path.as_str(), position), (LOG, start as u64))
             }
             other => panic!("{other:?} with byte {position} changed"),
         }
@@ -106,7 +106,7 @@ fn byte_that_changed_in_a_written_batch_is_damage_even_at_the_end() {
 }
 
 #[test]
-fn nothing_is_cut_below_the_recovery_point() {
+fn nothing_is_truncated_below_the_recovery_point() {
     let batches = content(&[100, 3000, 20, 40]);
     let file = batches.concat();
     let known = {
@@ -119,19 +119,19 @@ fn nothing_is_cut_below_the_recovery_point() {
     let (mut blank, mut changed) = (file.clone(), file.clone());
     blank[512..1024].fill(0);
     changed[file.len() - 30] ^= 1;
-    for damaged in [&blank, &changed] {
-        let world = world_with(damaged);
+    for corrupt in [&blank, &changed] {
+        let world = world_with(corrupt);
         let outcome = world.try_open(Some(known.clone())).and_then(|log| {
             assert_eq!(log.end_offset(), 4);
             world.read_all(&log, 1 << 20)
         });
         assert!(matches!(outcome, Err(Error::Corrupt { .. })));
-        assert_eq!(&world.disk.contents(LOG).unwrap(), damaged, "the file must be unchanged");
+        assert_eq!(&world.disk.contents(LOG).unwrap(), corrupt, "the file must be unchanged");
     }
 }
 
 #[test]
-fn log_that_ends_earlier_than_was_known_goes_on_from_its_end_and_says_what_is_missing() {
+fn log_shorter_than_its_catalogue_continues_and_reports_missing_offsets() {
     let batches = content(&[100, 3000, 20, 40]);
     let file = batches.concat();
     let known = world_with(&file).open(None).checkpoint();
@@ -147,12 +147,15 @@ fn log_that_ends_earlier_than_was_known_goes_on_from_its_end_and_says_what_is_mi
             let world = world_with(&copy);
             let log = world.open(Some(known.clone()));
             assert_eq!(log.end_offset(), count as i64, "{bytes} of {len} bytes");
-            let cuts = log.take_cuts();
-            assert_eq!(cuts.len(), 1);
-            let cut = &cuts[0];
-            assert_eq!((cut.first_offset, cut.last_offset, cut.reason), (count as i64, 3, Reason::Missing));
-            assert_eq!(cut.position as usize, ends(count));
-            assert!(cut.bytes as usize <= bytes - ends(count), "trailing zeros are not counted");
+            let truncations = log.take_truncations();
+            assert_eq!(truncations.len(), 1);
+            let truncation = &truncations[0];
+            assert_eq!(
+                (truncation.first_offset, truncation.last_offset, truncation.reason),
+                (count as i64, 3, TruncationReason::Missing)
+            );
+            assert_eq!(truncation.position as usize, ends(count));
+            assert!(truncation.bytes as usize <= bytes - ends(count), "trailing zeros are not counted");
             assert_eq!(world.read_all(&log, 1 << 20).unwrap(), batches[..count]);
             assert_eq!(world.append(&log, &batch(1, 10, 0)).base_offset, count as i64);
         }
@@ -172,7 +175,7 @@ fn with_zeros(count: usize, bytes: usize) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn nothing_that_a_later_flight_proves_durable_is_cut() {
+fn data_that_a_later_write_proves_durable_is_not_truncated() {
     // At most 4 MiB are written between fsyncs, whatever the segment size.
     let batches = with_zeros(8, 1_000_000);
     let mut file = batches.concat();
@@ -184,43 +187,47 @@ fn nothing_that_a_later_flight_proves_durable_is_cut() {
 }
 
 #[test]
-fn what_is_cut_is_said_with_offsets_bytes_and_reason() {
+fn truncation_is_reported_with_offsets_bytes_and_reason() {
     let batches = with_zeros(8, 5000);
-    let whole = batches.concat();
-    let begin: usize = batches[..3].iter().map(Vec::len).sum();
-    let cut = |file: &[u8]| {
+    let intact = batches.concat();
+    let start: usize = batches[..3].iter().map(Vec::len).sum();
+    let recover_truncated = |file: &[u8]| {
         let world = world_with(file);
         let log = world.open(None);
         assert_eq!(log.end_offset(), 3);
-        let mut cuts = log.take_cuts();
-        assert_eq!((cuts.len(), log.take_cuts().len()), (1, 0), "a truncation is reported once");
-        cuts.remove(0)
+        let mut truncations = log.take_truncations();
+        assert_eq!(
+            (truncations.len(), log.take_truncations().len()),
+            (1, 0),
+            "a truncation is reported once"
+        );
+        truncations.remove(0)
     };
-    let mut changed = whole.clone();
-    changed[begin + 300] ^= 4;
-    let found = cut(&changed);
-    assert_eq!((found.first_offset, found.last_offset, found.reason), (3, 7, Reason::Doubtful));
-    assert_eq!((found.position as usize, found.bytes as usize), (begin, whole.len() - begin - 1));
+    let mut changed = intact.clone();
+    changed[start + 300] ^= 4;
+    let found = recover_truncated(&changed);
+    assert_eq!((found.first_offset, found.last_offset, found.reason), (3, 7, TruncationReason::Doubtful));
+    assert_eq!((found.position as usize, found.bytes as usize), (start, intact.len() - start - 1));
     assert!(found.may_be_loss() && found.path == LOG);
-    let torn = cut(&whole[..begin + 2000]);
-    assert_eq!((torn.first_offset, torn.bytes, torn.reason), (3, 2000, Reason::Torn));
+    let torn = recover_truncated(&intact[..start + 2000]);
+    assert_eq!((torn.first_offset, torn.bytes, torn.reason), (3, 2000, TruncationReason::Torn));
     assert!(!torn.may_be_loss());
-    let log = world_with(&whole).open(None);
-    assert!(log.take_cuts().is_empty());
+    let log = world_with(&intact).open(None);
+    assert!(log.take_truncations().is_empty());
 }
 
 #[test]
-fn batch_that_begins_at_the_end_of_a_sector_or_has_another_length_is_damage() {
+fn corruption_at_a_sector_end_or_in_the_length_is_detected() {
     for in_sector in 1..8 {
         let mut batches = content(&[10, 900]);
         let bytes = batches[0].len();
         batches[0] = stamped(&batch(1, 10 + 512 - in_sector - bytes % 512, 0), 0);
         // A longer value may need a longer length varint.
-        let begin = batches[0].len();
+        let start = batches[0].len();
         let mut file = batches.concat();
-        file[begin + 500] ^= 4;
+        file[start + 500] ^= 4;
         let opened = world_with(&file).try_open(None);
-        assert!(matches!(opened, Err(Error::Corrupt { .. })), "{} bytes in the sector", 512 - begin % 512);
+        assert!(matches!(opened, Err(Error::Corrupt { .. })), "{} bytes in the sector", 512 - start % 512);
     }
     let batches = content(&[100, 900, 900]);
     let mut file = batches.concat();
@@ -232,7 +239,7 @@ fn batch_that_begins_at_the_end_of_a_sector_or_has_another_length_is_damage() {
 }
 
 #[test]
-fn batch_far_behind_a_gap_proves_that_the_gap_is_damage() {
+fn batch_far_after_a_gap_proves_corruption() {
     let config = LogConfig { segment_bytes: 8 << 20, ..LogConfig::default() };
     let batches = content(&[1_000_000; 16]);
     let mut file = batches.concat();

@@ -27,7 +27,7 @@ fn filled(world: &World, batches: usize) -> (Rc<Log>, Vec<Vec<u8>>) {
 }
 
 #[test]
-fn cut_log_ends_where_the_first_batch_that_went_began_and_goes_on_there() {
+fn truncated_log_continues_at_the_first_removed_batch() {
     for offset in 0..=42 {
         let world = World::with(offset as u64, small_segments());
         let (log, mut all) = filled(&world, 20);
@@ -46,7 +46,7 @@ fn cut_log_ends_where_the_first_batch_that_went_began_and_goes_on_there() {
 }
 
 #[test]
-fn log_begins_anew_wherever_it_is_told_to() {
+fn log_restarts_at_any_offset() {
     for offset in [0, 3, 20, 39, 40, 1000] {
         let world = World::with(offset as u64, small_segments());
         let (log, _) = filled(&world, 20);
@@ -65,7 +65,7 @@ fn log_begins_anew_wherever_it_is_told_to() {
 }
 
 #[test]
-fn producer_goes_on_behind_the_last_batch_that_stayed() {
+fn producer_continues_after_its_last_remaining_batch() {
     let world = World::with(1, small_segments());
     let log = world.open(None);
     let sent = |base_sequence| {
@@ -92,7 +92,7 @@ fn of_leader(base_offset: i64, epoch: i32) -> Vec<u8> {
 const KEEP: Stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
 
 #[test]
-fn offsets_that_a_leader_compacted_are_missing_here_too_whatever_the_topic_is_now() {
+fn follower_keeps_compaction_gaps_regardless_of_cleanup_policy() {
     let world = World::with(1, small_segments());
     let log = world.open(None);
     let batches: Vec<Vec<u8>> = (0..30).map(|at| of_leader(7 + at * at, 3)).collect();
@@ -130,7 +130,7 @@ fn epochs_are_right_in_a_log_that_leads_follows_and_leads_again() {
 }
 
 #[test]
-fn who_waits_for_what_goes_hears_it_and_who_waits_for_more_goes_on_waiting() {
+fn truncation_fails_only_waiters_for_removed_data() {
     let world = World::new(1);
     let (log, _) = filled(&world, 3);
     log.append(&batch(1, 10, 0), stamp(), NOW_MS).unwrap();
@@ -144,20 +144,20 @@ fn who_waits_for_what_goes_hears_it_and_who_waits_for_more_goes_on_waiting() {
 }
 
 #[test]
-fn saved_start_survives_a_crash_until_the_log_is_cut_below_it() {
+fn saved_start_survives_a_crash_unless_truncated_below_it() {
     // Pairs of truncation offset and resulting log start offset.
-    for (cut, start) in [(40, 15), (20, 15), (15, 14), (4, 4)] {
-        let world = World::with(cut as u64, LogConfig::default());
+    for (offset, start) in [(40, 15), (20, 15), (15, 14), (4, 4)] {
+        let world = World::with(offset as u64, LogConfig::default());
         let (log, _) = filled(&world, 20);
         log.delete_before(15, NOW_MS).unwrap();
         assert_eq!(log.saved_start_offset(), 0);
         let saving = Rc::clone(&log);
         world.executor.block_on(async move { saving.save_start().await });
         assert_eq!(log.saved_start_offset(), 15);
-        world.executor.block_on(log.truncate(cut)).unwrap();
-        assert!(log.saved_start_offset() <= start, "truncated at {cut}");
+        world.executor.block_on(log.truncate(offset)).unwrap();
+        assert!(log.saved_start_offset() <= start, "truncated at {offset}");
         world.append(&log, &batch(30, 10, 0));
         let world = world.crashed(1);
-        assert_eq!(world.open(None).start_offset(), start, "truncated at {cut}");
+        assert_eq!(world.open(None).start_offset(), start, "truncated at {offset}");
     }
 }

@@ -17,14 +17,14 @@ use protocol::messages::{
     ListOffsetsRequest, ListOffsetsResponse, Message, MetadataRequest, MetadataResponse,
 };
 
-use super::connection::{Connection, Served};
+use super::connection::{Connection, SupportedVersions};
 use super::error::ClientError;
 
 const KAFKA_PORT: u16 = 9092;
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const NEWEST: i16 = i16::MAX;
 /// The FindCoordinator key type for groups.
-const GROUPS: i8 = 0;
+const GROUP_KEY_TYPE: i8 = 0;
 /// From version 6 on, topics may be identified by ID alone, and their names move to another field.
 const DELETE_TOPICS_MAX: i16 = 5;
 /// Maximum partitions per CreateTopics request. Kafka rejects a request that creates over 10,000 metadata
@@ -43,7 +43,7 @@ pub(crate) struct Admin {
 
 /// The broker to send a request to.
 #[derive(Clone, Copy, Debug)]
-enum To {
+enum Destination {
     Any,
     Controller,
     Node(i32),
@@ -75,7 +75,7 @@ impl TopicSet {
         Some(topic * self.partitions as usize + partition as usize)
     }
 
-    fn places(&self) -> HashMap<&str, usize> {
+    fn topic_indexes(&self) -> HashMap<&str, usize> {
         self.names.iter().enumerate().map(|(at, name)| (name.as_str(), at)).collect()
     }
 }
@@ -96,45 +96,45 @@ impl Admin {
     /// Retries `attempt` until it succeeds, fails with a non-retriable error, or times out.
     pub(crate) fn retry<T>(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut attempt: impl FnMut(&mut Self) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             match attempt(self) {
-                Err(error) if error.is_retriable() && Instant::now() + PAUSE < deadline => {
-                    thread::sleep(PAUSE)
+                Err(error) if error.is_retriable() && Instant::now() + RETRY_BACKOFF < deadline => {
+                    thread::sleep(RETRY_BACKOFF)
                 }
                 done => return done,
             }
         }
     }
 
-    fn ask<Q: Message, A: Message>(
+    fn call<Q: Message, A: Message>(
         &mut self,
-        to: To,
+        to: Destination,
         request: &Q,
         version_max: i16,
     ) -> Result<A, ClientError> {
-        let address = self.reach(to)?;
+        let address = self.ensure_connected(to)?;
         let connection = self.connections.get_mut(&address).expect("the connection was just opened");
-        let answer = connection.ask(request, version_max);
-        if answer.as_ref().is_err_and(ClientError::ends_the_connection) {
+        let response = connection.call(request, version_max);
+        if response.as_ref().is_err_and(ClientError::closes_connection) {
             self.connections.remove(&address);
         }
-        answer
+        response
     }
 
     /// Opens a connection to the destination if there is none, and returns its address.
-    fn reach(&mut self, to: To) -> Result<String, ClientError> {
+    fn ensure_connected(&mut self, to: Destination) -> Result<String, ClientError> {
         let node = match to {
-            To::Any => None,
-            To::Controller => self.nodes.get(&self.controller),
-            To::Node(node) => self.nodes.get(&node),
+            Destination::Any => None,
+            Destination::Controller => self.nodes.get(&self.controller),
+            Destination::Node(node) => self.nodes.get(&node),
         };
         let candidates: Vec<String> = match (node, to) {
             (Some(address), _) => vec![address.clone()],
-            (None, To::Node(_)) => Vec::new(),
+            (None, Destination::Node(_)) => Vec::new(),
             (None, _) => {
                 let open = self.connections.keys().next();
                 open.into_iter().chain(&self.bootstrap).chain(self.nodes.values()).cloned().collect()
@@ -160,14 +160,14 @@ impl Admin {
     }
 
     /// Returns a node's address and supported API versions.
-    pub(crate) fn node(&mut self, node: i32) -> Result<(String, Served), ClientError> {
-        let address = self.reach(To::Node(node))?;
-        let served = self.connections[&address].served().clone();
-        Ok((address, served))
+    pub(crate) fn node(&mut self, node: i32) -> Result<(String, SupportedVersions), ClientError> {
+        let address = self.ensure_connected(Destination::Node(node))?;
+        let versions = self.connections[&address].versions().clone();
+        Ok((address, versions))
     }
 
     /// Drops the connection to an unresponsive address.
-    pub(crate) fn hang_up(&mut self, address: &str) {
+    pub(crate) fn disconnect(&mut self, address: &str) {
         self.connections.remove(address);
     }
 
@@ -199,13 +199,13 @@ impl Admin {
     fn create_all(&mut self, topics: Vec<CreatableTopic>) -> Result<(), ClientError> {
         let request =
             CreateTopicsRequest { topics, timeout_ms: self.timeout.as_millis() as i32, validate_only: false };
-        let answer: CreateTopicsResponse = self.ask(To::Controller, &request, NEWEST)?;
-        for topic in answer.topics {
+        let response: CreateTopicsResponse = self.call(Destination::Controller, &request, NEWEST)?;
+        for topic in response.topics {
             // Topic names are unique to this run, so an existing topic comes from an earlier attempt whose
             // response was lost.
             if ErrorCode(topic.error_code) != ErrorCode::TOPIC_ALREADY_EXISTS {
-                let what = || format!("cannot create topic {}", topic.name);
-                ClientError::check(topic.error_code, topic.error_message, what)?;
+                let context = || format!("cannot create topic {}", topic.name);
+                ClientError::check(topic.error_code, topic.error_message, context)?;
             }
         }
         Ok(())
@@ -217,20 +217,21 @@ impl Admin {
             topic_names: topics.names.clone(),
             timeout_ms: self.timeout.as_millis() as i32,
         };
-        let answer: DeleteTopicsResponse = match self.ask(To::Controller, &by_name, DELETE_TOPICS_MAX) {
-            Err(ClientError::Unserved { .. }) => {
-                let named =
-                    |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
-                let topics = topics.names.iter().map(named).collect();
-                let request = DeleteTopicsRequest { topics, topic_names: Vec::new(), ..by_name };
-                self.ask(To::Controller, &request, NEWEST)?
-            }
-            answer => answer?,
-        };
-        for topic in answer.responses {
+        let response: DeleteTopicsResponse =
+            match self.call(Destination::Controller, &by_name, DELETE_TOPICS_MAX) {
+                Err(ClientError::UnsupportedApi { .. }) => {
+                    let named =
+                        |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
+                    let topics = topics.names.iter().map(named).collect();
+                    let request = DeleteTopicsRequest { topics, topic_names: Vec::new(), ..by_name };
+                    self.call(Destination::Controller, &request, NEWEST)?
+                }
+                response => response?,
+            };
+        for topic in response.responses {
             if ErrorCode(topic.error_code) != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-                let what = || format!("cannot delete topic {}", topic.name.unwrap_or_default());
-                ClientError::check(topic.error_code, topic.error_message, what)?;
+                let context = || format!("cannot delete topic {}", topic.name.unwrap_or_default());
+                ClientError::check(topic.error_code, topic.error_message, context)?;
             }
         }
         Ok(())
@@ -243,22 +244,24 @@ impl Admin {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let answer: MetadataResponse = self.ask(To::Any, &request, NEWEST)?;
-        let nodes = answer.brokers.iter();
+        let response: MetadataResponse = self.call(Destination::Any, &request, NEWEST)?;
+        let nodes = response.brokers.iter();
         self.nodes = nodes.map(|node| (node.node_id, address_of(&node.host, node.port))).collect();
-        self.controller = answer.controller_id;
-        Ok(answer)
+        self.controller = response.controller_id;
+        Ok(response)
     }
 
     /// Returns the leader of each slot, or `None` for a partition without a leader.
     pub(crate) fn leaders(&mut self, topics: &TopicSet) -> Result<Vec<Option<i32>>, ClientError> {
-        let answer = self.metadata(&topics.names)?;
-        let places = topics.places();
+        let response = self.metadata(&topics.names)?;
+        let topic_indexes = topics.topic_indexes();
         let mut leaders = vec![None; topics.slots() as usize];
-        for topic in answer.topics {
-            let Some(&place) = topic.name.as_deref().and_then(|name| places.get(name)) else { continue };
+        for topic in response.topics {
+            let Some(&topic_index) = topic.name.as_deref().and_then(|name| topic_indexes.get(name)) else {
+                continue;
+            };
             for partition in topic.partitions {
-                if let Some(slot) = topics.slot(place, partition.partition_index)
+                if let Some(slot) = topics.slot(topic_index, partition.partition_index)
                     && partition.leader_id >= 0
                 {
                     leaders[slot] = Some(partition.leader_id);
@@ -270,12 +273,12 @@ impl Admin {
 
     /// Returns the topic IDs, in the order of `topics.names`.
     pub(crate) fn topic_ids(&mut self, topics: &TopicSet) -> Result<Vec<Uuid>, ClientError> {
-        let answer = self.metadata(&topics.names)?;
-        let places = topics.places();
+        let response = self.metadata(&topics.names)?;
+        let topic_indexes = topics.topic_indexes();
         let mut ids = vec![Uuid::ZERO; topics.names.len()];
-        for topic in answer.topics {
-            if let Some(&place) = topic.name.as_deref().and_then(|name| places.get(name)) {
-                ids[place] = topic.topic_id;
+        for topic in response.topics {
+            if let Some(&topic_index) = topic.name.as_deref().and_then(|name| topic_indexes.get(name)) {
+                ids[topic_index] = topic.topic_id;
             }
         }
         Ok(ids)
@@ -284,21 +287,21 @@ impl Admin {
     /// Returns the coordinator's node ID for each of `groups`, in order.
     pub(crate) fn coordinators(&mut self, groups: &[String]) -> Result<Vec<i32>, ClientError> {
         let request = FindCoordinatorRequest {
-            key_type: GROUPS,
+            key_type: GROUP_KEY_TYPE,
             coordinator_keys: groups.to_vec(),
             ..Default::default()
         };
-        let answer: FindCoordinatorResponse = self.ask(To::Any, &request, NEWEST)?;
+        let response: FindCoordinatorResponse = self.call(Destination::Any, &request, NEWEST)?;
         let mut nodes = HashMap::new();
-        for row in answer.coordinators {
-            let what = || format!("no coordinator found for group {}", row.key);
-            ClientError::check(row.error_code, row.error_message, what)?;
+        for row in response.coordinators {
+            let context = || format!("no coordinator found for group {}", row.key);
+            ClientError::check(row.error_code, row.error_message, context)?;
             self.nodes.insert(row.node_id, address_of(&row.host, row.port));
             nodes.insert(row.key, row.node_id);
         }
         let node_of = |group: &String| {
-            nodes.get(group).copied().ok_or_else(|| ClientError::Refused {
-                what: format!("no coordinator found for group {group}"),
+            nodes.get(group).copied().ok_or_else(|| ClientError::Rejected {
+                context: format!("no coordinator found for group {group}"),
                 code: ErrorCode::COORDINATOR_NOT_AVAILABLE,
                 message: None,
             })
@@ -309,12 +312,12 @@ impl Admin {
     pub(crate) fn wait_for_leaders(
         &mut self,
         topics: &TopicSet,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Vec<i32>, ClientError> {
-        self.retry(patience, |admin| {
+        self.retry(timeout, |admin| {
             let leaders = admin.leaders(topics)?;
-            leaders.iter().copied().collect::<Option<Vec<i32>>>().ok_or_else(|| ClientError::Refused {
-                what: "not every partition has a leader yet".to_owned(),
+            leaders.iter().copied().collect::<Option<Vec<i32>>>().ok_or_else(|| ClientError::Rejected {
+                context: "not every partition has a leader yet".to_owned(),
                 code: ErrorCode::LEADER_NOT_AVAILABLE,
                 message: None,
             })
@@ -324,12 +327,12 @@ impl Admin {
     /// Returns the earliest or latest offset of every slot.
     pub(crate) fn offsets(&mut self, topics: &TopicSet, bound: Bound) -> Result<Vec<i64>, ClientError> {
         let leaders = self.leaders(topics)?;
-        let places: HashMap<&str, usize> = topics.places();
+        let topic_indexes: HashMap<&str, usize> = topics.topic_indexes();
         let mut offsets = vec![0; topics.slots() as usize];
         let mut by_node: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
         for (slot, leader) in leaders.into_iter().enumerate() {
-            let nobody = ClientError::Refused {
-                what: format!(
+            let no_leader = ClientError::Rejected {
+                context: format!(
                     "partition {} [{}] has no leader",
                     topics.name(slot as u32),
                     topics.partition(slot as u32)
@@ -337,21 +340,23 @@ impl Admin {
                 code: ErrorCode::LEADER_NOT_AVAILABLE,
                 message: None,
             };
-            by_node.entry(leader.ok_or(nobody)?).or_default().push(slot);
+            by_node.entry(leader.ok_or(no_leader)?).or_default().push(slot);
         }
         for (node, slots) in by_node {
             let request = ListOffsetsRequest {
                 replica_id: -1,
-                topics: questions(topics, &slots, bound),
+                topics: list_offsets_topics(topics, &slots, bound),
                 ..Default::default()
             };
-            let answer: ListOffsetsResponse = self.ask(To::Node(node), &request, NEWEST)?;
-            for topic in answer.topics {
-                let Some(&place) = places.get(topic.name.as_str()) else { continue };
+            let response: ListOffsetsResponse = self.call(Destination::Node(node), &request, NEWEST)?;
+            for topic in response.topics {
+                let Some(&topic_index) = topic_indexes.get(topic.name.as_str()) else { continue };
                 for partition in topic.partitions {
-                    let what = || format!("failed to list offsets of {} [{}]", topic.name, partition.partition_index);
-                    ClientError::check(partition.error_code, None, what)?;
-                    if let Some(slot) = topics.slot(place, partition.partition_index) {
+                    let context = || {
+                        format!("failed to list offsets of {} [{}]", topic.name, partition.partition_index)
+                    };
+                    ClientError::check(partition.error_code, None, context)?;
+                    if let Some(slot) = topics.slot(topic_index, partition.partition_index) {
                         offsets[slot] = partition.offset;
                     }
                 }
@@ -367,28 +372,28 @@ impl Admin {
             transaction_timeout_ms: i32::MAX,
             ..Default::default()
         };
-        let answer: InitProducerIdResponse = self.ask(To::Any, &request, NEWEST)?;
-        ClientError::check(answer.error_code, None, || "failed to get a producer ID".to_owned())?;
-        Ok((answer.producer_id, answer.producer_epoch))
+        let response: InitProducerIdResponse = self.call(Destination::Any, &request, NEWEST)?;
+        ClientError::check(response.error_code, None, || "failed to get a producer ID".to_owned())?;
+        Ok((response.producer_id, response.producer_epoch))
     }
 }
 
-fn questions(topics: &TopicSet, slots: &[usize], bound: Bound) -> Vec<ListOffsetsTopic> {
+fn list_offsets_topics(topics: &TopicSet, slots: &[usize], bound: Bound) -> Vec<ListOffsetsTopic> {
     let timestamp = match bound {
         Bound::Latest => -1,
         Bound::Earliest => -2,
     };
-    let mut asked: Vec<ListOffsetsTopic> = Vec::new();
+    let mut requested: Vec<ListOffsetsTopic> = Vec::new();
     for slot in slots {
         let (name, partition_index) = (topics.name(*slot as u32), topics.partition(*slot as u32));
         // Slots are in ascending order, so those of one topic are adjacent.
-        if asked.last().is_none_or(|topic| topic.name != name) {
-            asked.push(ListOffsetsTopic { name: name.to_owned(), partitions: Vec::new() });
+        if requested.last().is_none_or(|topic| topic.name != name) {
+            requested.push(ListOffsetsTopic { name: name.to_owned(), partitions: Vec::new() });
         }
         let partition = ListOffsetsPartition { partition_index, timestamp, current_leader_epoch: -1 };
-        asked.last_mut().expect("a topic was just pushed").partitions.push(partition);
+        requested.last_mut().expect("a topic was just pushed").partitions.push(partition);
     }
-    asked
+    requested
 }
 
 /// Returns `HOST:PORT`, adding Kafka's default port if there is none.

@@ -15,7 +15,7 @@ pub(crate) struct Batch {
     /// Space for the batch header, followed by the uncompressed records.
     records: Writer,
     /// The compressed batch; empty without compression.
-    packed: Vec<u8>,
+    compressed: Vec<u8>,
     /// The scheduled send time of each record.
     intended_ns: Vec<i64>,
     base_timestamp: i64,
@@ -31,13 +31,13 @@ pub(crate) struct Batch {
 
 /// The producer ID, epoch and base sequence in a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct ProducerIdentity {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     pub(crate) base_sequence: i32,
 }
 
-impl Identity {
+impl ProducerIdentity {
     pub(crate) const NONE: Self = Self {
         producer_id: batch::NO_PRODUCER_ID,
         epoch: batch::NO_PRODUCER_EPOCH,
@@ -49,7 +49,7 @@ impl Batch {
     fn new() -> Self {
         Self {
             records: Writer::new(),
-            packed: Vec::new(),
+            compressed: Vec::new(),
             intended_ns: Vec::new(),
             base_timestamp: 0,
             max_timestamp: 0,
@@ -79,7 +79,7 @@ impl Batch {
     }
 
     /// Whether another record of this size fits within `batch_bytes`. The first record always fits.
-    pub(crate) fn has_room(&self, record_bytes: usize, batch_bytes: usize) -> bool {
+    pub(crate) fn has_capacity(&self, record_bytes: usize, batch_bytes: usize) -> bool {
         self.intended_ns.is_empty()
             || self.records.len() + record_bytes + RECORD_OVERHEAD_BYTES <= batch_bytes
     }
@@ -117,7 +117,7 @@ impl Batch {
     }
 
     /// Compresses the records and writes the header with its checksum. No records can be added afterwards.
-    pub(crate) fn seal(&mut self, codec: Codec, identity: Identity) {
+    pub(crate) fn seal(&mut self, codec: Codec, identity: ProducerIdentity) {
         debug_assert!(!self.is_sealed && self.count() > 0);
         let header = BatchHeader {
             codec,
@@ -133,18 +133,18 @@ impl Batch {
         if codec == Codec::None {
             header.write(self.records.written_mut());
         } else {
-            self.packed.clear();
-            self.packed.resize(HEADER_BYTES, 0);
-            compression::compress(codec, None, &self.records.written()[HEADER_BYTES..], &mut self.packed);
-            header.write(&mut self.packed);
+            self.compressed.clear();
+            self.compressed.resize(HEADER_BYTES, 0);
+            compression::compress(codec, None, &self.records.written()[HEADER_BYTES..], &mut self.compressed);
+            header.write(&mut self.compressed);
         }
         self.is_sealed = true;
     }
 
     /// The encoded batch, as sent to the broker.
-    pub(crate) fn wire(&self) -> &[u8] {
+    pub(crate) fn encoded(&self) -> &[u8] {
         debug_assert!(self.is_sealed);
-        if self.packed.is_empty() { self.records.written() } else { &self.packed }
+        if self.compressed.is_empty() { self.records.written() } else { &self.compressed }
     }
 }
 
@@ -170,7 +170,7 @@ impl BatchPool {
         self.idle_bytes = self.idle_bytes.saturating_sub(batch.bytes_used());
         batch.records.clear();
         batch.records.raw(&[0; HEADER_BYTES]);
-        batch.packed.clear();
+        batch.compressed.clear();
         batch.intended_ns.clear();
         batch.base_timestamp = timestamp_ms;
         batch.max_timestamp = timestamp_ms;
@@ -181,7 +181,7 @@ impl BatchPool {
         batch
     }
 
-    pub(crate) fn give_back(&mut self, batch: Batch) {
+    pub(crate) fn recycle(&mut self, batch: Batch) {
         if self.idle_bytes + batch.bytes_used() <= IDLE_BYTES_MAX {
             self.idle_bytes += batch.bytes_used();
             self.idle.push(batch);
@@ -199,7 +199,7 @@ mod tests {
     use crate::random::Random;
 
     #[test]
-    fn batches_are_what_kafka_reads_in_every_codec() {
+    fn batches_round_trip_in_every_codec() {
         let mut pool = BatchPool::default();
         let mut bodies = Bodies::new(200, 0.5, false, Random::new(1));
         for codec in Codec::ALL.into_iter().chain(Codec::ALL) {
@@ -212,9 +212,9 @@ mod tests {
             }
             assert_eq!((batch.count(), batch.end_sequence()), (300, 1_300));
             assert_eq!(batch.payload_bytes, 300 * 200 + 100 * 12);
-            batch.seal(codec, Identity { producer_id: 9, epoch: 1, base_sequence: 40 });
-            let view = BatchView::parse(batch.wire()).unwrap();
-            assert_eq!(view.batch_len(), batch.wire().len());
+            batch.seal(codec, ProducerIdentity { producer_id: 9, epoch: 1, base_sequence: 40 });
+            let view = BatchView::parse(batch.encoded()).unwrap();
+            assert_eq!(view.batch_len(), batch.encoded().len());
             view.verify_crc().unwrap();
             assert_eq!((view.codec(), view.count(), view.last_offset_delta()), (Some(codec), 300, 299));
             assert_eq!((view.producer_id(), view.producer_epoch(), view.base_sequence()), (9, 1, 40));
@@ -227,23 +227,23 @@ mod tests {
                 let stamp = Stamp::read(record.value.unwrap()).unwrap();
                 assert_eq!((stamp.sequence, stamp.intended_ns), (1_000 + at as u64, at as i64 * 10));
             }
-            pool.give_back(batch);
+            pool.recycle(batch);
         }
     }
 
     #[test]
-    fn a_batch_keeps_to_its_limit_but_takes_one_record_of_any_size() {
+    fn batch_limit_applies_except_to_the_first_record() {
         let mut pool = BatchPool::default();
         let mut bodies = Bodies::new(1_000, 1.0, false, Random::new(1));
         let mut batch = pool.open(0, 0, 0);
-        assert!(batch.has_room(1_000, 10));
+        assert!(batch.has_capacity(1_000, 10));
         let mut sequence = 0;
-        while batch.has_room(1_000, 16_384) {
+        while batch.has_capacity(1_000, 16_384) {
             let stamp = Stamp { run: 1, producer: 2, slot: 3, sequence, intended_ns: 0 };
             batch.push(&stamp, None, bodies.next(), 0);
             sequence += 1;
         }
-        batch.seal(Codec::None, Identity::NONE);
-        assert!((15_000..=16_384).contains(&batch.wire().len()), "{}", batch.wire().len());
+        batch.seal(Codec::None, ProducerIdentity::NONE);
+        assert!((15_000..=16_384).contains(&batch.encoded().len()), "{}", batch.encoded().len());
     }
 }

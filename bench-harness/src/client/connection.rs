@@ -16,13 +16,13 @@ use super::CLIENT_ID;
 use super::error::ClientError;
 
 /// The largest response length that is accepted.
-pub(crate) const ANSWER_BYTES_MAX: usize = 256 << 20;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// The lowest and highest version that a broker supports, by API key.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Served(BTreeMap<i16, (i16, i16)>);
+pub(crate) struct SupportedVersions(BTreeMap<i16, (i16, i16)>);
 
-impl Served {
+impl SupportedVersions {
     /// Returns the highest version that both sides support, up to `version_max`.
     pub(crate) fn version(&self, api: ApiKey, version_max: i16) -> Option<i16> {
         let (ours, theirs) = (api.versions(), self.0.get(&api.as_i16())?);
@@ -36,7 +36,7 @@ pub(crate) struct Connection {
     address: String,
     stream: TcpStream,
     timeout: Duration,
-    served: Served,
+    versions: SupportedVersions,
     correlation_id: i32,
 }
 
@@ -45,19 +45,19 @@ impl Connection {
     pub(crate) fn open(address: &str, timeout: Duration) -> Result<Self, ClientError> {
         let stream = connect(address, timeout)
             .map_err(|source| ClientError::Unreachable { address: address.to_owned(), source })?;
-        let served = Served::default();
-        let mut it = Self { address: address.to_owned(), stream, timeout, served, correlation_id: 0 };
+        let versions = SupportedVersions::default();
+        let mut it = Self { address: address.to_owned(), stream, timeout, versions, correlation_id: 0 };
         it.negotiate()?;
         Ok(it)
     }
 
-    pub(crate) fn served(&self) -> &Served {
-        &self.served
+    pub(crate) fn versions(&self) -> &SupportedVersions {
+        &self.versions
     }
 
     /// Returns the socket, for callers that pipeline their requests.
-    pub(crate) fn into_stream(self) -> (TcpStream, Served) {
-        (self.stream, self.served)
+    pub(crate) fn into_stream(self) -> (TcpStream, SupportedVersions) {
+        (self.stream, self.versions)
     }
 
     fn negotiate(&mut self) -> Result<(), ClientError> {
@@ -66,31 +66,34 @@ impl Connection {
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
             ..ApiVersionsRequest::default()
         };
-        let answer = self.exchange(ApiKey::ApiVersions, 3, &request)?;
+        let response = self.exchange(ApiKey::ApiVersions, 3, &request)?;
         // Kafka: a broker responds to an unsupported ApiVersions version with an error in version 0.
-        let code = answer.get(..2).map(|code| i16::from_be_bytes([code[0], code[1]]));
-        let answer: ApiVersionsResponse = if code == Some(ErrorCode::UNSUPPORTED_VERSION.0) {
-            let answer = self.exchange(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
-            self.decode(ApiKey::ApiVersions, 0, &answer)?
+        let code = response.get(..2).map(|code| i16::from_be_bytes([code[0], code[1]]));
+        let response: ApiVersionsResponse = if code == Some(ErrorCode::UNSUPPORTED_VERSION.0) {
+            let response = self.exchange(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
+            self.decode(ApiKey::ApiVersions, 0, &response)?
         } else {
-            self.decode(ApiKey::ApiVersions, 3, &answer)?
+            self.decode(ApiKey::ApiVersions, 3, &response)?
         };
-        ClientError::check(answer.error_code, None, || format!("ApiVersions request to {} failed", self.address))?;
-        let rows = answer.api_keys.iter();
-        self.served = Served(rows.map(|row| (row.api_key, (row.min_version, row.max_version))).collect());
+        ClientError::check(response.error_code, None, || {
+            format!("ApiVersions request to {} failed", self.address)
+        })?;
+        let rows = response.api_keys.iter();
+        self.versions =
+            SupportedVersions(rows.map(|row| (row.api_key, (row.min_version, row.max_version))).collect());
         Ok(())
     }
 
-    pub(crate) fn ask<Q: Message, A: Message>(
+    pub(crate) fn call<Q: Message, A: Message>(
         &mut self,
         request: &Q,
         version_max: i16,
     ) -> Result<A, ClientError> {
         let api = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
-        let unserved = || ClientError::Unserved { address: self.address.clone(), api: api.name() };
-        let version = self.served.version(api, version_max).ok_or_else(unserved)?;
-        let answer = self.exchange(api, version, request)?;
-        self.decode(api, version, &answer)
+        let unsupported = || ClientError::UnsupportedApi { address: self.address.clone(), api: api.name() };
+        let version = self.versions.version(api, version_max).ok_or_else(unsupported)?;
+        let response = self.exchange(api, version, request)?;
+        self.decode(api, version, &response)
     }
 
     /// Sends a request and returns the response body.
@@ -104,43 +107,47 @@ impl Connection {
         let correlation_id = self.correlation_id;
         let head = RequestHead { key: api, version, correlation_id, client_id: Some(Cow::from(CLIENT_ID)) };
         let frame = head.frame(request).map_err(|error| self.malformed(api, &error))?;
-        self.stream.write_all(&frame).map_err(|error| self.lost(error))?;
+        self.stream.write_all(&frame).map_err(|error| self.io_error(error))?;
         let mut prefix = [0; frame::LENGTH_BYTES];
-        self.stream.read_exact(&mut prefix).map_err(|error| self.lost(error))?;
+        self.stream.read_exact(&mut prefix).map_err(|error| self.io_error(error))?;
         let bytes =
-            frame::frame_len(prefix, ANSWER_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
+            frame::frame_len(prefix, RESPONSE_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
         // The buffer grows as bytes arrive, because the length prefix is not trusted.
-        let mut answer = Vec::new();
-        (&mut self.stream).take(bytes as u64).read_to_end(&mut answer).map_err(|error| self.lost(error))?;
-        if answer.len() < bytes {
-            return Err(self.lost(io::ErrorKind::UnexpectedEof.into()));
+        let mut response = Vec::new();
+        (&mut self.stream)
+            .take(bytes as u64)
+            .read_to_end(&mut response)
+            .map_err(|error| self.io_error(error))?;
+        if response.len() < bytes {
+            return Err(self.io_error(io::ErrorKind::UnexpectedEof.into()));
         }
-        let mut reader = Reader::new(&answer);
-        let answered = frame::decode_response_head(&mut reader, api, version)
+        let mut reader = Reader::new(&response);
+        let response_id = frame::decode_response_head(&mut reader, api, version)
             .map_err(|error| self.malformed(api, &error))?;
-        if answered != correlation_id {
-            return Err(self.malformed(api, &format!("its correlation ID is {answered}, expected {correlation_id}")));
+        if response_id != correlation_id {
+            return Err(self
+                .malformed(api, &format!("its correlation ID is {response_id}, expected {correlation_id}")));
         }
-        let head_bytes = answer.len() - reader.remaining();
-        answer.drain(..head_bytes);
-        Ok(answer)
+        let head_bytes = response.len() - reader.remaining();
+        response.drain(..head_bytes);
+        Ok(response)
     }
 
-    fn decode<A: Message>(&self, api: ApiKey, version: i16, answer: &[u8]) -> Result<A, ClientError> {
-        A::from_bytes(answer, version).map_err(|error| self.malformed(api, &error))
+    fn decode<A: Message>(&self, api: ApiKey, version: i16, response: &[u8]) -> Result<A, ClientError> {
+        A::from_bytes(response, version).map_err(|error| self.malformed(api, &error))
     }
 
     fn malformed(&self, api: ApiKey, why: &dyn std::fmt::Display) -> ClientError {
         ClientError::Malformed { address: self.address.clone(), api: api.name(), why: why.to_string() }
     }
 
-    fn lost(&self, source: io::Error) -> ClientError {
+    fn io_error(&self, source: io::Error) -> ClientError {
         let address = self.address.clone();
         match source.kind() {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-                ClientError::Silent { address, timeout: self.timeout }
+                ClientError::TimedOut { address, timeout: self.timeout }
             }
-            _ => ClientError::Lost { address, source },
+            _ => ClientError::Disconnected { address, source },
         }
     }
 }

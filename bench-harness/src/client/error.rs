@@ -10,39 +10,39 @@ pub(crate) enum ClientError {
     #[error("cannot reach {address}: {source}")]
     Unreachable { address: String, source: io::Error },
     #[error("lost the connection to {address}: {source}")]
-    Lost { address: String, source: io::Error },
+    Disconnected { address: String, source: io::Error },
     #[error("{address} did not respond within {} s", .timeout.as_secs_f64())]
-    Silent { address: String, timeout: Duration },
+    TimedOut { address: String, timeout: Duration },
     #[error("{address} and this client have no version of {api} in common")]
-    Unserved { address: String, api: &'static str },
+    UnsupportedApi { address: String, api: &'static str },
     #[error("{address} sent a malformed {api} response: {why}")]
     Malformed { address: String, api: &'static str, why: String },
-    #[error("{what}: {code}{}", .message.as_deref().map(|message| format!(" ({message})")).unwrap_or_default())]
-    Refused { what: String, code: ErrorCode, message: Option<String> },
+    #[error("{context}: {code}{}", .message.as_deref().map(|message| format!(" ({message})")).unwrap_or_default())]
+    Rejected { context: String, code: ErrorCode, message: Option<String> },
 }
 
 impl ClientError {
     pub(crate) fn check(
         code: i16,
         message: Option<String>,
-        what: impl FnOnce() -> String,
+        context: impl FnOnce() -> String,
     ) -> Result<(), Self> {
         match ErrorCode(code) {
             ErrorCode::NONE => Ok(()),
-            code => Err(Self::Refused { what: what(), code, message }),
+            code => Err(Self::Rejected { context: context(), code, message }),
         }
     }
 
     /// Whether the error is transient, so that a retry may succeed.
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Lost { .. } | Self::Silent { .. } => true,
-            Self::Unserved { .. } | Self::Malformed { .. } => false,
-            Self::Refused { code, .. } => code.is_retriable(),
+            Self::Unreachable { .. } | Self::Disconnected { .. } | Self::TimedOut { .. } => true,
+            Self::UnsupportedApi { .. } | Self::Malformed { .. } => false,
+            Self::Rejected { code, .. } => code.is_retriable(),
         }
     }
 
-    pub(crate) fn ends_the_connection(&self) -> bool {
-        matches!(self, Self::Lost { .. } | Self::Silent { .. } | Self::Malformed { .. })
+    pub(crate) fn closes_connection(&self) -> bool {
+        matches!(self, Self::Disconnected { .. } | Self::TimedOut { .. } | Self::Malformed { .. })
     }
 }

@@ -51,7 +51,7 @@ impl Session {
 
 /// The parameters of a Fetch request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Form {
+pub(crate) struct FetchParams {
     pub(crate) version: i16,
     pub(crate) session: Session,
     pub(crate) max_wait_ms: i32,
@@ -64,20 +64,20 @@ pub(crate) struct Form {
 pub(crate) fn send(
     link: &mut Link,
     scratch: &mut Writer,
-    form: Form,
+    params: FetchParams,
     correlation_id: i32,
     topics: &TopicSet,
     slots: &[u32],
     offsets: &[i64],
 ) -> io::Result<()> {
-    compose(scratch, form, correlation_id, topics, slots, offsets)
+    encode(scratch, params, correlation_id, topics, slots, offsets)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))?;
     link.send(&[IoSlice::new(scratch.written())])
 }
 
-fn compose(
+fn encode(
     w: &mut Writer,
-    form: Form,
+    params: FetchParams,
     correlation_id: i32,
     topics: &TopicSet,
     slots: &[u32],
@@ -86,20 +86,20 @@ fn compose(
     const CONSUMER: i32 = -1;
     const READ_UNCOMMITTED: i8 = 0;
     const UNKNOWN: i32 = -1;
-    let version = form.version;
+    let version = params.version;
     let flexible = version >= FLEXIBLE_FROM;
     w.clear();
     let start = frame::begin_frame(w);
     let client_id = Some(CLIENT_ID.into());
     RequestHead { key: ApiKey::Fetch, version, correlation_id, client_id }.encode(w)?;
     w.i32(CONSUMER);
-    w.i32(form.max_wait_ms);
-    w.i32(form.min_bytes);
-    w.i32(form.max_bytes);
+    w.i32(params.max_wait_ms);
+    w.i32(params.min_bytes);
+    w.i32(params.max_bytes);
     w.i8(READ_UNCOMMITTED);
     if version >= SESSIONS_FROM {
-        w.i32(form.session.id);
-        w.i32(form.session.epoch);
+        w.i32(params.session.id);
+        w.i32(params.session.epoch);
     }
     let groups = || slots.chunk_by(|one, next| one / topics.partitions == next / topics.partitions);
     w.array_len(Some(groups().count()), flexible)?;
@@ -118,7 +118,7 @@ fn compose(
             if version >= LOG_START_OFFSET_FROM {
                 w.i64(-1);
             }
-            w.i32(form.partition_max_bytes);
+            w.i32(params.partition_max_bytes);
             if flexible {
                 w.no_tags();
             }
@@ -140,7 +140,7 @@ fn compose(
 }
 
 /// Decodes the response header and returns its correlation ID, leaving `r` at the response body.
-pub(crate) fn correlation(r: &mut Reader<'_>, version: i16) -> Result<i32, DecodeError> {
+pub(crate) fn decode_correlation_id(r: &mut Reader<'_>, version: i16) -> Result<i32, DecodeError> {
     frame::decode_response_head(r, ApiKey::Fetch, version)
 }
 
@@ -151,12 +151,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_what_a_broker_reads_in_every_version() {
+    fn requests_decode_in_every_version() {
         let topics = TopicSet { names: vec!["one".into(), "two".into()], partitions: 2 };
         let offsets = [10, 11, 12, 13];
         let session = Session::NEW.after(5).after(5);
         for version in 4..=VERSION_MAX {
-            let form = Form {
+            let params = FetchParams {
                 version,
                 session,
                 max_wait_ms: 500,
@@ -165,7 +165,7 @@ mod tests {
                 partition_max_bytes: 999,
             };
             let mut w = Writer::new();
-            compose(&mut w, form, 3, &topics, &[1, 2, 3], &offsets).unwrap();
+            encode(&mut w, params, 3, &topics, &[1, 2, 3], &offsets).unwrap();
             let frame = w.written();
             assert_eq!(i32::from_be_bytes(*frame.first_chunk().unwrap()) as usize, frame.len() - 4);
             let mut r = Reader::new(&frame[4..]);
@@ -179,18 +179,18 @@ mod tests {
             if version >= SESSIONS_FROM {
                 assert_eq!((request.session_id, request.session_epoch), (5, 2));
             }
-            let asked: Vec<_> = request
+            let requested: Vec<_> = request
                 .topics
                 .iter()
                 .flat_map(|topic| topic.partitions.iter().map(|row| (topic.topic.as_str(), row)))
                 .map(|(topic, row)| (topic, row.partition, row.fetch_offset, row.partition_max_bytes))
                 .collect();
-            assert_eq!(asked, [("one", 1, 11, 999), ("two", 0, 12, 999), ("two", 1, 13, 999)]);
+            assert_eq!(requested, [("one", 1, 11, 999), ("two", 0, 12, 999), ("two", 1, 13, 999)]);
         }
     }
 
     #[test]
-    fn sessions_count_and_end() {
+    fn session_epochs_increment_wrap_and_reset() {
         let granted = Session::NEW.after(9);
         assert!(Session::NEW.is_full() && !granted.is_full());
         assert_eq!(granted, Session { id: 9, epoch: 1 });

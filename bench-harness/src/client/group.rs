@@ -25,7 +25,7 @@ use self::classic::Classic;
 use self::modern::Modern;
 use super::CLIENT_ID;
 use super::admin::TopicSet;
-use super::connection::Served;
+use super::connection::SupportedVersions;
 use crate::clock::NS_PER_MS;
 use crate::random;
 
@@ -54,7 +54,7 @@ impl Protocol {
 
 /// The configuration that all members of a group share.
 #[derive(Clone, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct GroupConfig {
     pub(crate) group: String,
     pub(crate) protocol: Protocol,
     pub(crate) topics: TopicSet,
@@ -72,165 +72,167 @@ const RETRY_NS: i64 = 100 * NS_PER_MS;
 
 #[derive(Debug)]
 pub(crate) struct Member {
-    terms: Arc<Terms>,
-    part: Part,
-    standing: Standing,
+    config: Arc<GroupConfig>,
+    protocol: ProtocolState,
+    state: MemberState,
 }
 
 #[derive(Debug)]
-enum Part {
+enum ProtocolState {
     Classic(Classic),
     Modern(Modern),
 }
 
 /// The member state that both protocols share.
 #[derive(Debug)]
-struct Standing {
+struct MemberState {
     id: String,
     /// The member epoch, or the generation in the classic protocol.
     epoch: i32,
     /// The assigned slots, in ascending order.
     slots: Vec<u32>,
-    is_settled: bool,
+    is_stable: bool,
     /// A request is in flight.
     is_waiting: bool,
     /// When the next request is due; `i64::MAX` before joining and after leaving.
     due_ns: i64,
     heartbeat_ns: i64,
     /// An upper bound on the heartbeat interval, whatever interval the broker sets.
-    hurry_ns: i64,
+    max_heartbeat_ns: i64,
     wants_to_leave: bool,
 }
 
 /// A request from a member to its coordinator.
 #[derive(Debug)]
-pub(crate) enum Ask {
+pub(crate) enum GroupRequest {
     Join(JoinGroupRequest),
     Sync(SyncGroupRequest),
     Heartbeat(HeartbeatRequest),
     ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
     Leave(LeaveGroupRequest),
     Commit(OffsetCommitRequest),
-    Find(OffsetFetchRequest),
+    OffsetFetch(OffsetFetchRequest),
 }
 
 /// The effect of a response on the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
-    Fine,
+pub(crate) enum ResponseOutcome {
+    Unchanged,
     /// The member received an assignment, possibly an unchanged one.
     Assigned,
     /// The member must rejoin, or retry shortly.
-    Again(ErrorCode),
+    Retry(ErrorCode),
     Left,
     /// A fatal error.
-    Refused(ErrorCode),
+    Fatal(ErrorCode),
 }
 
 impl Member {
     /// Creates a member that is idle until `join` is called.
-    pub(crate) fn new(terms: Arc<Terms>) -> Self {
-        let (part, id) = match terms.protocol {
-            Protocol::Classic => (Part::Classic(Classic::default()), String::new()),
-            Protocol::Consumer => (Part::Modern(Modern::default()), random::new_id().to_string()),
+    pub(crate) fn new(config: Arc<GroupConfig>) -> Self {
+        let (protocol, id) = match config.protocol {
+            Protocol::Classic => (ProtocolState::Classic(Classic::default()), String::new()),
+            Protocol::Consumer => (ProtocolState::Modern(Modern::default()), random::new_id().to_string()),
         };
-        let standing = Standing {
+        let state = MemberState {
             id,
             epoch: 0,
             slots: Vec::new(),
-            is_settled: false,
+            is_stable: false,
             is_waiting: false,
             due_ns: i64::MAX,
             heartbeat_ns: HEARTBEAT_NS,
-            hurry_ns: i64::MAX,
+            max_heartbeat_ns: i64::MAX,
             wants_to_leave: false,
         };
-        Self { terms, part, standing }
+        Self { config, protocol, state }
     }
 
     pub(crate) fn join(&mut self, now_ns: i64) {
-        self.standing.due_ns = now_ns;
-        self.standing.wants_to_leave = false;
+        self.state.due_ns = now_ns;
+        self.state.wants_to_leave = false;
     }
 
     pub(crate) fn leave(&mut self, now_ns: i64) {
-        self.standing.wants_to_leave = true;
-        self.standing.due_ns = now_ns;
+        self.state.wants_to_leave = true;
+        self.state.due_ns = now_ns;
     }
 
     /// Limits the heartbeat interval to `every_ns`. `None` removes the limit.
-    pub(crate) fn hurry(&mut self, every_ns: Option<i64>, now_ns: i64) {
-        let it = &mut self.standing;
-        it.hurry_ns = every_ns.unwrap_or(i64::MAX);
+    pub(crate) fn cap_heartbeat_interval(&mut self, every_ns: Option<i64>, now_ns: i64) {
+        let it = &mut self.state;
+        it.max_heartbeat_ns = every_ns.unwrap_or(i64::MAX);
         if it.due_ns != i64::MAX {
-            it.due_ns = it.due_ns.min(now_ns.saturating_add(it.hurry_ns));
+            it.due_ns = it.due_ns.min(now_ns.saturating_add(it.max_heartbeat_ns));
         }
     }
 
     /// Schedules the next heartbeat, so that the caller can stagger the heartbeats of many members.
-    pub(crate) fn beat_at(&mut self, due_ns: i64) {
-        if self.standing.is_settled {
-            self.standing.due_ns = due_ns;
+    pub(crate) fn schedule_heartbeat(&mut self, due_ns: i64) {
+        if self.state.is_stable {
+            self.state.due_ns = due_ns;
         }
     }
 
     /// When the next request is due; `i64::MAX` while a request is in flight.
     pub(crate) fn due_ns(&self) -> i64 {
-        if self.standing.is_waiting { i64::MAX } else { self.standing.due_ns }
+        if self.state.is_waiting { i64::MAX } else { self.state.due_ns }
     }
 
     /// Whether the member has an assignment and knows of no rebalance.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.standing.is_settled
+    pub(crate) fn is_stable(&self) -> bool {
+        self.state.is_stable
     }
 
     /// The assigned slots, in ascending order.
     pub(crate) fn slots(&self) -> &[u32] {
-        &self.standing.slots
+        &self.state.slots
     }
 
     pub(crate) fn heartbeat_ns(&self) -> i64 {
-        self.standing.heartbeat_ns
+        self.state.heartbeat_ns
     }
 
     /// Returns the request that is due now, if any.
-    pub(crate) fn ask(&mut self, now_ns: i64) -> Option<Ask> {
+    pub(crate) fn next_request(&mut self, now_ns: i64) -> Option<GroupRequest> {
         if now_ns < self.due_ns() {
             return None;
         }
-        let (terms, standing) = (&*self.terms, &mut self.standing);
-        standing.is_waiting = true;
-        Some(match &mut self.part {
-            Part::Classic(classic) => classic.ask(terms, standing, now_ns),
-            Part::Modern(modern) => modern.ask(terms, standing, now_ns),
+        let (config, state) = (&*self.config, &mut self.state);
+        state.is_waiting = true;
+        Some(match &mut self.protocol {
+            ProtocolState::Classic(classic) => classic.next_request(config, state, now_ns),
+            ProtocolState::Modern(modern) => modern.next_request(config, state, now_ns),
         })
     }
 
     /// Handles the response to the request in flight.
-    pub(crate) fn hear(
+    pub(crate) fn handle_response(
         &mut self,
         api: ApiKey,
         version: i16,
-        answer: &[u8],
+        response: &[u8],
         now_ns: i64,
-    ) -> Result<Heard, DecodeError> {
-        let (terms, standing) = (&*self.terms, &mut self.standing);
-        standing.is_waiting = false;
-        match &mut self.part {
-            Part::Classic(classic) => classic.hear(terms, standing, api, version, answer, now_ns),
-            Part::Modern(modern) => modern.hear(terms, standing, version, answer, now_ns),
+    ) -> Result<ResponseOutcome, DecodeError> {
+        let (config, state) = (&*self.config, &mut self.state);
+        state.is_waiting = false;
+        match &mut self.protocol {
+            ProtocolState::Classic(classic) => {
+                classic.handle_response(config, state, api, version, response, now_ns)
+            }
+            ProtocolState::Modern(modern) => modern.handle_response(config, state, version, response, now_ns),
         }
     }
 
     /// Forgets the request in flight after the connection was lost.
-    pub(crate) fn hang_up(&mut self) {
-        self.standing.is_waiting = false;
+    pub(crate) fn disconnect(&mut self) {
+        self.state.is_waiting = false;
     }
 
     /// Builds an OffsetCommit request for `slots`, which must be in ascending order. `offsets` is indexed by
     /// slot.
-    pub(crate) fn commit(&self, slots: &[u32], offsets: &[i64]) -> Ask {
-        let topics = &self.terms.topics;
+    pub(crate) fn commit(&self, slots: &[u32], offsets: &[i64]) -> GroupRequest {
+        let topics = &self.config.topics;
         let partition = |slot: &u32| OffsetCommitRequestPartition {
             partition_index: topics.partition(*slot),
             committed_offset: offsets[*slot as usize],
@@ -242,18 +244,18 @@ impl Member {
             partitions: slots.iter().map(partition).collect(),
             ..Default::default()
         };
-        Ask::Commit(OffsetCommitRequest {
-            group_id: self.terms.group.clone(),
-            generation_id_or_member_epoch: self.standing.epoch,
-            member_id: self.standing.id.clone(),
+        GroupRequest::Commit(OffsetCommitRequest {
+            group_id: self.config.group.clone(),
+            generation_id_or_member_epoch: self.state.epoch,
+            member_id: self.state.id.clone(),
             topics: by_topic.map(topic).collect(),
             ..Default::default()
         })
     }
 
     /// Builds an OffsetFetch request for `slots`, which must be in ascending order.
-    pub(crate) fn find(&self, slots: &[u32]) -> Ask {
-        let topics = &self.terms.topics;
+    pub(crate) fn offset_fetch_request(&self, slots: &[u32]) -> GroupRequest {
+        let topics = &self.config.topics;
         let by_topic = slots.chunk_by(|one, next| topics.name(*one) == topics.name(*next));
         let topic = |slots: &[u32]| OffsetFetchRequestTopics {
             name: topics.name(slots[0]).to_owned(),
@@ -261,61 +263,65 @@ impl Member {
             ..Default::default()
         };
         let group = OffsetFetchRequestGroup {
-            group_id: self.terms.group.clone(),
+            group_id: self.config.group.clone(),
             topics: Some(by_topic.map(topic).collect()),
             ..Default::default()
         };
-        Ask::Find(OffsetFetchRequest { groups: vec![group], ..Default::default() })
+        GroupRequest::OffsetFetch(OffsetFetchRequest { groups: vec![group], ..Default::default() })
     }
 
     /// Decodes an OffsetFetch response into slots and committed offsets (-1 if none). Partitions with an
     /// error are skipped.
-    pub(crate) fn found(&self, version: i16, answer: &[u8]) -> Result<Vec<(u32, i64)>, DecodeError> {
-        let topics = &self.terms.topics;
-        let answer = OffsetFetchResponse::from_bytes(answer, version)?;
-        let found = answer.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| {
-            let place = topics.names.iter().position(|name| *name == topic.name);
+    pub(crate) fn committed_offsets(
+        &self,
+        version: i16,
+        response: &[u8],
+    ) -> Result<Vec<(u32, i64)>, DecodeError> {
+        let topics = &self.config.topics;
+        let response = OffsetFetchResponse::from_bytes(response, version)?;
+        let committed_offsets = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| {
+            let topic_index = topics.names.iter().position(|name| *name == topic.name);
             let rows = topic.partitions.iter().filter(|row| row.error_code == ErrorCode::NONE.0);
             rows.filter_map(move |row| {
-                let slot = topics.slot(place?, row.partition_index)?;
+                let slot = topics.slot(topic_index?, row.partition_index)?;
                 Some((slot as u32, row.committed_offset))
             })
         });
-        Ok(found.collect())
+        Ok(committed_offsets.collect())
     }
 }
 
 /// Returns the first error code in an OffsetCommit response.
-pub(crate) fn committed(version: i16, answer: &[u8]) -> Result<ErrorCode, DecodeError> {
-    let answer = OffsetCommitResponse::from_bytes(answer, version)?;
-    let codes = answer.topics.iter().flat_map(|topic| &topic.partitions);
+pub(crate) fn commit_error(version: i16, response: &[u8]) -> Result<ErrorCode, DecodeError> {
+    let response = OffsetCommitResponse::from_bytes(response, version)?;
+    let codes = response.topics.iter().flat_map(|topic| &topic.partitions);
     Ok(codes.map(|row| ErrorCode(row.error_code)).find(|code| code.is_err()).unwrap_or(ErrorCode::NONE))
 }
 
-impl Standing {
+impl MemberState {
     /// Drops the assignment and rejoins the group.
     fn rejoin(&mut self, now_ns: i64) {
         self.slots.clear();
-        self.is_settled = false;
+        self.is_stable = false;
         self.due_ns = now_ns;
     }
 
     /// Schedules the heartbeat that follows the one due at `due_ns`.
-    fn beat_after(&mut self, due_ns: i64) {
-        self.due_ns = due_ns.saturating_add(self.heartbeat_ns.min(self.hurry_ns));
+    fn schedule_heartbeat_after(&mut self, due_ns: i64) {
+        self.due_ns = due_ns.saturating_add(self.heartbeat_ns.min(self.max_heartbeat_ns));
     }
 
-    fn settle(&mut self, slots: Vec<u32>, now_ns: i64) {
+    fn accept_assignment(&mut self, slots: Vec<u32>, now_ns: i64) {
         self.slots = slots;
         self.slots.sort_unstable();
-        self.is_settled = true;
-        self.beat_after(now_ns);
+        self.is_stable = true;
+        self.schedule_heartbeat_after(now_ns);
     }
 
-    fn left(&mut self) -> Heard {
+    fn mark_left(&mut self) -> ResponseOutcome {
         self.slots.clear();
-        (self.is_settled, self.epoch, self.due_ns) = (false, 0, i64::MAX);
-        Heard::Left
+        (self.is_stable, self.epoch, self.due_ns) = (false, 0, i64::MAX);
+        ResponseOutcome::Left
     }
 }
 
@@ -323,7 +329,7 @@ impl Standing {
 /// groups from version 8 on.
 const OFFSETS_MAX: i16 = 9;
 
-impl Ask {
+impl GroupRequest {
     pub(crate) fn api(&self) -> ApiKey {
         match self {
             Self::Join(_) => ApiKey::JoinGroup,
@@ -332,17 +338,17 @@ impl Ask {
             Self::ConsumerHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::Leave(_) => ApiKey::LeaveGroup,
             Self::Commit(_) => ApiKey::OffsetCommit,
-            Self::Find(_) => ApiKey::OffsetFetch,
+            Self::OffsetFetch(_) => ApiKey::OffsetFetch,
         }
     }
 
     /// Returns the highest version that both sides support.
-    pub(crate) fn version(&self, served: &Served) -> Option<i16> {
+    pub(crate) fn version(&self, versions: &SupportedVersions) -> Option<i16> {
         let version_max = match self {
-            Self::Commit(_) | Self::Find(_) => OFFSETS_MAX,
+            Self::Commit(_) | Self::OffsetFetch(_) => OFFSETS_MAX,
             _ => i16::MAX,
         };
-        served.version(self.api(), version_max)
+        versions.version(self.api(), version_max)
     }
 
     pub(crate) fn frame(&self, version: i16, correlation_id: i32) -> Result<Bytes, EncodeError> {
@@ -355,7 +361,7 @@ impl Ask {
             Self::ConsumerHeartbeat(request) => head.frame(request),
             Self::Leave(request) => head.frame(request),
             Self::Commit(request) => head.frame(request),
-            Self::Find(request) => head.frame(request),
+            Self::OffsetFetch(request) => head.frame(request),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use protocol::frame::{self, LENGTH_BYTES};
 use rustix::buffer::spare_capacity;
 
-use super::connection::ANSWER_BYTES_MAX;
+use super::connection::RESPONSE_BYTES_MAX;
 
 const READ_BYTES_MIN: usize = 16 << 10;
 /// An empty buffer is shrunk to this capacity.
@@ -19,7 +19,7 @@ pub(crate) struct Link {
     stream: TcpStream,
     input: Vec<u8>,
     /// The bytes of `input` that were already returned as frames.
-    taken: usize,
+    consumed: usize,
     /// Output that did not fit into the socket buffer yet.
     output: Vec<u8>,
     written: usize,
@@ -28,7 +28,7 @@ pub(crate) struct Link {
 impl Link {
     pub(crate) fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
-        Ok(Self { stream, input: Vec::new(), taken: 0, output: Vec::new(), written: 0 })
+        Ok(Self { stream, input: Vec::new(), consumed: 0, output: Vec::new(), written: 0 })
     }
 
     /// Sends `parts` in one vectored write. Bytes that the kernel does not accept are buffered for `flush`.
@@ -37,7 +37,7 @@ impl Link {
         if self.output.is_empty() {
             sent = match self.stream.write_vectored(parts) {
                 Ok(sent) => sent,
-                Err(error) if is_nothing(&error) => 0,
+                Err(error) if should_retry(&error) => 0,
                 Err(error) => return Err(error),
             };
         }
@@ -58,7 +58,7 @@ impl Link {
             match self.stream.write(&self.output[self.written..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(sent) => self.written += sent,
-                Err(error) if is_nothing(&error) => return Ok(()),
+                Err(error) if should_retry(&error) => return Ok(()),
                 Err(error) => return Err(error),
             }
         }
@@ -70,7 +70,7 @@ impl Link {
 
     /// Reads available bytes with one system call.
     pub(crate) fn fill(&mut self) -> io::Result<()> {
-        self.make_room();
+        self.reserve_input();
         match rustix::io::read(&self.stream, spare_capacity(&mut self.input)) {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(_) | Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INTR) => Ok(()),
@@ -78,36 +78,36 @@ impl Link {
         }
     }
 
-    fn make_room(&mut self) {
-        if self.taken == self.input.len() {
+    fn reserve_input(&mut self) {
+        if self.consumed == self.input.len() {
             self.input.clear();
             self.input.shrink_to(KEPT_BYTES);
         } else {
-            self.input.drain(..self.taken);
+            self.input.drain(..self.consumed);
         }
-        self.taken = 0;
+        self.consumed = 0;
         // Reserve space for the rest of a frame whose length is known. `next_frame` reports an invalid
         // length.
         let expected = match self.input.first_chunk() {
-            Some(prefix) => frame::frame_len(*prefix, ANSWER_BYTES_MAX).unwrap_or(0) + LENGTH_BYTES,
+            Some(prefix) => frame::frame_len(*prefix, RESPONSE_BYTES_MAX).unwrap_or(0) + LENGTH_BYTES,
             None => 0,
         };
-        let room = expected.saturating_sub(self.input.len()).clamp(READ_BYTES_MIN, KEPT_BYTES);
-        self.input.reserve(room);
+        let capacity = expected.saturating_sub(self.input.len()).clamp(READ_BYTES_MIN, KEPT_BYTES);
+        self.input.reserve(capacity);
     }
 
     /// Returns the range of the next complete frame, without its length prefix. Call it until it returns
     /// `None`.
     pub(crate) fn next_frame(&mut self) -> io::Result<Option<Range<usize>>> {
-        let Some(prefix) = self.input[self.taken..].first_chunk() else { return Ok(None) };
-        let bytes = frame::frame_len(*prefix, ANSWER_BYTES_MAX)
+        let Some(prefix) = self.input[self.consumed..].first_chunk() else { return Ok(None) };
+        let bytes = frame::frame_len(*prefix, RESPONSE_BYTES_MAX)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
-        let from = self.taken + LENGTH_BYTES;
+        let from = self.consumed + LENGTH_BYTES;
         if self.input.len() - from < bytes {
             return Ok(None);
         }
-        self.taken = from + bytes;
-        Ok(Some(from..self.taken))
+        self.consumed = from + bytes;
+        Ok(Some(from..self.consumed))
     }
 
     pub(crate) fn bytes(&self, frame: Range<usize>) -> &[u8] {
@@ -121,7 +121,7 @@ impl AsFd for Link {
     }
 }
 
-fn is_nothing(error: &io::Error) -> bool {
+fn should_retry(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_the_kernel_takes_goes_out_in_order() {
+    fn buffered_output_is_sent_in_order() {
         let (mut link, mut peer) = pair();
         let parts: Vec<Vec<u8>> = (0..200u8).map(|at| vec![at; 100_000]).collect();
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_whole_however_they_are_cut() {
+    fn split_frames_are_reassembled() {
         let (mut link, mut peer) = pair();
         let frames: Vec<Vec<u8>> = [0, 1, 70_000, 5, 300_000].iter().map(|len| vec![7; *len]).collect();
         let mut bytes = Vec::new();
@@ -172,20 +172,20 @@ mod tests {
             }
             peer
         });
-        let mut came = Vec::new();
-        while came.len() < frames.len() {
+        let mut received = Vec::new();
+        while received.len() < frames.len() {
             link.fill().unwrap();
             while let Some(frame) = link.next_frame().unwrap() {
-                came.push(link.bytes(frame).to_vec());
+                received.push(link.bytes(frame).to_vec());
             }
         }
-        assert!(came == frames);
+        assert!(received == frames);
         drop(writer.join().unwrap());
         while link.fill().is_ok() {}
     }
 
     #[test]
-    fn a_length_that_cannot_be_is_an_error() {
+    fn invalid_frame_length_is_an_error() {
         let (mut link, mut peer) = pair();
         peer.write_all(&[0xff; 8]).unwrap();
         while link.input.len() < 8 {

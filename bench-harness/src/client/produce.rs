@@ -19,14 +19,14 @@ const RECORD_ERRORS_FROM: i16 = 8;
 
 /// A batch and its destination partition.
 #[derive(Debug)]
-pub(crate) struct Parcel {
+pub(crate) struct PartitionBatch {
     pub(crate) slot: u32,
     pub(crate) batch: Batch,
 }
 
 /// The parameters of a Produce request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Form {
+pub(crate) struct ProduceParams {
     pub(crate) version: i16,
     pub(crate) acks: i16,
     pub(crate) timeout_ms: i32,
@@ -36,61 +36,61 @@ pub(crate) struct Form {
 pub(crate) fn send(
     link: &mut Link,
     scratch: &mut Writer,
-    form: Form,
+    params: ProduceParams,
     correlation_id: i32,
     topics: &TopicSet,
-    parcels: &[Parcel],
+    batches: &[PartitionBatch],
 ) -> io::Result<()> {
-    let mut cuts = Vec::with_capacity(parcels.len());
-    compose(scratch, form, correlation_id, topics, parcels, &mut cuts)
+    let mut splits = Vec::with_capacity(batches.len());
+    encode(scratch, params, correlation_id, topics, batches, &mut splits)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))?;
     let written = scratch.written();
-    let mut parts = Vec::with_capacity(parcels.len() * 2 + 1);
+    let mut parts = Vec::with_capacity(batches.len() * 2 + 1);
     let mut from = 0;
-    for (cut, parcel) in cuts.into_iter().zip(parcels) {
-        parts.push(IoSlice::new(&written[from..cut]));
-        parts.push(IoSlice::new(parcel.batch.wire()));
-        from = cut;
+    for (split, entry) in splits.into_iter().zip(batches) {
+        parts.push(IoSlice::new(&written[from..split]));
+        parts.push(IoSlice::new(entry.batch.encoded()));
+        from = split;
     }
     parts.push(IoSlice::new(&written[from..]));
     link.send(&parts)
 }
 
 /// Encodes the request without the batches, and records in `splits` the position of each batch.
-fn compose(
+fn encode(
     w: &mut Writer,
-    form: Form,
+    params: ProduceParams,
     correlation_id: i32,
     topics: &TopicSet,
-    parcels: &[Parcel],
-    cuts: &mut Vec<usize>,
+    batches: &[PartitionBatch],
+    splits: &mut Vec<usize>,
 ) -> Result<(), EncodeError> {
-    let flexible = ApiKey::Produce.is_flexible(form.version);
+    let flexible = ApiKey::Produce.is_flexible(params.version);
     w.clear();
     let start = frame::begin_frame(w);
     let head = RequestHead {
         key: ApiKey::Produce,
-        version: form.version,
+        version: params.version,
         correlation_id,
         client_id: Some(CLIENT_ID.into()),
     };
     head.encode(w)?;
     w.nullable_string(None, flexible)?;
-    w.i16(form.acks);
-    w.i32(form.timeout_ms);
-    let topic_of = |parcel: &Parcel| parcel.slot / topics.partitions;
-    let groups = || parcels.chunk_by(|one, next| topic_of(one) == topic_of(next));
+    w.i16(params.acks);
+    w.i32(params.timeout_ms);
+    let topic_of = |entry: &PartitionBatch| entry.slot / topics.partitions;
+    let groups = || batches.chunk_by(|one, next| topic_of(one) == topic_of(next));
     w.array_len(Some(groups().count()), flexible)?;
-    let mut elsewhere = 0;
+    let mut batch_bytes = 0;
     for group in groups() {
         w.string(topics.name(group[0].slot), flexible)?;
         w.array_len(Some(group.len()), flexible)?;
-        for parcel in group {
-            let bytes = parcel.batch.wire().len();
-            w.i32(topics.partition(parcel.slot));
+        for entry in group {
+            let bytes = entry.batch.encoded().len();
+            w.i32(topics.partition(entry.slot));
             w.array_len(Some(bytes), flexible)?;
-            cuts.push(w.len());
-            elsewhere += bytes;
+            splits.push(w.len());
+            batch_bytes += bytes;
             if flexible {
                 w.no_tags();
             }
@@ -102,27 +102,27 @@ fn compose(
     if flexible {
         w.no_tags();
     }
-    frame::end_frame(w, start, elsewhere)
+    frame::end_frame(w, start, batch_bytes)
 }
 
 /// The result for one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct PartitionResult<'a> {
     pub(crate) topic: &'a [u8],
     pub(crate) partition: i32,
     pub(crate) error: ErrorCode,
 }
 
 /// Decodes the response header and returns its correlation ID, leaving `r` at the response body.
-pub(crate) fn correlation(r: &mut Reader<'_>, version: i16) -> Result<i32, DecodeError> {
+pub(crate) fn decode_correlation_id(r: &mut Reader<'_>, version: i16) -> Result<i32, DecodeError> {
     frame::decode_response_head(r, ApiKey::Produce, version)
 }
 
 /// Calls `each` for every partition in a response, without copying.
-pub(crate) fn answers<'a>(
+pub(crate) fn for_each_result<'a>(
     r: &mut Reader<'a>,
     version: i16,
-    mut each: impl FnMut(Answer<'a>),
+    mut each: impl FnMut(PartitionResult<'a>),
 ) -> Result<(), DecodeError> {
     let flexible = ApiKey::Produce.is_flexible(version);
     let topics = r.array_len(flexible, 3)?.ok_or(DecodeError::Null)?;
@@ -149,7 +149,7 @@ pub(crate) fn answers<'a>(
             if flexible {
                 r.skip_tags()?;
             }
-            each(Answer { topic, partition, error });
+            each(PartitionResult { topic, partition, error });
         }
         if flexible {
             r.skip_tags()?;
@@ -161,12 +161,12 @@ pub(crate) fn answers<'a>(
 #[cfg(test)]
 mod tests {
     use protocol::produce::{
-        ProduceAnswer, ProduceRequestView, ProduceResponseWriter, RecordErrorAnswer, VERSIONS,
+        ProducePartitionResponse, ProduceRequestView, ProduceResponseWriter, RecordErrorResponse, VERSIONS,
     };
     use protocol::topic_key::TopicKey;
 
     use super::*;
-    use crate::client::batch::{BatchPool, Identity};
+    use crate::client::batch::{BatchPool, ProducerIdentity};
     use crate::payload::{Bodies, Stamp};
     use crate::random::Random;
 
@@ -175,28 +175,28 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_what_a_broker_reads_in_every_version() {
+    fn requests_decode_in_every_version() {
         let mut bodies = Bodies::new(100, 1.0, false, Random::new(1));
         let mut pool = BatchPool::default();
-        let parcels: Vec<Parcel> = [0, 2, 4]
+        let batches: Vec<PartitionBatch> = [0, 2, 4]
             .map(|slot| {
                 let mut batch = pool.open(0, 0, 0);
                 let stamp = Stamp { run: 0, producer: 0, slot, sequence: 0, intended_ns: 0 };
                 batch.push(&stamp, None, bodies.next(), 0);
-                batch.seal(protocol::records::compression::Codec::None, Identity::NONE);
-                Parcel { slot, batch }
+                batch.seal(protocol::records::compression::Codec::None, ProducerIdentity::NONE);
+                PartitionBatch { slot, batch }
             })
             .into();
         for version in *VERSIONS.start()..=VERSION_MAX {
-            let form = Form { version, acks: -1, timeout_ms: 30_000 };
-            let (mut w, mut cuts) = (Writer::new(), Vec::new());
-            compose(&mut w, form, 77, &topics(), &parcels, &mut cuts).unwrap();
+            let params = ProduceParams { version, acks: -1, timeout_ms: 30_000 };
+            let (mut w, mut splits) = (Writer::new(), Vec::new());
+            encode(&mut w, params, 77, &topics(), &batches, &mut splits).unwrap();
             let mut frame = Vec::new();
             let mut from = 0;
-            for (cut, parcel) in cuts.into_iter().zip(&parcels) {
-                frame.extend_from_slice(&w.written()[from..cut]);
-                frame.extend_from_slice(parcel.batch.wire());
-                from = cut;
+            for (split, entry) in splits.into_iter().zip(&batches) {
+                frame.extend_from_slice(&w.written()[from..split]);
+                frame.extend_from_slice(entry.batch.encoded());
+                from = split;
             }
             frame.extend_from_slice(&w.written()[from..]);
             assert_eq!(i32::from_be_bytes(*frame.first_chunk().unwrap()) as usize, frame.len() - 4);
@@ -212,40 +212,42 @@ mod tests {
                     found.push((name.clone(), partition.index, partition.records.unwrap().to_vec()));
                 }
             }
-            let sent = [("one", 0), ("one", 2), ("two", 1)].iter().zip(&parcels);
+            let sent = [("one", 0), ("one", 2), ("two", 1)].iter().zip(&batches);
             let sent: Vec<_> = sent
-                .map(|((name, index), parcel)| ((*name).to_owned(), *index, parcel.batch.wire().to_vec()))
+                .map(|((name, index), entry)| ((*name).to_owned(), *index, entry.batch.encoded().to_vec()))
                 .collect();
             assert_eq!(found, sent, "version {version}");
         }
     }
 
     #[test]
-    fn answers_of_every_version_are_read() {
-        let record_errors = [RecordErrorAnswer { batch_index: 1, message: Some("no") }];
+    fn responses_decode_in_every_version() {
+        let record_errors = [RecordErrorResponse { batch_index: 1, message: Some("no") }];
         for version in *VERSIONS.start()..=VERSION_MAX {
             let mut w = Writer::new();
             let mut response = ProduceResponseWriter::begin(&mut w, version, 2).unwrap();
             response.topic(TopicKey::from("one"), 2).unwrap();
-            response.partition(&ProduceAnswer::error(0, ErrorCode::NONE)).unwrap();
-            let refused = ProduceAnswer {
+            response.partition(&ProducePartitionResponse::error(0, ErrorCode::NONE)).unwrap();
+            let rejected = ProducePartitionResponse {
                 record_errors: &record_errors,
                 error_message: Some("why"),
                 current_leader: None,
-                ..ProduceAnswer::error(2, ErrorCode::INVALID_RECORD)
+                ..ProducePartitionResponse::error(2, ErrorCode::INVALID_RECORD)
             };
-            response.partition(&refused).unwrap();
+            response.partition(&rejected).unwrap();
             response.topic(TopicKey::from("two"), 1).unwrap();
-            response.partition(&ProduceAnswer::error(1, ErrorCode::NOT_LEADER_OR_FOLLOWER)).unwrap();
+            response
+                .partition(&ProducePartitionResponse::error(1, ErrorCode::NOT_LEADER_OR_FOLLOWER))
+                .unwrap();
             response.finish(0, &[]).unwrap();
             let mut found = Vec::new();
-            answers(&mut Reader::new(w.written()), version, |answer| found.push(answer)).unwrap();
+            for_each_result(&mut Reader::new(w.written()), version, |result| found.push(result)).unwrap();
             let expected = [
                 (&b"one"[..], 0, ErrorCode::NONE),
                 (b"one", 2, ErrorCode::INVALID_RECORD),
                 (b"two", 1, ErrorCode::NOT_LEADER_OR_FOLLOWER),
             ]
-            .map(|(topic, partition, error)| Answer { topic, partition, error });
+            .map(|(topic, partition, error)| PartitionResult { topic, partition, error });
             assert_eq!(found, expected, "version {version}");
         }
     }

@@ -14,13 +14,13 @@ use crate::result::{Outcome, RunResult};
 pub(crate) struct Table {
     labels: Vec<String>,
     /// One entry per target.
-    runs: Vec<Runs>,
+    runs: Vec<RunCounts>,
     rows: Vec<Row>,
 }
 
 /// A target's run counts and record faults.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-struct Runs {
+struct RunCounts {
     all: usize,
     counted: usize,
     failed: u64,
@@ -45,7 +45,7 @@ struct Row {
 impl Table {
     /// Builds the table. Each result comes with its target's index in `labels`.
     pub(crate) fn of(labels: &[String], results: &[(usize, &RunResult)]) -> Self {
-        let runs = (0..labels.len()).map(|target| Runs::of(target, results)).collect();
+        let runs = (0..labels.len()).map(|target| RunCounts::of(target, results)).collect();
         let counted: Vec<(usize, &RunResult)> =
             results.iter().filter(|(_, result)| is_counted(result)).copied().collect();
         let rows = QUANTITIES.iter().map(|quantity| Row::of(quantity, labels.len(), &counted));
@@ -66,15 +66,15 @@ impl Table {
         for row in &self.rows {
             let _ = write!(text, "\n| {} | {} |", row.name, row.unit);
             for figure in &row.figures {
-                let shown = figure.as_ref().map_or_else(|| "-".to_owned(), Figure::shown);
+                let shown = figure.as_ref().map_or_else(|| "-".to_owned(), Figure::format);
                 let _ = write!(text, " {shown} |");
             }
             for ratio in &row.ratios {
-                let shown = ratio.as_ref().map_or_else(|| "-".to_owned(), Ratio::shown);
+                let shown = ratio.as_ref().map_or_else(|| "-".to_owned(), Ratio::format);
                 let _ = write!(text, " {shown} |");
             }
         }
-        self.accounts(&mut text);
+        self.write_record_counts(&mut text);
         let _ = writeln!(
             text,
             "\n\nMedian [min … max] of the counted runs. A ratio is marked as noise if the two ranges \
@@ -83,15 +83,15 @@ impl Table {
         text
     }
 
-    fn accounts(&self, text: &mut String) {
-        type Count = fn(&Runs) -> String;
+    fn write_record_counts(&self, text: &mut String) {
+        type Count = fn(&RunCounts) -> String;
         let rows: [(&str, Count); 6] = [
             ("runs counted", |runs| format!("{} of {}", runs.counted, runs.all)),
-            ("failed", |runs| number::whole(runs.failed)),
-            ("lost", |runs| number::whole(runs.lost)),
-            ("duplicated", |runs| number::whole(runs.duplicated)),
-            ("reordered", |runs| number::whole(runs.reordered)),
-            ("corrupted", |runs| number::whole(runs.corrupted)),
+            ("failed", |runs| number::integer(runs.failed)),
+            ("lost", |runs| number::integer(runs.lost)),
+            ("duplicated", |runs| number::integer(runs.duplicated)),
+            ("reordered", |runs| number::integer(runs.reordered)),
+            ("corrupted", |runs| number::integer(runs.corrupted)),
         ];
         for (name, count) in rows {
             let unit = if name == "runs counted" { "" } else { "records, all runs" };
@@ -109,7 +109,7 @@ fn is_counted(result: &RunResult) -> bool {
     result.outcome == Outcome::Valid && result.records.lost == 0 && result.records.corrupted == 0
 }
 
-impl Runs {
+impl RunCounts {
     fn of(target: usize, results: &[(usize, &RunResult)]) -> Self {
         let mut runs = Self::default();
         for (_, result) in results.iter().filter(|(of, _)| *of == target) {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::load::Observer;
-use crate::result::{Accounts, Generator, Latencies, Outcome, Percentiles};
+use crate::result::{Generator, Latencies, Outcome, Percentiles, RecordCounts};
 use crate::stop::Stop;
 use crate::target::tests::{SERVE, fake, scratch};
 
@@ -24,12 +24,12 @@ fn result(p99_us: f64) -> RunResult {
         target: TargetFacts::default(),
         workload: workload(),
         machine: serde_json::Value::Null,
-        records: Accounts {
+        records: RecordCounts {
             sent: 100,
             acked: 100,
             acked_per_s: 100.0,
             delivered: 100,
-            ..Accounts::default()
+            ..RecordCounts::default()
         },
         latency: Some(Latencies { ack: percentiles(p99_us), end_to_end: Some(percentiles(p99_us * 2.0)) }),
         seconds: vec![],
@@ -44,12 +44,12 @@ fn labels() -> Vec<String> {
 }
 
 #[test]
-fn medians_and_ratios_are_of_what_is_valid_and_complete() {
+fn medians_and_ratios_use_only_valid_runs() {
     let a: Vec<RunResult> = [1000.0, 3000.0, 2000.0].map(result).into();
     let b: Vec<RunResult> = [8000.0, 9000.0, 10_000.0].map(result).into();
     let invalid = RunResult { outcome: Outcome::Invalid { why: "late".into() }, ..result(1e9) };
     let lossy = RunResult { latency: None, ..result(1.0) };
-    let lossy = RunResult { records: Accounts { lost: 7, ..lossy.records.clone() }, ..lossy };
+    let lossy = RunResult { records: RecordCounts { lost: 7, ..lossy.records.clone() }, ..lossy };
     let results = a.iter().map(|r| (0, r)).chain(b.iter().map(|r| (1, r)));
     let results: Vec<(usize, &RunResult)> = results.chain([(1, &invalid), (1, &lossy)]).collect();
     let text = Table::of(&labels(), &results).markdown();
@@ -65,7 +65,7 @@ fn medians_and_ratios_are_of_what_is_valid_and_complete() {
 }
 
 #[test]
-fn targets_take_turns_and_everything_is_kept() {
+fn targets_are_interleaved_and_all_results_saved() {
     let output = scratch("compare");
     let session = Session::of_test(&output);
     let mut targets = vec![fake(SERVE, ""), fake(SERVE, "")];
@@ -79,7 +79,7 @@ fn targets_take_turns_and_everything_is_kept() {
     };
     let comparison = run(&session, &targets, &Limits::default(), &workload(), 2, &mut load).unwrap();
     assert_eq!(order, ["a", "b", "a", "b"]);
-    assert_eq!(comparison.judge(), Ok(()));
+    assert_eq!(comparison.check(), Ok(()));
     assert!(comparison.markdown().contains("| 5.00× ? |"), "{}", comparison.markdown());
     for name in ["1-a", "1-b", "2-a", "2-b"] {
         let text = fs::read_to_string(output.join(format!("{name}.json"))).unwrap();
@@ -96,7 +96,7 @@ fn targets_take_turns_and_everything_is_kept() {
 }
 
 #[test]
-fn a_target_that_is_run_in_stays_and_its_first_loads_do_not_count() {
+fn run_in_reuses_the_broker_and_discards_warm_up_runs() {
     let session = Session::of_test(&scratch("compare-run-in"));
     let workload = Workload { warm_up_s: 2.0, duration_s: 8.0, ..workload() };
     let mut kept = fake(SERVE, "");
@@ -114,11 +114,14 @@ fn a_target_that_is_run_in_stays_and_its_first_loads_do_not_count() {
     assert_eq!(is_kept, [true, true, true, true, false, true, false]);
     assert_ne!(pids[4], pids[6]);
     session.close();
-    assert!(!fs::exists(format!("/proc/{}", pids[0])).unwrap(), "the broker must exit when the session closes");
+    assert!(
+        !fs::exists(format!("/proc/{}", pids[0])).unwrap(),
+        "the broker must exit when the session closes"
+    );
 }
 
 #[test]
-fn a_target_that_dies_leaves_what_there_is_marked_incomplete() {
+fn broker_crash_leaves_an_incomplete_result() {
     let output = scratch("dies");
     let session = Session::of_test(&output);
     let mut targets = vec![fake(SERVE, ""), fake(SERVE, "")];
@@ -134,7 +137,7 @@ fn a_target_that_dies_leaves_what_there_is_marked_incomplete() {
         Ok(result(1000.0))
     };
     let comparison = run(&session, &targets, &Limits::default(), &workload(), 1, &mut load).unwrap();
-    assert!(comparison.judge().is_err());
+    assert!(comparison.check().is_err());
     let text = fs::read_to_string(output.join("1-b.json")).unwrap();
     let kept: RunResult = serde_json::from_str(&text).unwrap();
     let Outcome::Incomplete { why } = kept.outcome else { panic!("{text}") };
@@ -150,6 +153,6 @@ fn limits_have_to_be_the_same() {
     other.file.limits.cpus = Some("0".into());
     let targets = [one, other];
     assert!(matches!(same_limits(&targets, &Limits::default()), Err(Failure::Usage(_))));
-    let said = Limits { cpus: Some("0".into()), ..Limits::default() };
-    assert_eq!(same_limits(&targets, &said).unwrap(), said);
+    let overrides = Limits { cpus: Some("0".into()), ..Limits::default() };
+    assert_eq!(same_limits(&targets, &overrides).unwrap(), overrides);
 }

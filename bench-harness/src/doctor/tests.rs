@@ -3,16 +3,16 @@ use std::path::Path;
 use super::*;
 use crate::machine::tests::{Fixture, SERVER};
 
-const CALM: Busy = Busy { busy: 0.01, steal: 0.0 };
+const CALM: CpuUtilization = CpuUtilization { busy: 0.01, steal: 0.0 };
 
-fn levels(facts: &Facts, busy: &Busy, cores: &[usize]) -> Vec<(&'static str, Level)> {
-    examine(facts, Some(busy), cores).iter().map(|it| (it.what, it.level)).collect()
+fn levels(facts: &HostFacts, busy: &CpuUtilization, cores: &[usize]) -> Vec<(&'static str, Level)> {
+    examine(facts, Some(busy), cores).iter().map(|it| (it.check, it.level)).collect()
 }
 
 /// The facts of a host that passes every check.
-fn good() -> Facts {
+fn good() -> HostFacts {
     let fixture = Fixture::new("good", SERVER);
-    let mut facts = Facts::read(&fixture.0, Some(Path::new("/data here")));
+    let mut facts = HostFacts::read(&fixture.0, Some(Path::new("/data here")));
     (facts.cpu.logical, facts.cpu.cores, facts.cpu.turbo) = (8, 8, Some(false));
     facts.cpu.governors = [("performance".to_owned(), 8)].into();
     (facts.memory.swap_total_bytes, facts.memory.swap_used_bytes) = (0, 0);
@@ -32,7 +32,7 @@ fn a_good_machine_passes_and_each_fault_is_found_alone() {
     for (what, level) in levels(&good(), &CALM, &[2, 3]) {
         assert_eq!(level, Level::Good, "{what}");
     }
-    let check = |what: &str, level: Level, spoil: &dyn Fn(&mut Facts, &mut Busy)| {
+    let check = |what: &str, level: Level, spoil: &dyn Fn(&mut HostFacts, &mut CpuUtilization)| {
         let (mut facts, mut busy) = (good(), CALM);
         spoil(&mut facts, &mut busy);
         let faults: Vec<_> =
@@ -60,8 +60,9 @@ fn a_good_machine_passes_and_each_fault_is_found_alone() {
     check("virtual machine", Level::Doubtful, &|facts, _| facts.virtualisation = Some("kvm".into()));
     check("open files", Level::Doubtful, &|facts, _| facts.limits.open_files = Some(1024));
     check("interrupts", Level::Doubtful, &|facts, _| facts.interrupts[0].cpus = "1-2".into());
-    let disk =
-        |spoil: fn(&mut Disk)| move |facts: &mut Facts, _: &mut Busy| spoil(facts.disk.as_mut().unwrap());
+    let disk = |spoil: fn(&mut Disk)| {
+        move |facts: &mut HostFacts, _: &mut CpuUtilization| spoil(facts.disk.as_mut().unwrap())
+    };
     check("disk cache", Level::Doubtful, &disk(|disk| disk.cache = Some("write back".into())));
     check("data directory", Level::Bad, &disk(|disk| disk.filesystem = "tmpfs".into()));
     check("data directory", Level::Bad, &disk(|disk| disk.filesystem = "overlay".into()));
@@ -71,14 +72,14 @@ fn a_good_machine_passes_and_each_fault_is_found_alone() {
 }
 
 #[test]
-fn whoever_finds_fault_says_what_to_do() {
+fn every_problem_has_a_remedy() {
     let fixture = Fixture::new("faults", SERVER);
-    let facts = Facts::read(&fixture.0, Some(Path::new("/data here")));
-    let findings = examine(&facts, Some(&Busy { busy: 0.9, steal: 0.5 }), &[0]);
+    let facts = HostFacts::read(&fixture.0, Some(Path::new("/data here")));
+    let findings = examine(&facts, Some(&CpuUtilization { busy: 0.9, steal: 0.5 }), &[0]);
     for finding in &findings {
         assert_eq!(finding.remedy.is_empty(), finding.level == Level::Good, "{finding:?}");
     }
-    let text = shown(&findings);
+    let text = format_findings(&findings);
     for words in
         ["BAD       governor", "→ Fix the frequency", "hpet", "nvme0q1 (24, CPU 0)", "doubtful  turbo"]
     {
@@ -87,11 +88,11 @@ fn whoever_finds_fault_says_what_to_do() {
 }
 
 #[test]
-fn what_is_not_known_is_not_judged() {
+fn unknown_facts_are_not_checked() {
     let levels = levels(
-        &Facts {
+        &HostFacts {
             cpu: crate::machine::Cpu { logical: 8, cores: 8, ..Default::default() },
-            ..Facts::default()
+            ..HostFacts::default()
         },
         &CALM,
         &[],

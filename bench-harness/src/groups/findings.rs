@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::broker::Usage;
 use crate::client::group::Protocol;
-use crate::machine::Busy;
+use crate::machine::CpuUtilization;
 use crate::number;
 use crate::result::{Percentiles, TargetFacts};
 
 /// The parameters and results of one `groups` run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Findings {
+pub(crate) struct GroupsResult {
     /// The broker under load.
     pub(crate) target: TargetFacts,
     pub(crate) load: Kind,
@@ -31,13 +31,13 @@ pub(crate) struct Findings {
     pub(crate) forming_s: f64,
     /// The length of the measurement window.
     pub(crate) seconds: f64,
-    pub(crate) heartbeats: Option<Rate>,
-    pub(crate) commits: Option<Rate>,
+    pub(crate) heartbeats: Option<RequestStats>,
+    pub(crate) commits: Option<RequestStats>,
     /// Responses in the measurement window that caused a retry, by error name.
     pub(crate) again: BTreeMap<String, u64>,
     pub(crate) rounds: Vec<Round>,
-    pub(crate) generator: Own,
-    pub(crate) all_cpus: Option<Busy>,
+    pub(crate) generator: GeneratorCpu,
+    pub(crate) all_cpus: Option<CpuUtilization>,
     pub(crate) broker: Option<Usage>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Leavers {
 
 /// The throughput and latency of a repeated request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Rate {
+pub(crate) struct RequestStats {
     pub(crate) count: u64,
     pub(crate) per_s: f64,
     pub(crate) latency: Percentiles,
@@ -78,7 +78,7 @@ pub(crate) struct Round {
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Own {
+pub(crate) struct GeneratorCpu {
     pub(crate) user_s: f64,
     pub(crate) system_s: f64,
 }
@@ -90,14 +90,14 @@ pub(crate) struct Quantity {
     /// The CSV column name, which includes the unit.
     pub(crate) column: &'static str,
     /// Extracts the values: one per round, a single one, or none.
-    pub(crate) of: fn(&Findings) -> Vec<f64>,
+    pub(crate) of: fn(&GroupsResult) -> Vec<f64>,
 }
 
 const fn quantity(
     name: &'static str,
     unit: &'static str,
     column: &'static str,
-    of: fn(&Findings) -> Vec<f64>,
+    of: fn(&GroupsResult) -> Vec<f64>,
 ) -> Quantity {
     Quantity { name, unit, column, of }
 }
@@ -122,7 +122,9 @@ pub(crate) const QUANTITIES: &[Quantity] = &[
     quantity("rebalanced after members left", "ms", "formed_without_ms", |it| {
         it.times(|round| round.without_ms)
     }),
-    quantity("rebalanced after members rejoined", "ms", "formed_again_ms", |it| it.times(|round| round.again_ms)),
+    quantity("rebalanced after members rejoined", "ms", "formed_again_ms", |it| {
+        it.times(|round| round.again_ms)
+    }),
     quantity("broker CPU", "µs/heartbeat", "cpu_us_per_heartbeat", |it| it.cpu_us_each(Kind::Steady)),
     quantity("broker CPU", "µs/commit", "cpu_us_per_commit", |it| it.cpu_us_each(Kind::Commits)),
     quantity("broker CPU", "% of one", "broker_cpu_percent", |it| {
@@ -153,11 +155,11 @@ fn one(value: Option<f64>) -> Vec<f64> {
     value.into_iter().collect()
 }
 
-fn rate(rate: &Option<Rate>, of: fn(&Rate) -> f64) -> Vec<f64> {
+fn rate(rate: &Option<RequestStats>, of: fn(&RequestStats) -> f64) -> Vec<f64> {
     one(rate.as_ref().map(of))
 }
 
-fn ms(rate: &Option<Rate>, of: fn(&Percentiles) -> f64) -> Vec<f64> {
+fn ms(rate: &Option<RequestStats>, of: fn(&Percentiles) -> f64) -> Vec<f64> {
     one(rate.as_ref().filter(|rate| rate.latency.count > 0).map(|rate| of(&rate.latency) / 1e3))
 }
 
@@ -171,27 +173,27 @@ impl Kind {
     }
 }
 
-impl Findings {
+impl GroupsResult {
     /// Describes the load in one line.
-    pub(crate) fn asked(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let protocol = self.protocol.name();
         let connections = u32::try_from(self.connections).unwrap_or(u32::MAX);
-        let mut asked = format!(
+        let mut text = format!(
             "{} of {}, protocol {protocol}, {}, {}",
-            number::of(self.groups, "group"),
-            number::of(self.members, "member"),
-            number::of(self.partitions, "partition"),
-            number::of(connections, "connection")
+            number::with_noun(self.groups, "group"),
+            number::with_noun(self.members, "member"),
+            number::with_noun(self.partitions, "partition"),
+            number::with_noun(connections, "connection")
         );
         if let Some(Leavers { count, crash, session_timeout_s }) = self.leavers {
             let how = if crash { "disconnect" } else { "leave" };
-            asked += &format!("; {count} of them {how} at once, sessions of {session_timeout_s} s");
+            text += &format!("; {count} of them {how} at once, sessions of {session_timeout_s} s");
         }
-        asked
+        text
     }
 
     /// Whether `other` ran the same load, so that the results are comparable.
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_load(&self, other: &Self) -> bool {
         let work = |it: &Self| {
             let shape = (it.groups, it.members, it.partitions, it.connections);
             (it.load, it.protocol, shape, it.leavers)

@@ -2,27 +2,27 @@
 
 use std::fmt::Write as _;
 
-use super::findings::{Findings, QUANTITIES};
+use super::findings::{GroupsResult, QUANTITIES};
 use crate::figure::Figure;
 use crate::number;
 
-pub(super) fn markdown(findings: &Findings) -> String {
+pub(super) fn markdown(findings: &GroupsResult) -> String {
     let mut text = format!(
         "## groups, {}: {}, {}\n\n| | | |\n|--|--|--:|",
         findings.load.name(),
         findings.target.title(),
-        findings.asked()
+        findings.text()
     );
     let mut row = |name: &str, unit: &str, value: &str| {
         let _ = write!(text, "\n| {name} | {unit} | {value} |");
     };
     for quantity in QUANTITIES {
         if let Some(figure) = Figure::of((quantity.of)(findings)) {
-            row(quantity.name, quantity.unit, &figure.shown());
+            row(quantity.name, quantity.unit, &figure.format());
         }
     }
     for (error, count) in &findings.again {
-        row(&format!("retried: {error}"), "responses", &number::whole(*count));
+        row(&format!("retried: {error}"), "responses", &number::integer(*count));
     }
     if let Some(why) = &findings.why_incomplete {
         let _ = write!(text, "\n\nIncomplete: {why}.");

@@ -3,28 +3,28 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
-use crate::client::group::Terms;
+use crate::client::group::GroupConfig;
 
 #[derive(Debug)]
 pub(crate) struct Group {
     /// The group's index within the run.
     pub(crate) number: usize,
-    pub(crate) terms: Arc<Terms>,
+    pub(crate) config: Arc<GroupConfig>,
     /// The expected number of members.
     pub(crate) size: usize,
     /// The highest position that any member has reached, by slot.
     read: Vec<AtomicI64>,
     /// The number of slots that members currently consume.
-    held: AtomicUsize,
+    owned_slots: AtomicUsize,
 }
 
 impl Group {
-    pub(crate) fn new(number: usize, terms: Terms, size: usize) -> Self {
-        let read = (0..terms.topics.slots()).map(|_| AtomicI64::new(0)).collect();
-        Self { number, terms: Arc::new(terms), size, read, held: AtomicUsize::new(0) }
+    pub(crate) fn new(number: usize, config: GroupConfig, size: usize) -> Self {
+        let read = (0..config.topics.slots()).map(|_| AtomicI64::new(0)).collect();
+        Self { number, config: Arc::new(config), size, read, owned_slots: AtomicUsize::new(0) }
     }
 
-    pub(crate) fn has_read(&self, slot: u32, next_offset: i64) {
+    pub(crate) fn advance_position(&self, slot: u32, next_offset: i64) {
         self.read[slot as usize].fetch_max(next_offset, Ordering::Relaxed);
     }
 
@@ -33,12 +33,12 @@ impl Group {
     }
 
     /// Records that a member now consumes `slots` slots instead of `before`.
-    pub(crate) fn hold(&self, slots: usize, before: usize) {
-        self.held.fetch_add(slots, Ordering::Relaxed);
-        self.held.fetch_sub(before, Ordering::Relaxed);
+    pub(crate) fn update_owned(&self, slots: usize, before: usize) {
+        self.owned_slots.fetch_add(slots, Ordering::Relaxed);
+        self.owned_slots.fetch_sub(before, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_held(&self) -> bool {
-        self.held.load(Ordering::Relaxed) == self.read.len()
+    pub(crate) fn is_fully_owned(&self) -> bool {
+        self.owned_slots.load(Ordering::Relaxed) == self.read.len()
     }
 }

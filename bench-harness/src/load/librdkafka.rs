@@ -37,7 +37,7 @@ fn producer_config(plan: &Plan) -> ClientConfig {
         .set("batch.num.messages", BATCH_MESSAGES_MAX.to_string())
         .set("message.max.bytes", (plan.batch_bytes().max(plan.record_bytes()) + OVERHEAD_BYTES).to_string())
         .set("max.in.flight.requests.per.connection", produce.in_flight.to_string())
-        .set("message.timeout.ms", plan.patience.as_millis().to_string())
+        .set("message.timeout.ms", plan.outage_timeout.as_millis().to_string())
         .set("queue.buffering.max.kbytes", QUEUE_KIB.to_string())
         .set("queue.buffering.max.messages", QUEUE_MESSAGES.to_string());
     config

@@ -9,16 +9,16 @@ use protocol::records::compression::Codec;
 use super::group::Group;
 use super::{Client, LoadError, Options};
 use crate::client::admin::TopicSet;
-use crate::client::batch::Identity;
-use crate::client::group::{Protocol, SESSION_TIMEOUT_MS, Terms};
+use crate::client::batch::ProducerIdentity;
+use crate::client::group::{GroupConfig, Protocol, SESSION_TIMEOUT_MS};
 use crate::clock;
 use crate::random::Random;
 use crate::workload::{KEY_BYTES, Keys, Workload};
 
 /// How long a broker may be unreachable before the run is aborted.
-const PATIENCE: Duration = Duration::from_secs(15);
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The outage timeout with `verify`, which must survive broker restarts.
-const PATIENCE_VERIFYING: Duration = Duration::from_secs(120);
+const VERIFY_OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long to wait for acknowledgements and deliveries after sending stops.
 const DRAIN: Duration = Duration::from_secs(30);
 /// The drain timeout for consumers that start with a backlog and may still be catching up.
@@ -41,8 +41,8 @@ pub(crate) struct Plan {
     pub(crate) groups: Vec<Arc<Group>>,
     pub(crate) commit_interval_ns: i64,
     /// One per producer if the producers are idempotent.
-    pub(crate) identities: Vec<Identity>,
-    pub(crate) patience: Duration,
+    pub(crate) identities: Vec<ProducerIdentity>,
+    pub(crate) outage_timeout: Duration,
     pub(crate) drain: Duration,
     pub(crate) verify: bool,
 }
@@ -51,8 +51,8 @@ impl Plan {
     pub(crate) fn new(workload: &Workload, options: &Options) -> Result<Self, LoadError> {
         // Validate again, because the command line or a sweep may have changed the workload since it was
         // parsed.
-        if let Some(wrong) = workload.check().into_iter().next() {
-            return Err(LoadError::Workload(format!("{}: {}", wrong.keys.join("."), wrong.message)));
+        if let Some(violation) = workload.check().into_iter().next() {
+            return Err(LoadError::Workload(format!("{}: {}", violation.keys.join("."), violation.message)));
         }
         if options.client == Client::Librdkafka {
             if !cfg!(feature = "librdkafka") {
@@ -60,18 +60,26 @@ impl Plan {
                 return Err(LoadError::Workload(why.to_owned()));
             }
             if options.spin {
-                return Err(LoadError::Workload("--spin is not supported with --client librdkafka".to_owned()));
+                return Err(LoadError::Workload(
+                    "--spin is not supported with --client librdkafka".to_owned(),
+                ));
             }
             if workload.topics.prime {
-                let why = "topics.prime is not supported with --client librdkafka; remove it from the workload";
+                let why =
+                    "topics.prime is not supported with --client librdkafka; remove it from the workload";
                 return Err(LoadError::Workload(why.to_owned()));
             }
             if workload.consume.group.is_some() {
-                return Err(LoadError::Workload("consume.group is not supported with --client librdkafka".to_owned()));
+                return Err(LoadError::Workload(
+                    "consume.group is not supported with --client librdkafka".to_owned(),
+                ));
             }
         }
         if options.bootstrap.contains("://") {
-            let why = format!("{}: TLS and SASL are not supported yet; use a plaintext HOST:PORT", options.bootstrap);
+            let why = format!(
+                "{}: TLS and SASL are not supported yet; use a plaintext HOST:PORT",
+                options.bootstrap
+            );
             return Err(LoadError::Workload(why));
         }
         let codec = Codec::from_name(&workload.produce.codec).expect("the codec was validated above");
@@ -98,9 +106,13 @@ impl Plan {
             groups: Vec::new(),
             commit_interval_ns: clock::from_seconds(workload.consume.commit_interval_ms / 1e3),
             identities: Vec::new(),
-            patience: options.patience.unwrap_or(if options.verify { PATIENCE_VERIFYING } else { PATIENCE }),
+            outage_timeout: options.outage_timeout.unwrap_or(if options.verify {
+                VERIFY_OUTAGE_TIMEOUT
+            } else {
+                OUTAGE_TIMEOUT
+            }),
             drain: match workload.consume.backlog_records {
-                _ if options.verify => PATIENCE_VERIFYING,
+                _ if options.verify => VERIFY_OUTAGE_TIMEOUT,
                 0 => DRAIN,
                 _ => DRAIN_BEHIND,
             },
@@ -109,10 +121,10 @@ impl Plan {
     }
 
     /// Creates the workload's consumer groups. Their sizes differ by at most one.
-    pub(crate) fn make_groups(&mut self, protocol: Protocol, topic_ids: &[Uuid]) {
+    pub(crate) fn create_groups(&mut self, protocol: Protocol, topic_ids: &[Uuid]) {
         let (consumers, groups) = (self.workload.consume.consumers, self.workload.consume.groups);
         let group = |number: u32| {
-            let terms = Terms {
+            let config = GroupConfig {
                 group: format!("bench-{:08x}-{number}", self.run),
                 protocol,
                 topics: self.topics.clone(),
@@ -120,7 +132,7 @@ impl Plan {
                 session_timeout_ms: SESSION_TIMEOUT_MS,
             };
             let size = (0..consumers).filter(|id| id % groups == number).count();
-            Arc::new(Group::new(number as usize, terms, size))
+            Arc::new(Group::new(number as usize, config, size))
         };
         self.groups = (0..groups).map(group).collect();
     }
@@ -152,7 +164,7 @@ impl Plan {
     }
 
     /// Whether the topics have a retention limit, which deletes the oldest records.
-    pub(crate) fn deletes(&self) -> bool {
+    pub(crate) fn has_retention(&self) -> bool {
         let config = &self.workload.topics.config;
         ["retention.bytes", "retention.ms"].iter().any(|name| config.get(*name).is_some_and(|it| it != "-1"))
     }

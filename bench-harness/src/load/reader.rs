@@ -11,31 +11,31 @@ use std::sync::mpsc;
 use protocol::primitives::Writer;
 use protocol::records::compression::Decompressor;
 
-use self::lines::Line;
+use self::connections::FetchConnection;
 use self::membership::Membership;
-use super::contact::{Contact, Tidings};
+use super::cluster_view::{ClusterEvent, ClusterView};
 use super::group::Group;
 use super::plan::Plan;
 use super::signals::Signals;
-use super::tally::{Counts, Measured, Side, Tally, Tick};
-use super::wire::place;
+use super::socket::split_token;
+use super::tally::{Counts, Side, Tally, Tick, WindowCounts};
 use crate::accounts::Ledger;
 use crate::client::poller::{Poller, Readiness};
 use crate::clock::{self, NS_PER_MS};
 
+mod connections;
 mod intake;
-mod lines;
 mod membership;
 
 /// The connection index that denotes the connection to the group coordinator.
-const GROUP_LINE: usize = u32::MAX as usize;
-const LOOK_UP_NS: i64 = 50 * NS_PER_MS;
+const COORDINATOR_CONNECTION: usize = u32::MAX as usize;
+const POLL_INTERVAL_NS: i64 = 50 * NS_PER_MS;
 /// A shorter wait does not count as idle time, because waking a sleeping thread takes about this long.
-const REST_NS_MIN: i64 = 20_000;
+const IDLE_WAIT_NS_MIN: i64 = 20_000;
 
 /// When the first fetch is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Begin {
+pub(crate) enum FetchStart {
     AtOnce,
     /// Used by consumers that read a backlog, so that their reading falls into the measurement window.
     WhenMeasuring,
@@ -44,18 +44,18 @@ pub(crate) enum Begin {
 pub(crate) struct Reader {
     plan: Arc<Plan>,
     signals: Arc<Signals>,
-    begin: Begin,
+    start: FetchStart,
     consumers: Vec<Consumer>,
-    contact: Contact,
+    cluster: ClusterView,
     poller: Poller,
-    redials: VecDeque<(i64, u64)>,
+    reconnects: VecDeque<(i64, u64)>,
     decompressor: Decompressor,
     scratch: Writer,
     tally: Tally,
     is_reported: bool,
     since_ns: i64,
     /// The earliest time at which the currently readable data can have arrived.
-    came_ns: i64,
+    arrived_ns: i64,
     now_ns: i64,
 }
 
@@ -66,8 +66,8 @@ struct Consumer {
     /// The next offset to fetch, by slot.
     offsets: Vec<i64>,
     /// The consumer lag by slot, as of the latest Fetch response.
-    behind: Vec<i64>,
-    lines: Vec<Line>,
+    lag: Vec<i64>,
+    connections: Vec<FetchConnection>,
     is_done: bool,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct ReaderReport {
     /// One ledger per consumer, with the group's index if it is a group member.
     pub(crate) ledgers: Vec<(Option<usize>, Ledger)>,
     pub(crate) totals: Counts,
-    pub(crate) measured: Measured,
+    pub(crate) measured: WindowCounts,
     /// Every consumer reached the end offsets.
     pub(crate) is_complete: bool,
 }
@@ -87,7 +87,7 @@ impl Reader {
         plan: Arc<Plan>,
         signals: Arc<Signals>,
         consumers: Vec<Option<Arc<Group>>>,
-        begin: Begin,
+        start: FetchStart,
         thread: usize,
         ticks: Option<mpsc::Sender<Tick>>,
     ) -> std::io::Result<Self> {
@@ -97,22 +97,22 @@ impl Reader {
             ledger: Ledger::new(plan.run, slots),
             membership: group.map(|group| Membership::new(group, now_ns)),
             offsets: vec![0; slots as usize],
-            behind: vec![0; slots as usize],
-            lines: Vec::new(),
+            lag: vec![0; slots as usize],
+            connections: Vec::new(),
             is_done: false,
         };
         Ok(Self {
             consumers: consumers.into_iter().map(consumer).collect(),
-            begin,
-            contact: Contact::new(&plan, &signals),
+            start,
+            cluster: ClusterView::new(&plan, &signals),
             poller: Poller::new()?,
-            redials: VecDeque::new(),
+            reconnects: VecDeque::new(),
             decompressor: Decompressor::new(),
             scratch: Writer::new(),
             tally: Tally::new(thread, Side::Reader, Arc::clone(&signals), ticks),
             is_reported: false,
             since_ns: now_ns,
-            came_ns: now_ns,
+            arrived_ns: now_ns,
             now_ns,
             plan,
             signals,
@@ -122,25 +122,25 @@ impl Reader {
     pub(crate) fn run(mut self) -> ReaderReport {
         let mut ready: Vec<Readiness> = Vec::new();
         while !self.is_over() {
-            self.tell_time();
-            self.take_news();
-            self.look_after_members();
+            self.update_clock();
+            self.maintain_connections();
+            self.poll_members();
             self.fetch_all();
-            if let Err(error) = self.rest(&mut ready) {
+            if let Err(error) = self.wait(&mut ready) {
                 self.signals.fail(|| format!("the load generator failed to poll its sockets: {error}"));
                 break;
             }
             for readiness in &ready {
-                let (at, line) = place(readiness.token);
-                if line == GROUP_LINE {
-                    self.hear_coordinator(at);
+                let (at, conn) = split_token(readiness.token);
+                if conn == COORDINATOR_CONNECTION {
+                    self.receive_from_coordinator(at);
                     continue;
                 }
                 if readiness.can_write {
-                    self.flush(at, line);
+                    self.flush(at, conn);
                 }
                 if readiness.can_read {
-                    self.receive(at, line);
+                    self.receive(at, conn);
                 }
             }
         }
@@ -155,26 +155,26 @@ impl Reader {
     }
 
     /// Waits for socket events or the next timer, and updates `arrived_ns`.
-    fn rest(&mut self, ready: &mut Vec<Readiness>) -> std::io::Result<()> {
-        let (looked_ns, from_ns) = (self.now_ns, clock::now_ns());
+    fn wait(&mut self, ready: &mut Vec<Readiness>) -> std::io::Result<()> {
+        let (last_poll_ns, from_ns) = (self.now_ns, clock::now_ns());
         self.poller.wait(self.next_wake_ns(), ready)?;
-        self.tell_time();
-        let rested_ns = self.now_ns - from_ns;
-        let has_rested = rested_ns >= REST_NS_MIN;
-        self.came_ns = if has_rested { self.now_ns } else { looked_ns };
-        if has_rested {
-            self.tally.rested(rested_ns);
+        self.update_clock();
+        let waited_ns = self.now_ns - from_ns;
+        let was_idle = waited_ns >= IDLE_WAIT_NS_MIN;
+        self.arrived_ns = if was_idle { self.now_ns } else { last_poll_ns };
+        if was_idle {
+            self.tally.add_idle_time(waited_ns);
         }
         Ok(())
     }
 
-    fn tell_time(&mut self) {
+    fn update_clock(&mut self) {
         self.now_ns = clock::now_ns();
-        self.tally.turn(self.now_ns);
+        self.tally.advance_to(self.now_ns);
     }
 
     fn is_over(&mut self) -> bool {
-        if let Some(ends) = self.signals.ends() {
+        if let Some(ends) = self.signals.end_offsets() {
             for consumer in self.consumers.iter_mut().filter(|consumer| !consumer.is_done) {
                 consumer.is_done = consumer.has_read_up_to(ends);
             }
@@ -185,32 +185,34 @@ impl Reader {
         self.now_ns >= self.signals.deadline_ns()
     }
 
-    fn may_begin(&self) -> bool {
-        match self.begin {
-            Begin::AtOnce => true,
-            Begin::WhenMeasuring => self.signals.times().is_some_and(|times| self.now_ns >= times.measure_ns),
+    fn may_fetch(&self) -> bool {
+        match self.start {
+            FetchStart::AtOnce => true,
+            FetchStart::WhenMeasuring => {
+                self.signals.times().is_some_and(|times| self.now_ns >= times.measure_ns)
+            }
         }
     }
 
     fn next_wake_ns(&self) -> i64 {
-        let look_up_ns = (self.now_ns + LOOK_UP_NS).min(self.contact.next_look_ns(self.now_ns));
-        let redial_ns = self.redials.front().map_or(i64::MAX, |first| first.0);
-        look_up_ns.min(self.tally.turns_at_ns()).min(redial_ns).min(self.members_due_ns())
+        let poll_ns = (self.now_ns + POLL_INTERVAL_NS).min(self.cluster.next_poll_ns(self.now_ns));
+        let reconnect_ns = self.reconnects.front().map_or(i64::MAX, |first| first.0);
+        poll_ns.min(self.tally.next_second_ns()).min(reconnect_ns).min(self.members_due_ns())
     }
 
-    fn take_news(&mut self) {
-        self.contact.ask_if_due(self.now_ns);
-        while let Some(tidings) = self.contact.tidings(self.now_ns) {
-            self.hear(tidings);
+    fn maintain_connections(&mut self) {
+        self.cluster.refresh_leaders_if_due(self.now_ns);
+        while let Some(event) = self.cluster.next_event(self.now_ns) {
+            self.handle_event(event);
         }
-        while let Some((at_ns, ticket)) = self.redials.front().copied()
+        while let Some((at_ns, ticket)) = self.reconnects.front().copied()
             && at_ns <= self.now_ns
         {
-            self.redials.pop_front();
-            self.dial(ticket);
+            self.reconnects.pop_front();
+            self.start_connecting(ticket);
         }
         let is_connected = self.is_connected();
-        self.contact.judge_patience(is_connected, self.now_ns);
+        self.cluster.check_outage_timeout(is_connected, self.now_ns);
         if is_connected && !self.is_reported && self.are_members_ready() {
             self.is_reported = true;
             self.signals.report_ready();
@@ -218,19 +220,21 @@ impl Reader {
     }
 
     fn is_connected(&self) -> bool {
-        let mut lines = self.consumers.iter().flat_map(|consumer| &consumer.lines);
+        let mut connections = self.consumers.iter().flat_map(|consumer| &consumer.connections);
         let mut members = self.consumers.iter().filter_map(|consumer| consumer.membership.as_ref());
-        members.all(Membership::is_up) && self.contact.knows_all_leaders() && lines.all(Line::is_connected)
+        members.all(Membership::is_up)
+            && self.cluster.knows_all_leaders()
+            && connections.all(FetchConnection::is_connected)
     }
 
-    fn hear(&mut self, tidings: Tidings) {
-        match tidings {
-            Tidings::Moved => self.follow_leaders(),
-            Tidings::Dialed { ticket, call } => match place(ticket) {
-                (at, GROUP_LINE) => self.connect_member(at, call),
-                _ => self.connect(ticket, call),
+    fn handle_event(&mut self, event: ClusterEvent) {
+        match event {
+            ClusterEvent::LeadersChanged => self.on_leader_change(),
+            ClusterEvent::Connected { ticket, connection } => match split_token(ticket) {
+                (at, COORDINATOR_CONNECTION) => self.connect_member(at, connection),
+                _ => self.connect(ticket, connection),
             },
-            Tidings::Bounds { ticket, bounds } => self.come_back(ticket, bounds),
+            ClusterEvent::Bounds { ticket, bounds } => self.reset_offsets(ticket, bounds),
         }
     }
 }

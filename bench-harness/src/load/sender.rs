@@ -11,26 +11,26 @@ use rustix::process::{getpriority_process, setpriority_process};
 use rustix::thread::gettid;
 
 use self::producer::Producer;
-use super::contact::Contact;
+use super::cluster_view::ClusterView;
 use super::plan::Plan;
 use super::signals::Signals;
+use super::socket::split_token;
 use super::source::Source;
-use super::tally::{Counts, Measured, Side, Tally, Tick};
-use super::wire::place;
-use crate::accounts::{Numbers, Stream};
-use crate::client::batch::{BatchPool, Identity};
+use super::tally::{Counts, Side, Tally, Tick, WindowCounts};
+use crate::accounts::{SequenceSet, Stream};
+use crate::client::batch::{BatchPool, ProducerIdentity};
 use crate::client::poller::{Poller, Readiness};
 use crate::clock::{self, NS_PER_MS, NS_PER_S};
 
+mod connections;
 mod flow;
-mod lines;
 pub(crate) mod producer;
 
 /// Records due within this interval share one wakeup, because a wakeup per record would cost more than
 /// sending it.
 const COALESCE_NS: i64 = 40_000;
 /// The longest time that the thread sleeps.
-const LOOK_UP_NS: i64 = 100 * NS_PER_MS;
+const POLL_INTERVAL_NS: i64 = 100 * NS_PER_MS;
 /// The memory limit for a thread's batches. Beyond it, only the due times of records are queued.
 const BUFFER_BYTES_MAX: usize = 256 << 20;
 
@@ -49,7 +49,7 @@ enum Phase {
     Ready,
     Running,
     /// No more records are due; waits for the outstanding ones.
-    Ending,
+    Draining,
 }
 
 pub(crate) struct Sender {
@@ -59,8 +59,8 @@ pub(crate) struct Sender {
     source: Source,
     producers: Vec<Producer>,
     /// The producer that gets the next record.
-    turn: usize,
-    contact: Contact,
+    next_producer: usize,
+    cluster: ClusterView,
     poller: Poller,
     scratch: Writer,
     pool: BatchPool,
@@ -71,12 +71,12 @@ pub(crate) struct Sender {
     /// Connections that may have something to send, as (producer, connection).
     dirty: Vec<(u32, u32)>,
     /// Connections to open, as (time, producer, connection).
-    redials: VecDeque<(i64, u32, u32)>,
+    reconnects: VecDeque<(i64, u32, u32)>,
     /// When to check for timed-out requests next.
-    look_for_silent_at_ns: i64,
+    timeout_check_at_ns: i64,
     /// Records that were submitted and have neither been acknowledged nor failed.
     outstanding: u64,
-    refused: u64,
+    rejected: u64,
     /// Records that were retried.
     retried: u64,
     tally: Tally,
@@ -87,23 +87,23 @@ pub(crate) struct Sender {
 /// The final counts of a sender thread.
 #[derive(Debug)]
 pub(crate) struct SenderReport {
-    pub(crate) acknowledged: Vec<(Stream, Numbers)>,
+    pub(crate) acknowledged: Vec<(Stream, SequenceSet)>,
     pub(crate) totals: Counts,
-    pub(crate) measured: Measured,
+    pub(crate) measured: WindowCounts,
     /// Records that failed with a non-retriable error.
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     /// Records that were due but that the load generator did not submit in time.
     pub(crate) unsent: u64,
     pub(crate) retried: u64,
     /// The thread's nice value.
     pub(crate) nice: i32,
     /// Records that were submitted and got no response.
-    pub(crate) unanswered: u64,
+    pub(crate) unacknowledged: u64,
 }
 
 /// Raises this thread's priority, if permitted. A load generator that waits for the broker to yield the CPU
 /// falls behind its schedule and measures that wait.
-fn go_first() {
+fn raise_priority() {
     let _ = setpriority_process(Some(gettid()), NICE_MIN);
 }
 
@@ -121,7 +121,7 @@ impl Sender {
         ticks: mpsc::Sender<Tick>,
     ) -> std::io::Result<Self> {
         let slots = plan.topics.slots();
-        let identity = |id: u32| plan.identities.get(id as usize).copied().unwrap_or(Identity::NONE);
+        let identity = |id: u32| plan.identities.get(id as usize).copied().unwrap_or(ProducerIdentity::NONE);
         let producers: Vec<Producer> = (0..plan.workload.produce.producers)
             .filter(|id| id % plan.sender_threads == index)
             .map(|id| Producer::new(id, identity(id), slots))
@@ -129,7 +129,7 @@ impl Sender {
         let left = plan.backlog_of(index);
         let source = Source::new(&plan, index, producers.len());
         if source.schedule.is_some() {
-            go_first();
+            raise_priority();
         }
         Ok(Self {
             phase: match plan.workload.topics.prime && index == 0 {
@@ -138,18 +138,18 @@ impl Sender {
             },
             source,
             producers,
-            turn: 0,
-            contact: Contact::new(&plan, &signals),
+            next_producer: 0,
+            cluster: ClusterView::new(&plan, &signals),
             poller: if plan.spin { Poller::spinning()? } else { Poller::new()? },
             scratch: Writer::new(),
             pool: BatchPool::default(),
             lingering: VecDeque::new(),
             paused: VecDeque::new(),
             dirty: Vec::new(),
-            redials: VecDeque::new(),
-            look_for_silent_at_ns: 0,
+            reconnects: VecDeque::new(),
+            timeout_check_at_ns: 0,
             outstanding: 0,
-            refused: 0,
+            rejected: 0,
             retried: 0,
             tally: Tally::new(index as usize, Side::Sender, Arc::clone(&signals), Some(ticks)),
             now_ns: clock::now_ns(),
@@ -162,41 +162,41 @@ impl Sender {
     pub(crate) fn run(mut self) -> SenderReport {
         let mut ready = Vec::new();
         while !self.is_over() {
-            self.tell_time();
-            self.take_news();
-            self.wake_those_due();
-            self.go_on();
+            self.update_clock();
+            self.maintain_connections();
+            self.fire_timers();
+            self.advance_phase();
             self.send_dirty();
             let until_ns = self.next_wake_ns();
             if let Err(error) = self.poller.wait(until_ns, &mut ready) {
                 self.signals.fail(|| format!("the load generator failed to poll its sockets: {error}"));
                 break;
             }
-            self.tell_time();
-            self.attend(&ready);
+            self.update_clock();
+            self.handle_readiness(&ready);
         }
         self.report()
     }
 
-    fn tell_time(&mut self) {
+    fn update_clock(&mut self) {
         self.now_ns = clock::now_ns();
-        self.tally.turn(self.now_ns);
+        self.tally.advance_to(self.now_ns);
     }
 
-    fn attend(&mut self, ready: &[Readiness]) {
+    fn handle_readiness(&mut self, ready: &[Readiness]) {
         for readiness in ready {
-            let (at, line) = place(readiness.token);
+            let (at, conn) = split_token(readiness.token);
             if readiness.can_write {
-                self.flush(at, line);
+                self.flush(at, conn);
             }
             if readiness.can_read {
-                self.receive(at, line);
+                self.receive(at, conn);
             }
         }
     }
 
     /// Does the work of the current phase, and advances to the next phase when it is done.
-    fn go_on(&mut self) {
+    fn advance_phase(&mut self) {
         match self.phase {
             Phase::Priming { next_slot, backlog } => {
                 self.phase = match self.prime(next_slot) {
@@ -215,24 +215,24 @@ impl Sender {
             }
             Phase::Ready => {
                 let Some(times) = self.signals.times() else { return };
-                self.source.begin(times.begin_ns);
+                self.source.start(times.start_ns);
                 self.phase = Phase::Running;
-                self.go_on();
+                self.advance_phase();
             }
             Phase::Running => {
                 self.admit();
                 if self.now_ns >= self.signals.until_ns() {
-                    self.source.give_up_schedule(self.signals.until_ns(), self.now_ns, &mut self.tally);
-                    self.phase = Phase::Ending;
+                    self.source.abandon_schedule(self.signals.until_ns(), self.now_ns, &mut self.tally);
+                    self.phase = Phase::Draining;
                     self.ready_everything();
                 }
             }
-            Phase::Ending => self.release_held(),
+            Phase::Draining => self.release_held(),
         }
     }
 
     fn is_over(&self) -> bool {
-        if self.phase == Phase::Ending && self.outstanding == 0 && self.source.held.is_empty() {
+        if self.phase == Phase::Draining && self.outstanding == 0 && self.source.held.is_empty() {
             return true;
         }
         // The deadline applies in every phase, because a run may be aborted before it starts.
@@ -243,8 +243,8 @@ impl Sender {
         if !self.dirty.is_empty() {
             return self.now_ns;
         }
-        let look_up_ns = (self.now_ns + LOOK_UP_NS).min(self.contact.next_look_ns(self.now_ns));
-        let mut wake_ns = look_up_ns.min(self.tally.turns_at_ns());
+        let poll_ns = (self.now_ns + POLL_INTERVAL_NS).min(self.cluster.next_poll_ns(self.now_ns));
+        let mut wake_ns = poll_ns.min(self.tally.next_second_ns());
         match (self.phase, &self.source.schedule) {
             (Phase::Ready, _) => wake_ns = wake_ns.min(self.now_ns + NS_PER_MS),
             (Phase::Running, Some(schedule)) => {
@@ -255,40 +255,40 @@ impl Sender {
                 wake_ns = wake_ns.min(due_ns).min(self.signals.until_ns());
             }
             (Phase::Running, None) => {
-                let begin_ns = self.signals.times().map_or(i64::MAX, |times| times.begin_ns);
-                let begin_ns = if begin_ns > self.now_ns { begin_ns } else { i64::MAX };
-                wake_ns = wake_ns.min(self.signals.until_ns()).min(begin_ns);
+                let start_ns = self.signals.times().map_or(i64::MAX, |times| times.start_ns);
+                let start_ns = if start_ns > self.now_ns { start_ns } else { i64::MAX };
+                wake_ns = wake_ns.min(self.signals.until_ns()).min(start_ns);
             }
             _ => {}
         }
-        let queues = [&self.lingering, &self.paused, &self.redials];
+        let queues = [&self.lingering, &self.paused, &self.reconnects];
         let firsts = queues.into_iter().filter_map(|queue| queue.front()).map(|first| first.0);
         firsts.fold(wake_ns, i64::min)
     }
 
-    fn take_news(&mut self) {
-        self.contact.ask_if_due(self.now_ns);
-        while let Some(tidings) = self.contact.tidings(self.now_ns) {
-            self.hear(tidings);
+    fn maintain_connections(&mut self) {
+        self.cluster.refresh_leaders_if_due(self.now_ns);
+        while let Some(event) = self.cluster.next_event(self.now_ns) {
+            self.handle_event(event);
         }
-        if self.now_ns >= self.look_for_silent_at_ns {
-            self.look_for_silent_at_ns = self.now_ns + NS_PER_S;
-            self.look_for_silent();
+        if self.now_ns >= self.timeout_check_at_ns {
+            self.timeout_check_at_ns = self.now_ns + NS_PER_S;
+            self.expire_requests();
             let is_connected = self.is_connected();
-            self.contact.judge_patience(is_connected, self.now_ns);
+            self.cluster.check_outage_timeout(is_connected, self.now_ns);
         }
     }
 
     fn is_connected(&self) -> bool {
-        let lines = || self.producers.iter().flat_map(|producer| &producer.lines);
-        self.contact.knows_all_leaders()
-            && self.producers.iter().all(|producer| !producer.lines.is_empty())
-            && lines().all(|line| line.wire.is_up() || !line.is_needed)
+        let connections = || self.producers.iter().flat_map(|producer| &producer.connections);
+        self.cluster.knows_all_leaders()
+            && self.producers.iter().all(|producer| !producer.connections.is_empty())
+            && connections().all(|conn| conn.socket.is_up() || !conn.is_needed)
     }
 
     fn report(mut self) -> SenderReport {
         self.tally.finish();
-        let unanswered = self.outstanding + self.source.held.len() as u64;
+        let unacknowledged = self.outstanding + self.source.held.len() as u64;
         let mut acknowledged = Vec::new();
         for producer in self.producers {
             for (slot, queue) in producer.queues.into_iter().enumerate() {
@@ -302,11 +302,11 @@ impl Sender {
             acknowledged,
             totals: self.tally.totals,
             measured: self.tally.measured,
-            refused: self.refused,
+            rejected: self.rejected,
             unsent: self.source.unsent,
             retried: self.retried,
             nice: nice(),
-            unanswered,
+            unacknowledged,
         }
     }
 }

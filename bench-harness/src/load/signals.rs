@@ -5,8 +5,8 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// The start of the warm-up and of the measurement window, in `CLOCK_MONOTONIC`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Times {
-    pub(crate) begin_ns: i64,
+pub(crate) struct PhaseTimes {
+    pub(crate) start_ns: i64,
     pub(crate) measure_ns: i64,
 }
 
@@ -14,17 +14,17 @@ pub(crate) struct Times {
 pub(crate) struct Signals {
     /// Threads that are connected and have written their part of the backlog.
     ready: AtomicUsize,
-    times: OnceLock<Times>,
+    times: OnceLock<PhaseTimes>,
     /// When sending stops.
     until_ns: AtomicI64,
     /// When waiting for acknowledgements and deliveries stops.
     deadline_ns: AtomicI64,
     /// The end offsets that consumers must reach, by slot.
-    ends: OnceLock<Vec<i64>>,
+    end_offsets: OnceLock<Vec<i64>>,
     /// The first fatal error.
     failure: Mutex<Option<String>>,
     /// The first non-fatal error, for the result.
-    refusal: Mutex<Option<String>>,
+    first_error: Mutex<Option<String>>,
 }
 
 impl Signals {
@@ -34,9 +34,9 @@ impl Signals {
             times: OnceLock::new(),
             until_ns: AtomicI64::new(i64::MAX),
             deadline_ns: AtomicI64::new(i64::MAX),
-            ends: OnceLock::new(),
+            end_offsets: OnceLock::new(),
             failure: Mutex::new(None),
-            refusal: Mutex::new(None),
+            first_error: Mutex::new(None),
         }
     }
 
@@ -48,13 +48,13 @@ impl Signals {
         self.ready.load(Ordering::Acquire)
     }
 
-    pub(crate) fn start(&self, times: Times, until_ns: i64, deadline_ns: i64) {
+    pub(crate) fn start(&self, times: PhaseTimes, until_ns: i64, deadline_ns: i64) {
         self.until_ns.store(until_ns, Ordering::Relaxed);
         self.deadline_ns.store(deadline_ns, Ordering::Relaxed);
         self.times.set(times).expect("a run starts once");
     }
 
-    pub(crate) fn times(&self) -> Option<Times> {
+    pub(crate) fn times(&self) -> Option<PhaseTimes> {
         self.times.get().copied()
     }
 
@@ -67,17 +67,17 @@ impl Signals {
     }
 
     /// Stops sending at `now_ns` and waiting at `deadline_ns`.
-    pub(crate) fn cut_short(&self, now_ns: i64, deadline_ns: i64) {
+    pub(crate) fn abort(&self, now_ns: i64, deadline_ns: i64) {
         self.until_ns.fetch_min(now_ns, Ordering::Relaxed);
         self.deadline_ns.fetch_min(deadline_ns, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_ends(&self, ends: Vec<i64>) {
-        self.ends.set(ends).expect("end offsets are set once");
+    pub(crate) fn set_end_offsets(&self, end_offsets: Vec<i64>) {
+        self.end_offsets.set(end_offsets).expect("end offsets are set once");
     }
 
-    pub(crate) fn ends(&self) -> Option<&[i64]> {
-        self.ends.get().map(Vec::as_slice)
+    pub(crate) fn end_offsets(&self) -> Option<&[i64]> {
+        self.end_offsets.get().map(Vec::as_slice)
     }
 
     /// Records a fatal error. Only the first one is kept.
@@ -89,11 +89,11 @@ impl Signals {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn refuse(&self, why: impl FnOnce() -> String) {
-        self.refusal.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(why);
+    pub(crate) fn record_error(&self, why: impl FnOnce() -> String) {
+        self.first_error.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(why);
     }
 
-    pub(crate) fn refusal(&self) -> Option<String> {
-        self.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn first_error(&self) -> Option<String> {
+        self.first_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

@@ -9,7 +9,7 @@ use super::tally::Tally;
 use crate::keyspace::Keyspace;
 use crate::payload::Bodies;
 use crate::random::Random;
-use crate::schedule::{Part, Schedule};
+use crate::schedule::{Schedule, Share};
 
 const STREAM_KEYS: u64 = 1 << 40;
 const STREAM_BODIES: u64 = 2 << 40;
@@ -31,7 +31,7 @@ impl Source {
         let workload = &plan.workload;
         let produce = &workload.produce;
         let share = producers as f64 / f64::from(produce.producers);
-        let part = Part {
+        let part = Share {
             rate: produce.rate.unwrap_or(0.0) * share,
             index: index.into(),
             parts: plan.sender_threads.into(),
@@ -48,9 +48,9 @@ impl Source {
         }
     }
 
-    pub(super) fn begin(&mut self, at_ns: i64) {
+    pub(super) fn start(&mut self, at_ns: i64) {
         if let Some(schedule) = &mut self.schedule {
-            schedule.begin(at_ns);
+            schedule.start(at_ns);
         }
     }
 
@@ -68,7 +68,7 @@ impl Source {
     }
 
     /// Counts the remaining records due before `until_ns` as unsent, which is the load generator's fault.
-    pub(super) fn give_up_schedule(&mut self, until_ns: i64, now_ns: i64, tally: &mut Tally) {
+    pub(super) fn abandon_schedule(&mut self, until_ns: i64, now_ns: i64, tally: &mut Tally) {
         while let Some(due_ns) = self.take_due(i64::MAX, until_ns) {
             tally.sent(due_ns, now_ns);
             self.unsent += 1;

@@ -20,7 +20,7 @@ pub(crate) struct Counts {
 
 /// Counts of the events that fall exactly within the measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Measured {
+pub(crate) struct WindowCounts {
     pub(crate) acked: u64,
     pub(crate) acked_bytes: u64,
     pub(crate) delivered: u64,
@@ -67,9 +67,9 @@ pub(crate) struct Tally {
     /// Idle time in the current second.
     idle_ns: i64,
     /// The total consumer lag, in records.
-    pub(crate) left_behind: i64,
+    pub(crate) consumer_lag: i64,
     pub(crate) totals: Counts,
-    pub(crate) measured: Measured,
+    pub(crate) measured: WindowCounts,
 }
 
 const NOT_YET: i64 = i64::MIN;
@@ -91,14 +91,14 @@ impl Tally {
             latency: latency::histogram(),
             lag: latency::histogram(),
             idle_ns: 0,
-            left_behind: 0,
+            consumer_lag: 0,
             totals: Counts::default(),
-            measured: Measured::default(),
+            measured: WindowCounts::default(),
         }
     }
 
     /// Reports the previous second if it is over. Call this before counting anything at `now_ns`.
-    pub(crate) fn turn(&mut self, now_ns: i64) {
+    pub(crate) fn advance_to(&mut self, now_ns: i64) {
         self.until_ns = self.signals.until_ns();
         if self.measure_ns == i64::MAX {
             let Some(times) = self.signals.times() else { return };
@@ -106,13 +106,13 @@ impl Tally {
         }
         let second = (now_ns - self.measure_ns).div_euclid(NS_PER_S);
         if second != self.second && now_ns >= self.measure_ns {
-            self.ship(second);
+            self.send_tick(second);
             self.second = second;
         }
     }
 
     /// When the next second starts.
-    pub(crate) fn turns_at_ns(&self) -> i64 {
+    pub(crate) fn next_second_ns(&self) -> i64 {
         match self.second {
             NOT_YET => self.measure_ns,
             second => self.measure_ns + (second + 1) * NS_PER_S,
@@ -120,11 +120,11 @@ impl Tally {
     }
 
     /// Adds idle time.
-    pub(crate) fn rested(&mut self, ns: i64) {
+    pub(crate) fn add_idle_time(&mut self, ns: i64) {
         self.idle_ns += ns;
     }
 
-    fn ship(&mut self, next: i64) {
+    fn send_tick(&mut self, next: i64) {
         let counts = mem::take(&mut self.counts);
         let idle_ns = mem::take(&mut self.idle_ns);
         self.totals.sent += counts.sent;
@@ -140,7 +140,7 @@ impl Tally {
         let latency = taken(&mut self.latency);
         let (ack, end_to_end) = if self.side == Side::Sender { (latency, None) } else { (None, latency) };
         let lag = taken(&mut self.lag);
-        let is_overrun = self.side == Side::Reader && idle_ns < IDLE_NS_MIN && self.left_behind > 0;
+        let is_overrun = self.side == Side::Reader && idle_ns < IDLE_NS_MIN && self.consumer_lag > 0;
         let (thread, second, side) = (self.thread, self.second, self.side);
         let tick = Tick { thread, second, next, counts, ack, end_to_end, lag, side, is_overrun };
         // The receiver is only dropped when the run is over.
@@ -148,7 +148,7 @@ impl Tally {
     }
 
     pub(crate) fn finish(&mut self) {
-        self.ship(i64::MAX);
+        self.send_tick(i64::MAX);
     }
 
     /// Whether `intended_ns` is within the measurement window.
@@ -182,13 +182,13 @@ impl Tally {
     /// Counts a consumed record. `reader_delay_ns` is an upper bound on the delay caused by the reader, if
     /// known.
     #[inline]
-    pub(crate) fn delivered(&mut self, intended_ns: i64, now_ns: i64, kept_ns: Option<i64>) {
+    pub(crate) fn delivered(&mut self, intended_ns: i64, now_ns: i64, reader_delay_ns: Option<i64>) {
         self.counts.delivered += 1;
         self.measured.delivered += u64::from(self.is_measured(now_ns));
         if self.is_measured(intended_ns) {
             latency::record(&mut self.latency, now_ns - intended_ns);
-            if let Some(kept_ns) = kept_ns {
-                latency::record(&mut self.lag, kept_ns);
+            if let Some(reader_delay_ns) = reader_delay_ns {
+                latency::record(&mut self.lag, reader_delay_ns);
             }
         }
     }
@@ -264,13 +264,13 @@ impl Interval {
 
 /// Merges the threads' ticks, and releases each second once all threads have passed it.
 #[derive(Debug)]
-pub(crate) struct Assembly {
+pub(crate) struct IntervalMerger {
     open: BTreeMap<i64, Interval>,
     /// For each thread, the first second that it may still report.
     nexts: Vec<i64>,
 }
 
-impl Assembly {
+impl IntervalMerger {
     pub(crate) fn new(threads: usize) -> Self {
         Self { open: BTreeMap::new(), nexts: vec![0; threads] }
     }

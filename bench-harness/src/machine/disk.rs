@@ -7,18 +7,18 @@ use super::{Disk, Root, system};
 
 const SECTOR_BYTES: u64 = 512;
 
-pub(super) fn under(root: &Root, folder: &Path) -> Option<Disk> {
-    let folder = absolute(folder)?;
+pub(super) fn containing(root: &Root, directory: &Path) -> Option<Disk> {
+    let directory = absolute(directory)?;
     let mounts = root.text("proc/self/mountinfo")?;
     // With several mounts on one mount point, the last one is visible.
     let mount = mounts
         .lines()
         .filter_map(Mount::read)
-        .filter(|mount| folder.starts_with(&mount.place))
-        .max_by_key(|mount| Path::new(&mount.place).components().count())?;
+        .filter(|mount| directory.starts_with(&mount.mount_point))
+        .max_by_key(|mount| Path::new(&mount.mount_point).components().count())?;
     let mut disk = Disk {
-        free_bytes: (root.0 == Path::new("/")).then(|| free_bytes(&folder)).flatten(),
-        mount: mount.place,
+        free_bytes: (root.0 == Path::new("/")).then(|| free_bytes(&directory)).flatten(),
+        mount: mount.mount_point,
         filesystem: mount.filesystem,
         options: mount.options,
         ..Disk::default()
@@ -31,16 +31,16 @@ pub(super) fn under(root: &Root, folder: &Path) -> Option<Disk> {
 
 /// Returns an absolute path with its longest existing prefix canonicalized, because the directory may not
 /// exist yet.
-fn absolute(folder: &Path) -> Option<PathBuf> {
-    let whole = std::path::absolute(folder).ok()?;
-    let existing = whole.ancestors().find_map(|it| Some((it, fs::canonicalize(it).ok()?)));
-    let Some((existing, real)) = existing else { return Some(whole) };
-    let rest = whole.strip_prefix(existing).unwrap_or(Path::new(""));
+fn absolute(directory: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(directory).ok()?;
+    let existing = path.ancestors().find_map(|it| Some((it, fs::canonicalize(it).ok()?)));
+    let Some((existing, real)) = existing else { return Some(path) };
+    let rest = path.strip_prefix(existing).unwrap_or(Path::new(""));
     Some(real.join(rest))
 }
 
-fn free_bytes(folder: &Path) -> Option<u64> {
-    let existing = folder.ancestors().find(|it| it.exists())?;
+fn free_bytes(directory: &Path) -> Option<u64> {
+    let existing = directory.ancestors().find(|it| it.exists())?;
     let space = rustix::fs::statvfs(existing).ok()?;
     Some(space.f_bavail.saturating_mul(space.f_frsize))
 }
@@ -48,7 +48,7 @@ fn free_bytes(folder: &Path) -> Option<u64> {
 /// One line of mountinfo.
 struct Mount {
     device: String,
-    place: String,
+    mount_point: String,
     options: String,
     filesystem: String,
     source: String,
@@ -69,7 +69,7 @@ impl Mount {
         }
         Some(Self {
             device: (*before.get(2)?).to_owned(),
-            place: unescaped(before.get(4)?),
+            mount_point: unescaped(before.get(4)?),
             options: options.join(","),
             filesystem,
             source,
@@ -125,17 +125,17 @@ fn describe(root: &Root, device: &Path, disk: &mut Disk) {
     let is_virtio = name.as_deref().is_some_and(|it| it.starts_with("vd"));
     disk.model = text("device/model")
         .or_else(|| is_virtio.then(|| "virtio".to_owned()))
-        .or_else(|| below(device).and_then(|it| text(&format!("slaves/{it}/device/model"))));
+        .or_else(|| first_underlying(device).and_then(|it| text(&format!("slaves/{it}/device/model"))));
     disk.is_rotational = number("queue/rotational").map(|it| it == 1);
     disk.cache = text("queue/write_cache");
-    disk.scheduler = text("queue/scheduler").map(|it| system::chosen(&it).unwrap_or(it));
+    disk.scheduler = text("queue/scheduler").map(|it| system::active_option(&it).unwrap_or(it));
     disk.size_bytes = number("size").map(|it| it.saturating_mul(SECTOR_BYTES));
     disk.physical_block_bytes = number("queue/physical_block_size");
     disk.device = name;
 }
 
 /// Returns the first underlying device of a stacked device (LVM, dm-crypt, md).
-fn below(device: &Path) -> Option<String> {
+fn first_underlying(device: &Path) -> Option<String> {
     let mut names: Vec<String> = fs::read_dir(device.join("slaves"))
         .ok()?
         .filter_map(|entry| entry.ok()?.file_name().into_string().ok())

@@ -17,10 +17,10 @@ pub(super) fn busiest(root: &Root) -> Vec<Interrupt> {
     all.sort_by_key(|it| (std::cmp::Reverse(it.count), it.number));
     all.truncate(SHOWN);
     for interrupt in &mut all {
-        let folder = format!("proc/irq/{}", interrupt.number);
-        let cpus = root.text(&format!("{folder}/effective_affinity_list"));
+        let directory = format!("proc/irq/{}", interrupt.number);
+        let cpus = root.text(&format!("{directory}/effective_affinity_list"));
         interrupt.cpus =
-            cpus.or_else(|| root.text(&format!("{folder}/smp_affinity_list"))).unwrap_or_default();
+            cpus.or_else(|| root.text(&format!("{directory}/smp_affinity_list"))).unwrap_or_default();
     }
     all
 }

@@ -67,14 +67,14 @@ pub(super) fn memory(root: &Root) -> Memory {
         swappiness: root.number("proc/sys/vm/swappiness").and_then(|it| u32::try_from(it).ok()),
         transparent_huge_pages: root
             .text("sys/kernel/mm/transparent_hugepage/enabled")
-            .and_then(|it| chosen(&it)),
+            .and_then(|it| active_option(&it)),
     }
 }
 
 /// Returns the active option of a sysfs list, which the kernel puts in brackets.
-pub(super) fn chosen(text: &str) -> Option<String> {
+pub(super) fn active_option(text: &str) -> Option<String> {
     let (_, rest) = text.split_once('[')?;
-    rest.split_once(']').map(|(chosen, _)| chosen.to_owned())
+    rest.split_once(']').map(|(active_option, _)| active_option.to_owned())
 }
 
 pub(super) fn virtualisation(root: &Root) -> Option<String> {
@@ -103,11 +103,11 @@ pub(super) fn limits(root: &Root) -> Limits {
     let mut limits = Limits { open_files: open_files(root), ..Limits::default() };
     let mut path = path.as_str();
     loop {
-        let folder = format!("sys/fs/cgroup/{}", path.trim_start_matches('/'));
-        if let Some(cpus) = root.text(&format!("{folder}/cpu.max")).and_then(|it| cpus_of(&it)) {
+        let directory = format!("sys/fs/cgroup/{}", path.trim_start_matches('/'));
+        if let Some(cpus) = root.text(&format!("{directory}/cpu.max")).and_then(|it| cpus_of(&it)) {
             limits.cpus = Some(limits.cpus.map_or(cpus, |before: f64| before.min(cpus)));
         }
-        if let Some(bytes) = root.number(&format!("{folder}/memory.max")) {
+        if let Some(bytes) = root.number(&format!("{directory}/memory.max")) {
             limits.memory_bytes = Some(limits.memory_bytes.map_or(bytes, |before| before.min(bytes)));
         }
         match path.rsplit_once('/') {

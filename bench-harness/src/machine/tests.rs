@@ -5,14 +5,14 @@ pub(crate) struct Fixture(pub(crate) Root);
 
 impl Fixture {
     pub(crate) fn new(name: &str, files: &[(&str, &str)]) -> Self {
-        let folder = std::env::temp_dir().join(format!("millstream-bench-{}-{name}", std::process::id()));
-        let _ = fs::remove_dir_all(&folder);
+        let directory = std::env::temp_dir().join(format!("millstream-bench-{}-{name}", std::process::id()));
+        let _ = fs::remove_dir_all(&directory);
         for (path, text) in files {
-            let path = folder.join(path);
+            let path = directory.join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        Self(Root(folder))
+        Self(Root(directory))
     }
 }
 
@@ -83,7 +83,7 @@ pub(crate) const SERVER: &[(&str, &str)] = &[
 #[test]
 fn a_server_is_described() {
     let fixture = Fixture::new("server", SERVER);
-    let facts = Facts::read(&fixture.0, Some(Path::new("/data here/kafka")));
+    let facts = HostFacts::read(&fixture.0, Some(Path::new("/data here/kafka")));
     assert_eq!(facts.kernel.as_deref(), Some("6.12.1"));
     assert_eq!(facts.mitigations.as_deref(), Some("off"));
     let cpu = &facts.cpu;
@@ -123,21 +123,21 @@ fn a_server_is_described() {
 }
 
 #[test]
-fn facts_come_back_from_a_result_as_they_went_in() {
+fn facts_round_trip_through_json() {
     let fixture = Fixture::new("again", SERVER);
-    let facts = Facts::read(&fixture.0, Some(Path::new("/memory/x")));
+    let facts = HostFacts::read(&fixture.0, Some(Path::new("/memory/x")));
     assert_eq!(facts.disk.as_ref().map(|it| (it.filesystem.as_str(), &it.device)), Some(("tmpfs", &None)));
     let value = serde_json::to_value(&facts).unwrap();
-    assert_eq!(serde_json::from_value::<Facts>(value).unwrap(), facts);
-    let older: Facts = serde_json::from_str(r#"{"kernel": "5", "unheard-of": 1}"#).unwrap();
+    assert_eq!(serde_json::from_value::<HostFacts>(value).unwrap(), facts);
+    let older: HostFacts = serde_json::from_str(r#"{"kernel": "5", "unheard-of": 1}"#).unwrap();
     assert!(older.is_known() && older.identity() != facts.identity());
 }
 
 #[test]
-fn what_cannot_be_read_is_left_out() {
+fn unreadable_facts_are_omitted() {
     let fixture = Fixture::new("bare", &[("proc/stat", "cpu  1\n"), ("proc/interrupts", "\n:\nx: y\n1:\n")]);
-    let facts = Facts::read(&fixture.0, Some(Path::new("/data")));
-    assert_eq!(facts, Facts::default());
+    let facts = HostFacts::read(&fixture.0, Some(Path::new("/data")));
+    assert_eq!(facts, HostFacts::default());
     assert!(!facts.is_known());
     assert_eq!(CpuTimes::read(&fixture.0), None);
     assert!(facts.lines().iter().all(|(_, value)| !value.is_empty()));
@@ -145,16 +145,16 @@ fn what_cannot_be_read_is_left_out() {
 
 #[test]
 fn this_machine_is_described_too() {
-    let facts = Facts::read(&Root::of_this_machine(), Some(Path::new(".")));
+    let facts = HostFacts::read(&Root::of_this_machine(), Some(Path::new(".")));
     assert!(facts.is_known() && facts.cpu.logical > 0 && facts.memory.total_bytes > 0, "{facts:?}");
     assert!(facts.disk.is_some_and(|disk| !disk.filesystem.is_empty()));
 }
 
 #[test]
-fn shares_of_cpu_time_come_from_two_looks() {
+fn cpu_utilization_is_computed_from_two_samples() {
     let before = system::cpu_times("cpu  100 0 0 800 100 0 0 0 0 0").unwrap();
     let after = system::cpu_times("cpu  130 10 0 840 110 0 0 10 0 0\ncpu0 1 1 1 1").unwrap();
-    let Busy { busy, steal } = after.since(&before).unwrap();
+    let CpuUtilization { busy, steal } = after.since(&before).unwrap();
     assert!((busy - 0.40).abs() < 1e-9 && (steal - 0.10).abs() < 1e-9, "{busy} {steal}");
     assert_eq!(before.since(&before), None);
     assert_eq!(before.since(&after), None);

@@ -23,7 +23,7 @@ pub(super) fn apply(path: &str, text: &str, converted: &mut Converted) -> Result
     for entry in &entries {
         file.entry(entry)?;
     }
-    file.settle_idempotence();
+    file.resolve_idempotence();
     Ok(())
 }
 
@@ -105,7 +105,7 @@ impl File<'_> {
 
     /// Kafka: idempotence is enabled by default, but is disabled if `acks` or the in-flight limit conflict
     /// with it.
-    fn settle_idempotence(&mut self) {
+    fn resolve_idempotence(&mut self) {
         let produce = &mut self.converted.workload.produce;
         produce.idempotent &= produce.acks == -1 && produce.in_flight <= IN_FLIGHT;
     }

@@ -14,7 +14,7 @@ fn converted(text: &str) -> Converted {
     convert("w.yaml", text).unwrap()
 }
 
-fn refused(text: &str) -> String {
+fn error_of(text: &str) -> String {
     convert("w.yaml", text).unwrap_err().to_string()
 }
 
@@ -26,14 +26,14 @@ fn a_workload_keeps_its_meaning() {
     assert_eq!((workload.duration_s, workload.warm_up_s), (900.0, 60.0));
     assert_eq!((workload.produce.producers, workload.produce.rate), (8, Some(50_000.0)));
     assert_eq!(workload.produce.arrivals, Arrivals::Fixed);
-    assert_eq!((workload.consume.consumers, workload.consume.from), (3, From::End));
+    assert_eq!((workload.consume.consumers, workload.consume.from), (3, StartPosition::End));
     assert_eq!(workload.records, Records { bytes: 1024, keys: Keys::None, randomness: 1.0 });
     assert_eq!(notes, ["payloadFile payload/payload-1Kb.data is not read: values are random bytes"]);
     assert_eq!(workload.check(), []);
 }
 
 #[test]
-fn what_changes_its_meaning_is_said() {
+fn lossy_conversions_are_reported() {
     let text = WORKLOAD
         .replace("producerRate: 50000", "producerRate: 0")
         .replace("messageSize: 1024", "messageSize: 20\nkeyDistributor: KEY_ROUND_ROBIN\nlogHistograms: true")
@@ -49,9 +49,12 @@ fn what_changes_its_meaning_is_said() {
         workload.records,
         Records { bytes: 36, keys: Keys::Uniform { count: 10_000 }, randomness: 0.25 }
     );
-    assert_eq!((workload.consume.from, workload.consume.backlog_records), (From::Beginning, (1 << 30) / 36));
+    assert_eq!(
+        (workload.consume.from, workload.consume.backlog_records),
+        (StartPosition::Beginning, (1 << 30) / 36)
+    );
     assert_eq!(workload.check(), []);
-    let said = |words: &str| notes.iter().any(|note| note.contains(words));
+    let has_note = |words: &str| notes.iter().any(|note| note.contains(words));
     for words in [
         "logHistograms",
         "messageSize 20",
@@ -60,12 +63,12 @@ fn what_changes_its_meaning_is_said() {
         "consumerPerSubscription 4",
         "BacklogSizeGB 1",
     ] {
-        assert!(said(words), "{words}: {notes:?}");
+        assert!(has_note(words), "{words}: {notes:?}");
     }
 }
 
 #[test]
-fn a_driver_adds_what_its_client_does() {
+fn driver_settings_are_applied() {
     let mut both = converted(WORKLOAD);
     driver::apply("d.yaml", DRIVER, &mut both).unwrap();
     let Converted { workload, notes } = &both;
@@ -88,7 +91,7 @@ fn a_driver_adds_what_its_client_does() {
 }
 
 #[test]
-fn what_is_written_can_be_read_again() {
+fn converted_workload_can_be_parsed() {
     let mut both = converted(WORKLOAD);
     driver::apply("d.yaml", DRIVER, &mut both).unwrap();
     let text = to_toml(&both).unwrap();
@@ -97,19 +100,23 @@ fn what_is_written_can_be_read_again() {
 }
 
 #[test]
-fn what_is_not_understood_is_refused_with_its_line() {
+fn invalid_input_is_rejected_with_its_line() {
     let check = |from: &str, to: &str, expected: &str| {
-        let found = refused(&WORKLOAD.replace(from, to));
+        let found = error_of(&WORKLOAD.replace(from, to));
         assert_eq!(found, expected, "{to}");
     };
     check("topics: 2", "topics: two", "w.yaml:7:1: `topics`: `two` is not a valid number for this setting");
     check("topics: 2", "topic: 2", "w.yaml:7:1: unknown setting `topic`; did you mean `topics`?");
     check("topics: 2", "topics: 2\ntopics: 3", "w.yaml:8:1: `topics` is given twice");
     check("topics: 2", "topics: [2]", "w.yaml:7:1: lists, mappings, anchors and tags are not supported");
-    check("topics: 2", "topics:\n  - 2", "w.yaml:8:1: indented lines are supported only in a block scalar (`key: |`)");
+    check(
+        "topics: 2",
+        "topics:\n  - 2",
+        "w.yaml:8:1: indented lines are supported only in a block scalar (`key: |`)",
+    );
     check("topics: 2", "topics", "w.yaml:7:1: `topics` is not `key: value`");
     check("testDurationMinutes: 15", "", "w.yaml:1:1: `testDurationMinutes` is missing");
-    assert_eq!(refused(DRIVER), "w.yaml:2:1: this is a driver file; pass it with --driver");
+    assert_eq!(error_of(DRIVER), "w.yaml:2:1: this is a driver file; pass it with --driver");
     let pulsar = DRIVER.replace("driver.kafka.Kafka", "driver.pulsar.Pulsar");
     let error = driver::apply("d.yaml", &pulsar, &mut converted(WORKLOAD)).unwrap_err().to_string();
     assert!(error.starts_with("d.yaml:2:1: ") && error.ends_with("is not a Kafka driver"), "{error}");
@@ -119,7 +126,7 @@ fn what_is_not_understood_is_refused_with_its_line() {
 }
 
 #[test]
-fn yaml_of_one_level_is_read_as_it_is_meant() {
+fn flat_yaml_is_parsed() {
     let check = |text: &str, expected: &[(&str, &str)]| {
         let entries = yaml::parse("f", text).unwrap();
         let found: Vec<_> = entries.iter().map(|it| (it.key.as_str(), it.value.as_str())).collect();

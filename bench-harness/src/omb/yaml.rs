@@ -27,7 +27,10 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Entry>, Problem> {
             break;
         }
         if line.starts_with([' ', '\t']) {
-            return Err(problem(number, "indented lines are supported only in a block scalar (`key: |`)".into()));
+            return Err(problem(
+                number,
+                "indented lines are supported only in a block scalar (`key: |`)".into(),
+            ));
         }
         if line.starts_with(['-', '[', '{', '%', '&', '*', '!']) {
             return Err(problem(number, "only `key: value` lines are supported".into()));
@@ -72,7 +75,9 @@ fn scalar(text: &str) -> Result<String, String> {
             }
             Ok(inner[..end].to_owned())
         }
-        Some('[' | '{' | '&' | '*' | '!') => Err("lists, mappings, anchors and tags are not supported".into()),
+        Some('[' | '{' | '&' | '*' | '!') => {
+            Err("lists, mappings, anchors and tags are not supported".into())
+        }
         _ => {
             let end = text.find(" #").unwrap_or(text.len());
             let plain = if text.starts_with('#') { "" } else { text[..end].trim_end() };
@@ -95,6 +100,6 @@ fn block(indicator: &str, lines: &[&str]) -> Result<(String, usize), String> {
     let depth_of = |line: &&&str| line.len() - line.trim_start().len();
     let depth = inside.iter().filter(|line| !line.trim().is_empty()).map(|line| depth_of(&line)).min();
     let texts = inside.iter().map(|line| line.get(depth.unwrap_or(0)..).unwrap_or_default().trim_end());
-    let joint = if indicator.starts_with('|') { "\n" } else { " " };
-    Ok((texts.collect::<Vec<_>>().join(joint).trim_end().to_owned(), used))
+    let separator = if indicator.starts_with('|') { "\n" } else { " " };
+    Ok((texts.collect::<Vec<_>>().join(separator).trim_end().to_owned(), used))
 }

@@ -15,7 +15,7 @@ pub(crate) const KIND: &str = "partitions";
 pub(crate) const BARE_DISK: &str = "bare disk";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Findings {
+pub(crate) struct PartitionsResult {
     /// All rounds were run.
     pub(crate) complete: bool,
     /// The workload of the fixed-rate runs; the topic and partition counts vary.
@@ -118,7 +118,7 @@ impl Measurement {
     }
 }
 
-impl Findings {
+impl PartitionsResult {
     pub(crate) fn new(workload: Workload) -> Self {
         let (targets, points, samples) = Default::default();
         Self { complete: false, workload, targets, floor_error: None, points, samples }
@@ -165,7 +165,7 @@ impl Findings {
             let _ = writeln!(
                 text,
                 "{:>10} {:<6}{:<20}{:>10}{:>10}{:>10}{:>12}  {}",
-                number::whole(point.partitions.into()),
+                number::integer(point.partitions.into()),
                 point.pace.name(),
                 point.target,
                 median(&point.acked_per_s, 1.0),

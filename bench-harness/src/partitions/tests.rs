@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::load::Observer;
-use crate::result::{Accounts, FORMAT, Generator, Latencies, Outcome, Percentiles, RunResult, TargetFacts};
+use crate::result::{
+    FORMAT, Generator, Latencies, Outcome, Percentiles, RecordCounts, RunResult, TargetFacts,
+};
 use crate::stop::Stop;
 use crate::target::tests::{SERVE, fake, scratch};
 
@@ -17,7 +19,10 @@ fn result(workload: &Workload, p99_us: f64) -> RunResult {
         target: TargetFacts::default(),
         workload: workload.clone(),
         machine: serde_json::Value::Null,
-        records: Accounts { acked_per_s: workload.produce.rate.unwrap_or(7.0), ..Accounts::default() },
+        records: RecordCounts {
+            acked_per_s: workload.produce.rate.unwrap_or(7.0),
+            ..RecordCounts::default()
+        },
         latency: Some(Latencies { ack, end_to_end: None }),
         seconds: vec![],
         generator: Generator::default(),
@@ -31,11 +36,11 @@ fn workload() -> Workload {
 }
 
 /// Runs a sweep and returns the result as read back from its file.
-fn sweep(targets: &[Target], steps: &[Step], load: &mut Load<'_>) -> Findings {
+fn sweep(targets: &[Target], steps: &[Step], load: &mut LoadFn<'_>) -> PartitionsResult {
     let session = Session::of_test(&scratch("partitions"));
     Sweep::new(&session, targets, Limits::default(), workload(), false).run(steps, load).unwrap();
     let text = fs::read_to_string(session.output.join("partitions.json")).unwrap();
-    let findings: Findings = serde_json::from_str(&text).unwrap();
+    let findings: PartitionsResult = serde_json::from_str(&text).unwrap();
     for sample in &findings.samples {
         let text = fs::read_to_string(session.output.join(sample.file.as_ref().unwrap())).unwrap();
         let run: RunResult = serde_json::from_str(&text).unwrap();
@@ -48,7 +53,7 @@ fn sweep(targets: &[Target], steps: &[Step], load: &mut Load<'_>) -> Findings {
 }
 
 #[test]
-fn targets_take_turns_at_rising_counts_paced_and_at_peak() {
+fn targets_are_interleaved_at_ascending_partition_counts() {
     let mut targets = [fake(SERVE, ""), fake(SERVE, "")];
     (targets[0].label, targets[1].label) = ("a".into(), "b".into());
     targets[1].topic_config = Target::parse("external,topic.flush.messages=1").unwrap().topic_config;
@@ -63,8 +68,8 @@ fn targets_take_turns_at_rising_counts_paced_and_at_peak() {
         Ok(result(workload, order.len() as f64))
     };
     let findings = sweep(&targets, &steps(&[10_000, 8], 2, 1), &mut load);
-    let turns = ["1x8 Fixed", "1x8 Fixed", "1x8 Max", "2x5000 Fixed", "2x5000 Fixed", "2x5000 Max"];
-    assert_eq!(order, turns.map(|turn| [format!("a {turn}"), format!("b {turn}")]).concat());
+    let steps_run = ["1x8 Fixed", "1x8 Fixed", "1x8 Max", "2x5000 Fixed", "2x5000 Fixed", "2x5000 Max"];
+    assert_eq!(order, steps_run.map(|step| [format!("a {step}"), format!("b {step}")]).concat());
     let p99: Vec<_> = findings.points.iter().map(|it| it.ack_p99_us.as_ref().map(|it| it.median)).collect();
     assert_eq!(p99, [Some(2.0), Some(3.0), None, None, Some(8.0), Some(9.0), None, None]);
     assert_eq!(findings.points[7].acked_per_s.as_ref().unwrap().median, 7.0);
@@ -72,7 +77,7 @@ fn targets_take_turns_at_rising_counts_paced_and_at_peak() {
 }
 
 #[test]
-fn a_late_generator_is_counted_and_marked_and_other_faults_are_not_counted() {
+fn only_generator_lag_leaves_an_invalid_run_counted() {
     let mut round = 0;
     let mut load = |workload: &Workload, _: &TargetFacts, _: &Stop, _: &mut dyn Observer| {
         round += 1;
@@ -92,7 +97,7 @@ fn a_late_generator_is_counted_and_marked_and_other_faults_are_not_counted() {
 }
 
 #[test]
-fn a_workload_without_a_schedule_is_refused() {
+fn workload_without_a_rate_is_rejected() {
     let closed = crate::workload::load("durable-single").unwrap();
     assert!(matches!(check(&closed, &steps(&[8], 1, 1)), Err(Failure::Usage(_))));
     assert_eq!(check(&workload(), &steps(&[1, 8, 10_000], 1, 1)), Ok(()));

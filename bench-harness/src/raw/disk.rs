@@ -93,12 +93,12 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
 
 fn check(args: &Args) -> Result<(), Failure> {
     let file_bytes = args.file_mib.checked_shl(20).filter(|bytes| bytes >> 20 == args.file_mib);
-    let is_odd = |bytes: &&usize| {
+    let is_invalid = |bytes: &&usize| {
         **bytes == 0
             || !bytes.is_multiple_of(BLOCK_BYTES)
             || file_bytes.is_none_or(|file| **bytes as u64 > file)
     };
-    if let Some(bytes) = args.sizes.iter().find(is_odd) {
+    if let Some(bytes) = args.sizes.iter().find(is_invalid) {
         let why =
             format!("--sizes {bytes}: must be a multiple of {BLOCK_BYTES} and no larger than --file-mib");
         return Err(Failure::usage(why));
@@ -139,7 +139,7 @@ impl Probe<'_> {
             self.fill(&file)?;
         }
         let cpu = cpu_us();
-        let mut writes = Loop::new(&file, case, Self::register)?;
+        let mut writes = WriteLoop::new(&file, case, Self::register)?;
         let (times, elapsed) = writes.run(self.bytes, self.time)?;
         let (cpu, seconds) = (cpu_us() - cpu, elapsed.as_secs_f64());
         let count = times.len() as f64;
@@ -174,18 +174,18 @@ impl Probe<'_> {
 type Register = fn(&IoUring, &[libc::iovec]) -> io::Result<()>;
 
 /// A ring and the buffers that it writes from.
-struct Loop<'f> {
+struct WriteLoop<'f> {
     case: Case,
     ring: IoUring,
     buffers: Vec<Aligned>,
-    began: Vec<Instant>,
+    started: Vec<Instant>,
     idle: Vec<usize>,
     registered: bool,
     /// Must outlive the ring, which has its descriptor registered.
     _file: &'f File,
 }
 
-impl<'f> Loop<'f> {
+impl<'f> WriteLoop<'f> {
     fn new(file: &'f File, case: Case, register: Register) -> io::Result<Self> {
         let mut builder = IoUring::builder();
         builder.setup_coop_taskrun().setup_single_issuer();
@@ -206,8 +206,8 @@ impl<'f> Loop<'f> {
             Err(error) if error.kind() == io::ErrorKind::OutOfMemory => false,
             Err(error) => return Err(error),
         };
-        let (began, idle) = (vec![Instant::now(); case.depth], (0..case.depth).collect());
-        Ok(Self { case, ring, buffers, began, idle, registered, _file: file })
+        let (started, idle) = (vec![Instant::now(); case.depth], (0..case.depth).collect());
+        Ok(Self { case, ring, buffers, started, idle, registered, _file: file })
     }
 
     /// Writes the file sequentially, wrapping around if it is prewritten.
@@ -237,7 +237,7 @@ impl<'f> Loop<'f> {
                     _ => {}
                 }
                 let slot = completion.user_data() as usize;
-                let took = self.began[slot].elapsed().as_nanos();
+                let took = self.started[slot].elapsed().as_nanos();
                 times.saturating_record(u64::try_from(took).unwrap_or(u64::MAX));
                 self.idle.push(slot);
             }
@@ -253,7 +253,7 @@ impl<'f> Loop<'f> {
             false => opcode::Write::new(file, from, len).offset(at).rw_flags(flags).build(),
         };
         let write = write.user_data(slot as u64);
-        self.began[slot] = Instant::now();
+        self.started[slot] = Instant::now();
         // SAFETY: the buffer lives as long as the ring and is never modified again.
         unsafe { self.ring.submission().push(&write) }.map_err(io::Error::other)
     }
@@ -303,14 +303,14 @@ mod tests {
     }
 
     #[test]
-    fn every_size_meets_every_depth_in_every_way() {
+    fn cases_cover_every_combination() {
         let cases = cases(&args(&[4096, 8192], &[1, 2, 4]));
         assert_eq!(cases.len(), 2 * 3 * 4);
         assert!((1..cases.len()).all(|at| !cases[..at].contains(&cases[at])));
     }
 
     #[test]
-    fn what_no_disk_can_do_is_refused() {
+    fn invalid_sizes_and_depths_are_rejected() {
         for (sizes, depths) in
             [(&[100][..], &[1][..]), (&[0], &[1]), (&[4096], &[0]), (&[8 << 20], &[1]), (&[4096], &[257])]
         {
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_begins_at_a_border_and_does_not_repeat() {
+    fn buffer_is_aligned_and_does_not_repeat() {
         let mut memory = Aligned::new(8192);
         memory.fill(7);
         assert_eq!((memory.bytes().as_ptr() as usize % BLOCK_BYTES, memory.bytes().len()), (0, 8192));
@@ -328,12 +328,12 @@ mod tests {
     }
 
     #[test]
-    fn who_may_lock_no_memory_measures_all_the_same() {
+    fn falls_back_to_unregistered_buffers() {
         let path = std::env::current_exe().unwrap().with_extension("locked.probe");
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(&path).unwrap();
         let case = Case { bytes: 4096, depth: 2, dsync: false, prewritten: false };
-        let refuse: Register = |_, _| Err(io::Error::from_raw_os_error(libc::ENOMEM));
-        let mut writes = Loop::new(&file, case, refuse).unwrap();
+        let failing_register: Register = |_, _| Err(io::Error::from_raw_os_error(libc::ENOMEM));
+        let mut writes = WriteLoop::new(&file, case, failing_register).unwrap();
         let (times, _) = writes.run(16 * 4096, Duration::from_secs(10)).unwrap();
         assert_eq!((times.len(), writes.registered), (16, false));
         assert_eq!(fs::metadata(&path).unwrap().len(), 16 * 4096);
@@ -343,8 +343,8 @@ mod tests {
     #[test]
     fn writes_are_counted_and_new_space_is_not_written_twice() {
         // Use target/, because /tmp may be a tmpfs without direct I/O.
-        let folder = std::env::current_exe().unwrap().parent().unwrap().to_owned();
-        let path = folder.join(format!("raw-disk-{}.probe", std::process::id()));
+        let directory = std::env::current_exe().unwrap().parent().unwrap().to_owned();
+        let path = directory.join(format!("raw-disk-{}.probe", std::process::id()));
         for (prewritten, dsync) in [(true, true), (false, false)] {
             let case = Case { bytes: 65_536, depth: 4, dsync, prewritten };
             let time = Duration::from_millis(if prewritten { 50 } else { 10_000 });

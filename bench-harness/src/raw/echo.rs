@@ -86,7 +86,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     let time = Duration::from_secs_f64(args.seconds);
     for case in cases(args) {
         let row = match &args.connect {
-            Some(address) => ask(address, case, time).map(|asked| asked.row(case, None)),
+            Some(address) => run_client(address, case, time).map(|stats| stats.row(case, None)),
             None => on_loopback(case, time),
         };
         let row = row.map_err(failed)?;
@@ -106,9 +106,11 @@ fn check(args: &Args) -> Result<(), Failure> {
             return Err(Failure::usage(format!("{option} {value}: must be 1 to {most}")));
         }
     }
-    let under_way = args.sizes.iter().max().zip(args.depths.iter().max());
-    if under_way.is_some_and(|(bytes, depth)| bytes * depth > UNDER_WAY_BYTES_MAX) {
-        return Err(Failure::usage("--sizes and --depths: too many bytes in flight per connection; reduce one of them"));
+    let in_flight = args.sizes.iter().max().zip(args.depths.iter().max());
+    if in_flight.is_some_and(|(bytes, depth)| bytes * depth > IN_FLIGHT_BYTES_MAX) {
+        return Err(Failure::usage(
+            "--sizes and --depths: too many bytes in flight per connection; reduce one of them",
+        ));
     }
     match (0.01..=3600.0).contains(&args.seconds) {
         true => Ok(()),
@@ -133,9 +135,9 @@ fn on_loopback(case: Case, time: Duration) -> io::Result<Row> {
     let server = thread::Builder::new().name("echo-server".into());
     let server = server.spawn(move || serve(&listener, Some(case.connections)))?;
     // If the client fails, the server thread stays blocked until the program exits.
-    let asked = ask(&address, case, time)?;
+    let stats = run_client(&address, case, time)?;
     let served_us = server.join().map_err(|_| io::Error::other("the echo server thread panicked"))??;
-    Ok(asked.row(case, Some(served_us)))
+    Ok(stats.row(case, Some(served_us)))
 }
 
 /// Echoes until `connections` connections have closed, or forever if that is `None`. Returns the CPU time in
@@ -176,12 +178,12 @@ fn serve(listener: &TcpListener, connections: Option<usize>) -> io::Result<u64> 
             let slot = (completion.user_data() >> 1) as usize;
             let peer = peers[slot].as_mut().expect("a slot is freed only when it has no operation in flight");
             // A peer has one operation in flight at a time, so the next one can be submitted immediately.
-            let goes_on = match (completion.user_data() & 1 == SEND, result) {
+            let is_open = match (completion.user_data() & 1 == SEND, result) {
                 (_, ..=0) => false,
                 (false, received) => peer.send(&mut ring, slot, 0..received as usize).map(|()| true)?,
                 (true, sent) => peer.sent(&mut ring, slot, sent as usize)?,
             };
-            if !goes_on {
+            if !is_open {
                 peers[slot] = None;
                 open -= 1;
             }
@@ -232,13 +234,13 @@ impl Peer {
 }
 
 /// The client's measurements.
-struct Asked {
+struct ClientStats {
     times: Histogram<u64>,
     elapsed: Duration,
     cpu_us: u64,
 }
 
-impl Asked {
+impl ClientStats {
     fn row(&self, case: Case, server_cpu_us: Option<u64>) -> Row {
         let (count, seconds) = (self.times.len() as f64, self.elapsed.as_secs_f64());
         Row {
@@ -253,23 +255,23 @@ impl Asked {
 }
 
 /// Runs the client for `time`, keeping `depth` requests in flight on every connection.
-fn ask(address: &str, case: Case, time: Duration) -> io::Result<Asked> {
+fn run_client(address: &str, case: Case, time: Duration) -> io::Result<ClientStats> {
     let mut ring = ring()?;
     let outgoing: Rc<[u8]> = vec![0x5a; case.bytes * case.depth].into();
-    let callers = (0..case.connections).map(|_| Caller::new(address, case, outgoing.clone()));
+    let clients = (0..case.connections).map(|_| ClientConnection::new(address, case, outgoing.clone()));
     // On an early return the buffers are leaked, because the kernel may still use them.
-    let mut callers = ManuallyDrop::new(callers.collect::<io::Result<Vec<_>>>()?);
+    let mut clients = ManuallyDrop::new(clients.collect::<io::Result<Vec<_>>>()?);
     let (start, cpu) = (Instant::now(), cpu_us(ClockId::ThreadCPUTime));
     let mut times = histogram();
-    for (slot, caller) in callers.iter_mut().enumerate() {
-        caller.receive(&mut ring, slot)?;
-        caller.add_requests(case.depth, start);
-        caller.send(&mut ring, slot)?;
+    for (slot, client) in clients.iter_mut().enumerate() {
+        client.receive(&mut ring, slot)?;
+        client.add_requests(case.depth, start);
+        client.send(&mut ring, slot)?;
     }
     // After the time is up, wait for the requests in flight, so that none is abandoned.
-    let mut under_way = case.connections * case.depth;
+    let mut in_flight = case.connections * case.depth;
     let mut elapsed = Duration::ZERO;
-    while under_way > 0 {
+    while in_flight > 0 {
         ring.submit_and_wait(1)?;
         let now = Instant::now();
         let is_over = now - start >= time;
@@ -280,53 +282,53 @@ fn ask(address: &str, case: Case, time: Duration) -> io::Result<Asked> {
                 let error = if result == 0 { libc::ECONNRESET } else { -result };
                 return Err(io::Error::from_raw_os_error(error));
             }
-            let caller = &mut callers[slot];
+            let client = &mut clients[slot];
             if completion.user_data() & 1 == SEND {
-                caller.sent(result as usize);
+                client.sent(result as usize);
             } else {
-                let answered = caller.received(result as usize, now, &mut times);
-                under_way -= answered;
+                let completed = client.received(result as usize, now, &mut times);
+                in_flight -= completed;
                 if !is_over {
-                    caller.add_requests(answered, now);
-                    under_way += answered;
+                    client.add_requests(completed, now);
+                    in_flight += completed;
                 }
-                caller.receive(&mut ring, slot)?;
+                client.receive(&mut ring, slot)?;
             }
-            caller.send(&mut ring, slot)?;
+            client.send(&mut ring, slot)?;
         }
         elapsed = start.elapsed();
     }
     let cpu_us = cpu_us(ClockId::ThreadCPUTime) - cpu;
     // Order: pending receives and sends must complete before their buffers are dropped.
-    let mut waiting = callers.len() + callers.iter().filter(|caller| caller.is_sending).count();
-    for caller in callers.iter() {
+    let mut waiting = clients.len() + clients.iter().filter(|client| client.is_sending).count();
+    for client in clients.iter() {
         // The peer may have closed the connection already.
-        let _ = caller.stream.shutdown(std::net::Shutdown::Both);
+        let _ = client.stream.shutdown(std::net::Shutdown::Both);
     }
     while waiting > 0 {
         ring.submit_and_wait(1)?;
         waiting -= ring.completion().count();
     }
-    drop(ManuallyDrop::into_inner(callers));
-    Ok(Asked { times, elapsed, cpu_us })
+    drop(ManuallyDrop::into_inner(clients));
+    Ok(ClientStats { times, elapsed, cpu_us })
 }
 
 /// The client side of a connection, with at most one send and one receive in flight.
-struct Caller {
+struct ClientConnection {
     stream: TcpStream,
     request_bytes: usize,
     /// Enough bytes for the maximum number of requests in flight, shared by all connections.
     outgoing: Rc<[u8]>,
     incoming: Vec<u8>,
     /// The start times of the requests in flight, oldest first.
-    asked_at: VecDeque<Instant>,
+    started_at: VecDeque<Instant>,
     unsent_bytes: usize,
     is_sending: bool,
     /// The bytes received of an incomplete response.
     partial_bytes: usize,
 }
 
-impl Caller {
+impl ClientConnection {
     fn new(address: &str, case: Case, outgoing: Rc<[u8]>) -> io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
@@ -335,7 +337,7 @@ impl Caller {
             request_bytes: case.bytes,
             outgoing,
             incoming: vec![0; (case.bytes * case.depth).min(SERVER_BUFFER_BYTES)],
-            asked_at: VecDeque::with_capacity(case.depth),
+            started_at: VecDeque::with_capacity(case.depth),
             unsent_bytes: 0,
             is_sending: false,
             partial_bytes: 0,
@@ -343,7 +345,7 @@ impl Caller {
     }
 
     fn add_requests(&mut self, count: usize, now: Instant) {
-        self.asked_at.extend(std::iter::repeat_n(now, count));
+        self.started_at.extend(std::iter::repeat_n(now, count));
         self.unsent_bytes += count * self.request_bytes;
     }
 
@@ -376,13 +378,13 @@ impl Caller {
     /// Accounts for received bytes. Returns the number of responses that they complete.
     fn received(&mut self, bytes: usize, now: Instant, times: &mut Histogram<u64>) -> usize {
         self.partial_bytes += bytes;
-        let answered = self.partial_bytes / self.request_bytes;
+        let completed = self.partial_bytes / self.request_bytes;
         self.partial_bytes %= self.request_bytes;
-        for asked_at in self.asked_at.drain(..answered) {
-            let took = now.duration_since(asked_at).as_nanos();
+        for started_at in self.started_at.drain(..completed) {
+            let took = now.duration_since(started_at).as_nanos();
             times.saturating_record(u64::try_from(took).unwrap_or(u64::MAX));
         }
-        answered
+        completed
     }
 }
 
@@ -431,7 +433,7 @@ const SEND: u64 = 1;
 const ACCEPT: u64 = u64::MAX;
 const SERVER_BUFFER_BYTES: usize = 256 << 10;
 const REQUEST_BYTES_MAX: usize = 16 << 20;
-const UNDER_WAY_BYTES_MAX: usize = 256 << 20;
+const IN_FLIGHT_BYTES_MAX: usize = 256 << 20;
 const CONNECTIONS_MAX: usize = 4096;
 const DEPTH_MAX: usize = 1024;
 const RING_ENTRIES: u32 = 1024;
@@ -458,21 +460,21 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_counted_when_they_are_whole() {
+    fn only_complete_responses_are_counted() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let case = Case { bytes: 100, connections: 1, depth: 4 };
-        let mut caller = Caller::new(&address, case, vec![0; 400].into()).unwrap();
+        let mut client = ClientConnection::new(&address, case, vec![0; 400].into()).unwrap();
         let (mut times, now) = (histogram(), Instant::now());
-        caller.add_requests(3, now);
-        assert_eq!(caller.unsent_bytes, 300);
-        assert_eq!(caller.received(99, now, &mut times), 0);
-        assert_eq!(caller.received(101, now, &mut times), 2);
-        assert_eq!((caller.received(100, now, &mut times), times.len(), caller.asked_at.len()), (1, 3, 0));
+        client.add_requests(3, now);
+        assert_eq!(client.unsent_bytes, 300);
+        assert_eq!(client.received(99, now, &mut times), 0);
+        assert_eq!(client.received(101, now, &mut times), 2);
+        assert_eq!((client.received(100, now, &mut times), times.len(), client.started_at.len()), (1, 3, 0));
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
+    fn invalid_arguments_are_rejected() {
         let args = |sizes: &[usize], connections: &[usize], depths: &[usize]| Args {
             sizes: sizes.to_vec(),
             connections: connections.to_vec(),

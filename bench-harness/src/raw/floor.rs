@@ -88,7 +88,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     for appends in all {
         let floor = measure(&args.directory, appends)?;
         let pace = if appends.rate.is_some() { "paced" } else { "peak" };
-        println!("{}, {pace}: {}", number::of(appends.partitions, "partition"), floor.summary());
+        println!("{}, {pace}: {}", number::with_noun(appends.partitions, "partition"), floor.summary());
         rows.push(floor);
     }
     write_document(args.output.as_ref(), "raw-floor", &args.directory, &rows)
@@ -160,7 +160,7 @@ fn peak(directory: &Path, appends: Appends, file_bytes: u64) -> io::Result<(Floo
 }
 
 fn wait(device: &mut Device, timeout_ns: i64, completed: &mut Vec<usize>) -> io::Result<()> {
-    if stop::was_told() {
+    if stop::is_requested() {
         return Err(io::Error::other("stopped early"));
     }
     device.wait(timeout_ns.clamp(0, POLL_NS), completed)

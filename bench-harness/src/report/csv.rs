@@ -2,12 +2,12 @@
 //! those of ordinary runs.
 
 use super::Report;
-use super::groups::Groups;
+use super::groups::GroupsRun;
 use super::partitions::PartitionSweep;
-use super::run::{Run, Standing};
+use super::run::{Run, Validity};
 use crate::figure::Figure;
 use crate::groups::findings;
-use crate::machine::Facts;
+use crate::machine::HostFacts;
 use crate::partitions::findings::Sample;
 use crate::quantity::QUANTITIES;
 use crate::result::TargetFacts;
@@ -29,7 +29,7 @@ const OF_RUNS: &[(&str, Text<Run>)] = &[
     ("corrupted", |run| run.result.records.corrupted.to_string()),
 ];
 
-const OF_GROUPS: &[(&str, Text<Groups>)] = &[
+const OF_GROUPS: &[(&str, Text<GroupsRun>)] = &[
     ("protocol", |it| it.found.protocol.name().to_owned()),
     ("groups", |it| it.found.groups.to_string()),
     ("members", |it| it.found.members.to_string()),
@@ -62,7 +62,7 @@ fn of_run(run: &Run) -> Vec<Cell> {
         began_ms: result.began_ms,
         machine: run.facts.as_ref(),
         target: &result.target,
-        standing: &run.standing,
+        validity: &run.validity,
     };
     let mut cells = line.head(result.workload.name.clone());
     cells.extend(OF_RUNS.iter().map(|(name, of)| (*name, of(run))));
@@ -70,25 +70,25 @@ fn of_run(run: &Run) -> Vec<Cell> {
     cells
 }
 
-fn of_groups(groups: &Groups) -> Vec<Cell> {
+fn of_groups(groups: &GroupsRun) -> Vec<Cell> {
     let found = &groups.found;
     let line = Line {
         file: &groups.file,
         began_ms: groups.began_ms,
         machine: Some(&groups.facts),
         target: &found.target,
-        standing: &groups.standing,
+        validity: &groups.validity,
     };
     let mut cells = line.head(format!("groups-{}", found.load.name()));
     cells.extend(OF_GROUPS.iter().map(|(name, of)| (*name, of(groups))));
-    let median = |of: fn(&findings::Findings) -> Vec<f64>| Figure::of(of(found)).map(|it| it.median);
+    let median = |of: fn(&findings::GroupsResult) -> Vec<f64>| Figure::of(of(found)).map(|it| it.median);
     cells.extend(findings::QUANTITIES.iter().map(|it| (it.column, figure(median(it.of)))));
     cells
 }
 
 fn of_sweep(sweep: &PartitionSweep) -> Vec<Vec<Cell>> {
     let line = |sample: &Sample| {
-        let standing = match (&sample.trouble, &sample.measurement) {
+        let validity = match (&sample.trouble, &sample.measurement) {
             (None, _) => "VALID",
             (Some(_), Some(_)) => "LATE",
             (Some(_), None) => "INVALID",
@@ -99,7 +99,7 @@ fn of_sweep(sweep: &PartitionSweep) -> Vec<Vec<Cell>> {
             ("machine", quoted(&sweep.machine.title())),
             ("workload", quoted(&format!("{}, {}", sweep.findings.workload.name, sample.pace.name()))),
             ("target", quoted(&sample.target)),
-            ("standing", standing.to_owned()),
+            ("standing", validity.to_owned()),
             ("why", quoted(sample.trouble.as_deref().unwrap_or_default())),
             ("partitions", sample.partitions.to_string()),
             ("acked_per_s", figure(measured.map(|it| it.acked_per_s))),
@@ -116,23 +116,23 @@ fn of_sweep(sweep: &PartitionSweep) -> Vec<Vec<Cell>> {
 struct Line<'r> {
     file: &'r str,
     began_ms: i64,
-    machine: Option<&'r Facts>,
+    machine: Option<&'r HostFacts>,
     target: &'r TargetFacts,
-    standing: &'r Standing,
+    validity: &'r Validity,
 }
 
 impl Line<'_> {
     /// The leading cells of a line.
     fn head(&self, workload: String) -> Vec<Cell> {
-        let (mark, why) = match self.standing {
-            Standing::Good => ("VALID", ""),
-            Standing::Bad { mark, why } => (*mark, why.as_str()),
+        let (mark, why) = match self.validity {
+            Validity::Valid => ("VALID", ""),
+            Validity::Invalid { mark, why } => (*mark, why.as_str()),
         };
         let text = |text: &Option<String>| quoted(text.as_deref().unwrap_or_default());
         vec![
             ("file", quoted(self.file)),
             ("began_ms", self.began_ms.to_string()),
-            ("machine", quoted(&self.machine.map(Facts::title).unwrap_or_default())),
+            ("machine", quoted(&self.machine.map(HostFacts::title).unwrap_or_default())),
             ("workload", quoted(&workload)),
             ("target", quoted(self.target.name())),
             ("version", text(&self.target.version)),

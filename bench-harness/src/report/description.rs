@@ -1,15 +1,17 @@
 //! Describes a workload in prose.
 
 use crate::number;
-use crate::workload::{Arrivals, From, Keys, Workload};
+use crate::workload::{Arrivals, Keys, StartPosition, Workload};
 
 /// Describes a workload in one sentence, including what its arrival mode means for the results.
-pub(super) fn what_was_asked(workload: &Workload) -> String {
+pub(super) fn describe_workload(workload: &Workload) -> String {
     let (topics, records, produce) = (&workload.topics, &workload.records, &workload.produce);
     let arrivals = match produce.arrivals {
         Arrivals::Fixed => "open loop at a fixed rate",
         Arrivals::Poisson => "open loop with random (Poisson) arrivals",
-        Arrivals::Closed => "closed loop: measures the latency of a single blocking caller, not of a service under load",
+        Arrivals::Closed => {
+            "closed loop: measures the latency of a single blocking caller, not of a service under load"
+        }
         Arrivals::Max => "maximum rate: measures throughput; latency only reflects queue depth",
     };
     let keys = match records.keys {
@@ -17,7 +19,7 @@ pub(super) fn what_was_asked(workload: &Workload) -> String {
         Keys::Uniform { count } => format!("{count} keys"),
         Keys::Zipf { count, exponent } => format!("{count} keys, zipf {exponent}"),
     };
-    let from = if workload.consume.from == From::Beginning { " from the beginning" } else { "" };
+    let from = if workload.consume.from == StartPosition::Beginning { " from the beginning" } else { "" };
     let burst = produce.burst.map_or_else(String::new, |burst| {
         format!(", in bursts of {} s every {} s", burst.lasts_s, burst.every_s)
     });
@@ -26,14 +28,14 @@ pub(super) fn what_was_asked(workload: &Workload) -> String {
     format!(
         "{arrivals}{burst}; {}, acks {acks}, linger {} ms, batches of up to {} bytes, codec {}{idempotent}; values of \
          {} bytes, {keys}; {} of {}; {}{from}; {} s measured after {} s of warm-up.",
-        number::of(produce.producers, "producer"),
+        number::with_noun(produce.producers, "producer"),
         produce.linger_ms,
-        number::whole(produce.batch_bytes.into()),
+        number::integer(produce.batch_bytes.into()),
         produce.codec,
-        number::whole(records.bytes.into()),
-        number::of(topics.count, "topic"),
-        number::of(topics.partitions, "partition"),
-        number::of(workload.consume.consumers, "consumer"),
+        number::integer(records.bytes.into()),
+        number::with_noun(topics.count, "topic"),
+        number::with_noun(topics.partitions, "partition"),
+        number::with_noun(workload.consume.consumers, "consumer"),
         workload.duration_s,
         workload.warm_up_s
     )

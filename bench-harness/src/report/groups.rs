@@ -3,28 +3,28 @@
 use serde::Deserialize;
 
 use super::histogram;
-use super::run::{Standing, circumstances};
+use super::run::{Validity, environment_remarks};
 use super::table::Row;
-use crate::groups::findings::{Findings, Rate};
-use crate::machine::Facts;
+use crate::groups::findings::{GroupsResult, RequestStats};
+use crate::machine::HostFacts;
 use crate::number;
 use crate::result::FORMAT;
 
 pub(super) const KIND: &str = "groups";
 
 /// Generator lag gets a remark if it exceeds both this time and this share of the measured latency.
-const LAG_TOLD_US: f64 = 1e3;
-const LAG_SHARE_TOLD: f64 = 0.1;
+const LAG_REMARK_US: f64 = 1e3;
+const LAG_REMARK_SHARE: f64 = 0.1;
 
 /// The result of `groups` on one broker.
 #[derive(Clone, Debug)]
-pub(super) struct Groups {
+pub(super) struct GroupsRun {
     pub(super) file: String,
     pub(super) began_ms: i64,
     command: Vec<String>,
-    pub(super) facts: Facts,
-    pub(super) found: Findings,
-    pub(super) standing: Standing,
+    pub(super) facts: HostFacts,
+    pub(super) found: GroupsResult,
+    pub(super) validity: Validity,
 }
 
 #[derive(Deserialize)]
@@ -32,12 +32,12 @@ struct Document {
     format: u32,
     began_ms: i64,
     command: Vec<String>,
-    machine: Facts,
+    machine: HostFacts,
     #[serde(flatten)]
-    found: Findings,
+    found: GroupsResult,
 }
 
-impl Groups {
+impl GroupsRun {
     pub(super) fn read(file: &str, value: serde_json::Value) -> Result<Self, String> {
         let document: Document =
             serde_json::from_value(value).map_err(|error| format!("not a result of groups: {error}"))?;
@@ -45,22 +45,22 @@ impl Groups {
             return Err(format!("unsupported format {}; this program reads {FORMAT}", document.format));
         }
         let Document { began_ms, command, machine, found, .. } = document;
-        let mut standing = Standing::Good;
+        let mut validity = Validity::Valid;
         if let Some(why) = &found.why_incomplete {
-            standing = standing.or_bad("INCOMPLETE", why.clone());
+            validity = validity.invalidate("INCOMPLETE", why.clone());
         }
-        if let Err(why) = agrees(&found) {
-            standing = standing.or_bad("BROKEN", why);
+        if let Err(why) = check_percentiles(&found) {
+            validity = validity.invalidate("BROKEN", why);
         }
-        Ok(Self { file: file.to_owned(), began_ms, command, facts: machine, found, standing })
+        Ok(Self { file: file.to_owned(), began_ms, command, facts: machine, found, validity })
     }
 
     pub(super) fn target(&self) -> String {
         self.found.target.title()
     }
 
-    pub(super) fn is_good(&self) -> bool {
-        self.standing == Standing::Good
+    pub(super) fn is_valid(&self) -> bool {
+        self.validity == Validity::Valid
     }
 
     /// Caveats about a result that do not make it invalid.
@@ -68,39 +68,39 @@ impl Groups {
         let mut remarks = Vec::new();
         let p99_us = self.found.heartbeats.as_ref().map_or(0.0, |rate| rate.latency.p99_us);
         let lag_us = self.found.lag_p99_us().unwrap_or(0.0);
-        if lag_us > LAG_TOLD_US && lag_us > LAG_SHARE_TOLD * p99_us {
+        if lag_us > LAG_REMARK_US && lag_us > LAG_REMARK_SHARE * p99_us {
             remarks.push(format!(
                 "the load generator lagged (p99 {:.1} ms), which is included in the heartbeat latency",
                 lag_us / 1e3
             ));
         }
-        remarks.extend(circumstances(&self.found.target, self.found.all_cpus));
+        remarks.extend(environment_remarks(&self.found.target, self.found.all_cpus));
         remarks
     }
 
     pub(super) fn row(&self) -> Row {
-        let (standing, mut remarks) = match &self.standing {
-            Standing::Good => ("valid".to_owned(), Vec::new()),
-            Standing::Bad { mark, why } => ((*mark).to_owned(), vec![why.clone()]),
+        let (validity, mut remarks) = match &self.validity {
+            Validity::Valid => ("valid".to_owned(), Vec::new()),
+            Validity::Invalid { mark, why } => ((*mark).to_owned(), vec![why.clone()]),
         };
         remarks.extend(self.remarks());
         let cells = vec![
             self.file.clone(),
             self.target(),
-            standing,
+            validity,
             number::date(self.began_ms),
             self.command.join(" "),
             remarks.join("; "),
         ];
-        Row { cells, is_bad: !self.is_good() }
+        Row { cells, is_invalid: !self.is_valid() }
     }
 }
 
 /// Checks that the stored percentiles match their histograms.
-fn agrees(found: &Findings) -> Result<(), String> {
+fn check_percentiles(found: &GroupsResult) -> Result<(), String> {
     let rates = [("heartbeats", &found.heartbeats), ("commits", &found.commits)];
     for (name, rate) in rates {
-        let Some(Rate { latency, .. }) = rate else { continue };
+        let Some(RequestStats { latency, .. }) = rate else { continue };
         histogram::curve(latency).map_err(|why| format!("{name}: {why}"))?;
     }
     Ok(())

@@ -24,7 +24,7 @@ pub(super) fn curve(percentiles: &Percentiles) -> Result<Option<Curve>, String> 
         return Ok(None);
     }
     let histogram = decode(&percentiles.histogram)?;
-    agrees(percentiles, &histogram)?;
+    check_percentiles(percentiles, &histogram)?;
     let end = (histogram.len() as f64).log10();
     let steps = (end * STEPS + 1e-9).floor() as u32;
     let mut points: Vec<(f64, f64)> = (0..=steps)
@@ -50,7 +50,7 @@ fn decode(text: &str) -> Result<Histogram<u64>, String> {
 
 /// Checks the stored percentiles against the histogram. A mismatch means that the file was edited or written
 /// incorrectly.
-fn agrees(percentiles: &Percentiles, histogram: &Histogram<u64>) -> Result<(), String> {
+fn check_percentiles(percentiles: &Percentiles, histogram: &Histogram<u64>) -> Result<(), String> {
     if histogram.len() != percentiles.count {
         return Err(format!("its histogram holds {} records, not {}", histogram.len(), percentiles.count));
     }

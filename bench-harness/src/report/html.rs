@@ -2,14 +2,14 @@
 
 use std::fmt::Write as _;
 
-use super::description::what_was_asked;
-use super::loads::{self, Load};
+use super::description::describe_workload;
+use super::loads::{self, GroupsLoad};
 use super::partitions::{self, PartitionSweep};
-use super::run::Standing;
+use super::run::Validity;
 use super::section::{Machine, Section};
-use super::sentences::{machine_title, spoilers, warnings};
+use super::sentences::{host_problems, machine_title, warnings};
 use super::table::escaped;
-use super::{Report, answer, plots, recovery, summary};
+use super::{Report, overview, plots, recovery, summary};
 use crate::number;
 
 const STYLE: &str = include_str!("style.css");
@@ -24,7 +24,7 @@ pub(super) fn page(report: &Report) -> String {
     );
     intro(report, &mut out);
     for (at, machine) in report.machines.iter().enumerate() {
-        one_machine(machine, at, &mut out);
+        write_machine(machine, at, &mut out);
     }
     let _ = writeln!(
         out,
@@ -49,19 +49,19 @@ fn intro(report: &Report, out: &mut String) {
     for warning in warnings(report) {
         let _ = writeln!(out, "<p class=\"warning\" role=\"note\">{}</p>", escaped(&warning));
     }
-    if !report.left_out.is_empty() {
+    if !report.skipped.is_empty() {
         out.push_str("<p>Skipped files:</p>\n<ul>\n");
-        for line in &report.left_out {
+        for line in &report.skipped {
             let _ = writeln!(out, "<li>{}</li>", escaped(line));
         }
         out.push_str("</ul>\n");
     }
 }
 
-fn one_machine(machine: &Machine, at: usize, out: &mut String) {
+fn write_machine(machine: &Machine, at: usize, out: &mut String) {
     let _ = writeln!(out, "<section class=\"machine\">\n<h2>{}</h2>", escaped(&machine_title(machine)));
-    if let Some(answer) = answer::table(machine) {
-        out.push_str(&answer.html());
+    if let Some(overview) = overview::table(machine) {
+        out.push_str(&overview.html());
     }
     out.push_str(
         "<p>Latency is measured from each record's scheduled send time, which avoids coordinated \
@@ -74,23 +74,23 @@ fn one_machine(machine: &Machine, at: usize, out: &mut String) {
             let _ = writeln!(out, "<dt>{}</dt><dd>{}</dd>", escaped(name), escaped(&value));
         }
         out.push_str("</dl>\n</details>\n");
-        let spoilers = spoilers(facts);
-        if !spoilers.is_empty() {
+        let host_warnings = host_problems(facts);
+        if !host_warnings.is_empty() {
             out.push_str("<p>Conditions on this host that may distort the results:</p>\n<ul>\n");
-            for line in spoilers {
+            for line in host_warnings {
                 let _ = writeln!(out, "<li>{}</li>", escaped(&line));
             }
             out.push_str("</ul>\n");
         }
     }
-    for (place, sweep) in machine.partition_sweeps.iter().enumerate() {
-        one_sweep(sweep, machine, &format!("m{at}p{place}"), out);
+    for (index, sweep) in machine.partition_sweeps.iter().enumerate() {
+        write_sweep(sweep, machine, &format!("m{at}p{index}"), out);
     }
-    for (place, section) in machine.sections.iter().enumerate() {
-        one_section(section, machine, &format!("m{at}w{place}"), out);
+    for (index, section) in machine.sections.iter().enumerate() {
+        write_section(section, machine, &format!("m{at}w{index}"), out);
     }
     for load in loads::of(machine) {
-        one_load(&load, out);
+        write_groups_load(&load, out);
     }
     if let Some(table) = recovery::table(&machine.recoveries) {
         let _ = write!(out, "<h3>Start-up and recovery</h3>\n{}", table.html());
@@ -106,8 +106,8 @@ fn one_machine(machine: &Machine, at: usize, out: &mut String) {
 }
 
 /// Writes a warning if the run is invalid.
-fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
-    if let Standing::Bad { mark, why } = standing {
+fn warn(validity: &Validity, target: &str, file: &str, out: &mut String) {
+    if let Validity::Invalid { mark, why } = validity {
         let _ = writeln!(
             out,
             "<p class=\"warning\"><strong class=\"mark\">{mark}</strong> {} ({}): {}</p>",
@@ -118,7 +118,7 @@ fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
     }
 }
 
-fn one_sweep(sweep: &PartitionSweep, machine: &Machine, id: &str, out: &mut String) {
+fn write_sweep(sweep: &PartitionSweep, machine: &Machine, id: &str, out: &mut String) {
     let _ = writeln!(
         out,
         "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"description\">{}</p>",
@@ -137,7 +137,7 @@ fn one_sweep(sweep: &PartitionSweep, machine: &Machine, id: &str, out: &mut Stri
     out.push_str("</section>\n");
 }
 
-fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String) {
+fn write_section(section: &Section, machine: &Machine, id: &str, out: &mut String) {
     let Some(first) = section.runs.first() else { return };
     let targets = &machine.targets;
     let workload = &first.result.workload;
@@ -146,10 +146,10 @@ fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String)
         "<section class=\"workload\">\n<h3>{}</h3>\n<p>{}</p>\n<p class=\"description\">{}</p>",
         escaped(&workload.name),
         escaped(&workload.about),
-        escaped(&what_was_asked(workload))
+        escaped(&describe_workload(workload))
     );
-    for run in section.bad() {
-        warn(&run.standing, &run.target(), &run.file, out);
+    for run in section.invalid() {
+        warn(&run.validity, &run.target(), &run.file, out);
     }
     for table in summary::tables(section, machine) {
         out.push_str(&table.html());
@@ -157,7 +157,7 @@ fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String)
     for plot in plots::of(section, targets, id) {
         out.push_str(&plot.svg());
     }
-    if let Some(rate) = section.compared().rate() {
+    if let Some(rate) = section.comparison_rate().rate() {
         plots::cpu_bars(section, targets, rate, id, out);
     }
     out.push_str("<details><summary>Every run</summary>\n");
@@ -178,15 +178,15 @@ fn one_section(section: &Section, machine: &Machine, id: &str, out: &mut String)
     out.push_str("</ul>\n</details>\n</section>\n");
 }
 
-fn one_load(load: &Load<'_>, out: &mut String) {
+fn write_groups_load(load: &GroupsLoad<'_>, out: &mut String) {
     let _ = writeln!(
         out,
         "<section class=\"workload\">\n<h3>{}</h3>\n<p class=\"description\">{}</p>",
         escaped(&load.title()),
-        escaped(&load.asked())
+        escaped(&load.description())
     );
     for run in &load.runs {
-        warn(&run.standing, &run.target(), &run.file, out);
+        warn(&run.validity, &run.target(), &run.file, out);
     }
     let _ = writeln!(
         out,

@@ -2,26 +2,26 @@
 
 use std::collections::BTreeSet;
 
-use super::groups::Groups;
+use super::groups::GroupsRun;
 use super::section::Machine;
 use super::summary;
 use super::table::{Column, Row, Table};
 use crate::figure::Figure;
-use crate::groups::findings::{Findings, QUANTITIES};
+use crate::groups::findings::{GroupsResult, QUANTITIES};
 
 /// All runs of one `groups` load, on one or more brokers.
-pub(super) struct Load<'m> {
-    pub(super) runs: Vec<&'m Groups>,
+pub(super) struct GroupsLoad<'m> {
+    pub(super) runs: Vec<&'m GroupsRun>,
     /// In the host's target order, so that the baseline is the same in every table.
     targets: Vec<String>,
 }
 
-pub(super) fn of(machine: &Machine) -> Vec<Load<'_>> {
-    let mut loads: Vec<Load<'_>> = Vec::new();
+pub(super) fn of(machine: &Machine) -> Vec<GroupsLoad<'_>> {
+    let mut loads: Vec<GroupsLoad<'_>> = Vec::new();
     for run in &machine.groups {
-        match loads.iter_mut().find(|load| load.runs[0].found.is_like(&run.found)) {
+        match loads.iter_mut().find(|load| load.runs[0].found.has_same_load(&run.found)) {
             Some(load) => load.runs.push(run),
-            None => loads.push(Load { runs: vec![run], targets: Vec::new() }),
+            None => loads.push(GroupsLoad { runs: vec![run], targets: Vec::new() }),
         }
     }
     for load in &mut loads {
@@ -35,34 +35,36 @@ pub(super) fn of(machine: &Machine) -> Vec<Load<'_>> {
     loads
 }
 
-impl Load<'_> {
+impl GroupsLoad<'_> {
     pub(super) fn title(&self) -> String {
         format!("Groups without records: {}", self.runs[0].found.load.name())
     }
 
-    pub(super) fn asked(&self) -> String {
+    pub(super) fn description(&self) -> String {
         let found = &self.runs[0].found;
-        format!("{}.", found.asked())
+        format!("{}.", found.text())
     }
 
     /// Builds a table with a row per metric and a column per target. The first target is the baseline.
     pub(super) fn comparison(&self) -> Table {
         let targets: Vec<&String> = self.targets.iter().collect();
-        let figures = |of: &dyn Fn(&Findings) -> Vec<f64>| -> Vec<Option<Figure>> {
+        let figures = |of: &dyn Fn(&GroupsResult) -> Vec<f64>| -> Vec<Option<Figure>> {
             let good = |target: &&String| {
-                let runs = self.runs.iter().filter(|run| run.is_good() && run.target() == **target);
+                let runs = self.runs.iter().filter(|run| run.is_valid() && run.target() == **target);
                 Figure::of(runs.flat_map(|run| of(&run.found)))
             };
             targets.iter().map(good).collect()
         };
         let mut rows: Vec<Row> = QUANTITIES
             .iter()
-            .filter_map(|quantity| summary::compared(quantity.name, quantity.unit, &figures(&quantity.of)))
+            .filter_map(|quantity| {
+                summary::comparison_row(quantity.name, quantity.unit, &figures(&quantity.of))
+            })
             .collect();
         let errors: BTreeSet<&String> = self.runs.iter().flat_map(|run| run.found.again.keys()).collect();
         for error in errors {
-            let count = |found: &Findings| vec![found.again.get(error).copied().unwrap_or(0) as f64];
-            rows.extend(summary::compared(&format!("retried: {error}"), "responses", &figures(&count)));
+            let count = |found: &GroupsResult| vec![found.again.get(error).copied().unwrap_or(0) as f64];
+            rows.extend(summary::comparison_row(&format!("retried: {error}"), "responses", &figures(&count)));
         }
         let caption = format!("Medians, {}", summary::how_to_read("runs or rounds"));
         Table { caption, columns: summary::side_by_side(&targets), rows }

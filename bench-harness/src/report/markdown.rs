@@ -2,31 +2,31 @@
 
 use std::fmt::Write as _;
 
-use super::description::what_was_asked;
-use super::loads::{self, Load};
-use super::run::Standing;
+use super::description::describe_workload;
+use super::loads::{self, GroupsLoad};
+use super::run::Validity;
 use super::section::{Machine, Section};
-use super::sentences::{machine_title, spoilers, warnings};
-use super::{Report, answer, partitions, recovery, summary};
+use super::sentences::{host_problems, machine_title, warnings};
+use super::{Report, overview, partitions, recovery, summary};
 
 pub(super) fn page(report: &Report) -> String {
     let mut out = String::from("# millstream-bench\n\n");
     for warning in warnings(report) {
         let _ = writeln!(out, "> **{warning}**\n");
     }
-    for line in &report.left_out {
+    for line in &report.skipped {
         let _ = writeln!(out, "- skipped: {line}");
     }
     for machine in &report.machines {
         let _ = writeln!(out, "## {}\n", machine_title(machine));
-        if let Some(answer) = answer::table(machine) {
-            out.push_str(&answer.markdown());
+        if let Some(overview) = overview::table(machine) {
+            out.push_str(&overview.markdown());
         }
         if let Some(facts) = &machine.facts {
             for (name, value) in facts.lines() {
                 let _ = writeln!(out, "- {name}: {value}");
             }
-            for finding in spoilers(facts) {
+            for finding in host_problems(facts) {
                 let _ = writeln!(out, "- **{finding}**");
             }
             out.push('\n');
@@ -39,10 +39,10 @@ pub(super) fn page(report: &Report) -> String {
             out.extend(sweep.tables().iter().map(|table| table.markdown()));
         }
         for section in &machine.sections {
-            out.push_str(&one_section(section, machine));
+            out.push_str(&format_section(section, machine));
         }
         for load in loads::of(machine) {
-            out.push_str(&one_load(&load));
+            out.push_str(&format_groups_load(&load));
         }
         if let Some(table) = recovery::table(&machine.recoveries) {
             let _ = write!(out, "### Start-up and recovery\n\n{}", table.markdown());
@@ -54,15 +54,19 @@ pub(super) fn page(report: &Report) -> String {
     out
 }
 
-fn one_section(section: &Section, machine: &Machine) -> String {
+fn format_section(section: &Section, machine: &Machine) -> String {
     let mut out = String::new();
     let Some(first) = section.runs.first() else { return out };
-    let _ =
-        writeln!(out, "### {}\n\n{}\n", first.result.workload.name, what_was_asked(&first.result.workload));
-    for run in section.bad() {
-        warn(&run.standing, &run.target(), &run.file, &mut out);
+    let _ = writeln!(
+        out,
+        "### {}\n\n{}\n",
+        first.result.workload.name,
+        describe_workload(&first.result.workload)
+    );
+    for run in section.invalid() {
+        warn(&run.validity, &run.target(), &run.file, &mut out);
     }
-    if section.bad().next().is_some() {
+    if section.invalid().next().is_some() {
         out.push('\n');
     }
     for table in summary::tables(section, machine) {
@@ -75,20 +79,20 @@ fn one_section(section: &Section, machine: &Machine) -> String {
     out
 }
 
-fn one_load(load: &Load<'_>) -> String {
-    let mut out = format!("### {}\n\n{}\n\n", load.title(), load.asked());
+fn format_groups_load(load: &GroupsLoad<'_>) -> String {
+    let mut out = format!("### {}\n\n{}\n\n", load.title(), load.description());
     for run in &load.runs {
-        warn(&run.standing, &run.target(), &run.file, &mut out);
+        warn(&run.validity, &run.target(), &run.file, &mut out);
     }
-    if load.runs.iter().any(|run| !run.is_good()) {
+    if load.runs.iter().any(|run| !run.is_valid()) {
         out.push('\n');
     }
     out + &load.comparison().markdown() + &load.all_runs().markdown()
 }
 
 /// Writes a warning if the run is invalid.
-fn warn(standing: &Standing, target: &str, file: &str, out: &mut String) {
-    if let Standing::Bad { mark, why } = standing {
+fn warn(validity: &Validity, target: &str, file: &str, out: &mut String) {
+    if let Validity::Invalid { mark, why } = validity {
         let _ = writeln!(out, "- **{mark}**: {target} ({file}): {why}");
     }
 }

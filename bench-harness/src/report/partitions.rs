@@ -2,13 +2,13 @@
 
 use serde::Deserialize;
 
-use super::description::what_was_asked;
+use super::description::describe_workload;
 use super::plot::{Axis, Kind, Plot, Series};
 use super::table::{Column, Row, Table};
 use crate::figure::Figure;
-use crate::machine::Facts;
+use crate::machine::HostFacts;
 use crate::number;
-use crate::partitions::findings::{BARE_DISK, Findings, Pace, Point};
+use crate::partitions::findings::{BARE_DISK, Pace, PartitionsResult, Point};
 use crate::result::{FORMAT, TargetFacts};
 
 pub(super) const TITLE: &str = "By partition count";
@@ -16,9 +16,9 @@ pub(super) const TITLE: &str = "By partition count";
 #[derive(Debug, Deserialize)]
 pub(super) struct PartitionSweep {
     format: u32,
-    pub(super) machine: Facts,
+    pub(super) machine: HostFacts,
     #[serde(flatten)]
-    pub(super) findings: Findings,
+    pub(super) findings: PartitionsResult,
 }
 
 type FigureOf = fn(&Point) -> Option<&Figure>;
@@ -54,7 +54,7 @@ impl PartitionSweep {
             "{} The workload is then repeated with more partitions, with the targets interleaved. The \
              bare-disk baseline is one thread that makes the same records durable by group commit, with \
              no network and no linger.",
-            what_was_asked(&smallest)
+            describe_workload(&smallest)
         )
     }
 
@@ -64,8 +64,9 @@ impl PartitionSweep {
         if !findings.complete {
             warnings.push("Incomplete: not all rounds were run.".to_owned());
         }
-        warnings
-            .extend(findings.floor_error.iter().map(|error| format!("The bare-disk baseline is missing: {error}")));
+        warnings.extend(
+            findings.floor_error.iter().map(|error| format!("The bare-disk baseline is missing: {error}")),
+        );
         let late: usize = findings.points.iter().map(|point| point.late).sum();
         if late > 0 {
             warnings.push(format!(
@@ -78,7 +79,7 @@ impl PartitionSweep {
             warnings.push(format!(
                 "Not counted: {}, {}, {}, round {}: {}",
                 sample.target,
-                number::of(sample.partitions, "partition"),
+                number::with_noun(sample.partitions, "partition"),
                 sample.pace.name(),
                 sample.round,
                 sample.trouble.as_deref().unwrap_or("no result")
@@ -92,7 +93,7 @@ impl PartitionSweep {
         let values = |series: &[Series]| -> Vec<f64> {
             series.iter().flat_map(|it| it.parts.iter().flatten()).map(|(_, y)| *y).collect()
         };
-        let x = || Axis::log_at("partitions", &self.counts(), |count| number::whole(count as u64));
+        let x = || Axis::log_at("partitions", &self.counts(), |count| number::integer(count as u64));
         let latency =
             self.series(palette, Pace::Paced, &[(": p50", Kind::Main, P50), (": p99", Kind::Dotted, P99)]);
         let peak = self.series(palette, Pace::Peak, &[("", Kind::Main, THROUGHPUT)]);
@@ -134,13 +135,13 @@ impl PartitionSweep {
         columns.extend(shown.iter().map(|(heading, unit, ..)| Column::number(*heading, unit)));
         columns.push(Column::number("runs counted", ""));
         let row = |point: &&Point| {
-            let mut cells = vec![number::whole(point.partitions.into()), self.title_of(&point.target)];
+            let mut cells = vec![number::integer(point.partitions.into()), self.title_of(&point.target)];
             cells.extend(shown.iter().map(|(_, _, size, of)| {
                 let scaled = Figure::of(of(point).iter().flat_map(|it| &it.values).map(|value| value / size));
-                scaled.map_or_else(|| "–".to_owned(), |figure| figure.shown())
+                scaled.map_or_else(|| "–".to_owned(), |figure| figure.format())
             }));
             cells.push(point.run_counts());
-            Row { cells, is_bad: point.counted == 0 }
+            Row { cells, is_invalid: point.counted == 0 }
         };
         let caption = format!("Medians {}, [min … max] of the counted runs.", self.at(pace));
         (!points.is_empty()).then(|| Table { caption, columns, rows: points.iter().map(row).collect() })
@@ -152,7 +153,7 @@ impl PartitionSweep {
         let mut series = Vec::new();
         for target in self.findings.targets.iter().map(|target| target.name.as_str()).chain([BARE_DISK]) {
             let title = self.title_of(target);
-            let colour = palette.iter().position(|known| *known == title).unwrap_or_else(|| {
+            let color = palette.iter().position(|known| *known == title).unwrap_or_else(|| {
                 palette.push(title.clone());
                 palette.len() - 1
             });
@@ -162,7 +163,7 @@ impl PartitionSweep {
                 let place = |point: &&Point| Some((f64::from(point.partitions), of(point)?.median));
                 let parts = points.split(|point| of(point).is_none()).filter(|part| !part.is_empty());
                 let parts = parts.map(|part| part.iter().filter_map(place).collect()).collect();
-                series.push(Series { label: format!("{title}{suffix}"), colour, kind: *kind, parts });
+                series.push(Series { label: format!("{title}{suffix}"), color, kind: *kind, parts });
             }
         }
         series.retain(|it| !it.parts.is_empty());
@@ -199,7 +200,7 @@ mod tests {
     /// A broker whose p50 in µs equals its partition count and which fails at 100 partitions, and a disk that
     /// takes 300 µs.
     fn report() -> Report {
-        let mut findings = Findings::new(crate::workload::load("partitions-1k").unwrap());
+        let mut findings = PartitionsResult::new(crate::workload::load("partitions-1k").unwrap());
         findings.targets.push(TargetFacts { name: "a".into(), ..TargetFacts::default() });
         for partitions in [8, 100, 1000, 10_000] {
             for (target, p50_us) in [("a", f64::from(partitions)), (BARE_DISK, 300.0)] {
@@ -218,7 +219,7 @@ mod tests {
         }
         let mut document = serde_json::to_value(findings).unwrap();
         (document["kind"], document["format"]) = ("partitions".into(), 1.into());
-        document["machine"] = serde_json::to_value(Facts::default()).unwrap();
+        document["machine"] = serde_json::to_value(HostFacts::default()).unwrap();
         Report::of(&[("partitions.json".to_owned(), document.to_string())])
     }
 
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_have_the_figures_and_say_what_was_not_counted() {
+    fn tables_show_medians_and_uncounted_runs() {
         let (text, csv) = (markdown::page(&report()), csv::table(&report()));
         assert!(text.contains("| 10,000 | a, fsync: unknown | 10.0 | 100 | 60,000 | 1 of 1 |"), "{text}");
         assert!(text.contains("| 100 | a, fsync: unknown | – | – | – | 0 of 1 |"), "{text}");

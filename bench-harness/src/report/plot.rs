@@ -27,13 +27,13 @@ pub(super) struct Axis {
     /// The values and labels of the grid lines.
     pub(super) ticks: Vec<(f64, String)>,
     /// Formats a value for a marker's tooltip.
-    pub(super) says: fn(f64) -> String,
+    pub(super) format: fn(f64) -> String,
 }
 
 pub(super) struct Series {
     pub(super) label: String,
     /// The index of the color and of the marker shape.
-    pub(super) colour: usize,
+    pub(super) color: usize,
     pub(super) kind: Kind,
     /// Line segments, with a gap between them.
     pub(super) parts: Vec<Vec<(f64, f64)>>,
@@ -50,7 +50,7 @@ pub(super) enum Kind {
     /// A thin reference line that is not a measurement.
     Guide,
     /// Crosses without a line, for invalid runs.
-    Bad,
+    Invalid,
 }
 
 const WIDTH: f64 = 720.0;
@@ -65,10 +65,10 @@ const NAME_ROW: f64 = 22.0;
 const NAMES_IN_A_ROW: usize = 2;
 /// More markers would hide the line.
 const MARKS_MAX: usize = 150;
-const COLOURS: usize = 6;
+const COLORS: usize = 6;
 
 impl Axis {
-    pub(super) fn log(label: &str, values: impl Iterator<Item = f64>, says: fn(f64) -> String) -> Self {
+    pub(super) fn log(label: &str, values: impl Iterator<Item = f64>, format: fn(f64) -> String) -> Self {
         let (least, greatest) = values
             .filter(|it| *it > 0.0 && it.is_finite())
             .fold((f64::INFINITY, 0.0), |(least, greatest), it| (it.min(least), it.max(greatest)));
@@ -78,35 +78,35 @@ impl Axis {
         let steps: &[f64] = if high - low <= 2 { &[1.0, 2.0, 5.0] } else { &[1.0] };
         let to = 10f64.powi(high);
         let values = (low..=high).flat_map(|decade| steps.iter().map(move |step| step * 10f64.powi(decade)));
-        let ticks = values.filter(|it| *it <= to * 1.001).map(|it| (it, says(it))).collect();
-        Self { label: label.to_owned(), is_log: true, from: 10f64.powi(low), to, ticks, says }
+        let ticks = values.filter(|it| *it <= to * 1.001).map(|it| (it, format(it))).collect();
+        Self { label: label.to_owned(), is_log: true, from: 10f64.powi(low), to, ticks, format }
     }
 
     /// A logarithmic axis with grid lines exactly at `values`, which must be ascending.
-    pub(super) fn log_at(label: &str, values: &[f64], says: fn(f64) -> String) -> Self {
+    pub(super) fn log_at(label: &str, values: &[f64], format: fn(f64) -> String) -> Self {
         const MARGIN: f64 = 1.25;
         let (least, greatest) = (values.first().unwrap_or(&1.0), values.last().unwrap_or(&1.0));
-        let ticks = values.iter().map(|it| (*it, says(*it))).collect();
+        let ticks = values.iter().map(|it| (*it, format(*it))).collect();
         Self {
             label: label.to_owned(),
             is_log: true,
             from: least / MARGIN,
             to: greatest * MARGIN,
             ticks,
-            says,
+            format,
         }
     }
 
     /// A linear axis that starts at 0.
-    pub(super) fn linear(label: &str, greatest: f64, says: fn(f64) -> String) -> Self {
+    pub(super) fn linear(label: &str, greatest: f64, format: fn(f64) -> String) -> Self {
         let greatest = if greatest > 0.0 && greatest.is_finite() { greatest } else { 1.0 };
         let rough = greatest / 5.0;
         let decade = 10f64.powf(rough.log10().floor());
         let step = [1.0, 2.0, 5.0, 10.0].map(|it| it * decade).into_iter().find(|it| *it >= rough * 0.999);
         let step = step.unwrap_or(decade * 10.0);
         let count = (greatest / step - 1e-9).ceil().max(1.0);
-        let ticks = (0..=count as u32).map(|n| f64::from(n) * step).map(|it| (it, says(it))).collect();
-        Self { label: label.to_owned(), is_log: false, from: 0.0, to: step * count, ticks, says }
+        let ticks = (0..=count as u32).map(|n| f64::from(n) * step).map(|it| (it, format(it))).collect();
+        Self { label: label.to_owned(), is_log: false, from: 0.0, to: step * count, ticks, format }
     }
 
     /// A percentile axis on which each step adds a nine (90, 99, 99.9).
@@ -120,7 +120,7 @@ impl Axis {
             from: 0.0,
             to: end,
             ticks,
-            says: percentile,
+            format: percentile,
         }
     }
 
@@ -192,10 +192,10 @@ impl Plot {
     fn draw(&self, out: &mut String) {
         self.grid(out);
         for series in self.series.iter().filter(|it| it.kind != Kind::Main) {
-            self.one(series, out);
+            self.draw_series(series, out);
         }
         for series in self.series.iter().filter(|it| it.kind == Kind::Main) {
-            self.one(series, out);
+            self.draw_series(series, out);
         }
     }
 
@@ -206,17 +206,17 @@ impl Plot {
     }
 
     fn grid(&self, out: &mut String) {
-        for (value, says) in &self.x.ticks {
+        for (value, label) in &self.x.ticks {
             let x = self.x_of(*value);
             let _ = writeln!(
                 out,
                 "<path class=\"grid\" d=\"M{x:.1} {TOP}V{BOTTOM}\"/><text class=\"tick\" x=\"{x:.1}\" y=\"{:.1}\" \
                  text-anchor=\"middle\">{}</text>",
                 BOTTOM + 18.0,
-                escaped(says)
+                escaped(label)
             );
         }
-        for (value, says) in &self.y.ticks {
+        for (value, label) in &self.y.ticks {
             let y = self.y_of(*value);
             let _ = writeln!(
                 out,
@@ -224,7 +224,7 @@ impl Plot {
                  text-anchor=\"end\">{}</text>",
                 LEFT - 8.0,
                 y + 4.0,
-                escaped(says)
+                escaped(label)
             );
         }
         let _ = writeln!(
@@ -239,22 +239,22 @@ impl Plot {
         );
     }
 
-    fn one(&self, series: &Series, out: &mut String) {
+    fn draw_series(&self, series: &Series, out: &mut String) {
         let count: usize = series.parts.iter().map(Vec::len).sum();
         let class = match series.kind {
             Kind::Main => "main",
             Kind::Faint => "faint",
             Kind::Dotted => "dotted",
             Kind::Guide => "guide",
-            Kind::Bad => "crosses",
+            Kind::Invalid => "crosses",
         };
         let _ = writeln!(
             out,
             "<g class=\"s c{} {class}\" data-series=\"{}\" data-points=\"{count}\">",
-            series.colour % COLOURS,
+            series.color % COLORS,
             escaped(&series.label)
         );
-        if series.kind != Kind::Bad {
+        if series.kind != Kind::Invalid {
             for part in series.parts.iter().filter(|part| part.len() > 1) {
                 let places: Vec<String> =
                     part.iter().map(|(x, y)| format!("{:.1} {:.1}", self.x_of(*x), self.y_of(*y))).collect();
@@ -278,8 +278,8 @@ impl Plot {
             self.y_of(y),
             shape(series),
             escaped(&series.label),
-            escaped(&(self.x.says)(x)),
-            escaped(&(self.y.says)(y))
+            escaped(&(self.x.format)(x)),
+            escaped(&(self.y.format)(y))
         );
     }
 
@@ -311,15 +311,15 @@ fn class_of(series: &Series) -> String {
     let class = match series.kind {
         Kind::Dotted => "dotted",
         Kind::Guide => "guide",
-        Kind::Bad => "crosses",
+        Kind::Invalid => "crosses",
         _ => "main",
     };
-    format!("c{} {class}", series.colour % COLOURS)
+    format!("c{} {class}", series.color % COLORS)
 }
 
 /// The symbol of a series' legend entry, 26 by 12 units.
 fn sample(series: &Series) -> String {
-    let line = if series.kind == Kind::Bad { "" } else { "<path class=\"ln\" d=\"M0 6H26\"/>" };
+    let line = if series.kind == Kind::Invalid { "" } else { "<path class=\"ln\" d=\"M0 6H26\"/>" };
     match series.kind {
         Kind::Guide => line.to_owned(),
         _ => format!("{line}<path class=\"sample\" d=\"M13 6{}\"/>", shape(series)),
@@ -328,10 +328,10 @@ fn sample(series: &Series) -> String {
 
 /// The marker shape, so that series differ by more than color.
 fn shape(series: &Series) -> &'static str {
-    if series.kind == Kind::Bad {
+    if series.kind == Kind::Invalid {
         return "m-4 -4l8 8m0 -8l-8 8";
     }
-    match series.colour % COLOURS {
+    match series.color % COLORS {
         0 => "m-3 0a3 3 0 1 0 6 0a3 3 0 1 0 -6 0",
         1 => "m-3 -3h6v6h-6z",
         2 => "m0 -4l4 4l-4 4l-4 -4z",
@@ -344,7 +344,7 @@ fn shape(series: &Series) -> &'static str {
 /// A horizontal bar with two stacked parts.
 pub(super) struct Bar {
     pub(super) label: String,
-    pub(super) colour: usize,
+    pub(super) color: usize,
     /// The name and length of each part.
     pub(super) parts: [(&'static str, f64); 2],
     /// The minimum and maximum total over all runs.
@@ -366,17 +366,17 @@ pub(super) fn bars(id: &str, title: &str, about: &str, unit: &str, bars: &[Bar])
          <title id=\"{id}-t\">{title}</title><desc id=\"{id}-d\">{}</desc>\n",
         escaped(about)
     );
-    for (value, says) in &axis.ticks {
+    for (value, label) in &axis.ticks {
         let x = place(*value);
         let _ = writeln!(
             out,
             "<path class=\"grid\" d=\"M{x:.1} 4V{end:.1}\"/><text class=\"tick\" x=\"{x:.1}\" y=\"{:.1}\" \
-             text-anchor=\"middle\">{says}</text>",
+             text-anchor=\"middle\">{label}</text>",
             end + 16.0
         );
     }
     for (row, bar) in bars.iter().enumerate() {
-        one_bar(bar, ROW * row as f64, place, &mut out);
+        draw_bar(bar, ROW * row as f64, place, &mut out);
     }
     let _ = writeln!(
         out,
@@ -388,7 +388,7 @@ pub(super) fn bars(id: &str, title: &str, about: &str, unit: &str, bars: &[Bar])
     out
 }
 
-fn one_bar(bar: &Bar, top: f64, place: impl Fn(f64) -> f64, out: &mut String) {
+fn draw_bar(bar: &Bar, top: f64, place: impl Fn(f64) -> f64, out: &mut String) {
     let [(first, user), (second, system)] = bar.parts;
     let (start, middle, stop) = (place(0.0), place(user), place(user + system));
     let total = user + system;
@@ -397,7 +397,7 @@ fn one_bar(bar: &Bar, top: f64, place: impl Fn(f64) -> f64, out: &mut String) {
         "<g class=\"s c{}\"><text class=\"tick\" x=\"{start:.1}\" y=\"{:.1}\">{}</text>\n\
          <rect class=\"pt bar\" x=\"{start:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"18\"><title>{first}: {}</title></rect>\n\
          <rect class=\"pt bar second\" x=\"{middle:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"18\"><title>{second}: {}</title></rect>",
-        bar.colour % COLOURS,
+        bar.color % COLORS,
         top + 18.0,
         escaped(&bar.label),
         top + 25.0,
@@ -428,8 +428,8 @@ mod tests {
     fn log_axes_reach_over_all_values_and_no_further_than_a_decade() {
         let axis = Axis::log("t", [12.0, 0.0, 3400.0].into_iter(), number::time);
         assert_eq!((axis.from, axis.to), (10.0, 10_000.0));
-        let says: Vec<&str> = axis.ticks.iter().map(|(_, says)| says.as_str()).collect();
-        assert_eq!(says, ["10 µs", "100 µs", "1 ms", "10 ms"]);
+        let labels: Vec<&str> = axis.ticks.iter().map(|(_, labels)| labels.as_str()).collect();
+        assert_eq!(labels, ["10 µs", "100 µs", "1 ms", "10 ms"]);
         assert!((axis.share(10.0)).abs() < 1e-9 && (axis.share(10_000.0) - 1.0).abs() < 1e-9);
         let narrow = Axis::log("t", [100.0].into_iter(), number::time);
         assert_eq!((narrow.from, narrow.to), (100.0, 1000.0));
@@ -461,9 +461,9 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_drawn_across_a_gap_and_every_mark_lies_inside() {
+    fn gaps_are_not_bridged_and_markers_are_clamped() {
         let parts = vec![vec![(0.0, 10.0), (1.0, 20.0)], vec![(3.0, 1e9)]];
-        let series = Series { label: "a <b>".into(), colour: 7, kind: Kind::Main, parts };
+        let series = Series { label: "a <b>".into(), color: 7, kind: Kind::Main, parts };
         let plot = Plot {
             id: "p".into(),
             title: "t & u".into(),

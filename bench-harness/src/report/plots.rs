@@ -11,7 +11,7 @@ use crate::result::Second;
 /// Returns all of a section's plots that have data.
 pub(super) fn of(section: &Section, targets: &[String], id: &str) -> Vec<Plot> {
     let mut plots = Vec::new();
-    if let Some(rate) = section.compared().rate() {
+    if let Some(rate) = section.comparison_rate().rate() {
         plots.extend(percentiles(section, targets, rate, id, "ack", "acknowledgement", |run| {
             run.ack.as_ref()
         }));
@@ -42,12 +42,12 @@ fn percentiles(
     curve: fn(&Run) -> Option<&Curve>,
 ) -> Option<Plot> {
     let mut series = Vec::new();
-    for (colour, target) in targets.iter().enumerate() {
-        let Some(middle) = section.middle(target, rate) else { continue };
-        for run in section.good_at(rate).filter(|run| run.target() == *target) {
+    for (color, target) in targets.iter().enumerate() {
+        let Some(median_run) = section.median_run(target, rate) else { continue };
+        for run in section.valid_at(rate).filter(|run| run.target() == *target) {
             let Some(points) = curve(run) else { continue };
-            let kind = if std::ptr::eq(run, middle) { Kind::Main } else { Kind::Faint };
-            series.push(Series { label: target.clone(), colour, kind, parts: vec![points.0.clone()] });
+            let kind = if std::ptr::eq(run, median_run) { Kind::Main } else { Kind::Faint };
+            series.push(Series { label: target.clone(), color, kind, parts: vec![points.0.clone()] });
         }
     }
     if series.is_empty() {
@@ -84,12 +84,12 @@ fn span_note(seconds: usize, what: &str) -> String {
 fn over_time(section: &Section, targets: &[String], rate: Option<f64>, id: &str) -> Option<Plot> {
     let mut series = Vec::new();
     let mut seconds = 0;
-    for (colour, target) in targets.iter().enumerate() {
-        let Some(run) = section.middle(target, rate) else { continue };
+    for (color, target) in targets.iter().enumerate() {
+        let Some(run) = section.median_run(target, rate) else { continue };
         seconds = seconds.max(run.result.seconds.len());
         let worst = |of: fn(&Second) -> f64| parts(&run.result.seconds, of);
         let label = |what: &str| format!("{target}: {what}");
-        let line = |what: &str, kind, parts| Series { label: label(what), colour, kind, parts };
+        let line = |what: &str, kind, parts| Series { label: label(what), color, kind, parts };
         series.push(line("p99", Kind::Main, worst(|it| it.ack_p99_us)));
         series.push(line("max", Kind::Dotted, worst(|it| it.ack_max_us)));
     }
@@ -127,14 +127,14 @@ fn parts(seconds: &[Second], of: fn(&Second) -> f64) -> Vec<Vec<(f64, f64)>> {
 fn rate_over_time(section: &Section, targets: &[String], rate: Option<f64>, id: &str) -> Option<Plot> {
     let mut series = Vec::new();
     let mut seconds = 0;
-    for (colour, target) in targets.iter().enumerate() {
-        let Some(run) = section.middle(target, rate) else { continue };
+    for (color, target) in targets.iter().enumerate() {
+        let Some(run) = section.median_run(target, rate) else { continue };
         seconds = seconds.max(run.result.seconds.len());
         let points: Vec<(f64, f64)> = spans(&run.result.seconds)
             .map(|span| (span[0].at_s, span.iter().map(|it| it.acked as f64).fold(f64::INFINITY, f64::min)))
             .collect();
         if !points.is_empty() {
-            series.push(Series { label: target.clone(), colour, kind: Kind::Main, parts: vec![points] });
+            series.push(Series { label: target.clone(), color, kind: Kind::Main, parts: vec![points] });
         }
     }
     let values = || series.iter().flat_map(|it| it.parts.iter().flatten());
@@ -156,9 +156,12 @@ fn latency_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Pl
     Some(Plot {
         id: format!("{id}-knee"),
         title: "p99 acknowledgement latency by offered rate".to_owned(),
-        about: "Medians of the valid runs. A rate without a valid run leaves a gap in the line."
-            .to_owned(),
-        x: Axis::linear("offered records per second", section.rates().into_iter().fold(0.0, f64::max), number::count),
+        about: "Medians of the valid runs. A rate without a valid run leaves a gap in the line.".to_owned(),
+        x: Axis::linear(
+            "offered records per second",
+            section.rates().into_iter().fold(0.0, f64::max),
+            number::count,
+        ),
         y: Axis::log("p99", values().map(|(_, y)| *y), number::time),
         series,
     })
@@ -167,22 +170,22 @@ fn latency_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Pl
 fn throughput_by_rate(section: &Section, targets: &[String], id: &str) -> Option<Plot> {
     let mut series = by_rate(section, targets, |run| Some(run.result.records.acked_per_s));
     let greatest = section.rates().into_iter().fold(0.0, f64::max);
-    for (colour, target) in targets.iter().enumerate() {
+    for (color, target) in targets.iter().enumerate() {
         let crosses: Vec<(f64, f64)> = section
-            .bad()
+            .invalid()
             .filter(|run| run.target() == *target)
             .filter_map(|run| Some((run.rate()?, run.result.records.acked_per_s)))
             .collect();
         if !crosses.is_empty() {
             let label = format!("{target}: invalid");
-            series.push(Series { label, colour, kind: Kind::Bad, parts: vec![crosses] });
+            series.push(Series { label, color, kind: Kind::Invalid, parts: vec![crosses] });
         }
     }
     let top =
         series.iter().flat_map(|it| it.parts.iter().flatten()).map(|(_, y)| *y).fold(greatest, f64::max);
     series.push(Series {
         label: "offered rate".to_owned(),
-        colour: 0,
+        color: 0,
         kind: Kind::Guide,
         parts: vec![vec![(0.0, 0.0), (greatest, greatest)]],
     });
@@ -199,21 +202,21 @@ fn throughput_by_rate(section: &Section, targets: &[String], id: &str) -> Option
 /// Builds one series per target. A rate at which a target has only invalid runs leaves a gap.
 fn by_rate(section: &Section, targets: &[String], of: fn(&Run) -> Option<f64>) -> Vec<Series> {
     let mut series = Vec::new();
-    for (colour, target) in targets.iter().enumerate() {
+    for (color, target) in targets.iter().enumerate() {
         let mut parts = vec![Vec::new()];
-        let is_asked =
+        let was_run =
             |rate: f64| section.runs.iter().any(|run| run.target() == *target && run.rate() == Some(rate));
         for rate in section.rates() {
-            let runs = section.good_at(Some(rate)).filter(|run| run.target() == *target);
+            let runs = section.valid_at(Some(rate)).filter(|run| run.target() == *target);
             match (Figure::of(runs.filter_map(of)), parts.last_mut()) {
                 (Some(spread), Some(part)) => part.push((rate, spread.median)),
-                (None, Some(part)) if is_asked(rate) && !part.is_empty() => parts.push(Vec::new()),
+                (None, Some(part)) if was_run(rate) && !part.is_empty() => parts.push(Vec::new()),
                 _ => {}
             }
         }
         parts.retain(|part| !part.is_empty());
         if !parts.is_empty() {
-            series.push(Series { label: target.clone(), colour, kind: Kind::Main, parts });
+            series.push(Series { label: target.clone(), color, kind: Kind::Main, parts });
         }
     }
     series
@@ -221,8 +224,8 @@ fn by_rate(section: &Section, targets: &[String], of: fn(&Run) -> Option<f64>) -
 
 pub(super) fn cpu_bars(section: &Section, targets: &[String], rate: Option<f64>, id: &str, out: &mut String) {
     let mut all = Vec::new();
-    for (colour, target) in targets.iter().enumerate() {
-        let runs = || section.good_at(rate).filter(|run| run.target() == *target);
+    for (color, target) in targets.iter().enumerate() {
+        let runs = || section.valid_at(rate).filter(|run| run.target() == *target);
         let spread =
             Figure::of(runs().filter_map(|run| run.result.broker.as_ref().map(|it| it.cpu_us_per_record)));
         let user = Figure::of(runs().filter_map(|run| {
@@ -232,11 +235,12 @@ pub(super) fn cpu_bars(section: &Section, targets: &[String], rate: Option<f64>,
         }));
         let (Some(spread), Some(user)) = (spread, user) else { continue };
         let parts = [("user", spread.median * user.median), ("system", spread.median * (1.0 - user.median))];
-        all.push(Bar { label: target.clone(), colour, parts, range: (spread.min, spread.max) });
+        all.push(Bar { label: target.clone(), color, parts, range: (spread.min, spread.max) });
     }
     if !all.is_empty() {
         let title = format!("Broker CPU time per record{}", at_rate(rate));
-        let about = "Dark: user time; light: system time. Bars are medians, whiskers the minimum and maximum.";
+        let about =
+            "Dark: user time; light: system time. Bars are medians, whiskers the minimum and maximum.";
         out.push_str(&bars(&format!("{id}-cpu"), &title, about, "µs of CPU time per record", &all));
     }
 }

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 
 use super::table::{Column, Row, Table};
-use crate::machine::Facts;
+use crate::machine::HostFacts;
 use crate::number;
 use crate::result::FORMAT;
 
@@ -12,7 +12,7 @@ use crate::result::FORMAT;
 pub(super) struct Probe {
     pub(super) file: String,
     kind: Kind,
-    facts: Facts,
+    facts: HostFacts,
     rows: Vec<Case>,
 }
 
@@ -28,7 +28,7 @@ enum Kind {
 struct Document {
     format: u32,
     kind: Kind,
-    machine: Facts,
+    machine: HostFacts,
     rows: Vec<Case>,
 }
 
@@ -53,7 +53,7 @@ struct Case {
 }
 
 /// A hardware baseline by which a broker metric is divided.
-pub(super) struct Limit {
+pub(super) struct Baseline {
     pub(super) name: String,
     pub(super) unit: &'static str,
     /// The metric's CSV column name.
@@ -78,7 +78,7 @@ impl Probe {
     }
 
     /// Whether this probe applies to a host. A disk probe also requires the same disk.
-    pub(super) fn is_of(&self, facts: &Facts) -> bool {
+    pub(super) fn applies_to(&self, facts: &HostFacts) -> bool {
         match self.kind {
             Kind::Disk => facts.identity() == self.facts.identity(),
             Kind::Echo => facts.identity_without_disk() == self.facts.identity_without_disk(),
@@ -86,7 +86,7 @@ impl Probe {
     }
 
     /// Returns the baselines for a workload with records of `record_bytes`.
-    pub(super) fn limits(&self, record_bytes: u64) -> Vec<Limit> {
+    pub(super) fn baselines(&self, record_bytes: u64) -> Vec<Baseline> {
         let alone = |case: &&Case| {
             let is_durable = case.dsync.unwrap_or(true) && case.prewritten.unwrap_or(true);
             case.depth == 1 && case.connections.unwrap_or(1) == 1 && is_durable && case.p50_us > 0.0
@@ -100,8 +100,8 @@ impl Probe {
             Kind::Disk => "raw durable write",
             Kind::Echo => "raw echo",
         };
-        let mut limits: Vec<Limit> = fitting
-            .map(|case| Limit {
+        let mut baselines: Vec<Baseline> = fitting
+            .map(|case| Baseline {
                 name: format!("ack p50 / {what} of {} bytes", case.bytes),
                 unit: "×",
                 of: "ack_p50_us",
@@ -111,14 +111,14 @@ impl Probe {
             .collect();
         let most = self.rows.iter().map(|case| case.mib_per_s).fold(0.0, f64::max);
         if self.kind == Kind::Disk && most > 0.0 {
-            limits.push(Limit {
+            baselines.push(Baseline {
                 name: "acknowledged bytes / peak raw disk throughput".to_owned(),
                 unit: "%",
                 of: "acked_mib_per_s",
                 divisor: most / 100.0,
             });
         }
-        limits
+        baselines
     }
 
     pub(super) fn table(&self) -> Table {
@@ -126,7 +126,7 @@ impl Probe {
         columns.extend([Column::number("size", "bytes"), Column::number("depth", "")]);
         columns.extend(["p50", "p99", "max"].map(|it| Column::number(it, "µs")));
         columns.extend([Column::number("rate", "per s"), Column::number("throughput", "MiB/s")]);
-        let rows = self.rows.iter().map(|case| Row { cells: case.cells(), is_bad: false }).collect();
+        let rows = self.rows.iter().map(|case| Row { cells: case.cells(), is_invalid: false }).collect();
         let what = match self.kind {
             Kind::Disk => "Disk performance of a bare io_uring loop",
             Kind::Echo => "Loopback or network performance of a bare io_uring echo",
@@ -140,12 +140,12 @@ impl Case {
         let what = match (self.connections, self.dsync, self.prewritten) {
             (Some(connections), ..) => format!("{connections} connections"),
             (None, dsync, prewritten) => {
-                let flushed = if dsync == Some(true) { "synced" } else { "not synced" };
+                let synced = if dsync == Some(true) { "synced" } else { "not synced" };
                 let space = if prewritten == Some(true) { "written space" } else { "new space" };
-                format!("write, {flushed}, {space}")
+                format!("write, {synced}, {space}")
             }
         };
-        let mut cells = vec![what, number::whole(self.bytes), self.depth.to_string()];
+        let mut cells = vec![what, number::integer(self.bytes), self.depth.to_string()];
         cells.extend([self.p50_us, self.p99_us, self.max_us, self.per_s, self.mib_per_s].map(number::plain));
         cells
     }

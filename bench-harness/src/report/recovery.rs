@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use super::table::{Column, Row, Table};
 use crate::figure::Figure;
-use crate::machine::Facts;
+use crate::machine::HostFacts;
 use crate::number;
 use crate::result::{FORMAT, TargetFacts};
 
@@ -16,7 +16,7 @@ pub(super) struct Recovery {
     #[serde(skip)]
     pub(super) file: String,
     format: u32,
-    machine: Facts,
+    machine: HostFacts,
     target: TargetFacts,
     partitions: i64,
     /// Whether the page cache was dropped before the restart.
@@ -57,7 +57,7 @@ impl Recovery {
         Ok(found)
     }
 
-    pub(super) fn is_of(&self, facts: &Facts) -> bool {
+    pub(super) fn applies_to(&self, facts: &HostFacts) -> bool {
         facts.identity() == self.machine.identity()
     }
 
@@ -73,11 +73,11 @@ impl Recovery {
             self.rounds.len().to_string(),
         ];
         cells.extend(TIMES.iter().map(|(_, of)| {
-            Figure::of(self.rounds.iter().map(of)).map_or_else(|| "–".to_owned(), |it| it.shown())
+            Figure::of(self.rounds.iter().map(of)).map_or_else(|| "–".to_owned(), |it| it.format())
         }));
-        cells.push(number::whole(lost));
+        cells.push(number::integer(lost));
         cells.push(self.troubles.join("; "));
-        Row { cells, is_bad: lost > 0 || !self.troubles.is_empty() }
+        Row { cells, is_invalid: lost > 0 || !self.troubles.is_empty() }
     }
 }
 
@@ -90,10 +90,11 @@ pub(super) fn table(all: &[Recovery]) -> Option<Table> {
     ]);
     columns.extend(TIMES.iter().map(|(name, _)| Column::number(*name, "ms")));
     columns.extend([Column::number("lost", "records"), Column::text("remarks")]);
-    let caption = "Startup with an empty data directory, and recovery after the process (not the host) was killed. \
+    let caption =
+        "Startup with an empty data directory, and recovery after the process (not the host) was killed. \
          Times count from the start of the process; medians with [min … max]. Acknowledged records that \
          were missing afterwards count as lost."
-        .to_owned();
+            .to_owned();
     let rows: Vec<Row> = all.iter().map(Recovery::row).collect();
     (!rows.is_empty()).then_some(Table { caption, columns, rows })
 }

@@ -1,7 +1,7 @@
 //! One run in a report: its result, latency curves and validity.
 
 use super::histogram::{self, Curve};
-use crate::machine::{Busy, Facts};
+use crate::machine::{CpuUtilization, HostFacts};
 use crate::result::{FORMAT, Outcome, RunResult, TargetFacts};
 
 #[derive(Clone, Debug)]
@@ -9,24 +9,24 @@ pub(super) struct Run {
     /// The name of the result file.
     pub(super) file: String,
     pub(super) result: RunResult,
-    pub(super) standing: Standing,
+    pub(super) validity: Validity,
     /// `None` if the result has no host facts.
-    pub(super) facts: Option<Facts>,
+    pub(super) facts: Option<HostFacts>,
     pub(super) ack: Option<Curve>,
     pub(super) end_to_end: Option<Curve>,
 }
 
 /// Whether a run counts towards medians and plots.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
-    Good,
-    Bad { mark: &'static str, why: String },
+pub(super) enum Validity {
+    Valid,
+    Invalid { mark: &'static str, why: String },
 }
 
 /// The share of the offered rate below which a run did not keep up. The margin allows for random arrivals.
-const HELD_MIN: f64 = 0.97;
+const KEPT_UP_MIN: f64 = 0.97;
 /// The share of stolen CPU time from which it would affect a p99.
-const STEAL_TOLD: f64 = 0.01;
+const STEAL_REMARK_MIN: f64 = 0.01;
 
 impl Run {
     pub(super) fn read(file: &str, value: serde_json::Value) -> Result<Self, String> {
@@ -44,21 +44,21 @@ impl Run {
     }
 
     pub(super) fn of(file: &str, result: RunResult) -> Self {
-        let mut standing = standing(&result);
+        let mut validity = validity(&result);
         let (mut ack, mut end_to_end) = (None, None);
         if let Some(latency) = &result.latency {
             let of_deliveries = latency.end_to_end.as_ref().map_or(Ok(None), histogram::curve);
             match histogram::curve(&latency.ack).and_then(|of_acks| Ok((of_acks, of_deliveries?))) {
                 Ok(curves) => (ack, end_to_end) = curves,
-                Err(why) => standing = standing.or_bad("BROKEN", why),
+                Err(why) => validity = validity.invalidate("BROKEN", why),
             }
         }
-        let facts = serde_json::from_value(result.machine.clone()).ok().filter(Facts::is_known);
-        Self { file: file.to_owned(), result, standing, facts, ack, end_to_end }
+        let facts = serde_json::from_value(result.machine.clone()).ok().filter(HostFacts::is_known);
+        Self { file: file.to_owned(), result, validity, facts, ack, end_to_end }
     }
 
-    pub(super) fn is_good(&self) -> bool {
-        self.standing == Standing::Good
+    pub(super) fn is_valid(&self) -> bool {
+        self.validity == Validity::Valid
     }
 
     /// The target's title, with enough detail to distinguish targets of the same name.
@@ -88,9 +88,10 @@ impl Run {
             (records.reordered, out_of_order.as_str()),
         ];
         remarks.extend(counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} records {what}")));
-        if let Some(rate) = self.rate().filter(|rate| records.acked_per_s < HELD_MIN * rate) {
+        if let Some(rate) = self.rate().filter(|rate| records.acked_per_s < KEPT_UP_MIN * rate) {
             let share = 100.0 * records.acked_per_s / rate;
-            remarks.push(format!("did not keep up: {share:.0} % of the offered rate was acknowledged in time"));
+            remarks
+                .push(format!("did not keep up: {share:.0} % of the offered rate was acknowledged in time"));
         }
         let overrun_s = self.result.generator.overrun_s;
         if overrun_s > 0 {
@@ -101,17 +102,18 @@ impl Run {
         }
         if records.is_cold == Some(false) {
             remarks.push(
-                "the page cache could not be dropped before the consumers started; this requires root".to_owned(),
+                "the page cache could not be dropped before the consumers started; this requires root"
+                    .to_owned(),
             );
         }
-        remarks.extend(circumstances(&self.result.target, self.result.all_cpus));
+        remarks.extend(environment_remarks(&self.result.target, self.result.all_cpus));
         remarks
     }
 }
 
 /// Caveats about the broker's environment: stolen CPU time and unenforced limits.
-pub(super) fn circumstances(target: &TargetFacts, all_cpus: Option<Busy>) -> Vec<String> {
-    let stolen = all_cpus.filter(|cpus| cpus.steal >= STEAL_TOLD);
+pub(super) fn environment_remarks(target: &TargetFacts, all_cpus: Option<CpuUtilization>) -> Vec<String> {
+    let stolen = all_cpus.filter(|cpus| cpus.steal >= STEAL_REMARK_MIN);
     let stolen = stolen
         .map(|cpus| format!("{:.1} % of all CPU time was stolen by other machines", cpus.steal * 100.0));
     let unenforced = target.limits.iter().filter(|limit| limit.applied.is_none());
@@ -119,31 +121,31 @@ pub(super) fn circumstances(target: &TargetFacts, all_cpus: Option<Busy>) -> Vec
     stolen.into_iter().chain(unenforced).collect()
 }
 
-fn standing(result: &RunResult) -> Standing {
-    let standing = match &result.outcome {
-        Outcome::Valid => Standing::Good,
-        Outcome::Invalid { why } => Standing::Good.or_bad("INVALID", why.clone()),
-        Outcome::Incomplete { why } => Standing::Good.or_bad("INCOMPLETE", why.clone()),
+fn validity(result: &RunResult) -> Validity {
+    let validity = match &result.outcome {
+        Outcome::Valid => Validity::Valid,
+        Outcome::Invalid { why } => Validity::Valid.invalidate("INVALID", why.clone()),
+        Outcome::Incomplete { why } => Validity::Valid.invalidate("INCOMPLETE", why.clone()),
     };
     let records = &result.records;
     if records.lost > 0 {
-        return standing.or_bad("LOST", format!("{} records lost: no latency", records.lost));
+        return validity.invalidate("LOST", format!("{} records lost: no latency", records.lost));
     }
     if records.corrupted > 0 {
-        return standing.or_bad("CORRUPTED", format!("{} records corrupted", records.corrupted));
+        return validity.invalidate("CORRUPTED", format!("{} records corrupted", records.corrupted));
     }
     if result.latency.is_none() {
-        return standing.or_bad("NO LATENCY", "no latency was measured".to_owned());
+        return validity.invalidate("NO LATENCY", "no latency was measured".to_owned());
     }
-    standing
+    validity
 }
 
-impl Standing {
+impl Validity {
     /// Marks the run as invalid. The first mark is kept, and the reasons are concatenated.
-    pub(super) fn or_bad(self, mark: &'static str, why: String) -> Self {
+    pub(super) fn invalidate(self, mark: &'static str, why: String) -> Self {
         match self {
-            Self::Good => Self::Bad { mark, why },
-            Self::Bad { mark, why: before } => Self::Bad { mark, why: format!("{before}; {why}") },
+            Self::Valid => Self::Invalid { mark, why },
+            Self::Invalid { mark, why: before } => Self::Invalid { mark, why: format!("{before}; {why}") },
         }
     }
 }

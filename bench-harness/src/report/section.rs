@@ -2,24 +2,24 @@
 
 use std::collections::BTreeSet;
 
-use super::groups::Groups;
+use super::groups::GroupsRun;
 use super::partitions::PartitionSweep;
 use super::probe::Probe;
 use super::recovery::Recovery;
 use super::run::Run;
-use crate::machine::Facts;
+use crate::machine::HostFacts;
 
 /// All results from one host.
 #[derive(Debug, Default)]
 pub(super) struct Machine {
-    pub(super) facts: Option<Facts>,
+    pub(super) facts: Option<HostFacts>,
     pub(super) sections: Vec<Section>,
     /// In the order of their first runs. A target has the same color in all of a host's plots.
     pub(super) targets: Vec<String>,
     /// The host's hardware baselines.
     pub(super) probes: Vec<Probe>,
     pub(super) recoveries: Vec<Recovery>,
-    pub(super) groups: Vec<Groups>,
+    pub(super) groups: Vec<GroupsRun>,
     pub(super) partition_sweeps: Vec<PartitionSweep>,
 }
 
@@ -31,18 +31,18 @@ pub(super) struct Section {
 
 /// The rate at which the targets are compared.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Compared {
+pub(super) enum ComparisonRate {
     /// The workload has no rate.
-    AsIs,
+    Unpaced,
     At(f64),
     /// The targets share no rate, so only the plots by rate compare them.
-    Nowhere,
+    NoCommonRate,
 }
 
 pub(super) fn group(runs: Vec<Run>) -> Vec<Machine> {
     let mut machines: Vec<(String, Machine)> = Vec::new();
     for run in runs {
-        let key = run.facts.as_ref().map(Facts::identity).unwrap_or_default();
+        let key = run.facts.as_ref().map(HostFacts::identity).unwrap_or_default();
         let at = machines.iter().position(|(it, _)| *it == key).unwrap_or_else(|| {
             let facts = run.facts.clone();
             machines.push((key, Machine { facts, ..Machine::default() }));
@@ -57,7 +57,7 @@ pub(super) fn group(runs: Vec<Run>) -> Vec<Machine> {
 pub(super) fn place_sweeps(sweeps: Vec<PartitionSweep>, machines: &mut Vec<Machine>) {
     for sweep in sweeps {
         let identity = Some(sweep.machine.identity());
-        let at = machines.iter().position(|it| it.facts.as_ref().map(Facts::identity) == identity);
+        let at = machines.iter().position(|it| it.facts.as_ref().map(HostFacts::identity) == identity);
         let at = at.unwrap_or_else(|| {
             machines.push(Machine { facts: Some(sweep.machine.clone()), ..Machine::default() });
             machines.len() - 1
@@ -68,15 +68,15 @@ pub(super) fn place_sweeps(sweeps: Vec<PartitionSweep>, machines: &mut Vec<Machi
 
 /// Adds each `groups` result to its host. A result from an external broker has no disk facts, and is matched
 /// without them.
-pub(super) fn place(mut loads: Vec<Groups>, machines: &mut Vec<Machine>) {
+pub(super) fn place_groups(mut loads: Vec<GroupsRun>, machines: &mut Vec<Machine>) {
     loads.sort_by_key(|load| load.facts.disk.is_none());
     for load in loads {
-        let is_same = |machine: &Machine, identity: fn(&Facts) -> String| {
+        let is_same = |machine: &Machine, identity: fn(&HostFacts) -> String| {
             machine.facts.as_ref().is_some_and(|facts| identity(facts) == identity(&load.facts))
         };
-        let exactly = machines.iter().position(|machine| is_same(machine, Facts::identity));
+        let exactly = machines.iter().position(|machine| is_same(machine, HostFacts::identity));
         let but_for_the_disk =
-            || machines.iter().position(|machine| is_same(machine, Facts::identity_without_disk));
+            || machines.iter().position(|machine| is_same(machine, HostFacts::identity_without_disk));
         let at = exactly.or_else(|| but_for_the_disk().filter(|_| load.facts.disk.is_none()));
         let at = at.unwrap_or_else(|| {
             machines.push(Machine { facts: Some(load.facts.clone()), ..Machine::default() });
@@ -107,13 +107,13 @@ impl Machine {
     }
 }
 
-impl Compared {
+impl ComparisonRate {
     /// The rate of the compared runs; `None` if no runs are compared.
     pub(super) fn rate(self) -> Option<Option<f64>> {
         match self {
-            Self::AsIs => Some(None),
+            Self::Unpaced => Some(None),
             Self::At(rate) => Some(Some(rate)),
-            Self::Nowhere => None,
+            Self::NoCommonRate => None,
         }
     }
 }
@@ -128,29 +128,29 @@ impl Section {
     }
 
     /// Selects the highest of the rates at which the most targets have valid runs.
-    pub(super) fn compared(&self) -> Compared {
+    pub(super) fn comparison_rate(&self) -> ComparisonRate {
         let targets = |runs: &mut dyn Iterator<Item = &Run>| -> usize {
             runs.map(Run::target).collect::<BTreeSet<String>>().len()
         };
-        let at = |rate: f64| targets(&mut self.good_at(Some(rate)));
+        let at = |rate: f64| targets(&mut self.valid_at(Some(rate)));
         let Some(rate) = self.rates().into_iter().max_by_key(|rate| (at(*rate), rate.to_bits())) else {
-            return Compared::AsIs;
+            return ComparisonRate::Unpaced;
         };
         let is_shared = at(rate) > 1 || targets(&mut self.runs.iter()) == 1;
-        if is_shared { Compared::At(rate) } else { Compared::Nowhere }
+        if is_shared { ComparisonRate::At(rate) } else { ComparisonRate::NoCommonRate }
     }
 
-    pub(super) fn good_at(&self, rate: Option<f64>) -> impl Iterator<Item = &Run> {
-        self.runs.iter().filter(move |run| run.rate() == rate && run.is_good())
+    pub(super) fn valid_at(&self, rate: Option<f64>) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(move |run| run.rate() == rate && run.is_valid())
     }
 
-    pub(super) fn bad(&self) -> impl Iterator<Item = &Run> {
-        self.runs.iter().filter(|run| !run.is_good())
+    pub(super) fn invalid(&self) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(|run| !run.is_valid())
     }
 
     /// Returns the target's run with the median p99.
-    pub(super) fn middle(&self, target: &str, rate: Option<f64>) -> Option<&Run> {
-        let mut runs: Vec<&Run> = self.good_at(rate).filter(|run| run.target() == target).collect();
+    pub(super) fn median_run(&self, target: &str, rate: Option<f64>) -> Option<&Run> {
+        let mut runs: Vec<&Run> = self.valid_at(rate).filter(|run| run.target() == target).collect();
         runs.sort_by(|a, b| {
             a.ack_p99_us().unwrap_or(f64::INFINITY).total_cmp(&b.ack_p99_us().unwrap_or(f64::INFINITY))
         });

@@ -1,10 +1,10 @@
 //! Text shared by the HTML and Markdown reports.
 
 use super::Report;
-use super::run::Standing;
+use super::run::Validity;
 use super::section::Machine;
 use crate::doctor;
-use crate::machine::Facts;
+use crate::machine::HostFacts;
 
 /// The warnings shown at the top of a report.
 pub(super) fn warnings(report: &Report) -> Vec<String> {
@@ -18,13 +18,12 @@ pub(super) fn warnings(report: &Report) -> Vec<String> {
     }
     if report.machines.iter().any(|machine| machine.facts.is_none()) {
         warnings.push(
-            "Some results do not record their machine, so they may come from different ones."
-                .to_owned(),
+            "Some results do not record their machine, so they may come from different ones.".to_owned(),
         );
     }
-    let standings =
-        || report.runs().map(|run| &run.standing).chain(report.groups().map(|groups| &groups.standing));
-    let (bad, all) = (standings().filter(|it| **it != Standing::Good).count(), standings().count());
+    let validities =
+        || report.runs().map(|run| &run.validity).chain(report.groups().map(|groups| &groups.validity));
+    let (bad, all) = (validities().filter(|it| **it != Validity::Valid).count(), validities().count());
     if bad > 0 {
         warnings.push(format!(
             "{bad} of {all} runs are invalid. They are marked, and excluded from all medians and plots."
@@ -34,12 +33,12 @@ pub(super) fn warnings(report: &Report) -> Vec<String> {
 }
 
 pub(super) fn machine_title(machine: &Machine) -> String {
-    machine.facts.as_ref().map_or_else(|| "Unknown machine".to_owned(), Facts::title)
+    machine.facts.as_ref().map_or_else(|| "Unknown machine".to_owned(), HostFacts::title)
 }
 
 /// The problems that `doctor` finds in the recorded host facts.
-pub(super) fn spoilers(facts: &Facts) -> Vec<String> {
+pub(super) fn host_problems(facts: &HostFacts) -> Vec<String> {
     let findings = doctor::examine(facts, None, &[]);
     let bad = findings.into_iter().filter(|finding| finding.level != doctor::Level::Good);
-    bad.map(|finding| format!("{}: {}", finding.what, finding.found)).collect()
+    bad.map(|finding| format!("{}: {}", finding.check, finding.found)).collect()
 }

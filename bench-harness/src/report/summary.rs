@@ -1,7 +1,7 @@
 //! Summary tables: medians with their ranges, and ratios to the baseline with noise marked.
 
-use super::probe::Limit;
-use super::run::{Run, Standing};
+use super::probe::Baseline;
+use super::run::{Run, Validity};
 use super::section::{Machine, Section};
 use super::table::{Column, Row, Table};
 use crate::figure::{Figure, ROUNDS_MIN};
@@ -20,7 +20,7 @@ fn end_to_end(run: &Run) -> Option<&Percentiles> {
 /// The tables at the top of a section.
 pub(super) fn tables(section: &Section, machine: &Machine) -> Vec<Table> {
     let mut tables = Vec::new();
-    tables.extend(section.compared().rate().map(|rate| comparison(section, machine, rate)));
+    tables.extend(section.comparison_rate().rate().map(|rate| comparison(section, machine, rate)));
     if section.rates().len() > 1 {
         tables.push(by_rate(section, &machine.targets));
     }
@@ -49,7 +49,7 @@ fn by_rate(section: &Section, targets: &[String]) -> Table {
         for rate in section.rates() {
             let is_one = |run: &&Run| run.target() == *target;
             let all = section.runs.iter().filter(|run| run.rate() == Some(rate)).filter(is_one).count();
-            let good: Vec<&Run> = section.good_at(Some(rate)).filter(is_one).collect();
+            let good: Vec<&Run> = section.valid_at(Some(rate)).filter(is_one).collect();
             if all == 0 {
                 continue;
             }
@@ -59,7 +59,7 @@ fn by_rate(section: &Section, targets: &[String]) -> Table {
                 let figure = Figure::of(good.iter().filter_map(|run| (quantity.of)(&run.result)));
                 figure.map_or_else(|| "–".to_owned(), |figure| number::plain(figure.median))
             }));
-            rows.push(Row { cells, is_bad: good.is_empty() });
+            rows.push(Row { cells, is_invalid: good.is_empty() });
         }
     }
     let caption = "By offered rate: medians of the valid runs.".to_owned();
@@ -73,25 +73,25 @@ pub(super) fn comparison(section: &Section, machine: &Machine, rate: Option<f64>
     let columns = side_by_side(&present);
     let figures = |quantity: &Quantity| -> Vec<Option<Figure>> {
         let of = |target: &&String| {
-            let runs = section.good_at(rate).filter(|run| run.target() == **target);
+            let runs = section.valid_at(rate).filter(|run| run.target() == **target);
             Figure::of(runs.filter_map(|run| (quantity.of)(&run.result)))
         };
         present.iter().map(of).collect()
     };
     let mut rows = Vec::new();
     for quantity in QUANTITIES {
-        rows.extend(compared(quantity.name, quantity.unit, &figures(quantity)));
+        rows.extend(comparison_row(quantity.name, quantity.unit, &figures(quantity)));
     }
     let record_bytes = section.runs.first().map_or(0, |run| run.result.workload.records.bytes);
-    let limits = machine.probes.iter().flat_map(|probe| probe.limits(u64::from(record_bytes)));
-    for Limit { name, unit, of, divisor } in limits {
+    let limits = machine.probes.iter().flat_map(|probe| probe.baselines(u64::from(record_bytes)));
+    for Baseline { name, unit, of, divisor } in limits {
         let Some(quantity) = QUANTITIES.iter().find(|quantity| quantity.column == of) else { continue };
         let mut cells = vec![name, unit.to_owned()];
         let shown =
             |it: Option<Figure>| it.map_or_else(|| "–".to_owned(), |it| number::plain(it.median / divisor));
         cells.extend(figures(quantity).into_iter().map(shown));
         cells.resize(columns.len(), String::new());
-        rows.push(Row { cells, is_bad: false });
+        rows.push(Row { cells, is_invalid: false });
     }
     let at = rate.map(|rate| format!(" at {} records/s", number::plain(rate))).unwrap_or_default();
     Table { caption: format!("Medians{at}, {}", how_to_read("runs")), columns, rows }
@@ -106,18 +106,18 @@ pub(super) fn side_by_side(targets: &[&String]) -> Vec<Column> {
 }
 
 /// Builds one metric's row, or returns `None` if no target has the metric.
-pub(super) fn compared(name: &str, unit: &str, figures: &[Option<Figure>]) -> Option<Row> {
+pub(super) fn comparison_row(name: &str, unit: &str, figures: &[Option<Figure>]) -> Option<Row> {
     if figures.iter().all(Option::is_none) {
         return None;
     }
     let mut cells = vec![name.to_owned(), unit.to_owned()];
     let none = || "–".to_owned();
-    cells.extend(figures.iter().map(|it| it.as_ref().map_or_else(none, Figure::shown)));
+    cells.extend(figures.iter().map(|it| it.as_ref().map_or_else(none, Figure::format)));
     cells.extend(figures.iter().skip(1).map(|it| match (it, &figures[0]) {
-        (Some(it), Some(first)) => it.ratio_to(first).shown(),
+        (Some(it), Some(first)) => it.ratio_to(first).format(),
         _ => none(),
     }));
-    Some(Row { cells, is_bad: false })
+    Some(Row { cells, is_invalid: false })
 }
 
 /// The part of a caption that explains ranges and ratios.
@@ -166,15 +166,15 @@ fn run_row(run: &Run) -> Row {
     let shown = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), number::plain);
     let records = &run.result.records;
     let of = |percentiles: Option<&Percentiles>, of: fn(&Percentiles) -> f64| shown(percentiles.map(of));
-    let (standing, mut remarks) = match &run.standing {
-        Standing::Good => ("valid".to_owned(), Vec::new()),
-        Standing::Bad { mark, why } => ((*mark).to_owned(), vec![why.clone()]),
+    let (status, mut remarks) = match &run.validity {
+        Validity::Valid => ("valid".to_owned(), Vec::new()),
+        Validity::Invalid { mark, why } => ((*mark).to_owned(), vec![why.clone()]),
     };
     remarks.extend(run.remarks());
     let mut cells = vec![
         run.file.clone(),
         run.target(),
-        standing,
+        status,
         shown(run.rate()),
         shown(Some(records.acked_per_s)),
         of(ack(run), |it| it.p50_us),
@@ -195,14 +195,14 @@ fn run_row(run: &Run) -> Row {
         records.reordered,
         records.corrupted,
     ];
-    cells.extend(counts.map(number::whole));
+    cells.extend(counts.map(number::integer));
     cells.push(shown(run.result.broker.as_ref().map(|it| it.cpu_us_per_record)));
     cells.push(shown(run.result.generator.lag.as_ref().map(|it| it.p99_us)));
     cells.push(shown(run.result.generator.reading_lag.as_ref().map(|it| it.p99_us)));
     cells.push(shown(run.result.all_cpus.map(|it| it.busy * 100.0)));
     cells.push(shown(run.result.all_cpus.map(|it| it.steal * 100.0)));
     cells.push(remarks.join("; "));
-    Row { cells, is_bad: !run.is_good() }
+    Row { cells, is_invalid: !run.is_valid() }
 }
 
 /// A table of the partitions with lost, duplicated, reordered or corrupt records.
@@ -217,8 +217,8 @@ pub(super) fn partitions(section: &Section) -> Option<Table> {
         for partition in all.iter().take(PARTITIONS_SHOWN) {
             let counts = [partition.lost, partition.duplicated, partition.reordered, partition.corrupted];
             let mut cells = vec![run.file.clone(), format!("{}-{}", partition.topic, partition.partition)];
-            cells.extend(counts.map(number::whole));
-            rows.push(Row { cells, is_bad: partition.lost + partition.corrupted > 0 });
+            cells.extend(counts.map(number::integer));
+            rows.push(Row { cells, is_invalid: partition.lost + partition.corrupted > 0 });
         }
     }
     let more = if left > 0 { format!(" {left} more partitions are in the files.") } else { String::new() };

@@ -21,7 +21,7 @@ pub(super) struct Column {
 pub(super) struct Row {
     pub(super) cells: Vec<String>,
     /// Whether the row is marked as invalid.
-    pub(super) is_bad: bool,
+    pub(super) is_invalid: bool,
 }
 
 impl Column {
@@ -33,7 +33,7 @@ impl Column {
         Self { heading: heading.into(), unit, is_number: true }
     }
 
-    fn whole_heading(&self) -> String {
+    fn heading_with_unit(&self) -> String {
         if self.unit.is_empty() { self.heading.clone() } else { format!("{} ({})", self.heading, self.unit) }
     }
 }
@@ -54,7 +54,7 @@ impl Table {
         }
         out.push_str("</tr></thead>\n<tbody>\n");
         for row in &self.rows {
-            out.push_str(if row.is_bad { "<tr class=\"bad\">" } else { "<tr>" });
+            out.push_str(if row.is_invalid { "<tr class=\"bad\">" } else { "<tr>" });
             for (at, (cell, column)) in row.cells.iter().zip(&self.columns).enumerate() {
                 let class = if column.is_number { " class=\"n\"" } else { "" };
                 let cell = escaped(cell);
@@ -71,13 +71,14 @@ impl Table {
 
     pub(super) fn markdown(&self) -> String {
         let mut out = format!("{}\n\n", self.caption);
-        let headings: Vec<String> = self.columns.iter().map(|it| piped(&it.whole_heading())).collect();
+        let headings: Vec<String> =
+            self.columns.iter().map(|it| markdown_escaped(&it.heading_with_unit())).collect();
         let _ = writeln!(out, "| {} |", headings.join(" | "));
         let rules: Vec<&str> =
             self.columns.iter().map(|it| if it.is_number { "--:" } else { "---" }).collect();
         let _ = writeln!(out, "| {} |", rules.join(" | "));
         for row in &self.rows {
-            let cells: Vec<String> = row.cells.iter().map(|cell| piped(cell)).collect();
+            let cells: Vec<String> = row.cells.iter().map(|cell| markdown_escaped(cell)).collect();
             let _ = writeln!(out, "| {} |", cells.join(" | "));
         }
         out.push('\n');
@@ -103,6 +104,6 @@ pub(super) fn escaped(text: &str) -> String {
     out
 }
 
-fn piped(text: &str) -> String {
+fn markdown_escaped(text: &str) -> String {
     text.replace('|', "\\|").replace('<', "&lt;").replace('\n', " ")
 }

@@ -7,9 +7,9 @@ use super::*;
 
 mod loads;
 
-use crate::machine::{Cpu, Facts};
+use crate::machine::{Cpu, HostFacts};
 use crate::result::{
-    Accounts, BrokerCost, FORMAT, Latencies, Outcome, PartitionAccounts, Percentiles, RunResult, Second,
+    BrokerCost, FORMAT, Latencies, Outcome, PartitionCounts, Percentiles, RecordCounts, RunResult, Second,
     TargetFacts,
 };
 
@@ -38,7 +38,7 @@ fn percentiles(count: u64, step_us: u64) -> Percentiles {
 
 fn machine(model: &str) -> serde_json::Value {
     let cpu = Cpu { model: Some(model.to_owned()), logical: 8, cores: 8, ..Cpu::default() };
-    serde_json::to_value(Facts { kernel: Some("6.12".into()), cpu, ..Facts::default() }).unwrap()
+    serde_json::to_value(HostFacts { kernel: Some("6.12".into()), cpu, ..HostFacts::default() }).unwrap()
 }
 
 fn result(target: &str, rate: f64, step_us: u64) -> RunResult {
@@ -65,7 +65,7 @@ fn result(target: &str, rate: f64, step_us: u64) -> RunResult {
         },
         workload,
         machine: machine("A CPU"),
-        records: Accounts { sent: 1000, acked: 1000, acked_per_s: rate, ..Accounts::default() },
+        records: RecordCounts { sent: 1000, acked: 1000, acked_per_s: rate, ..RecordCounts::default() },
         latency: Some(Latencies { ack: percentiles(1000, step_us), end_to_end: None }),
         seconds: (0..10).map(second).collect(),
         generator: Default::default(),
@@ -86,7 +86,7 @@ fn report(results: Vec<RunResult>) -> Report {
         .map(|(at, result)| (format!("folder/{at}.json"), serde_json::to_string(&result).unwrap()))
         .collect();
     let report = Report::of(&texts);
-    assert_eq!(report.left_out, [""; 0]);
+    assert_eq!(report.skipped, [""; 0]);
     report
 }
 
@@ -96,9 +96,9 @@ fn rounds() -> Vec<RunResult> {
 }
 
 #[test]
-fn the_first_table_says_who_is_ahead_and_by_how_much() {
+fn overview_names_the_best_target_and_its_margin() {
     let report = report(rounds());
-    let table = answer::table(&report.machines[0]).unwrap();
+    let table = overview::table(&report.machines[0]).unwrap();
     let p99 = &table.rows[0].cells;
     assert_eq!((p99[0].as_str(), p99[1].as_str()), ("paced-1k, 1000 records/s", "ack p99"));
     assert_eq!(p99.last().unwrap(), "a, 2.00×");
@@ -106,22 +106,22 @@ fn the_first_table_says_who_is_ahead_and_by_how_much() {
     let page = html::page(&report);
     assert!(page.find("Overview:") < page.find("<details>"), "it needs no scrolling");
     let alone = self::report(vec![result("a", 1000.0, 10)]);
-    assert!(answer::table(&alone.machines[0]).is_none());
+    assert!(overview::table(&alone.machines[0]).is_none());
 }
 
 #[test]
-fn who_is_ahead_of_a_namesake_is_named_in_full() {
+fn overview_uses_full_titles_for_ambiguous_names() {
     let mut unflushed = result("a", 1000.0, 10);
     unflushed.target.fsync = Some("os".to_owned());
     let report = report(vec![result("a", 1000.0, 20), unflushed]);
-    let table = answer::table(&report.machines[0]).unwrap();
+    let table = overview::table(&report.machines[0]).unwrap();
     assert_eq!(table.rows[0].cells.last().unwrap(), "a, fsync: os, 2.00× ?");
 }
 
 #[test]
-fn who_catches_up_is_measured_until_he_has() {
+fn catch_up_rate_is_measured_until_caught_up() {
     let mut run = result("a", 100.0, 10);
-    run.records = Accounts { acked: 1000 + 10 * 100, measured_acked: 1000, ..Accounts::default() };
+    run.records = RecordCounts { acked: 1000 + 10 * 100, measured_acked: 1000, ..RecordCounts::default() };
     assert_eq!(run.caught_up_per_s(), None, "there is no backlog");
     run.workload.consume.backlog_records = 1000;
     let delivered = [400, 400, 390, 110, 100, 100, 100, 100, 100, 100];
@@ -138,7 +138,7 @@ fn only_section(report: &Report) -> &section::Section {
 
 fn comparison(report: &Report) -> Vec<(String, Vec<String>)> {
     let section = only_section(report);
-    let table = summary::comparison(section, &report.machines[0], section.compared().rate().unwrap());
+    let table = summary::comparison(section, &report.machines[0], section.comparison_rate().rate().unwrap());
     let name = |cells: &[String]| format!("{} {}", cells[0], cells[1]);
     table.rows.into_iter().map(|row| (name(&row.cells), row.cells[2..].to_vec())).collect()
 }
@@ -182,7 +182,7 @@ fn plots_have_a_mark_for_every_point() {
 }
 
 #[test]
-fn what_may_not_be_used_is_marked_and_in_no_median_and_no_plot() {
+fn invalid_runs_are_marked_and_excluded() {
     let before = report(rounds());
     let mut results = rounds();
     let mut invalid = result("a", 1000.0, 9999);
@@ -193,14 +193,14 @@ fn what_may_not_be_used_is_marked_and_in_no_median_and_no_plot() {
     lossy.records.lost = 7;
     lossy.latency = None;
     lossy.records.by_partition =
-        vec![PartitionAccounts { topic: "t".into(), partition: 3, lost: 7, ..Default::default() }];
+        vec![PartitionCounts { topic: "t".into(), partition: 3, lost: 7, ..Default::default() }];
     let mut corrupted = result("a", 1000.0, 9999);
     corrupted.records.corrupted = 1;
     let mut changed = result("a", 1000.0, 9999);
     changed.latency.as_mut().unwrap().ack.p99_us = 1.0;
-    let mut cut = result("a", 1000.0, 9999);
-    cut.latency.as_mut().unwrap().ack.histogram.truncate(30);
-    results.extend([invalid, incomplete, lossy, corrupted, changed, cut]);
+    let mut truncated = result("a", 1000.0, 9999);
+    truncated.latency.as_mut().unwrap().ack.histogram.truncate(30);
+    results.extend([invalid, incomplete, lossy, corrupted, changed, truncated]);
     let report = report(results);
     assert_eq!(comparison(&report), comparison(&before));
     for id in ["ack", "time", "rate"] {
@@ -225,7 +225,7 @@ fn what_may_not_be_used_is_marked_and_in_no_median_and_no_plot() {
 }
 
 #[test]
-fn machines_and_workloads_never_share_a_plot_and_many_machines_are_said() {
+fn different_hosts_and_workloads_never_share_a_plot() {
     let mut other = result("b", 1000.0, 10);
     other.machine = machine("Another CPU");
     let mut unknown = result("c", 1000.0, 10);
@@ -259,8 +259,12 @@ fn a_sweep_is_drawn_by_rate_with_gaps_and_crosses() {
         results.push(run);
     }
     let report = report(results);
-    let both_hold = section::Compared::At(3000.0);
-    assert_eq!(only_section(&report).compared(), both_hold, "the highest rate that both targets sustain");
+    let both_hold = section::ComparisonRate::At(3000.0);
+    assert_eq!(
+        only_section(&report).comparison_rate(),
+        both_hold,
+        "the highest rate that both targets sustain"
+    );
     let page = html::page(&report);
     assert!(page.contains("<td class=\"n\">0 of 1</td>"), "b has no valid run at 2000");
     let knee = plot_of(&report, "knee");
@@ -271,7 +275,7 @@ fn a_sweep_is_drawn_by_rate_with_gaps_and_crosses() {
     let crosses: Vec<usize> = through
         .series
         .iter()
-        .filter(|series| series.kind == plot::Kind::Bad)
+        .filter(|series| series.kind == plot::Kind::Invalid)
         .map(|series| series.parts[0].len())
         .collect();
     assert_eq!((crosses, through.marks()), (vec![2], 4 + 2 + 2));
@@ -299,7 +303,7 @@ fn long_runs_keep_their_worst_second_and_stalls_stay_gaps() {
 }
 
 #[test]
-fn the_page_needs_nothing_else_and_takes_no_text_for_markup() {
+fn html_is_self_contained_and_escaped() {
     let mut results = rounds();
     results[0].target.name = "<script>alert('x')</script>&\"".into();
     results[0].command = vec!["<b>".into()];
@@ -317,7 +321,7 @@ fn the_page_needs_nothing_else_and_takes_no_text_for_markup() {
 }
 
 #[test]
-fn a_picture_is_the_first_plot_with_its_names_and_needs_nothing_else() {
+fn svg_is_the_first_plot_and_self_contained() {
     let mut results = rounds();
     results[0].target.name = "<a>".into();
     let report = report(results);
@@ -358,7 +362,7 @@ fn csv_has_one_line_a_run_and_units_in_its_names() {
 }
 
 #[test]
-fn markdown_tables_are_whole() {
+fn markdown_rows_have_equal_widths() {
     let mut results = rounds();
     results[0].target.name = "a|b".into();
     let text = markdown::page(&report(results));
@@ -374,7 +378,7 @@ fn markdown_tables_are_whole() {
 }
 
 #[test]
-fn files_that_are_no_results_are_left_out_with_a_reason() {
+fn unusable_files_are_skipped_with_a_reason() {
     let good = serde_json::to_string(&result("a", 1.0, 1)).unwrap();
     let newer = good.replacen(&format!("\"format\":{FORMAT}"), "\"format\":99", 1);
     let texts = [
@@ -388,14 +392,18 @@ fn files_that_are_no_results_are_left_out_with_a_reason() {
     let texts: Vec<(String, String)> =
         texts.iter().map(|(path, text)| ((*path).into(), (*text).into())).collect();
     let report = Report::of(&texts);
-    assert_eq!((report.runs().count(), report.left_out.len()), (1, 5));
-    assert!(report.left_out[1].starts_with("c.json: not the result of a run"), "{:?}", report.left_out);
-    assert!(report.left_out[2].starts_with("d.json: unsupported format 99; this program reads"), "{:?}", report.left_out);
+    assert_eq!((report.runs().count(), report.skipped.len()), (1, 5));
+    assert!(report.skipped[1].starts_with("c.json: not the result of a run"), "{:?}", report.skipped);
+    assert!(
+        report.skipped[2].starts_with("d.json: unsupported format 99; this program reads"),
+        "{:?}",
+        report.skipped
+    );
     assert!(html::page(&report).contains("<li>c.json: not the result of a run</li>"));
 }
 
 #[test]
-fn brokers_are_held_against_what_the_same_machine_gives_without_one() {
+fn brokers_are_compared_with_their_hosts_baseline() {
     let case = |bytes: u64, dsync: bool, p50: f64, mib: f64| {
         serde_json::json!({
             "bytes": bytes, "depth": 1, "dsync": dsync, "prewritten": true, "count": 9, "p50_us": p50, "p99_us": p50,
@@ -422,7 +430,7 @@ fn brokers_are_held_against_what_the_same_machine_gives_without_one() {
     texts.push(("comparison.json".into(), "{\"kind\": \"comparison\", \"format\": 1}".into()));
     texts.push(("sweep.json".into(), "{\"kind\": \"sweep\", \"format\": 1}".into()));
     let report = Report::of(&texts);
-    assert_eq!(report.left_out, ["far.json: the report has no runs from this probe's host"]);
+    assert_eq!(report.skipped, ["far.json: the report has no runs from this probe's host"]);
     let table = comparison(&report);
     let p50: f64 = cells(&table, "ack p50 / raw durable write of 4096 bytes ×")[0].parse().unwrap();
     assert!((p50 - 11.0 * 500.0 / 50.0).abs() < 1.0, "{p50}");
@@ -431,21 +439,21 @@ fn brokers_are_held_against_what_the_same_machine_gives_without_one() {
 }
 
 #[test]
-fn targets_that_met_at_no_rate_are_shown_by_rate_only() {
+fn targets_without_a_common_rate_are_shown_by_rate_only() {
     let report = report(vec![
         result("a", 1000.0, 10),
         result("a", 2000.0, 20),
         result("b", 1500.0, 10),
         result("b", 3000.0, 20),
     ]);
-    assert_eq!(only_section(&report).compared(), section::Compared::Nowhere);
+    assert_eq!(only_section(&report).comparison_rate(), section::ComparisonRate::NoCommonRate);
     let page = html::page(&report);
     assert!(page.contains("id=\"m0w0-knee\"") && !page.contains("id=\"m0w0-ack\""));
     assert!(page.contains("By offered rate") && !page.contains(" / baseline"));
 }
 
 #[test]
-fn recoveries_stand_in_a_table_of_their_machine_and_losses_are_marked() {
+fn recoveries_are_listed_by_host_and_losses_marked() {
     let round = |killed: f64, lost: u64| {
         serde_json::json!({
             "empty_answer_ms": 5.0, "empty_first_ack_ms": 7.0, "filled_bytes": 1_u64 << 31, "fill_mib_per_s": 1.0,
@@ -467,7 +475,7 @@ fn recoveries_stand_in_a_table_of_their_machine_and_losses_are_marked() {
         ("d.json", document("far", "Another CPU", 0)),
     ];
     let report = Report::of(&texts.map(|(path, text)| (path.to_owned(), text)));
-    assert_eq!(report.left_out, ["d.json: the report has no runs from this host"]);
+    assert_eq!(report.skipped, ["d.json: the report has no runs from this host"]);
     let page = html::page(&report);
     assert!(page.contains("<td class=\"n\">200 [100 … 300]</td>"));
     assert!(page.contains("<tr class=\"bad\"><th scope=\"row\">lossy, fsync: unknown</th>"), "{page}");
@@ -475,17 +483,17 @@ fn recoveries_stand_in_a_table_of_their_machine_and_losses_are_marked() {
 }
 
 #[test]
-fn consumers_that_read_nothing_in_time_have_no_latency_and_spoil_nothing() {
+fn empty_end_to_end_latency_leaves_the_run_valid() {
     let mut run = result("a", 1000.0, 10);
     run.latency.as_mut().unwrap().end_to_end = Some(percentiles(0, 1));
     let report = report(vec![run]);
-    assert!(report.runs().all(Run::is_good));
+    assert!(report.runs().all(Run::is_valid));
     let table = comparison(&report);
     assert!(table.iter().all(|(name, _)| !name.starts_with("end to end")), "{table:?}");
 }
 
 #[test]
-fn a_target_that_did_not_keep_up_is_named_so_and_one_without_a_name_by_its_address() {
+fn slow_target_is_flagged_and_unnamed_target_shows_its_address() {
     let mut slow = result("", 1000.0, 10);
     slow.target.bootstrap = "host:9092".into();
     slow.records.acked_per_s = 714.0;

@@ -36,7 +36,7 @@ pub(crate) struct TargetFile {
     pub(crate) limits: Limits,
     /// Files written to the target's directory before the first start.
     #[serde(default)]
-    pub(crate) file: Vec<Written>,
+    pub(crate) file: Vec<GeneratedFile>,
 }
 
 /// The durability of an acks=all acknowledgement.
@@ -99,7 +99,7 @@ pub(crate) struct Stop {
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Written {
+pub(crate) struct GeneratedFile {
     /// Relative to the target's directory.
     pub(crate) path: PathBuf,
     pub(crate) text: String,
@@ -136,12 +136,17 @@ impl TargetFile {
     fn check(&self) -> Result<(), String> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if self.name.is_empty() || !self.name.chars().all(is_plain) || self.name.starts_with('.') {
-            return Err(format!("name = {:?}: a name may contain only letters, digits, `-`, `_` and `.`", self.name));
+            return Err(format!(
+                "name = {:?}: a name may contain only letters, digits, `-`, `_` and `.`",
+                self.name
+            ));
         }
         for text in self.texts() {
-            if let Some(word) = unknown_word(text) {
-                let known = WORDS.join("}, {");
-                return Err(format!("{text:?}: unknown placeholder `{{{word}}}`; expected one of {{{known}}}"));
+            if let Some(word) = unknown_placeholder(text) {
+                let known = PLACEHOLDERS.join("}, {");
+                return Err(format!(
+                    "{text:?}: unknown placeholder `{{{word}}}`; expected one of {{{known}}}"
+                ));
             }
         }
         for file in &self.file {
@@ -165,7 +170,7 @@ impl TargetFile {
             }
         }
         self.limits.check()?;
-        self.stands_for_durability(self.fsync).map(|_| ())
+        self.durability_value(self.fsync).map(|_| ())
     }
 
     /// All strings in which placeholders are expanded.
@@ -178,15 +183,15 @@ impl TargetFile {
     }
 
     /// Returns the value of `{durability}` for an fsync policy.
-    pub(crate) fn stands_for_durability(&self, fsync: Fsync) -> Result<&str, String> {
-        let stands = match fsync {
+    pub(crate) fn durability_value(&self, fsync: Fsync) -> Result<&str, String> {
+        let value = match fsync {
             Fsync::EveryAck => self.durability.every_ack.as_deref(),
             Fsync::Os => self.durability.os.as_deref(),
             Fsync::Unknown => None,
         };
         let is_used = self.texts().any(|text| text.contains("{durability}"));
-        match stands {
-            Some(stands) => Ok(stands),
+        match value {
+            Some(value) => Ok(value),
             None if !is_used => Ok(""),
             None => Err(format!("[durability] has no entry for fsync = \"{}\"", fsync.name())),
         }
@@ -218,24 +223,24 @@ fn seconds_60() -> f64 {
 }
 
 /// Expands `{placeholder}`s. Other braces are left unchanged.
-pub(crate) fn filled(text: &str, values: &BTreeMap<&'static str, String>) -> String {
-    let mut filled = String::with_capacity(text.len());
+pub(crate) fn expanded(text: &str, values: &BTreeMap<&'static str, String>) -> String {
+    let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some((before, word, after)) = next_word(rest) {
-        filled.push_str(before);
+    while let Some((before, word, after)) = next_placeholder(rest) {
+        expanded.push_str(before);
         match values.get(word) {
-            Some(value) => filled.push_str(value),
-            None => filled.extend(["{", word, "}"]),
+            Some(value) => expanded.push_str(value),
+            None => expanded.extend(["{", word, "}"]),
         }
         rest = after;
     }
-    filled + rest
+    expanded + rest
 }
 
-fn unknown_word(text: &str) -> Option<&str> {
+fn unknown_placeholder(text: &str) -> Option<&str> {
     let mut rest = text;
-    while let Some((_, word, after)) = next_word(rest) {
-        if !WORDS.contains(&word) {
+    while let Some((_, word, after)) = next_placeholder(rest) {
+        if !PLACEHOLDERS.contains(&word) {
             return Some(word);
         }
         rest = after;
@@ -244,7 +249,7 @@ fn unknown_word(text: &str) -> Option<&str> {
 }
 
 /// Splits `text` around its next `{placeholder}`: the text before it, its name, and the text after it.
-fn next_word(text: &str) -> Option<(&str, &str, &str)> {
+fn next_placeholder(text: &str) -> Option<(&str, &str, &str)> {
     let mut from = 0;
     while let Some(open) = text[from..].find('{').map(|at| from + at) {
         let inside = &text[open + 1..];
@@ -259,7 +264,7 @@ fn next_word(text: &str) -> Option<(&str, &str, &str)> {
 
 /// The placeholders: the target's directory, the listen address and its parts, the command's path, the jar
 /// directory, a random ID in Kafka's format, and the value from `[durability]`.
-pub(crate) const WORDS: &[&str] =
+pub(crate) const PLACEHOLDERS: &[&str] =
     &["dir", "address", "host", "port", "next_port", "command", "jars", "uuid", "durability"];
 
 /// The name and contents of each built-in target.
@@ -275,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shipped_can_be_loaded_by_its_name() {
+    fn built_in_targets_load_by_name() {
         for (name, _) in SHIPPED {
             let file = TargetFile::load(name).unwrap();
             assert_eq!(file.name, *name);
@@ -287,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_refused_with_its_line() {
+    fn unknown_key_is_rejected_with_its_line() {
         let why = TargetFile::parse(
             "x.toml",
             "name = \"x\"\nfsync = \"os\"\n[start]\ncommand = \"y\"\nargs = []\n",
@@ -297,8 +302,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told() {
-        for (text, said) in [
+    fn invalid_files_are_rejected_with_a_reason() {
+        for (text, expected) in [
             ("name = \"x\"\n", "fsync"),
             ("name = \"a b\"\nfsync = \"os\"\n", "may contain only"),
             ("name = \"x\"\nfsync = \"sometimes\"\n", "sometimes"),
@@ -316,7 +321,7 @@ mod tests {
             ("name = \"x\"\nfsync = \"os\"\n[limits]\ncpus = \"3-1\"\n", "cpus"),
         ] {
             let why = TargetFile::parse("x.toml", text).unwrap_err();
-            assert!(why.contains(said), "{text}: {why}");
+            assert!(why.contains(expected), "{text}: {why}");
         }
         let Err(Failure::Usage(why)) = TargetFile::load("kafak") else { panic!("no such target") };
         assert!(
@@ -326,10 +331,10 @@ mod tests {
     }
 
     #[test]
-    fn only_known_words_are_replaced() {
+    fn only_known_placeholders_are_expanded() {
         let values = BTreeMap::from([("port", "9092".to_owned()), ("dir", "/x".to_owned())]);
         assert_eq!(
-            filled("{dir}/a:{port} {\"json\": {}} {Dir} {", &values),
+            expanded("{dir}/a:{port} {\"json\": {}} {Dir} {", &values),
             "/x/a:9092 {\"json\": {}} {Dir} {"
         );
     }

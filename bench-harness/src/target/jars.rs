@@ -22,14 +22,14 @@ pub(crate) fn find(list: &str, variable: Option<&str>) -> Result<PathBuf, Failur
     if let Some(named) = named {
         let variable = variable.unwrap_or_default();
         let path = PathBuf::from(named);
-        let folder = fs::canonicalize(&path).ok().filter(|path| path.is_dir());
-        return folder
+        let directory = fs::canonicalize(&path).ok().filter(|path| path.is_dir());
+        return directory
             .ok_or_else(|| Failure::usage(format!("{variable} = {}: no such directory", path.display())));
     }
-    let folder = kept(list)?;
+    let directory = cache_dir(list)?;
     let name = list.split('-').next().unwrap_or(list);
-    match folder.is_dir() {
-        true => Ok(folder),
+    match directory.is_dir() {
+        true => Ok(directory),
         false => Err(Failure::failed(format!(
             "the jars of {list} are not installed; download them with `millstream-bench target get {name}`"
         ))),
@@ -38,12 +38,12 @@ pub(crate) fn find(list: &str, variable: Option<&str>) -> Result<PathBuf, Failur
 
 /// Returns the version of the jars that a target would be started with, if they are installed.
 pub(crate) fn version_in_use(start: &Start) -> Option<String> {
-    let folder = find(start.jars.as_ref()?, start.jars_variable.as_deref()).ok()?;
-    version_of(start.version_jar.as_ref()?, &folder)
+    let directory = find(start.jars.as_ref()?, start.jars_variable.as_deref()).ok()?;
+    version_of(start.version_jar.as_ref()?, &directory)
 }
 
-fn version_of(jar: &str, folder: &Path) -> Option<String> {
-    let versions = fs::read_dir(folder).ok()?.flatten().filter_map(|entry| {
+fn version_of(jar: &str, directory: &Path) -> Option<String> {
+    let versions = fs::read_dir(directory).ok()?.flatten().filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
         let version = name.strip_prefix(jar)?.strip_prefix('-')?.strip_suffix(".jar")?;
         version.starts_with(|c: char| c.is_ascii_digit()).then(|| version.to_owned())
@@ -53,39 +53,44 @@ fn version_of(jar: &str, folder: &Path) -> Option<String> {
 
 /// Downloads the jars unless they are cached, and returns their directory.
 pub(crate) fn get(list: &str) -> Result<PathBuf, Failure> {
-    let folder = kept(list)?;
+    let directory = cache_dir(list)?;
     let jars = pinned(list)?;
-    if folder.is_dir() {
-        match jars.iter().find(|jar| !jar.is_at(&folder.join(jar.name()))) {
-            None => return Ok(folder),
+    if directory.is_dir() {
+        match jars.iter().find(|jar| !jar.is_at(&directory.join(jar.name()))) {
+            None => return Ok(directory),
             Some(jar) => {
-                eprintln!("{} in {} is missing or fails its checksum; downloading all jars again", jar.name(), folder.display())
+                eprintln!(
+                    "{} in {} is missing or fails its checksum; downloading all jars again",
+                    jar.name(),
+                    directory.display()
+                )
             }
         }
-        fs::remove_dir_all(&folder).map_err(|error| at(&folder, &error))?;
+        fs::remove_dir_all(&directory).map_err(|error| io_failure(&directory, &error))?;
     }
-    let part = folder.with_extension(format!("part-{}", std::process::id()));
-    fs::create_dir_all(&part).map_err(|error| at(&part, &error))?;
-    let got = fill(&part, &jars, &Sources::of_this_machine());
+    let part = directory.with_extension(format!("part-{}", std::process::id()));
+    fs::create_dir_all(&part).map_err(|error| io_failure(&part, &error))?;
+    let got = download(&part, &jars, &Sources::of_this_machine());
     // Rename last, so that a directory with the final name is always complete.
-    let got = got.and_then(|()| fs::rename(&part, &folder).map_err(|error| at(&folder, &error)));
+    let got =
+        got.and_then(|()| fs::rename(&part, &directory).map_err(|error| io_failure(&directory, &error)));
     if got.is_err() {
         let _ = fs::remove_dir_all(&part);
     }
-    got.map(|()| folder)
+    got.map(|()| directory)
 }
 
-fn at(path: &Path, error: &io::Error) -> Failure {
+fn io_failure(path: &Path, error: &io::Error) -> Failure {
     Failure::failed(format!("{}: {error}", path.display()))
 }
 
 /// The cache directory for a list's jars.
-fn kept(list: &str) -> Result<PathBuf, Failure> {
+fn cache_dir(list: &str) -> Result<PathBuf, Failure> {
     let named =
         |variable: &str| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
     let cache = named("XDG_CACHE_HOME").or_else(|| Some(named("HOME")?.join(".cache")));
-    let cache =
-        cache.ok_or_else(|| Failure::failed("no cache directory for the jars: set XDG_CACHE_HOME or HOME"))?;
+    let cache = cache
+        .ok_or_else(|| Failure::failed("no cache directory for the jars: set XDG_CACHE_HOME or HOME"))?;
     Ok(cache.join("millstream-bench").join(list))
 }
 
@@ -139,12 +144,13 @@ struct Sources {
 
 impl Sources {
     fn of_this_machine() -> Self {
-        let home = std::env::var_os("HOME").map(PathBuf::from);
+        let user_dir = std::env::var_os("HOME").map(PathBuf::from);
         let named = std::env::var("MAVEN_URL").ok().filter(|url| !url.is_empty());
-        let settings = home.as_ref().and_then(|home| fs::read_to_string(home.join(".m2/settings.xml")).ok());
+        let settings =
+            user_dir.as_ref().and_then(|user_dir| fs::read_to_string(user_dir.join(".m2/settings.xml")).ok());
         let mirror = settings.as_deref().and_then(mirror);
         Self {
-            local: home.map(|home| home.join(".m2/repository")),
+            local: user_dir.map(|user_dir| user_dir.join(".m2/repository")),
             // An explicit MAVEN_URL takes precedence over Maven's own configuration.
             maven: in_path("mvn").filter(|_| named.is_none()),
             curl: in_path("curl"),
@@ -153,17 +159,18 @@ impl Sources {
     }
 }
 
-fn fill(folder: &Path, jars: &[Jar<'_>], sources: &Sources) -> Result<(), Failure> {
+fn download(directory: &Path, jars: &[Jar<'_>], sources: &Sources) -> Result<(), Failure> {
     if let Some(local) = &sources.local {
         for jar in jars.iter().filter(|jar| jar.is_at(&local.join(jar.path))) {
-            fs::copy(local.join(jar.path), folder.join(jar.name())).map_err(|error| at(folder, &error))?;
+            fs::copy(local.join(jar.path), directory.join(jar.name()))
+                .map_err(|error| io_failure(directory, &error))?;
         }
     }
     let missing =
-        || -> Vec<&Jar<'_>> { jars.iter().filter(|jar| !folder.join(jar.name()).exists()).collect() };
+        || -> Vec<&Jar<'_>> { jars.iter().filter(|jar| !directory.join(jar.name()).exists()).collect() };
     if let (Some(maven), false) = (&sources.maven, missing().is_empty()) {
         eprintln!("fetching {} jars by {}", missing().len(), maven.display());
-        if let Err(error) = by_maven(maven, folder, &missing()) {
+        if let Err(error) = by_maven(maven, directory, &missing()) {
             eprintln!("{}: {error}", maven.display());
         }
     }
@@ -171,19 +178,19 @@ fn fill(folder: &Path, jars: &[Jar<'_>], sources: &Sources) -> Result<(), Failur
         eprintln!("fetching {} jars from {}", missing().len(), sources.url);
         let no_curl = || Failure::failed("downloading jars requires mvn or curl in PATH");
         let curl = sources.curl.as_ref().ok_or_else(no_curl)?;
-        by_curl(curl, &sources.url, folder, &missing())
+        by_curl(curl, &sources.url, directory, &missing())
             .map_err(|error| Failure::failed(format!("{}: {error}", curl.display())))?;
     }
     let wrong: Vec<&str> =
-        jars.iter().filter(|jar| !jar.is_at(&folder.join(jar.name()))).map(Jar::name).collect();
+        jars.iter().filter(|jar| !jar.is_at(&directory.join(jar.name()))).map(Jar::name).collect();
     match wrong.is_empty() {
         true => Ok(()),
         false => Err(Failure::failed(format!("SHA-256 checksum mismatch: {}", wrong.join(", ")))),
     }
 }
 
-fn by_maven(maven: &Path, folder: &Path, jars: &[&Jar<'_>]) -> io::Result<()> {
-    let pom = folder.join("pom.xml");
+fn by_maven(maven: &Path, directory: &Path, jars: &[&Jar<'_>]) -> io::Result<()> {
+    let pom = directory.join("pom.xml");
     let dependencies: String = jars.iter().filter_map(|jar| jar.dependency()).collect();
     let head = "<modelVersion>4.0.0</modelVersion><groupId>millstream</groupId><artifactId>jars</artifactId>\
                 <version>1</version><packaging>pom</packaging>";
@@ -191,7 +198,7 @@ fn by_maven(maven: &Path, folder: &Path, jars: &[&Jar<'_>]) -> io::Result<()> {
     let mut command = Command::new(maven);
     command.args(["-q", "-B", "-f"]).arg(&pom).arg("dependency:copy-dependencies");
     let status =
-        command.arg(format!("-DoutputDirectory={}", folder.display())).stdout(Stdio::null()).status();
+        command.arg(format!("-DoutputDirectory={}", directory.display())).stdout(Stdio::null()).status();
     fs::remove_file(&pom)?;
     match status?.success() {
         true => Ok(()),
@@ -199,14 +206,14 @@ fn by_maven(maven: &Path, folder: &Path, jars: &[&Jar<'_>]) -> io::Result<()> {
     }
 }
 
-fn by_curl(curl: &Path, url: &str, folder: &Path, jars: &[&Jar<'_>]) -> io::Result<()> {
+fn by_curl(curl: &Path, url: &str, directory: &Path, jars: &[&Jar<'_>]) -> io::Result<()> {
     let mut child = Command::new(curl)
         .args(["--fail", "--silent", "--show-error", "--location", "--retry", "3", "--config", "-"])
         .stdin(Stdio::piped())
         .spawn()?;
     let mut config = String::new();
     for jar in jars {
-        let (url, output) = (url.trim_end_matches('/'), folder.join(jar.name()));
+        let (url, output) = (url.trim_end_matches('/'), directory.join(jar.name()));
         config += &format!("url = \"{url}/{}\"\noutput = \"{}\"\n", jar.path, output.display());
     }
     child.stdin.take().expect("stdin is piped").write_all(config.as_bytes())?;
@@ -219,14 +226,14 @@ fn by_curl(curl: &Path, url: &str, folder: &Path, jars: &[&Jar<'_>]) -> io::Resu
 /// Returns the URL of the first mirror of Maven Central in Maven's settings.
 fn mirror(settings: &str) -> Option<String> {
     let mut text = settings.to_owned();
-    while let Some(begin) = text.find("<!--") {
-        let end = text[begin..].find("-->").map_or(text.len(), |len| begin + len + 3);
-        text.replace_range(begin..end, "");
+    while let Some(start) = text.find("<!--") {
+        let end = text[start..].find("-->").map_or(text.len(), |len| start + len + 3);
+        text.replace_range(start..end, "");
     }
     let inside = |text: &str, tag: &str| {
-        let begin = text.find(&format!("<{tag}>"))? + tag.len() + 2;
-        let len = text[begin..].find(&format!("</{tag}>"))?;
-        Some(text[begin..begin + len].trim().to_owned())
+        let start = text.find(&format!("<{tag}>"))? + tag.len() + 2;
+        let len = text[start..].find(&format!("</{tag}>"))?;
+        Some(text[start..start + len].trim().to_owned())
     };
     let is_central = |of: &str| {
         let mut names = of.split(',').map(str::trim);
@@ -272,25 +279,29 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_of_jars_says_which_version_it_is() {
-        let folder = scratch("version");
+    fn version_is_read_from_jar_names() {
+        let directory = scratch("version");
         for name in ["kafka_2.13-4.3.1.jar", "kafka-clients-9.jar", "kafka_2.13.txt"] {
-            fs::write(folder.join(name), "").unwrap();
+            fs::write(directory.join(name), "").unwrap();
         }
-        assert_eq!(version_of("kafka_2.13", &folder).as_deref(), Some("4.3.1"));
-        assert_eq!(version_of("kafka", &folder), None, "a jar whose name only starts the same must not match");
-        fs::remove_dir_all(folder).unwrap();
+        assert_eq!(version_of("kafka_2.13", &directory).as_deref(), Some("4.3.1"));
+        assert_eq!(
+            version_of("kafka", &directory),
+            None,
+            "a jar whose name only starts the same must not match"
+        );
+        fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
-    fn sha256_is_that_of_its_standard() {
+    fn sha256_matches_the_test_vector() {
         assert_eq!(sha256(b"abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
     }
 
     #[test]
-    fn only_what_has_its_checksum_is_taken() {
-        let folder = scratch("jars");
-        let repository = folder.join("repository");
+    fn only_jars_with_a_matching_checksum_are_accepted() {
+        let directory = scratch("jars");
+        let repository = directory.join("repository");
         fs::create_dir_all(repository.join("a/b/1")).unwrap();
         fs::write(repository.join("a/b/1/b-1.jar"), "abc").unwrap();
         let sum = sha256(b"abc");
@@ -298,20 +309,22 @@ mod tests {
         let bad = [Jar { sha256: &sum[1..], path: "a/b/1/b-1.jar" }];
 
         let local = Sources { local: Some(repository.clone()), maven: None, curl: None, url: String::new() };
-        fill(&folder, &good, &local).unwrap();
-        assert_eq!(fs::read(folder.join("b-1.jar")).unwrap(), b"abc");
-        fs::remove_file(folder.join("b-1.jar")).unwrap();
-        assert!(fill(&folder, &bad, &local).is_err());
+        download(&directory, &good, &local).unwrap();
+        assert_eq!(fs::read(directory.join("b-1.jar")).unwrap(), b"abc");
+        fs::remove_file(directory.join("b-1.jar")).unwrap();
+        assert!(download(&directory, &bad, &local).is_err());
 
         if let Some(curl) = in_path("curl") {
             let url = format!("file://{}/", repository.display());
             let remote = Sources { local: None, maven: None, curl: Some(curl), url };
-            fill(&folder, &good, &remote).unwrap();
-            fs::remove_file(folder.join("b-1.jar")).unwrap();
-            let Err(Failure::Failed(why)) = fill(&folder, &bad, &remote) else { panic!("expected a checksum mismatch") };
+            download(&directory, &good, &remote).unwrap();
+            fs::remove_file(directory.join("b-1.jar")).unwrap();
+            let Err(Failure::Failed(why)) = download(&directory, &bad, &remote) else {
+                panic!("expected a checksum mismatch")
+            };
             assert!(why.contains("b-1.jar"), "{why}");
         }
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]

@@ -34,18 +34,21 @@ impl Limits {
     }
 
     /// Returns these limits, with unset ones taken from `defaults`.
-    pub(crate) fn over(&self, those: &Self) -> Self {
+    pub(crate) fn or_defaults(&self, defaults: &Self) -> Self {
         Self {
-            cpus: self.cpus.clone().or_else(|| those.cpus.clone()),
-            memory_mib: self.memory_mib.or(those.memory_mib),
-            open_files: self.open_files.or(those.open_files),
+            cpus: self.cpus.clone().or_else(|| defaults.cpus.clone()),
+            memory_mib: self.memory_mib.or(defaults.memory_mib),
+            open_files: self.open_files.or(defaults.open_files),
         }
     }
 
     fn cpu_list(&self) -> Result<Option<Vec<usize>>, String> {
         let Some(text) = &self.cpus else { return Ok(None) };
         parsed_cpus(text).map(Some).ok_or_else(|| {
-            format!("cpus = {text:?}: expected a list such as 0-3,6, with CPU numbers up to {}", CpuSet::MAX_CPU - 1)
+            format!(
+                "cpus = {text:?}: expected a list such as 0-3,6, with CPU numbers up to {}",
+                CpuSet::MAX_CPU - 1
+            )
         })
     }
 }
@@ -90,14 +93,14 @@ pub(crate) fn spawn_under<T>(
     let mut applied = Applied::default();
     let cpus = limits.cpu_list().map_err(io::Error::other)?;
     let before = sched_getaffinity(None)?;
-    if let (Some(cpus), Some(asked)) = (&cpus, &limits.cpus) {
+    if let (Some(cpus), Some(requested)) = (&cpus, &limits.cpus) {
         let how = set_cpus(cpus).map(|()| "affinity".to_owned());
-        applied.limits.push(Limit { of: "cpus".into(), asked: asked.clone(), applied: how });
+        applied.limits.push(Limit { of: "cpus".into(), asked: requested.clone(), applied: how });
     }
     let files = getrlimit(Resource::Nofile);
-    if let Some(asked) = limits.open_files {
-        let how = set_open_files(asked, files).map(|()| "RLIMIT_NOFILE".to_owned());
-        applied.limits.push(Limit { of: "open-files".into(), asked: asked.to_string(), applied: how });
+    if let Some(requested) = limits.open_files {
+        let how = set_open_files(requested, files).map(|()| "RLIMIT_NOFILE".to_owned());
+        applied.limits.push(Limit { of: "open-files".into(), asked: requested.to_string(), applied: how });
     }
     let spawned = spawn();
     // Restore this process's settings. Neither call can fail, because both values were allowed before.
@@ -121,12 +124,12 @@ fn set_cpus(cpus: &[usize]) -> Option<()> {
     cpus.iter().all(|cpu| kept.is_set(*cpu)).then_some(())
 }
 
-fn set_open_files(asked: u64, now: Rlimit) -> Option<()> {
-    setrlimit(Resource::Nofile, Rlimit { current: Some(asked), maximum: now.maximum }).ok()
+fn set_open_files(requested: u64, now: Rlimit) -> Option<()> {
+    setrlimit(Resource::Nofile, Rlimit { current: Some(requested), maximum: now.maximum }).ok()
 }
 
 fn limit_memory(pid: u32, bytes: u64, applied: &mut Applied) -> Option<String> {
-    if let Some(group) = made_group(pid, bytes) {
+    if let Some(group) = create_cgroup(pid, bytes) {
         applied.group = Some(group);
         return Some("cgroup memory.max, page cache included".into());
     }
@@ -137,20 +140,20 @@ fn limit_memory(pid: u32, bytes: u64, applied: &mut Applied) -> Option<String> {
 }
 
 /// Creates a cgroup (v2) with a memory limit and moves the process into it, if permitted.
-fn made_group(pid: u32, bytes: u64) -> Option<PathBuf> {
+fn create_cgroup(pid: u32, bytes: u64) -> Option<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
     let own = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let parent = own_group(&mounts, &own)?;
+    let parent = own_cgroup(&mounts, &own)?;
     let group = parent.join(format!("millstream-bench-{pid}"));
     fs::create_dir(&group).ok()?;
-    let filled = fill_group(&group, pid, bytes);
+    let filled = configure_cgroup(&group, pid, bytes);
     if filled.is_err() {
         let _ = fs::remove_dir(&group);
     }
     filled.ok().map(|()| group)
 }
 
-fn fill_group(group: &Path, pid: u32, bytes: u64) -> io::Result<()> {
+fn configure_cgroup(group: &Path, pid: u32, bytes: u64) -> io::Result<()> {
     // This file exists only if the parent delegates the memory controller.
     fs::File::options().write(true).open(group.join("memory.max"))?;
     fs::write(group.join("memory.max"), bytes.to_string())?;
@@ -160,7 +163,7 @@ fn fill_group(group: &Path, pid: u32, bytes: u64) -> io::Result<()> {
 }
 
 /// Returns the path of this process's cgroup (v2), from /proc/self/mountinfo and /proc/self/cgroup.
-fn own_group(mounts: &str, own: &str) -> Option<PathBuf> {
+fn own_cgroup(mounts: &str, own: &str) -> Option<PathBuf> {
     let mount = mounts.lines().find_map(|line| {
         let (place, kind) = line.split_once(" - ")?;
         kind.starts_with("cgroup2 ").then(|| place.split(' ').nth(4))?
@@ -183,30 +186,30 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_counts_more_than_the_file() {
+    fn command_line_overrides_the_file() {
         let file = Limits { cpus: Some("0".into()), memory_mib: Some(1), open_files: None };
         let line = Limits { cpus: Some("1".into()), ..Limits::default() };
         let both = Limits { cpus: Some("1".into()), memory_mib: Some(1), open_files: None };
-        assert_eq!(line.over(&file), both);
+        assert_eq!(line.or_defaults(&file), both);
     }
 
     #[test]
     fn the_own_control_group_is_found_below_its_mount() {
         let mounts = "29 24 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
         let own = "4:memory:/x\n0::/user.slice/session-1.scope\n";
-        let group = own_group(mounts, own).unwrap();
+        let group = own_cgroup(mounts, own).unwrap();
         assert_eq!(group, Path::new("/sys/fs/cgroup/user.slice/session-1.scope"));
-        assert_eq!(own_group("29 24 0:26 / /sys rw - tmpfs tmpfs rw\n", own), None);
+        assert_eq!(own_cgroup("29 24 0:26 / /sys rw - tmpfs tmpfs rw\n", own), None);
     }
 
     #[test]
-    fn a_process_has_the_limits_that_are_said_to_be_applied() {
+    fn reported_limits_are_in_force() {
         let limits = Limits { cpus: Some("0".into()), memory_mib: Some(512), open_files: Some(512) };
         let script = "sleep 0.2; ulimit -n; grep Cpus_allowed_list /proc/self/status; grep 'Max data' /proc/self/limits";
         let mut command = std::process::Command::new("sh");
         command.args(["-c", script]).stdout(std::process::Stdio::piped());
         let (child, applied) = spawn_under(&limits, || command.spawn(), std::process::Child::id).unwrap();
-        let said = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
+        let output = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
         for limit in &applied.limits {
             let expected = match limit.of.as_str() {
                 "cpus" => "Cpus_allowed_list:\t0\n",
@@ -214,7 +217,7 @@ mod tests {
                 _ if limit.applied.as_ref().is_some_and(|how| how.contains("DATA")) => "536870912",
                 _ => continue,
             };
-            assert!(limit.applied.is_none() || said.contains(expected), "{limit:?}: {said}");
+            assert!(limit.applied.is_none() || output.contains(expected), "{limit:?}: {output}");
         }
         assert_eq!(applied.limits.len(), 3);
         // This process's own limits are restored.

@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::file::{Start, filled};
-use super::folder::Folder;
+use super::client::BlockingClient;
+use super::directory::ScratchDir;
+use super::file::{Start, expanded};
 use super::limits::{Applied, Limits, spawn_under};
-use super::wire::Wire;
-use super::{Place, Target, jars};
+use super::{BrokerPaths, Target, jars};
 use crate::failure::Failure;
 use crate::random;
 use crate::result::TargetFacts;
@@ -25,36 +25,36 @@ use crate::stop;
 
 /// A broker that is running, or that was killed and awaits a restart. If the harness started it, dropping
 /// this kills it and deletes its directory.
-pub(crate) struct Running {
+pub(crate) struct RunningBroker {
     target: Target,
     facts: TargetFacts,
-    own: Option<Own>,
+    process: Option<BrokerProcess>,
 }
 
 /// The process and files of a broker that the harness started.
-struct Own {
-    folder: Folder,
+struct BrokerProcess {
+    directory: ScratchDir,
     command: PathBuf,
-    words: BTreeMap<&'static str, String>,
+    placeholders: BTreeMap<&'static str, String>,
     log: PathBuf,
     child: Option<Child>,
     applied: Applied,
 }
 
-impl Running {
+impl RunningBroker {
     /// Starts the broker in a fresh directory, or attaches to an external one. Returns once it responds.
-    pub(crate) fn start(target: &Target, limits: &Limits, place: &Place) -> Result<Self, Failure> {
+    pub(crate) fn start(target: &Target, limits: &Limits, paths: &BrokerPaths) -> Result<Self, Failure> {
         let facts = TargetFacts {
             name: target.label.clone(),
             version: target.version.clone(),
             fsync: Some(target.fsync.name().to_owned()),
             ..TargetFacts::default()
         };
-        let mut running = Self { target: target.clone(), facts, own: None };
+        let mut running = Self { target: target.clone(), facts, process: None };
         match &target.file.start {
             None => running.attach()?,
             Some(start) => {
-                running.make_ready(start, place)?;
+                running.prepare_directory(start, paths)?;
                 running.spawn(limits)?;
             }
         }
@@ -70,23 +70,24 @@ impl Running {
         };
         self.facts.bootstrap.clone_from(bootstrap);
         self.facts.pid = self.target.pids.first().copied();
-        let asked = Wire::connect(bootstrap, EXTERNAL_PATIENCE).and_then(|mut wire| wire.api_versions());
-        asked.map_err(|error| {
+        let probe =
+            BlockingClient::connect(bootstrap, EXTERNAL_TIMEOUT).and_then(|mut client| client.api_versions());
+        probe.map_err(|error| {
             Failure::failed(format!("{}: no response from {bootstrap}: {error}", self.facts.name))
         })
     }
 
     /// Creates the directory and the configuration files, and runs the `prepare` commands.
-    fn make_ready(&mut self, start: &Start, place: &Place) -> Result<(), Failure> {
+    fn prepare_directory(&mut self, start: &Start, paths: &BrokerPaths) -> Result<(), Failure> {
         let label = self.facts.name.clone();
         let failed = |error: io::Error| Failure::failed(format!("{label}: {error}"));
         let command = find_command(start)?;
         let jars =
             start.jars.as_deref().map(|list| jars::find(list, start.jars_variable.as_deref())).transpose()?;
-        let folder = Folder::make(&place.scratch, &label).map_err(failed)?;
-        let (dir, port) = (folder.path().to_path_buf(), free_port().map_err(failed)?);
-        let durability = self.target.file.stands_for_durability(self.target.fsync).map_err(Failure::Usage)?;
-        let words = BTreeMap::from([
+        let directory = ScratchDir::create(&paths.scratch, &label).map_err(failed)?;
+        let (dir, port) = (directory.path().to_path_buf(), free_port().map_err(failed)?);
+        let durability = self.target.file.durability_value(self.target.fsync).map_err(Failure::Usage)?;
+        let placeholders = BTreeMap::from([
             ("dir", dir.display().to_string()),
             ("host", Ipv4Addr::LOCALHOST.to_string()),
             ("port", port.to_string()),
@@ -97,38 +98,46 @@ impl Running {
             ("uuid", random::new_id().to_string()),
             ("durability", durability.to_owned()),
         ]);
-        self.facts.bootstrap.clone_from(&words["address"]);
-        let own =
-            Own { folder, command, words, log: place.log.clone(), child: None, applied: Applied::default() };
+        self.facts.bootstrap.clone_from(&placeholders["address"]);
+        let process = BrokerProcess {
+            directory,
+            command,
+            placeholders,
+            log: paths.log.clone(),
+            child: None,
+            applied: Applied::default(),
+        };
         for file in &self.target.file.file {
             let path = dir.join(&file.path);
             path.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
-            fs::write(path, filled(&file.text, &own.words)).map_err(failed)?;
+            fs::write(path, expanded(&file.text, &process.placeholders)).map_err(failed)?;
         }
         // From here on, a failure deletes the directory.
-        let own = self.own.insert(own);
+        let process = self.process.insert(process);
         for prepare in &start.prepare {
-            own.prepare(prepare, start).map_err(|error| Failure::failed(format!("{label}: {error}")))?;
+            process.prepare(prepare, start).map_err(|error| Failure::failed(format!("{label}: {error}")))?;
         }
         Ok(())
     }
 
     fn spawn(&mut self, limits: &Limits) -> Result<(), Failure> {
         let start = self.target.file.start.as_ref().expect("only a target with a [start] section is spawned");
-        let own = self.own.as_mut().expect("the directory was prepared before");
+        let process = self.process.as_mut().expect("the directory was prepared before");
         let label = &self.facts.name;
-        let began = Instant::now();
+        let started = Instant::now();
         let (child, applied) =
-            spawn_under(limits, || own.broker(start)?.spawn(), Child::id).map_err(|error| {
-                Failure::failed(format!("{label}: cannot start {}: {error}", own.command.display()))
+            spawn_under(limits, || process.broker(start)?.spawn(), Child::id).map_err(|error| {
+                Failure::failed(format!("{label}: cannot start {}: {error}", process.command.display()))
             })?;
         self.facts.pid = Some(child.id());
         self.facts.limits.clone_from(&applied.limits);
-        own.child = Some(child);
-        own.applied = applied;
-        let patience = Duration::from_secs_f64(start.ready_patience_s);
-        own.until_ready(began, patience).map_err(|why| Failure::failed(format!("{label} {why}")))?;
-        self.facts.start_up_us = Some(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX));
+        process.child = Some(child);
+        process.applied = applied;
+        let timeout = Duration::from_secs_f64(start.ready_patience_s);
+        process
+            .wait_until_ready(started, timeout)
+            .map_err(|why| Failure::failed(format!("{label} {why}")))?;
+        self.facts.start_up_us = Some(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
         Ok(())
     }
 
@@ -146,32 +155,32 @@ impl Running {
     }
 
     /// The broker's data directory, which identifies its disk.
-    pub(crate) fn folder(&self) -> Option<&Path> {
-        self.own.as_ref().map(|own| own.folder.path()).or(self.target.data.as_deref())
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        self.process.as_ref().map(|process| process.directory.path()).or(self.target.data.as_deref())
     }
 
     /// Why the broker is no longer running; `None` while it runs.
-    pub(crate) fn ended(&mut self) -> Option<String> {
-        match &mut self.own {
-            Some(own) => own.ended().map(|why| format!("{} {why}", self.facts.name)),
+    pub(crate) fn exit_reason(&mut self) -> Option<String> {
+        match &mut self.process {
+            Some(process) => process.exit_reason().map(|why| format!("{} {why}", self.facts.name)),
             None => {
-                let asked = Wire::connect(&self.facts.bootstrap, EXTERNAL_PATIENCE)
-                    .and_then(|mut wire| wire.api_versions());
-                asked.err().map(|error| format!("{} no longer responds: {error}", self.facts.name))
+                let probe = BlockingClient::connect(&self.facts.bootstrap, EXTERNAL_TIMEOUT)
+                    .and_then(|mut client| client.api_versions());
+                probe.err().map(|error| format!("{} no longer responds: {error}", self.facts.name))
             }
         }
     }
 
     /// The last lines of the broker's log, with the log's path.
-    pub(crate) fn last_words(&self) -> String {
-        self.own.as_ref().map(Own::last_lines).unwrap_or_default()
+    pub(crate) fn log_tail(&self) -> String {
+        self.process.as_ref().map(BrokerProcess::last_lines).unwrap_or_default()
     }
 
     /// Kills the broker with SIGKILL, to simulate a crash. Data in the page cache survives.
     pub(crate) fn kill(&mut self) -> Result<(), Failure> {
         let label = &self.facts.name;
         let not_ours = || Failure::usage(format!("cannot kill {label}: it is an external broker"));
-        let child = self.own.as_mut().ok_or_else(not_ours)?.child.take();
+        let child = self.process.as_mut().ok_or_else(not_ours)?.child.take();
         let mut child = child.ok_or_else(|| Failure::failed(format!("{label} is not running")))?;
         let killed = child.kill().and_then(|()| child.wait());
         killed.map(|_| ()).map_err(|error| Failure::failed(format!("failed to kill {label}: {error}")))
@@ -179,44 +188,45 @@ impl Running {
 
     /// Restarts the broker with the same directory and port. Returns once it responds; `facts` has the
     /// startup time.
-    pub(crate) fn start_again(&mut self, limits: &Limits) -> Result<(), Failure> {
+    pub(crate) fn restart(&mut self, limits: &Limits) -> Result<(), Failure> {
         self.spawn(limits)
     }
 
     /// Stops the broker with SIGTERM, kills it after the stop timeout, and deletes its directory.
     pub(crate) fn stop(mut self) -> Result<(), Failure> {
-        let Some(mut own) = self.own.take() else { return Ok(()) };
-        let patience = Duration::from_secs_f64(self.target.file.stop.patience_s);
-        let stopped = own.stop(patience).map_err(|why| Failure::failed(format!("{} {why}", self.facts.name)));
-        let wiped = own.folder.wipe();
+        let Some(mut process) = self.process.take() else { return Ok(()) };
+        let timeout = Duration::from_secs_f64(self.target.file.stop.patience_s);
+        let stopped =
+            process.stop(timeout).map_err(|why| Failure::failed(format!("{} {why}", self.facts.name)));
+        let wiped = process.directory.wipe();
         stopped.and(wiped.map_err(|error| Failure::failed(format!("{}: {error}", self.facts.name))))
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningBroker {
     fn drop(&mut self) {
-        let Some(own) = &mut self.own else { return };
-        if let Some(child) = &mut own.child {
+        let Some(process) = &mut self.process else { return };
+        if let Some(child) = &mut process.child {
             let _ = child.kill();
             let _ = child.wait();
         }
-        if let Err(error) = own.folder.wipe() {
+        if let Err(error) = process.directory.wipe() {
             eprintln!("millstream-bench: {error}");
         }
     }
 }
 
-impl Own {
+impl BrokerProcess {
     fn prepare(&self, prepare: &[String], start: &Start) -> io::Result<()> {
-        let mut arguments = prepare.iter().map(|argument| filled(argument, &self.words));
+        let mut arguments = prepare.iter().map(|argument| expanded(argument, &self.placeholders));
         let mut command = Command::new(arguments.next().unwrap_or_default());
-        let status = self.on_log(command.args(arguments), start)?.status()?;
+        let status = self.configure(command.args(arguments), start)?.status()?;
         match status.success() {
             true => Ok(()),
             false => Err(io::Error::other(format!(
                 "{} {}{}",
                 prepare.join(" "),
-                ending(status),
+                describe_exit(status),
                 self.last_lines()
             ))),
         }
@@ -233,38 +243,40 @@ impl Own {
             }
             None => Command::new(&self.command),
         };
-        command.args(start.arguments.iter().map(|argument| filled(argument, &self.words)));
-        self.on_log(&mut command, start)?;
+        command.args(start.arguments.iter().map(|argument| expanded(argument, &self.placeholders)));
+        self.configure(&mut command, start)?;
         Ok(command)
     }
 
-    fn on_log<'c>(&self, command: &'c mut Command, start: &Start) -> io::Result<&'c mut Command> {
+    fn configure<'c>(&self, command: &'c mut Command, start: &Start) -> io::Result<&'c mut Command> {
         let log = File::options().create(true).append(true).open(&self.log)?;
         for variable in start.command_variable.iter().chain(&start.jars_variable) {
             command.env_remove(variable);
         }
-        command.envs(start.environment.iter().map(|(name, value)| (name, filled(value, &self.words))));
-        command.current_dir(self.folder.path());
+        command
+            .envs(start.environment.iter().map(|(name, value)| (name, expanded(value, &self.placeholders))));
+        command.current_dir(self.directory.path());
         // Use a separate process group, so that Ctrl-C reaches only this program, which then stops the
         // broker.
         command.process_group(0);
         Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log))
     }
 
-    fn until_ready(&mut self, began: Instant, patience: Duration) -> Result<(), String> {
-        let address = self.words["address"].clone();
+    fn wait_until_ready(&mut self, started: Instant, timeout: Duration) -> Result<(), String> {
+        let address = self.placeholders["address"].clone();
         loop {
-            if let Some(why) = self.ended() {
+            if let Some(why) = self.exit_reason() {
                 return Err(why + &self.last_lines());
             }
-            if stop::was_told() {
+            if stop::is_requested() {
                 return Err("was still starting when a stop signal arrived".to_owned());
             }
-            let asked = Wire::connect(&address, ANSWER_PATIENCE).and_then(|mut wire| wire.api_versions());
-            match asked {
+            let probe =
+                BlockingClient::connect(&address, PROBE_TIMEOUT).and_then(|mut client| client.api_versions());
+            match probe {
                 Ok(()) => return Ok(()),
-                Err(error) if began.elapsed() >= patience => {
-                    let (waited, last) = (patience.as_secs_f64(), self.last_lines());
+                Err(error) if started.elapsed() >= timeout => {
+                    let (waited, last) = (timeout.as_secs_f64(), self.last_lines());
                     return Err(format!("did not respond within {waited} s ({error}){last}"));
                 }
                 Err(_) => thread::sleep(POLL),
@@ -273,20 +285,20 @@ impl Own {
     }
 
     /// Describes how the process exited; `None` while it runs.
-    fn ended(&mut self) -> Option<String> {
+    fn exit_reason(&mut self) -> Option<String> {
         match self.child.as_mut()?.try_wait() {
             Ok(None) => None,
-            Ok(Some(status)) => Some(ending(status)),
+            Ok(Some(status)) => Some(describe_exit(status)),
             Err(error) => Some(format!("cannot be watched: {error}")),
         }
     }
 
-    fn stop(&mut self, patience: Duration) -> Result<(), String> {
+    fn stop(&mut self, timeout: Duration) -> Result<(), String> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
-        let began = Instant::now();
+        let started = Instant::now();
         // An error means that the process has already exited.
         let _ = kill_process(Pid::from_child(&child), Signal::TERM);
-        while began.elapsed() < patience {
+        while started.elapsed() < timeout {
             match child.try_wait() {
                 Ok(Some(_)) => return Ok(()),
                 Ok(None) => thread::sleep(POLL),
@@ -295,14 +307,15 @@ impl Own {
         }
         let _ = child.kill();
         let _ = child.wait();
-        Err(format!("did not stop within {} s and was killed", patience.as_secs_f64()))
+        Err(format!("did not stop within {} s and was killed", timeout.as_secs_f64()))
     }
 
     fn last_lines(&self) -> String {
-        let said = fs::read(&self.log).unwrap_or_default();
-        let said = String::from_utf8_lossy(&said[said.len().saturating_sub(SAID_BYTES)..]).into_owned();
-        let lines: Vec<&str> = said.lines().filter(|line| !line.trim().is_empty()).collect();
-        let last = &lines[lines.len().saturating_sub(SAID_LINES)..];
+        let output = fs::read(&self.log).unwrap_or_default();
+        let output =
+            String::from_utf8_lossy(&output[output.len().saturating_sub(LOG_TAIL_BYTES)..]).into_owned();
+        let lines: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
+        let last = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
         match last {
             [] => format!("; its log is empty ({})", self.log.display()),
             last => format!("; last lines of {}:\n  {}", self.log.display(), last.join("\n  ")),
@@ -310,7 +323,7 @@ impl Own {
     }
 }
 
-fn ending(status: ExitStatus) -> String {
+fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exited with code {code}"),
         (None, Some(signal)) => format!("was killed by signal {signal}"),
@@ -327,13 +340,14 @@ pub(crate) fn find_command(start: &Start) -> Result<PathBuf, Failure> {
         return fs::canonicalize(&path)
             .map_err(|error| Failure::usage(format!("cannot start {}: {error}", path.display())));
     }
-    let home = (start.command == "java").then(|| std::env::var_os("JAVA_HOME")).flatten();
-    let home = home.map(|home| Path::new(&home).join("bin/java")).filter(|java| is_executable(java));
-    let beside = std::env::current_exe().ok().and_then(|own| Some(own.parent()?.join(&start.command)));
+    let java_dir = (start.command == "java").then(|| std::env::var_os("JAVA_HOME")).flatten();
+    let java_dir =
+        java_dir.map(|java_dir| Path::new(&java_dir).join("bin/java")).filter(|java| is_executable(java));
+    let beside = std::env::current_exe().ok().and_then(|exe| Some(exe.parent()?.join(&start.command)));
     let found = match start.command.contains('/') {
         true => fs::canonicalize(&start.command).ok(),
         false => {
-            home.or_else(|| beside.filter(|path| is_executable(path))).or_else(|| in_path(&start.command))
+            java_dir.or_else(|| beside.filter(|path| is_executable(path))).or_else(|| in_path(&start.command))
         }
     };
     let Some(found) = found else {
@@ -354,23 +368,28 @@ pub(crate) fn find_command(start: &Start) -> Result<PathBuf, Failure> {
 }
 
 fn check_java(java: &Path, least: u32) -> Result<(), Failure> {
-    let said = Command::new(java).arg("-version").output();
-    let said = said.map_err(|error| Failure::failed(format!("cannot start {}: {error}", java.display())))?;
-    let said = String::from_utf8_lossy(&said.stderr).into_owned();
-    match java_version(&said) {
+    let output = Command::new(java).arg("-version").output();
+    let output =
+        output.map_err(|error| Failure::failed(format!("cannot start {}: {error}", java.display())))?;
+    let output = String::from_utf8_lossy(&output.stderr).into_owned();
+    match java_version(&output) {
         Some(version) if version >= least => Ok(()),
         Some(version) => {
             let java = java.display();
             Err(Failure::failed(format!("{java} is Java {version}; Java {least} or newer is required")))
         }
-        None => Err(Failure::failed(format!("cannot parse the output of {} -version: {}", java.display(), said.trim()))),
+        None => Err(Failure::failed(format!(
+            "cannot parse the output of {} -version: {}",
+            java.display(),
+            output.trim()
+        ))),
     }
 }
 
 /// Parses the major version from `openjdk version "17.0.15" 2025-04-15`. Before Java 9 the format was
 /// "1.8.0".
-fn java_version(said: &str) -> Option<u32> {
-    let version = said.split('"').nth(1)?;
+fn java_version(output: &str) -> Option<u32> {
+    let version = output.split('"').nth(1)?;
     let mut parts = version.split(['.', '-', '+', '_']);
     match parts.next()?.parse().ok()? {
         1 => parts.next()?.parse().ok(),
@@ -380,7 +399,7 @@ fn java_version(said: &str) -> Option<u32> {
 
 pub(crate) fn in_path(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|folder| folder.join(name)).find(|path| is_executable(path))
+    std::env::split_paths(&path).map(|directory| directory.join(name)).find(|path| is_executable(path))
 }
 
 fn is_executable(path: &Path) -> bool {
@@ -410,8 +429,8 @@ const PORT_ATTEMPTS: u64 = 100;
 /// The polling interval while a broker starts or stops.
 const POLL: Duration = Duration::from_millis(2);
 /// The timeout of one readiness probe. A starting broker may accept connections long before it responds.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
-const EXTERNAL_PATIENCE: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const EXTERNAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much of a failed broker's log is shown.
-const SAID_LINES: usize = 20;
-const SAID_BYTES: usize = 64 << 10;
+const LOG_TAIL_LINES: usize = 20;
+const LOG_TAIL_BYTES: usize = 64 << 10;

@@ -14,7 +14,7 @@ use super::*;
 
 /// Not a real test. The tests below re-execute this binary, and this function then acts as a fake broker.
 #[test]
-fn serves_where_it_is_told_to() {
+fn fake_broker_main() {
     let Ok(address) = std::env::var("FAKE_BROKER_LISTENS") else { return };
     let listener = TcpListener::bind(address).unwrap();
     println!("serving");
@@ -26,9 +26,9 @@ fn serves_where_it_is_told_to() {
             stream.read_exact(&mut frame).unwrap();
             let head = RequestHead::decode(&mut Reader::new(&frame)).unwrap();
             assert_eq!(head.key, ApiKey::ApiVersions);
-            let answer = ApiVersionsResponse::default();
-            let answer = response_frame(head.key, head.version, head.correlation_id, &answer).unwrap();
-            stream.write_all(&answer).unwrap();
+            let response = ApiVersionsResponse::default();
+            let response = response_frame(head.key, head.version, head.correlation_id, &response).unwrap();
+            stream.write_all(&response).unwrap();
         }
     }
 }
@@ -58,8 +58,8 @@ fn random() -> String {
     crate::random::new_id().to_string()
 }
 
-fn place(scratch: &Path) -> Place {
-    Place { scratch: scratch.join("data"), log: scratch.join("log") }
+fn paths(scratch: &Path) -> BrokerPaths {
+    BrokerPaths { scratch: scratch.join("data"), log: scratch.join("log") }
 }
 
 pub(crate) const SERVE: &str = "\"--exact\", \"target::tests::fake_broker_main\", \"--nocapture\"";
@@ -68,43 +68,45 @@ pub(crate) const SERVE: &str = "\"--exact\", \"target::tests::fake_broker_main\"
 fn a_broker_starts_is_killed_starts_again_and_stops() {
     let scratch = scratch("life");
     let target = fake(SERVE, "[[file]]\npath = \"etc/x\"\ntext = \"{port}\"\n");
-    let mut running = Running::start(&target, &Limits::default(), &place(&scratch)).unwrap();
-    let folder = running.folder().unwrap().to_owned();
+    let mut running = RunningBroker::start(&target, &Limits::default(), &paths(&scratch)).unwrap();
+    let directory = running.directory().unwrap().to_owned();
     let port = running.facts().bootstrap.rsplit(':').next().unwrap().to_owned();
-    assert_eq!(fs::read_to_string(folder.join("etc/x")).unwrap(), port);
-    assert!(running.facts().start_up_us.is_some() && running.ended().is_none());
+    assert_eq!(fs::read_to_string(directory.join("etc/x")).unwrap(), port);
+    assert!(running.facts().start_up_us.is_some() && running.exit_reason().is_none());
 
     let first = running.pids().first().copied();
     running.kill().unwrap();
-    running.start_again(&Limits::default()).unwrap();
-    assert!(running.pids().first().copied() != first && running.ended().is_none());
+    running.restart(&Limits::default()).unwrap();
+    assert!(running.pids().first().copied() != first && running.exit_reason().is_none());
     running.stop().unwrap();
-    assert!(!folder.exists());
+    assert!(!directory.exists());
     assert!(fs::read_to_string(scratch.join("log")).unwrap().contains("serving"));
     fs::remove_dir_all(scratch).unwrap();
 }
 
 #[test]
-fn what_is_dropped_is_killed_and_wiped() {
+fn dropped_broker_is_killed_and_wiped() {
     let scratch = scratch("dropped");
-    let running = Running::start(&fake(SERVE, ""), &Limits::default(), &place(&scratch)).unwrap();
-    let (folder, pid) = (running.folder().unwrap().to_owned(), running.pids().first().copied().unwrap());
+    let running = RunningBroker::start(&fake(SERVE, ""), &Limits::default(), &paths(&scratch)).unwrap();
+    let (directory, pid) =
+        (running.directory().unwrap().to_owned(), running.pids().first().copied().unwrap());
     drop(running);
-    assert!(!folder.exists() && !Path::new(&format!("/proc/{pid}")).exists());
+    assert!(!directory.exists() && !Path::new(&format!("/proc/{pid}")).exists());
     fs::remove_dir_all(scratch).unwrap();
 }
 
 #[test]
-fn a_broker_that_ends_or_stays_silent_is_told_with_what_it_said() {
-    for (arguments, said) in
+fn failed_start_is_reported_with_the_log_tail() {
+    for (arguments, expected) in
         [("\"--no-such-option\"", "exited with code"), ("\"--exact\", \"none\"", "0 passed")]
     {
         let scratch = scratch("ends");
         let target = fake(arguments, "");
-        let Err(Failure::Failed(why)) = Running::start(&target, &Limits::default(), &place(&scratch)) else {
+        let Err(Failure::Failed(why)) = RunningBroker::start(&target, &Limits::default(), &paths(&scratch))
+        else {
             panic!("{arguments}: the start must fail")
         };
-        assert!(why.contains(said) && why.contains("log"), "{why}");
+        assert!(why.contains(expected) && why.contains("log"), "{why}");
         // Only the log remains.
         assert_eq!(fs::read_dir(scratch.join("data")).unwrap().count(), 0);
         fs::remove_dir_all(scratch).unwrap();
@@ -113,7 +115,8 @@ fn a_broker_that_ends_or_stays_silent_is_told_with_what_it_said() {
     let mut target = fake("", "");
     let start = target.file.start.as_mut().unwrap();
     (start.command, start.arguments, start.ready_patience_s) = ("sleep".into(), vec!["60".into()], 0.2);
-    let Err(Failure::Failed(why)) = Running::start(&target, &Limits::default(), &place(&scratch)) else {
+    let Err(Failure::Failed(why)) = RunningBroker::start(&target, &Limits::default(), &paths(&scratch))
+    else {
         panic!("the start must time out")
     };
     assert!(why.contains("did not respond within 0.2 s") && why.contains("log is empty"), "{why}");
@@ -121,18 +124,19 @@ fn a_broker_that_ends_or_stays_silent_is_told_with_what_it_said() {
 }
 
 #[test]
-fn what_was_not_started_here_is_not_killed() {
+fn external_target_needs_a_reachable_address() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     drop(listener);
     let target = Target::parse(&format!("external,bootstrap={address},fsync=os,label=other")).unwrap();
     let scratch = scratch("external");
-    let Err(Failure::Failed(why)) = Running::start(&target, &Limits::default(), &place(&scratch)) else {
+    let Err(Failure::Failed(why)) = RunningBroker::start(&target, &Limits::default(), &paths(&scratch))
+    else {
         panic!("attaching to a closed port must fail")
     };
     assert!(why.contains("no response"), "{why}");
     let Err(Failure::Usage(why)) =
-        Running::start(&Target::parse("external").unwrap(), &Limits::default(), &place(&scratch))
+        RunningBroker::start(&Target::parse("external").unwrap(), &Limits::default(), &paths(&scratch))
     else {
         panic!("an external target without an address must be rejected")
     };
@@ -141,7 +145,7 @@ fn what_was_not_started_here_is_not_killed() {
 }
 
 #[test]
-fn a_target_is_named_with_what_differs_from_its_file() {
+fn target_options_override_its_file() {
     let target = Target::parse("kafka,fsync=os,label=kafka-default").unwrap();
     assert_eq!((target.label.as_str(), target.fsync), ("kafka-default", Fsync::Os));
     assert_eq!(target.version.as_deref(), Some("4.4.0"));
@@ -155,7 +159,7 @@ fn a_target_is_named_with_what_differs_from_its_file() {
 }
 
 #[test]
-fn labels_tell_targets_apart() {
+fn duplicate_labels_are_made_unique() {
     let labels = |texts: &[&str]| {
         let texts: Vec<String> = texts.iter().map(|&text| text.to_owned()).collect();
         Target::parse_all(&texts).unwrap().into_iter().map(|target| target.label).collect::<Vec<_>>()

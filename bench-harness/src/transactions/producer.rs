@@ -16,7 +16,7 @@ use protocol::messages::*;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 
-use super::{Load, PATIENCE, Times};
+use super::{Load, PhaseTimes, TIMEOUT};
 use crate::client::admin::TopicSet;
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
@@ -34,7 +34,7 @@ const TRANSACTION: i8 = 1;
 const GROUP: i8 = 0;
 
 /// As in Kafka's client, which uses this short backoff while the previous transaction is still completing.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// Records per partition of the input topic, which is read repeatedly.
 const INPUT_RECORDS: i64 = 10_000;
 const TIMEOUT_MS: i32 = 60_000;
@@ -49,18 +49,18 @@ pub(super) struct Producer {
     epoch: i16,
     sequences: BTreeMap<i32, i32>,
     input_offset: i64,
-    told: Told,
+    stats: ProducerStats,
 }
 
 /// A producer's results. Counts and latencies cover the measurement window.
-pub(super) struct Told {
+pub(super) struct ProducerStats {
     pub(super) committed: u64,
     pub(super) aborted: u64,
     pub(super) transaction: Histogram,
     pub(super) commit: Histogram,
-    pub(super) again: BTreeMap<&'static str, u64>,
+    pub(super) retries: BTreeMap<&'static str, u64>,
     /// Whether each transaction was committed, including those outside the measurement window.
-    pub(super) ledger: Vec<bool>,
+    pub(super) is_committed: Vec<bool>,
 }
 
 /// Builds a record value that holds the producer, the transaction and the record's index in it.
@@ -74,7 +74,7 @@ pub(super) fn stamp(producer: u32, transaction: u32, at: u32, size: u32) -> Vec<
 }
 
 impl Producer {
-    pub(super) fn introduce(
+    pub(super) fn init(
         bootstrap: &str,
         number: u32,
         topics: &TopicSet,
@@ -82,7 +82,7 @@ impl Producer {
     ) -> Result<Self, ClientError> {
         let first = bootstrap.split(',').next().unwrap_or_default();
         let mut it = Self {
-            connection: Connection::open(first, PATIENCE)?,
+            connection: Connection::open(first, TIMEOUT)?,
             load: load.clone(),
             topics: topics.names.clone(),
             number,
@@ -91,58 +91,58 @@ impl Producer {
             epoch: -1,
             sequences: BTreeMap::new(),
             input_offset: 0,
-            told: Told {
+            stats: ProducerStats {
                 committed: 0,
                 aborted: 0,
                 transaction: latency::histogram(),
                 commit: latency::histogram(),
-                again: BTreeMap::new(),
-                ledger: Vec::new(),
+                retries: BTreeMap::new(),
+                is_committed: Vec::new(),
             },
         };
         for (key, key_type) in [(it.id.clone(), TRANSACTION), (it.topics[0].clone(), GROUP)] {
-            it.until_taken("failed to find the coordinator", |it| {
+            it.retry("failed to find the coordinator", |it| {
                 let request = FindCoordinatorRequest { key: key.clone(), key_type, ..Default::default() };
-                let answer: FindCoordinatorResponse = it.connection.ask(&request, FIND_MAX)?;
-                Ok(answer.error_code)
+                let response: FindCoordinatorResponse = it.connection.call(&request, FIND_MAX)?;
+                Ok(response.error_code)
             })?;
         }
-        it.until_taken("failed to get a producer ID", |it| {
+        it.retry("failed to get a producer ID", |it| {
             let transactional_id = Some(it.id.clone());
             let request = InitProducerIdRequest {
                 transactional_id,
                 transaction_timeout_ms: TIMEOUT_MS,
                 ..Default::default()
             };
-            let answer: InitProducerIdResponse = it.connection.ask(&request, PRODUCE_MAX)?;
-            (it.producer_id, it.epoch) = (answer.producer_id, answer.producer_epoch);
-            Ok(answer.error_code)
+            let response: InitProducerIdResponse = it.connection.call(&request, PRODUCE_MAX)?;
+            (it.producer_id, it.epoch) = (response.producer_id, response.producer_epoch);
+            Ok(response.error_code)
         })?;
-        it.told.again.clear();
+        it.stats.retries.clear();
         Ok(it)
     }
 
-    pub(super) fn run(mut self, times: Times) -> Result<Told, ClientError> {
+    pub(super) fn run(mut self, times: PhaseTimes) -> Result<ProducerStats, ClientError> {
         let pace_ns =
             self.load.rate.map(|rate| f64::from(self.load.producers) * clock::NS_PER_S as f64 / rate);
         // Stagger the producers' schedules.
         let offset = f64::from(self.number) / f64::from(self.load.producers);
         for at in 0_u32.. {
-            let due_ns = pace_ns.map(|pace| times.begin_ns + ((f64::from(at) + offset) * pace) as i64);
+            let due_ns = pace_ns.map(|pace| times.start_ns + ((f64::from(at) + offset) * pace) as i64);
             if let Some(due_ns) = due_ns {
                 let early_ns = due_ns.min(times.until_ns) - clock::now_ns();
                 thread::sleep(Duration::from_nanos(early_ns.max(0) as u64));
             }
             let now_ns = clock::now_ns();
-            if now_ns >= times.until_ns || stop::was_told() {
+            if now_ns >= times.until_ns || stop::is_requested() {
                 break;
             }
             self.transact(at, due_ns.unwrap_or(now_ns), times)?;
         }
-        Ok(self.told)
+        Ok(self.stats)
     }
 
-    fn transact(&mut self, at: u32, due_ns: i64, times: Times) -> Result<(), ClientError> {
+    fn transact(&mut self, at: u32, due_ns: i64, times: PhaseTimes) -> Result<(), ClientError> {
         if self.load.consume {
             self.read()?;
         }
@@ -151,20 +151,20 @@ impl Producer {
             self.commit_offset()?;
         }
         let is_commit = (u64::from(at) * 7_919 + u64::from(self.number)) % 100 >= u64::from(self.load.aborts);
-        let asked_ns = clock::now_ns();
-        self.end(is_commit)?;
+        let requested_ns = clock::now_ns();
+        self.end_transaction(is_commit)?;
         let ended_ns = clock::now_ns();
-        self.told.ledger.push(is_commit);
+        self.stats.is_committed.push(is_commit);
         if !(times.measured_ns..times.until_ns).contains(&ended_ns) {
             return Ok(());
         }
         match is_commit {
             true => {
-                self.told.committed += 1;
-                latency::record(&mut self.told.transaction, ended_ns - due_ns);
-                latency::record(&mut self.told.commit, ended_ns - asked_ns);
+                self.stats.committed += 1;
+                latency::record(&mut self.stats.transaction, ended_ns - due_ns);
+                latency::record(&mut self.stats.commit, ended_ns - requested_ns);
             }
-            false => self.told.aborted += 1,
+            false => self.stats.aborted += 1,
         }
         Ok(())
     }
@@ -189,12 +189,12 @@ impl Producer {
             topics: vec![topic],
             ..Default::default()
         };
-        let answer: FetchResponse = self.connection.ask(&request, FETCH_MAX)?;
-        let code = answer
+        let response: FetchResponse = self.connection.call(&request, FETCH_MAX)?;
+        let code = response
             .responses
             .first()
             .and_then(|topic| topic.partitions.first())
-            .map_or(answer.error_code, |it| it.error_code);
+            .map_or(response.error_code, |it| it.error_code);
         ClientError::check(code, None, || format!("cannot read {} [{index}]", self.topics[1]))?;
         self.input_offset += wanted;
         Ok(())
@@ -225,7 +225,7 @@ impl Producer {
             *sequence += values.len() as i32;
             left.push(PartitionProduceData { index: *index, records: Some(batch(header, values)) });
         }
-        self.until_taken("failed to produce records", |it| {
+        self.retry("failed to produce records", |it| {
             let topic = TopicProduceData {
                 name: it.topics[0].clone(),
                 partition_data: left.clone(),
@@ -238,13 +238,13 @@ impl Producer {
                 timeout_ms: TIMEOUT_MS,
                 topic_data: vec![topic],
             };
-            let answer: ProduceResponse = it.connection.ask(&request, PRODUCE_MAX)?;
-            let answers: BTreeMap<i32, i16> = (answer.responses.iter())
+            let response: ProduceResponse = it.connection.call(&request, PRODUCE_MAX)?;
+            let error_codes: BTreeMap<i32, i16> = (response.responses.iter())
                 .flat_map(|topic| &topic.partition_responses)
                 .map(|partition| (partition.index, partition.error_code))
                 .collect();
-            left.retain(|partition| answers.get(&partition.index) != Some(&0));
-            Ok(left.first().map_or(0, |first| answers.get(&first.index).copied().unwrap_or(-1)))
+            left.retain(|partition| error_codes.get(&partition.index) != Some(&0));
+            Ok(left.first().map_or(0, |first| error_codes.get(&first.index).copied().unwrap_or(-1)))
         })
     }
 
@@ -268,9 +268,9 @@ impl Producer {
             topics: vec![topic],
             ..Default::default()
         };
-        self.until_taken("failed to commit the offset", |it| {
-            let answer: TxnOffsetCommitResponse = it.connection.ask(&request, OFFSETS_MAX)?;
-            Ok(answer
+        self.retry("failed to commit the offset", |it| {
+            let response: TxnOffsetCommitResponse = it.connection.call(&request, OFFSETS_MAX)?;
+            Ok(response
                 .topics
                 .first()
                 .and_then(|topic| topic.partitions.first())
@@ -278,43 +278,43 @@ impl Producer {
         })
     }
 
-    fn end(&mut self, committed: bool) -> Result<(), ClientError> {
+    fn end_transaction(&mut self, committed: bool) -> Result<(), ClientError> {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
             producer_id: self.producer_id,
             producer_epoch: self.epoch,
             committed,
         };
-        self.until_taken("EndTxn failed", |it| {
-            let answer: EndTxnResponse = it.connection.ask(&request, PRODUCE_MAX)?;
-            if answer.error_code == 0
-                && (answer.producer_id, answer.producer_epoch) != (it.producer_id, it.epoch)
+        self.retry("EndTxn failed", |it| {
+            let response: EndTxnResponse = it.connection.call(&request, PRODUCE_MAX)?;
+            if response.error_code == 0
+                && (response.producer_id, response.producer_epoch) != (it.producer_id, it.epoch)
             {
-                (it.producer_id, it.epoch) = (answer.producer_id, answer.producer_epoch);
+                (it.producer_id, it.epoch) = (response.producer_id, response.producer_epoch);
                 it.sequences.clear();
             }
-            Ok(answer.error_code)
+            Ok(response.error_code)
         })
     }
 
     /// Calls `send` until it succeeds, fails with a non-retriable error, or times out.
-    fn until_taken(
+    fn retry(
         &mut self,
-        what: &str,
-        mut ask: impl FnMut(&mut Self) -> Result<i16, ClientError>,
+        context: &str,
+        mut send: impl FnMut(&mut Self) -> Result<i16, ClientError>,
     ) -> Result<(), ClientError> {
-        let began_ns = clock::now_ns();
+        let started_ns = clock::now_ns();
         loop {
-            let code = ErrorCode(ask(self)?);
+            let code = ErrorCode(send(self)?);
             if code == ErrorCode::NONE {
                 return Ok(());
             }
-            let waited = Duration::from_nanos((clock::now_ns() - began_ns) as u64);
-            if !code.is_retriable() && code != ErrorCode::CONCURRENT_TRANSACTIONS || waited > PATIENCE {
-                return ClientError::check(code.0, None, || format!("{}: {what}", self.id));
+            let waited = Duration::from_nanos((clock::now_ns() - started_ns) as u64);
+            if !code.is_retriable() && code != ErrorCode::CONCURRENT_TRANSACTIONS || waited > TIMEOUT {
+                return ClientError::check(code.0, None, || format!("{}: {context}", self.id));
             }
-            *self.told.again.entry(code.name()).or_default() += 1;
-            thread::sleep(PAUSE);
+            *self.stats.retries.entry(code.name()).or_default() += 1;
+            thread::sleep(RETRY_BACKOFF);
         }
     }
 }
@@ -322,7 +322,9 @@ impl Producer {
 fn batch(header: BatchHeader, values: &[Vec<u8>]) -> Bytes {
     let mut batch = BatchBuilder::new(header);
     for value in values {
-        batch.append(clock::wall_ms(), None, Some(value), &[]).expect("a transaction's batch is smaller than 2 GiB");
+        batch
+            .append(clock::wall_ms(), None, Some(value), &[])
+            .expect("a transaction's batch is smaller than 2 GiB");
     }
     batch.build().expect("a transaction's batch is smaller than 2 GiB").into()
 }
@@ -331,7 +333,7 @@ fn batch(header: BatchHeader, values: &[Vec<u8>]) -> Bytes {
 pub(super) fn fill(bootstrap: &str, topic: &str, load: &Load) -> Result<(), ClientError> {
     const BATCH: i64 = 500;
     let first = bootstrap.split(',').next().unwrap_or_default();
-    let mut connection = Connection::open(first, PATIENCE)?;
+    let mut connection = Connection::open(first, TIMEOUT)?;
     let values = vec![stamp(0, 0, 0, load.size); BATCH as usize];
     let records = batch(BatchHeader::default(), &values);
     for index in 0..load.partitions as i32 {
@@ -344,8 +346,8 @@ pub(super) fn fill(bootstrap: &str, topic: &str, load: &Load) -> Result<(), Clie
                 topic_data: vec![topic],
                 ..Default::default()
             };
-            let answer: ProduceResponse = connection.ask(&request, PRODUCE_MAX)?;
-            let code = answer
+            let response: ProduceResponse = connection.call(&request, PRODUCE_MAX)?;
+            let code = response
                 .responses
                 .first()
                 .and_then(|topic| topic.partition_responses.first())

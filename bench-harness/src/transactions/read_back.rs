@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::records::aborted::Aborted;
+use protocol::records::aborted::AbortedFilter;
 use protocol::records::batch::batches;
 use protocol::records::compression::Decompressor;
 
-use super::producer::{FETCH_MAX, Told};
-use super::{Load, PATIENCE};
+use super::producer::{FETCH_MAX, ProducerStats};
+use super::{Load, TIMEOUT};
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
 
@@ -23,20 +23,20 @@ pub(super) fn check(
     bootstrap: &str,
     topic: &str,
     load: &Load,
-    told: &[Told],
+    stats: &[ProducerStats],
 ) -> Result<Option<String>, ClientError> {
     let first = bootstrap.split(',').next().unwrap_or_default();
-    let mut connection = Connection::open(first, PATIENCE)?;
+    let mut connection = Connection::open(first, TIMEOUT)?;
     let mut found: BTreeMap<(u32, u32), u32> = BTreeMap::new();
     for index in 0..load.partitions as i32 {
         read(&mut connection, topic, index, &mut found)?;
     }
-    Ok(compare(load, told, found))
+    Ok(compare(load, stats, found))
 }
 
-fn compare(load: &Load, told: &[Told], mut found: BTreeMap<(u32, u32), u32>) -> Option<String> {
-    for (producer, told) in (0..).zip(told) {
-        for (transaction, is_committed) in (0..).zip(&told.ledger) {
+fn compare(load: &Load, stats: &[ProducerStats], mut found: BTreeMap<(u32, u32), u32>) -> Option<String> {
+    for (producer, stats) in (0..).zip(stats) {
+        for (transaction, is_committed) in (0..).zip(&stats.is_committed) {
             let count = found.remove(&(producer, transaction)).unwrap_or(0);
             let wanted = if *is_committed { load.records } else { 0 };
             if count != wanted {
@@ -58,7 +58,7 @@ fn read(
     found: &mut BTreeMap<(u32, u32), u32>,
 ) -> Result<(), ClientError> {
     let mut decompressor = Decompressor::new();
-    let (mut offset, deadline) = (0, Instant::now() + PATIENCE);
+    let (mut offset, deadline) = (0, Instant::now() + TIMEOUT);
     loop {
         let partition = FetchPartition {
             partition: index,
@@ -66,25 +66,26 @@ fn read(
             partition_max_bytes: FETCH_BYTES,
             ..Default::default()
         };
-        let asked = FetchTopic { topic: topic.to_owned(), partitions: vec![partition], ..Default::default() };
+        let fetch_topic =
+            FetchTopic { topic: topic.to_owned(), partitions: vec![partition], ..Default::default() };
         let request = FetchRequest {
             max_bytes: FETCH_BYTES,
             isolation_level: 1,
-            topics: vec![asked],
+            topics: vec![fetch_topic],
             ..Default::default()
         };
-        let answer: FetchResponse = connection.ask(&request, FETCH_MAX)?;
-        let Some(part) = answer.responses.into_iter().flat_map(|topic| topic.partitions).next() else {
+        let response: FetchResponse = connection.call(&request, FETCH_MAX)?;
+        let Some(part) = response.responses.into_iter().flat_map(|topic| topic.partitions).next() else {
             return Ok(());
         };
         ClientError::check(part.error_code, None, || format!("cannot read {topic} [{index}]"))?;
-        let mut aborted = Aborted::new(part.aborted_transactions.as_deref().unwrap_or_default());
+        let mut aborted = AbortedFilter::new(part.aborted_transactions.as_deref().unwrap_or_default());
         let records = part.records.unwrap_or_default();
         let before = offset;
         // The last batch may be truncated.
         for batch in batches(&records).map_while(Result::ok) {
             offset = batch.next_offset();
-            if aborted.drops(&batch) {
+            if aborted.should_skip(&batch) {
                 continue;
             }
             let values =
@@ -116,23 +117,23 @@ mod tests {
     use super::*;
     use crate::latency;
 
-    fn told(ledger: &[bool]) -> Told {
+    fn stats(ledger: &[bool]) -> ProducerStats {
         let (transaction, commit) = (latency::histogram(), latency::histogram());
-        Told {
+        ProducerStats {
             committed: 0,
             aborted: 0,
             transaction,
             commit,
-            again: BTreeMap::new(),
-            ledger: ledger.to_vec(),
+            retries: BTreeMap::new(),
+            is_committed: ledger.to_vec(),
         }
     }
 
     #[test]
-    fn what_is_missing_torn_doubled_or_too_much_is_found() {
+    fn missing_partial_duplicate_and_extra_transactions_are_found() {
         let load =
             Load { producers: 1, records: 3, size: 16, partitions: 1, aborts: 0, rate: None, consume: false };
-        let told = [told(&[true, false])];
+        let stats = [stats(&[true, false])];
         for (found, is_right) in [
             (vec![((0, 0), 3)], true),
             (vec![], false),
@@ -142,7 +143,7 @@ mod tests {
             (vec![((0, 0), 3), ((0, 2), 3)], false),
             (vec![((0, 0), 3), ((7, 0), 1)], false),
         ] {
-            let wrong = compare(&load, &told, found.iter().copied().collect());
+            let wrong = compare(&load, &stats, found.iter().copied().collect());
             assert_eq!(wrong.is_none(), is_right, "{found:?}: {wrong:?}");
         }
     }

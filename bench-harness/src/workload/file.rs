@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use super::Workload;
-use super::check::Wrong;
+use super::check::Violation;
 use crate::toml_file::{self, Problem};
 
 /// The name and contents of each built-in workload.
@@ -42,7 +42,7 @@ pub(crate) enum WorkloadError {
     #[error("{path}: {error}")]
     Unreadable { path: String, error: io::Error },
     #[error("{}", lines(.0))]
-    Wrong(Vec<Problem>),
+    Invalid(Vec<Problem>),
 }
 
 /// Loads a built-in workload by name, or a workload file by path.
@@ -66,21 +66,21 @@ pub(crate) fn load(name_or_path: &str) -> Result<Workload, WorkloadError> {
 /// Parses and validates the text of a workload file.
 pub(crate) fn parse(path: &str, text: &str) -> Result<Workload, WorkloadError> {
     let workload: Workload =
-        toml_file::parse(path, text).map_err(|problem| WorkloadError::Wrong(vec![problem]))?;
-    let mut wrongs = workload.check();
-    wrongs.extend(keys_beside_none(&workload, text));
-    if wrongs.is_empty() {
+        toml_file::parse(path, text).map_err(|problem| WorkloadError::Invalid(vec![problem]))?;
+    let mut violations = workload.check();
+    violations.extend(keys_beside_none(&workload, text));
+    if violations.is_empty() {
         return Ok(workload);
     }
-    let place = |wrong: Wrong| toml_file::problem_of(path, text, wrong.keys, wrong.message);
-    Err(WorkloadError::Wrong(wrongs.into_iter().map(place).collect()))
+    let locate = |violation: Violation| toml_file::problem_of(path, text, violation.keys, violation.message);
+    Err(WorkloadError::Invalid(violations.into_iter().map(locate).collect()))
 }
 
 /// Rejects extra settings next to `kind = "none"`, which serde accepts for a variant without fields.
-fn keys_beside_none(workload: &Workload, text: &str) -> Option<Wrong> {
+fn keys_beside_none(workload: &Workload, text: &str) -> Option<Violation> {
     let keys: &[&str] = &["records", "keys"];
-    let is_odd = workload.records.keys == super::Keys::None && toml_file::width(text, keys) > 1;
-    is_odd.then(|| Wrong {
+    let has_extra_keys = workload.records.keys == super::Keys::None && toml_file::key_count(text, keys) > 1;
+    has_extra_keys.then(|| Violation {
         keys: &["records", "keys", "kind"],
         message: "keys of kind `none` have no other settings".to_owned(),
     })

@@ -29,34 +29,34 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The delays and faults to inject.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Behaviour {
+pub(crate) struct Behavior {
     /// Produce response delays, assigned round-robin to connections in the order of their first Produce.
     pub(crate) delays: Vec<Duration>,
     /// A stall, as (time after the first Produce, duration).
     pub(crate) pause: Option<(Duration, Duration)>,
     /// Closes all connections once, after this time.
-    pub(crate) hangs_up_after: Option<Duration>,
+    pub(crate) disconnects_after: Option<Duration>,
     /// On closing the connections, drops this many of each partition's latest batches.
     pub(crate) forgets: usize,
     /// Closes all connections after this time, and stops serving.
     pub(crate) dies_after: Option<Duration>,
     /// Numbers of the batches to drop in each partition. A number may appear in only one of these lists.
     pub(crate) loses: Vec<u64>,
-    pub(crate) doubles: Vec<u64>,
+    pub(crate) duplicates: Vec<u64>,
     /// Batches that swap places with the following batch.
     pub(crate) swaps: Vec<u64>,
     pub(crate) corrupts: Vec<u64>,
     /// Batches that are rejected with a retriable error.
-    pub(crate) refuses: Vec<u64>,
+    pub(crate) rejects: Vec<u64>,
     /// Retains only this many of each partition's latest batches.
     pub(crate) keeps: Option<usize>,
     /// Records each record's scheduled send time, read from its payload, and its response time.
-    pub(crate) notes: bool,
+    pub(crate) records_latency: bool,
 }
 
 /// The number of records affected by each kind of injected fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Planted {
+pub(crate) struct InjectedFaults {
     pub(crate) lost: u64,
     pub(crate) duplicated: u64,
     pub(crate) reordered: u64,
@@ -70,20 +70,20 @@ pub(crate) struct FakeBroker {
 
 struct State {
     address: SocketAddr,
-    behaviour: Behaviour,
+    behavior: Behavior,
     topics: Mutex<BTreeMap<String, Vec<Partition>>>,
     changed: Condvar,
     producers: AtomicUsize,
     first_produce: Mutex<Option<Instant>>,
     connections: Mutex<Vec<TcpStream>>,
     is_dead: AtomicBool,
-    planted: Mutex<Planted>,
+    injected: Mutex<InjectedFaults>,
     /// Each record's scheduled send time and response time, in `CLOCK_MONOTONIC`.
-    noted: Mutex<Vec<(i64, i64)>>,
+    response_times: Mutex<Vec<(i64, i64)>>,
 }
 
 /// A response that is waiting to be sent.
-struct Answer {
+struct PendingResponse {
     due: Instant,
     frame: Vec<u8>,
     /// The scheduled send times of the acknowledged records.
@@ -101,20 +101,20 @@ struct Partition {
 }
 
 impl FakeBroker {
-    pub(crate) fn start(behaviour: Behaviour) -> Self {
+    pub(crate) fn start(behavior: Behavior) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let state = Arc::new(State {
             address,
-            behaviour,
+            behavior,
             topics: Mutex::default(),
             changed: Condvar::new(),
             producers: AtomicUsize::new(0),
             first_produce: Mutex::new(None),
             connections: Mutex::default(),
             is_dead: AtomicBool::new(false),
-            planted: Mutex::default(),
-            noted: Mutex::default(),
+            injected: Mutex::default(),
+            response_times: Mutex::default(),
         });
         let accepting = Arc::clone(&state);
         thread::spawn(move || {
@@ -135,17 +135,17 @@ impl FakeBroker {
         self.state.topics.lock().unwrap().values().flatten().map(|partition| partition.next_offset).collect()
     }
 
-    pub(crate) fn planted(&self) -> Planted {
-        *self.state.planted.lock().unwrap()
+    pub(crate) fn injected(&self) -> InjectedFaults {
+        *self.state.injected.lock().unwrap()
     }
 
     /// Returns the true latencies of the `last` latest scheduled records, in nanoseconds, sorted.
     pub(crate) fn latencies(&self, last: usize) -> Vec<i64> {
-        let mut noted = self.state.noted.lock().unwrap().clone();
-        noted.sort_unstable();
-        let first = noted.len().checked_sub(last).unwrap();
+        let mut response_times = self.state.response_times.lock().unwrap().clone();
+        response_times.sort_unstable();
+        let first = response_times.len().checked_sub(last).unwrap();
         let mut latencies: Vec<i64> =
-            noted[first..].iter().map(|(intended, answered)| answered - intended).collect();
+            response_times[first..].iter().map(|(intended, responded)| responded - intended).collect();
         latencies.sort_unstable();
         latencies
     }
@@ -162,10 +162,10 @@ impl FakeBroker {
 fn serve(state: &Arc<State>, mut stream: TcpStream) {
     stream.set_nodelay(true).unwrap();
     state.connections.lock().unwrap().push(stream.try_clone().unwrap());
-    let (answers, due) = channel();
+    let (responses, due) = channel();
     let out = stream.try_clone().unwrap();
-    let noting = Arc::clone(state);
-    thread::spawn(move || answer(out, &due, &noting));
+    let writer_state = Arc::clone(state);
+    thread::spawn(move || write_responses(out, &due, &writer_state));
     let mut delay = None;
     loop {
         let mut prefix = [0; 4];
@@ -176,18 +176,18 @@ fn serve(state: &Arc<State>, mut stream: TcpStream) {
         if stream.read_exact(&mut frame).is_err() {
             return;
         }
-        let came = Instant::now();
+        let arrived = Instant::now();
         let mut r = Reader::new(&frame);
         let head = RequestHead::decode(&mut r).unwrap();
-        let (mut due, mut intended_ns) = (came, Vec::new());
+        let (mut due, mut intended_ns) = (arrived, Vec::new());
         if head.key == ApiKey::Produce {
-            due = state.due(came, &mut delay);
-            if state.behaviour.notes {
+            due = state.due(arrived, &mut delay);
+            if state.behavior.records_latency {
                 intended_ns = intended(&frame);
             }
         }
         let Some(frame) = state.handle(&head, &mut r) else { continue };
-        if answers.send(Answer { due, frame: frame.to_vec(), intended_ns }).is_err() {
+        if responses.send(PendingResponse { due, frame: frame.to_vec(), intended_ns }).is_err() {
             return;
         }
     }
@@ -210,32 +210,36 @@ fn intended(frame: &[u8]) -> Vec<i64> {
 }
 
 /// Sends each response when it is due, preserving the connection's order.
-fn answer(mut out: TcpStream, answers: &Receiver<Answer>, state: &State) {
-    for Answer { due, frame, intended_ns } in answers {
+fn write_responses(mut out: TcpStream, responses: &Receiver<PendingResponse>, state: &State) {
+    for PendingResponse { due, frame, intended_ns } in responses {
         thread::sleep(due.saturating_duration_since(Instant::now()));
         let now = clock_gettime(ClockId::Monotonic);
         let now_ns = now.tv_sec * 1_000_000_000 + now.tv_nsec;
         if out.write_all(&frame).is_err() {
             return;
         }
-        state.noted.lock().unwrap().extend(intended_ns.into_iter().map(|intended| (intended, now_ns)));
+        state
+            .response_times
+            .lock()
+            .unwrap()
+            .extend(intended_ns.into_iter().map(|intended| (intended, now_ns)));
     }
 }
 
 impl State {
     /// Returns when to respond to a Produce request.
-    fn due(self: &Arc<Self>, came: Instant, delay: &mut Option<Duration>) -> Instant {
-        let delays = &self.behaviour.delays;
+    fn due(self: &Arc<Self>, arrived: Instant, delay: &mut Option<Duration>) -> Instant {
+        let delays = &self.behavior.delays;
         let delay = *delay.get_or_insert_with(|| {
             let number = self.producers.fetch_add(1, Ordering::Relaxed);
             if delays.is_empty() { Duration::ZERO } else { delays[number % delays.len()] }
         });
         let first = *self.first_produce.lock().unwrap().get_or_insert_with(|| {
-            self.plan_outages(came);
-            came
+            self.plan_outages(arrived);
+            arrived
         });
-        let due = came + delay;
-        match self.behaviour.pause {
+        let due = arrived + delay;
+        match self.behavior.pause {
             Some((after, lasts)) if due >= first + after && due < first + after + lasts => {
                 first + after + lasts
             }
@@ -244,7 +248,7 @@ impl State {
     }
 
     fn plan_outages(self: &Arc<Self>, first: Instant) {
-        let outages = [(self.behaviour.hangs_up_after, false), (self.behaviour.dies_after, true)];
+        let outages = [(self.behavior.disconnects_after, false), (self.behavior.dies_after, true)];
         for (after, dies) in outages {
             let Some(after) = after else { continue };
             let state = Arc::clone(self);
@@ -261,7 +265,7 @@ impl State {
                     let _ = stream.shutdown(Shutdown::Both);
                 }
                 for partition in topics.values_mut().flatten() {
-                    state.planted.lock().unwrap().lost += partition.forget(state.behaviour.forgets);
+                    state.injected.lock().unwrap().lost += partition.forget(state.behavior.forgets);
                 }
             });
         }
@@ -345,20 +349,23 @@ impl State {
     fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
         const LATEST: i64 = -1;
         let topics = self.topics.lock().unwrap();
-        let answer = |topic: list_offsets_request::ListOffsetsTopic| {
+        let topic_response = |topic: list_offsets_request::ListOffsetsTopic| {
             let log = &topics[&topic.name];
-            let partitions = topic.partitions.iter().map(|asked| {
-                let Partition { start_offset, next_offset, .. } = log[asked.partition_index as usize];
+            let partitions = topic.partitions.iter().map(|requested| {
+                let Partition { start_offset, next_offset, .. } = log[requested.partition_index as usize];
                 ListOffsetsPartitionResponse {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     timestamp: -1,
-                    offset: if asked.timestamp == LATEST { next_offset } else { start_offset },
+                    offset: if requested.timestamp == LATEST { next_offset } else { start_offset },
                     ..Default::default()
                 }
             });
             ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
         };
-        ListOffsetsResponse { topics: request.topics.into_iter().map(answer).collect(), ..Default::default() }
+        ListOffsetsResponse {
+            topics: request.topics.into_iter().map(topic_response).collect(),
+            ..Default::default()
+        }
     }
 
     fn produce(&self, request: ProduceRequest) -> ProduceResponse {
@@ -371,9 +378,9 @@ impl State {
                 let base_offset = log[partition.index as usize].next_offset;
                 let error = self.append(&mut log[partition.index as usize], &partition.records.unwrap());
                 let (index, error_code) = (partition.index, error.0);
-                let answer =
+                let response =
                     PartitionProduceResponse { index, base_offset, error_code, ..Default::default() };
-                partition_responses.push(answer);
+                partition_responses.push(response);
             }
             responses.push(TopicProduceResponse {
                 name: topic.name,
@@ -390,39 +397,39 @@ impl State {
         view.verify_crc().unwrap();
         let (records, number) = (view.count() as u64, partition.batches);
         partition.batches += 1;
-        let mut planted = self.planted.lock().unwrap();
-        let behaviour = &self.behaviour;
+        let mut injected = self.injected.lock().unwrap();
+        let behavior = &self.behavior;
         let mut batch = batch.to_vec();
-        if behaviour.refuses.contains(&number) {
+        if behavior.rejects.contains(&number) {
             return ErrorCode::NOT_LEADER_OR_FOLLOWER;
         }
-        if behaviour.loses.contains(&number) {
-            planted.lost += records;
+        if behavior.loses.contains(&number) {
+            injected.lost += records;
             return ErrorCode::NONE;
         }
-        if behaviour.swaps.contains(&number) {
-            planted.reordered += records;
+        if behavior.swaps.contains(&number) {
+            injected.reordered += records;
             partition.held = Some(batch);
             return ErrorCode::NONE;
         }
-        if behaviour.corrupts.contains(&number) {
+        if behavior.corrupts.contains(&number) {
             // Flip a bit in the last byte of the last value, which precedes the header count, and fix up the
             // batch CRC.
             let at = batch.len() - 2;
             batch[at] ^= 1;
             let crc = batch::crc(&batch);
             batch[LENGTH_OVERHEAD_BYTES + 5..LENGTH_OVERHEAD_BYTES + 9].copy_from_slice(&crc.to_be_bytes());
-            planted.corrupted += 1;
+            injected.corrupted += 1;
         }
         partition.store(batch.clone());
-        if behaviour.doubles.contains(&number) {
-            planted.duplicated += records;
+        if behavior.duplicates.contains(&number) {
+            injected.duplicated += records;
             partition.store(batch);
         }
         if let Some(held) = partition.held.take() {
             partition.store(held);
         }
-        if let Some(keeps) = behaviour.keeps {
+        if let Some(keeps) = behavior.keeps {
             partition.delete_all_but(keeps);
         }
         ErrorCode::NONE
@@ -471,27 +478,28 @@ fn gather(
     let mut responses = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
-        for asked in &topic.partitions {
-            let partition = &topics[&topic.topic][asked.partition as usize];
-            if !(partition.start_offset..=partition.next_offset).contains(&asked.fetch_offset) {
+        for requested in &topic.partitions {
+            let partition = &topics[&topic.topic][requested.partition as usize];
+            if !(partition.start_offset..=partition.next_offset).contains(&requested.fetch_offset) {
                 // Count the error as data, so that the response is sent immediately.
                 bytes += 1;
                 let error_code = ErrorCode::OFFSET_OUT_OF_RANGE.0;
-                let partition_index = asked.partition;
+                let partition_index = requested.partition;
                 partitions.push(PartitionData { partition_index, error_code, ..Default::default() });
                 continue;
             }
-            let first = partition.log.partition_point(|(next, _)| *next <= asked.fetch_offset);
+            let first = partition.log.partition_point(|(next, _)| *next <= requested.fetch_offset);
             let mut records = Vec::new();
             for (_, batch) in &partition.log[first..] {
-                if !records.is_empty() && records.len() + batch.len() > asked.partition_max_bytes as usize {
+                if !records.is_empty() && records.len() + batch.len() > requested.partition_max_bytes as usize
+                {
                     break;
                 }
                 records.extend_from_slice(batch);
             }
             bytes += records.len();
             partitions.push(PartitionData {
-                partition_index: asked.partition,
+                partition_index: requested.partition,
                 high_watermark: partition.next_offset,
                 last_stable_offset: partition.next_offset,
                 aborted_transactions: None,

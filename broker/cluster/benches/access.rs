@@ -4,13 +4,13 @@
 use core::net::IpAddr;
 use std::time::Instant;
 
-use cluster::access::{Acls, Asker, Authorizer, Operation, Principal, Resource};
+use cluster::access::{Acls, Authorizer, Operation, Principal, RequestIdentity, Resource};
 use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
 
 const COUNT: usize = 100_000;
 /// Number of distinct checks. Clients request the same resources repeatedly.
-const QUESTIONS: usize = 1000;
+const QUERIES: usize = 1000;
 const ROUNDS: usize = 200;
 const TOPIC: i8 = 2;
 const LITERAL: i8 = 3;
@@ -19,7 +19,7 @@ const READ: i8 = 3;
 const ALLOW: i8 = 3;
 
 /// A distribution of ACLs: maps an ACL's index to its user, topic, pattern type and host.
-type Spread = fn(usize) -> (String, String, i8, String);
+type Distribution = fn(usize) -> (String, String, i8, String);
 
 fn name(at: usize) -> String {
     format!("team-{}.orders-{at}", at % 97)
@@ -29,7 +29,7 @@ fn host(at: usize) -> String {
     format!("10.{}.{}.{}", at >> 16, at >> 8 & 255, at & 255)
 }
 
-const SPREADS: [(&str, Spread); 5] = [
+const DISTRIBUTIONS: [(&str, Distribution); 5] = [
     ("each on a topic of its own", |at| (format!("u{}", at % 1000), name(at), LITERAL, "*".to_owned())),
     ("all on one topic", |at| (format!("u{at}"), "orders".to_owned(), LITERAL, "*".to_owned())),
     ("all of one user", |at| ("u".to_owned(), name(at), LITERAL, "*".to_owned())),
@@ -38,9 +38,9 @@ const SPREADS: [(&str, Spread); 5] = [
 ];
 
 fn main() {
-    for (kind, spread) in SPREADS {
+    for (kind, distribution) in DISTRIBUTIONS {
         let acl = |at| {
-            let (user, resource_name, pattern_type, host) = spread(at);
+            let (user, resource_name, pattern_type, host) = distribution(at);
             AccessControlEntryRecord {
                 id: Uuid::from_u64_pair(0, at as u64),
                 resource_type: TOPIC,
@@ -54,24 +54,28 @@ fn main() {
         };
         let acls: Acls = (0..COUNT).map(acl).collect();
         // Query in a different order than the ACLs were inserted.
-        let questions: Vec<(Principal, String, IpAddr)> = (0..QUESTIONS)
+        let queries: Vec<(Principal, String, IpAddr)> = (0..QUERIES)
             .map(|at| {
                 let at = at * 7919 % COUNT;
-                let (user, topic, ..) = spread(at);
-                (Principal::user(user), topic, host(at).parse().expect("the generated host is a valid address"))
+                let (user, topic, ..) = distribution(at);
+                (
+                    Principal::user(user),
+                    topic,
+                    host(at).parse().expect("the generated host is a valid address"),
+                )
             })
             .collect();
         for allow_everyone_if_no_acl_found in [false, true] {
             let authorizer = Authorizer { allow_everyone_if_no_acl_found, ..Authorizer::default() };
-            for (wants, allowed) in [(Operation::Read, QUESTIONS), (Operation::Write, 0)] {
+            for (wanted_operation, allowed) in [(Operation::Read, QUERIES), (Operation::Write, 0)] {
                 let is_allowed = |(principal, topic, address): &&(Principal, String, IpAddr)| {
-                    let asker = Asker { principal, address: *address };
-                    authorizer.decide(&acls, asker, wants, Resource::topic(topic)).allows()
+                    let caller = RequestIdentity { principal, address: *address };
+                    authorizer.decide(&acls, caller, wanted_operation, Resource::topic(topic)).allows()
                 };
                 let round = |_| {
-                    let began = Instant::now();
-                    assert_eq!(questions.iter().filter(is_allowed).count(), allowed);
-                    began.elapsed().as_nanos() as usize / QUESTIONS
+                    let started = Instant::now();
+                    assert_eq!(queries.iter().filter(is_allowed).count(), allowed);
+                    started.elapsed().as_nanos() as usize / QUERIES
                 };
                 let mut each_ns: Vec<usize> = (0..ROUNDS).map(round).collect();
                 let first = each_ns[0];

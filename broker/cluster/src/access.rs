@@ -11,16 +11,16 @@ mod mapping_tests;
 mod patterns;
 mod principal;
 mod rules;
-mod words;
+mod types;
 
 pub use acls::Acls;
-pub use authorizer::{Asker, Authorizer, Rule};
+pub use authorizer::{Authorizer, RequestIdentity, Rule};
 pub use certificate_names::CertificateNames;
 pub use filter::AclFilter;
 pub use java_regex::{BacktrackLimitExceeded, JavaRegex};
 pub use kerberos_names::KerberosNames;
 pub use principal::Principal;
 pub use rules::Network;
-pub use words::{
+pub use types::{
     ANY, CLUSTER_NAME, MATCH, Operation, PatternType, PermissionType, Resource, ResourceType, WILDCARD,
 };

@@ -14,9 +14,9 @@ use crate::metadata::Overrides;
 use crate::setting::Default::Text;
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Int, List};
-use crate::setting::Standing::Honoured;
-use crate::setting::Valid::{self, Any, RepeatedElements};
-use crate::setting::{Invalid, Setting, Value};
+use crate::setting::SupportLevel::Honoured;
+use crate::setting::Validator::{self, Any, RepeatedElements};
+use crate::setting::{InvalidValue, Setting, Value};
 
 const INTERVAL_MS: &str = "interval.ms";
 const MATCH: &str = "match";
@@ -34,7 +34,7 @@ const fn setting(
     name: &'static str,
     kind: Kind,
     default: &'static str,
-    valid: Valid,
+    valid: Validator,
     doc: &'static str,
 ) -> Setting {
     Setting { name, kind, default: Text(default), valid, importance: Medium, standing: Honoured, doc }
@@ -86,7 +86,7 @@ const ATTRIBUTES: [(&str, Attribute); 6] = [
 
 /// The combined subscription of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct ClientSubscription {
     /// Changes whenever the metrics or the interval change.
     pub subscription_id: i32,
     /// Metric name prefixes, or `*` for all metrics.
@@ -96,29 +96,29 @@ pub struct Wanted {
 
 impl Subscription {
     /// Parses a resource's settings. The interval's range is not checked.
-    pub fn of(set: &Overrides) -> Result<Self, Invalid> {
+    pub fn of(set: &Overrides) -> Result<Self, InvalidValue> {
         let mut patterns = BTreeMap::new();
         for text in list(&value(set, MATCH)?) {
             // Kafka: if an attribute has two patterns, the last one wins.
-            let (attribute, pattern) =
-                pattern(text).ok_or_else(|| Invalid(format!("Illegal client matching pattern: {text}")))?;
+            let (attribute, pattern) = pattern(text)
+                .ok_or_else(|| InvalidValue(format!("Illegal client matching pattern: {text}")))?;
             patterns.insert(attribute, pattern);
         }
         Ok(Self { metrics: list(&value(set, METRICS)?).to_vec(), interval_ms: interval_ms(set)?, patterns })
     }
 
-    fn is_for(&self, client: &Client) -> bool {
+    fn matches(&self, client: &Client) -> bool {
         self.patterns.iter().all(|(at, pattern)| pattern.matches(&ATTRIBUTES[*at].1(client)))
     }
 }
 
 /// The configured push interval, which may be outside [`INTERVALS_MS`].
-pub fn interval_ms(set: &Overrides) -> Result<i32, Invalid> {
+pub fn interval_ms(set: &Overrides) -> Result<i32, InvalidValue> {
     let interval_ms = value(set, INTERVAL_MS)?.as_i64().expect("interval.ms is an integer");
     Ok(i32::try_from(interval_ms).expect("interval.ms has type int"))
 }
 
-fn value(set: &Overrides, name: &str) -> Result<Value, Invalid> {
+fn value(set: &Overrides, name: &str) -> Result<Value, InvalidValue> {
     let setting = find(name).expect("the setting is in CLIENT_METRICS_SETTINGS");
     let text = set.get(name).or_else(|| setting.default_text());
     setting.parse(text.expect("every client metrics setting has a default"))
@@ -139,9 +139,9 @@ fn pattern(text: &str) -> Option<(usize, Pattern)> {
 }
 
 /// Combines all subscriptions that match a client.
-pub fn wanted(subscriptions: &[Subscription], client: &Client) -> Wanted {
+pub fn subscription_for(subscriptions: &[Subscription], client: &Client) -> ClientSubscription {
     let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
-    for subscription in subscriptions.iter().filter(|subscription| subscription.is_for(client)) {
+    for subscription in subscriptions.iter().filter(|subscription| subscription.matches(client)) {
         metrics.extend(subscription.metrics.iter().map(String::as_str));
         // Kafka: the interval therefore never exceeds the default.
         interval_ms = interval_ms.min(subscription.interval_ms);
@@ -152,7 +152,7 @@ pub fn wanted(subscriptions: &[Subscription], client: &Client) -> Wanted {
     let metrics: Vec<String> = metrics.into_iter().map(str::to_owned).collect();
     let text = format!("[{}]{interval_ms}", metrics.join(", "));
     let subscription_id = crc32c(text.as_bytes()) as i32 ^ hash(client.instance_id);
-    Wanted { subscription_id, metrics, interval_ms }
+    ClientSubscription { subscription_id, metrics, interval_ms }
 }
 
 /// Java's hash code of a UUID.
@@ -183,13 +183,13 @@ mod tests {
 
     #[track_caller]
     fn check(patterns: &str, is_match: Option<bool>) {
-        let found = subscription(&[(MATCH, patterns)]).map(|it| it.is_for(&client()));
-        let refused = || format!("Illegal client matching pattern: {patterns}");
-        assert_eq!(found, is_match.ok_or_else(refused), "{patterns}");
+        let found = subscription(&[(MATCH, patterns)]).map(|it| it.matches(&client()));
+        let rejected = || format!("Illegal client matching pattern: {patterns}");
+        assert_eq!(found, is_match.ok_or_else(rejected), "{patterns}");
     }
 
     #[test]
-    fn clients_are_told_by_patterns_of_all_that_is_known_of_them() {
+    fn patterns_match_every_client_attribute() {
         for yes in [
             "",
             "client_id=billing-.*",
@@ -212,11 +212,11 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_asked_for_what_all_that_match_it_want() {
+    fn client_gets_the_union_of_matching_subscriptions() {
         let wants = |metrics: &str, interval_ms: &str, patterns: &str| {
             subscription(&[(METRICS, metrics), (INTERVAL_MS, interval_ms), (MATCH, patterns)]).unwrap()
         };
-        let nothing = wanted(&[], &client());
+        let nothing = subscription_for(&[], &client());
         assert_eq!((nothing.metrics.len(), nothing.interval_ms), (0, 300_000));
         let some = [
             wants("b.,a.", "5000", ""),
@@ -224,13 +224,13 @@ mod tests {
             wants("*", "100", "client_id=nobody"),
             wants("", "900000", ""),
         ];
-        let wanted_here = wanted(&some, &client());
-        assert_eq!((wanted_here.metrics.join(" ").as_str(), wanted_here.interval_ms), ("a. b. c.", 5000));
-        let all = wanted(&[some[0].clone(), wants("*", "6000", "")], &client());
+        let combined = subscription_for(&some, &client());
+        assert_eq!((combined.metrics.join(" ").as_str(), combined.interval_ms), ("a. b. c.", 5000));
+        let all = subscription_for(&[some[0].clone(), wants("*", "6000", "")], &client());
         assert_eq!((all.metrics, all.interval_ms), (vec!["*".to_owned()], 5000));
-        let ids = [nothing.subscription_id, wanted_here.subscription_id, all.subscription_id];
+        let ids = [nothing.subscription_id, combined.subscription_id, all.subscription_id];
         assert_eq!(BTreeSet::from(ids).len(), 3, "{ids:?}");
         let other = Client { instance_id: Uuid::ONE, ..client() };
-        assert_ne!(wanted(&some, &other).subscription_id, wanted_here.subscription_id);
+        assert_ne!(subscription_for(&some, &other).subscription_id, combined.subscription_id);
     }
 }

@@ -14,12 +14,12 @@ mod create_partitions;
 mod create_topics;
 mod delete_acls;
 mod delete_topics;
+mod dir_placement;
 mod elect_leaders;
 mod election;
 mod placement;
 mod register_broker;
 mod renew_delegation_token;
-mod spread;
 mod start_leader_epoch;
 mod take_dirs_offline;
 mod topic_name;
@@ -48,15 +48,15 @@ use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{ApplyError, Image, MetadataRecord, Overrides, Partition, Topic};
 use crate::quota::Mutations;
 pub use allocate_producer_ids::{AllocateProducerIds, PRODUCER_IDS_PER_BLOCK};
-pub use alter_configs::{AlterConfigs, Altered, Change, Outcomes, operation};
+pub use alter_configs::{AlterConfigs, Change, Outcomes, ResourceChanges, operation};
 pub use create_acls::CreateAcls;
 pub use create_delegation_token::CreateDelegationToken;
 pub use create_partitions::CreatePartitions;
 pub use create_topics::CreateTopics;
 pub use delete_topics::DeleteTopics;
+use dir_placement::DirPlacement;
 pub use register_broker::RegisterBroker;
 pub use renew_delegation_token::RenewDelegationToken;
-use spread::Spread;
 pub use start_leader_epoch::StartLeaderEpoch;
 pub use take_dirs_offline::TakeDirsOffline;
 pub use topic_name::{invalid_topic_name, is_internal_topic};
@@ -70,7 +70,7 @@ pub struct Controller {
     image: Image,
     /// Existing topic names that contain `.` or `_`, keyed by the name with dots replaced by underscores.
     /// Used to detect collisions.
-    look_alikes: BTreeMap<Box<str>, Vec<Arc<str>>>,
+    colliding_names: BTreeMap<Box<str>, Vec<Arc<str>>>,
 }
 
 /// The static configuration of the controller's node that decisions depend on.
@@ -124,33 +124,33 @@ pub enum Reply {
     DeleteTopics(DeleteTopicsResponse),
     CreatePartitions(CreatePartitionsResponse),
     /// The broker's epoch.
-    RegisterBroker(Result<i64, Refused>),
-    UnfenceBroker(Result<(), Refused>),
-    StartLeaderEpoch(Result<(), Refused>),
-    TakeDirsOffline(Result<(), Refused>),
+    RegisterBroker(Result<i64, ApiError>),
+    UnfenceBroker(Result<(), ApiError>),
+    StartLeaderEpoch(Result<(), ApiError>),
+    TakeDirsOffline(Result<(), ApiError>),
     /// A block of producer ids reserved for this broker.
-    AllocateProducerIds(Result<Range<i64>, Refused>),
+    AllocateProducerIds(Result<Range<i64>, ApiError>),
     /// One result per resource, in request order.
     AlterConfigs(Outcomes),
     AssignReplicasToDirs(AssignReplicasToDirsResponse),
     AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
     ElectLeaders(ElectLeadersResponse),
     UpdateFeatures(UpdateFeaturesResponse),
-    UnregisterBroker(Result<(), Refused>),
-    UnregisterController(Result<(), Refused>),
+    UnregisterBroker(Result<(), ApiError>),
+    UnregisterController(Result<(), ApiError>),
     AlterClientQuotas(AlterClientQuotasResponse),
     AlterUserScramCredentials(AlterUserScramCredentialsResponse),
     CreateAcls(CreateAclsResponse),
     DeleteAcls(DeleteAclsResponse),
-    CreateDelegationToken(Result<DelegationTokenRecord, Refused>),
+    CreateDelegationToken(Result<DelegationTokenRecord, ApiError>),
     /// The token's new expiry time.
-    RenewDelegationToken(Result<i64, Refused>),
+    RenewDelegationToken(Result<i64, ApiError>),
     RemoveExpiredTokens,
 }
 
 /// An error code with an optional message for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct ApiError {
     pub code: ErrorCode,
     pub message: Option<String>,
 }
@@ -163,7 +163,7 @@ const TOO_MANY_RECORDS: &str = "Unable to perform excessively large batch operat
 impl Controller {
     /// Creates a controller with empty metadata.
     pub fn new(cluster_id: impl Into<String>, settings: Settings) -> Self {
-        Self { settings, image: Image::new(cluster_id), look_alikes: BTreeMap::new() }
+        Self { settings, image: Image::new(cluster_id), colliding_names: BTreeMap::new() }
     }
 
     pub fn image(&self) -> &Image {
@@ -181,24 +181,24 @@ impl Controller {
             && let Some(topic) = self.image.topics.by_id(removed.topic_id)
         {
             let name = topic.name.clone();
-            self.forget_look_alike(&name);
+            self.remove_colliding_name(&name);
         }
         self.image.apply(record, offset)?;
         if let MetadataRecord::Topic(added) = record
             && let Some(topic) = self.image.topics.by_id(added.topic_id)
-            && let Some(unified) = topic_name::unified(&topic.name)
+            && let Some(unified) = topic_name::collision_key(&topic.name)
         {
-            self.look_alikes.entry(unified.into()).or_default().push(topic.name.clone());
+            self.colliding_names.entry(unified.into()).or_default().push(topic.name.clone());
         }
         Ok(())
     }
 
-    fn forget_look_alike(&mut self, name: &Arc<str>) {
-        let Some(unified) = topic_name::unified(name) else { return };
-        if let Some(names) = self.look_alikes.get_mut(&*unified) {
+    fn remove_colliding_name(&mut self, name: &Arc<str>) {
+        let Some(unified) = topic_name::collision_key(name) else { return };
+        if let Some(names) = self.colliding_names.get_mut(&*unified) {
             names.retain(|other| other != name);
             if names.is_empty() {
-                self.look_alikes.remove(&*unified);
+                self.colliding_names.remove(&*unified);
             }
         }
     }
@@ -209,7 +209,7 @@ impl Controller {
         index: i32,
         topic_id: Uuid,
         replicas: &[i32],
-        spread: &mut Spread<'_>,
+        dir_placement: &mut DirPlacement<'_>,
     ) -> Option<MetadataRecord> {
         let is_active = |id: &i32| self.image.brokers.get(id).is_some_and(crate::metadata::Broker::is_active);
         let isr: Vec<i32> = replicas.iter().copied().filter(is_active).collect();
@@ -221,7 +221,7 @@ impl Controller {
             isr,
             leader_epoch: 0,
             partition_epoch: 0,
-            directories: replicas.iter().map(|&id| spread.next(id)).collect(),
+            directories: replicas.iter().map(|&id| dir_placement.next(id)).collect(),
             ..PartitionRecord::default()
         }))
     }
@@ -288,7 +288,7 @@ impl Controller {
     }
 }
 
-impl Refused {
+impl ApiError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         let mut message = message.into();
         // The message may quote client input of any length, but strings in a response are limited.
@@ -300,13 +300,13 @@ impl Refused {
         Self { code, message: Some(message) }
     }
 
-    fn plain(code: ErrorCode) -> Self {
+    fn from_code(code: ErrorCode) -> Self {
         Self { code, message: None }
     }
 }
 
 /// A `PartitionChangeRecord` with no changes, as a base for struct updates.
-fn change_of(topic: &Topic, partition: &Partition) -> PartitionChangeRecord {
+fn empty_change(topic: &Topic, partition: &Partition) -> PartitionChangeRecord {
     PartitionChangeRecord {
         partition_id: partition.index,
         topic_id: topic.id,
@@ -316,6 +316,6 @@ fn change_of(topic: &Topic, partition: &Partition) -> PartitionChangeRecord {
 }
 
 /// A decision with an error reply and no records.
-fn refuse<T>(refused: Refused) -> Decision<MetadataRecord, Result<T, Refused>> {
-    Decision::answer(Err(refused))
+fn reject<T>(rejected: ApiError) -> Decision<MetadataRecord, Result<T, ApiError>> {
+    Decision::reply_only(Err(rejected))
 }

@@ -31,14 +31,14 @@ pub struct DataDir {
     pub has_metadata_log: bool,
     /// A broker has run on it and left its own files.
     pub was_used: bool,
-    pub folders: Vec<Folder>,
+    pub folders: Vec<PartitionDir>,
     /// The future logs (`-future`) of partitions that are moving into this directory.
-    pub copies: Vec<Folder>,
+    pub copies: Vec<PartitionDir>,
 }
 
 /// A partition's directory inside a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Folder {
+pub struct PartitionDir {
     pub topic: String,
     pub partition: i32,
     pub owner: Owner,
@@ -74,7 +74,7 @@ pub struct Assignment {
 
 /// The result of validating the data directories at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
+pub struct DirLayout {
     /// The directory ids, in the order of the input.
     pub ids: Vec<Uuid>,
     /// Directories that the metadata knows but that are absent and may hold partitions. An emptied directory
@@ -96,7 +96,7 @@ pub struct Judgement {
 
 impl DataDir {
     fn has_partitions(&self) -> bool {
-        self.folders.iter().any(|folder| matches!(folder.owner, Owner::Topic(_)))
+        self.folders.iter().any(|directory| matches!(directory.owner, Owner::Topic(_)))
     }
 }
 
@@ -142,49 +142,49 @@ pub fn metadata_log(dirs: &[DataDir], configured: Option<usize>) -> Result<Metad
 
 /// The partition directories whose owner must be read before validation: all except those that exist exactly
 /// once, where the metadata assigns them. Returns indexes of the data directory and of the entry in it.
-pub fn unclear(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, usize)> {
+pub fn ambiguous_dirs(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, usize)> {
     let mut seen: HashMap<(&str, i32), usize> = HashMap::new();
-    for folder in dirs.iter().flat_map(|dir| &dir.folders) {
-        *seen.entry((&folder.topic, folder.partition)).or_default() += 1;
+    for directory in dirs.iter().flat_map(|dir| &dir.folders) {
+        *seen.entry((&directory.topic, directory.partition)).or_default() += 1;
     }
-    let mut unclear = Vec::new();
+    let mut ambiguous_dirs = Vec::new();
     for (at, dir) in dirs.iter().enumerate() {
-        for (of, folder) in dir.folders.iter().enumerate() {
-            let said =
-                image.topics.by_name(&folder.topic).and_then(|topic| topic.partition(folder.partition));
-            let said = said.and_then(|partition| partition.directory_of(node_id));
-            let is_alone = seen[&(folder.topic.as_str(), folder.partition)] == 1;
-            if !(is_alone && said.is_some() && said == dir.id) {
-                unclear.push((at, of));
+        for (of, directory) in dir.folders.iter().enumerate() {
+            let assigned =
+                image.topics.by_name(&directory.topic).and_then(|topic| topic.partition(directory.partition));
+            let assigned = assigned.and_then(|partition| partition.directory_of(node_id));
+            let is_alone = seen[&(directory.topic.as_str(), directory.partition)] == 1;
+            if !(is_alone && assigned.is_some() && assigned == dir.id) {
+                ambiguous_dirs.push((at, of));
             }
         }
     }
-    unclear
+    ambiguous_dirs
 }
 
 /// Validates the directories of `log.dirs`. The owners of the [`ambiguous_dirs`] must have been read. An
 /// error explains why the broker must not start and what to do.
-pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement, String> {
-    Judge::run(dirs, image, node_id, false)
+pub fn validate(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<DirLayout, String> {
+    Validator::run(dirs, image, node_id, false)
 }
 
-struct Judge<'a> {
+struct Validator<'a> {
     dirs: &'a [DataDir],
     image: &'a Image,
     node_id: i32,
     is_member: bool,
     /// The index of the data directory in which each partition was found.
     places: HashMap<(Uuid, i32), usize>,
-    found: Judgement,
+    layout: DirLayout,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> Validator<'a> {
     fn run(
         dirs: &'a [DataDir],
         image: &'a Image,
         node_id: i32,
         is_member: bool,
-    ) -> Result<Judgement, String> {
+    ) -> Result<DirLayout, String> {
         if let Some(used) = dirs.iter().find(|dir| image.brokers.is_empty() && dir.has_partitions()) {
             // The metadata log's own directory may be a mount point, too.
             return Err(format!(
@@ -193,57 +193,57 @@ impl<'a> Judge<'a> {
                 used.path
             ));
         }
-        let mut judge =
-            Self { dirs, image, node_id, is_member, places: HashMap::new(), found: Judgement::default() };
-        judge.find_places()?;
-        judge.identify()?;
-        judge.assign();
-        Ok(judge.found)
+        let mut validator =
+            Self { dirs, image, node_id, is_member, places: HashMap::new(), layout: DirLayout::default() };
+        validator.find_places()?;
+        validator.identify()?;
+        validator.assign();
+        Ok(validator.layout)
     }
 
     /// This broker's replicas, each with the directory that the metadata assigns it to.
     fn replicas(&self) -> impl Iterator<Item = (Uuid, &'a Partition, Uuid)> + use<'a> {
         let (node_id, dirs) = (self.node_id, self.dirs);
-        let meant = move |said: Uuid| {
-            dirs.iter().filter_map(|dir| dir.id).find(|id| member::denotes(said, *id)).unwrap_or(said)
+        let resolve = move |assigned: Uuid| {
+            dirs.iter().filter_map(|dir| dir.id).find(|id| member::denotes(assigned, *id)).unwrap_or(assigned)
         };
         let partitions =
             self.image.topics.iter().flat_map(|topic| topic.partitions().iter().map(|it| (topic.id, it)));
-        partitions.filter_map(move |(topic, it)| Some((topic, it, meant(it.directory_of(node_id)?))))
+        partitions.filter_map(move |(topic, it)| Some((topic, it, resolve(it.directory_of(node_id)?))))
     }
 
-    fn find_arrived(&mut self) {
+    fn find_completed_moves(&mut self) {
         for (at, dir) in self.dirs.iter().enumerate() {
             for (of, copy) in dir.copies.iter().enumerate() {
                 let topic = self.image.topics.by_name(&copy.topic);
                 let topic = topic.filter(|topic| copy.owner == Owner::Topic(topic.id));
                 let partition = topic.and_then(|topic| Some((topic.id, topic.partition(copy.partition)?)));
                 let Some((topic, partition)) = partition else { continue };
-                let is_said = dir.id.is_some() && partition.directory_of(self.node_id) == dir.id;
-                let is_there = |it: &Folder| (&it.topic, it.partition) == (&copy.topic, copy.partition);
-                if is_said && !dir.folders.iter().any(is_there) {
+                let is_assigned = dir.id.is_some() && partition.directory_of(self.node_id) == dir.id;
+                let is_there = |it: &PartitionDir| (&it.topic, it.partition) == (&copy.topic, copy.partition);
+                if is_assigned && !dir.folders.iter().any(is_there) {
                     self.places.insert((topic, copy.partition), at);
-                    self.found.arrived.push((at, of));
+                    self.layout.arrived.push((at, of));
                 }
             }
         }
     }
 
     fn find_places(&mut self) -> Result<(), String> {
-        self.find_arrived();
+        self.find_completed_moves();
         let arrived: BTreeSet<(Uuid, i32)> = self.places.keys().copied().collect();
         for (at, dir) in self.dirs.iter().enumerate() {
-            for (of, folder) in dir.folders.iter().enumerate() {
-                let Some(topic) = self.owner(folder) else {
-                    self.found.unowned.push((at, of));
+            for (of, directory) in dir.folders.iter().enumerate() {
+                let Some(topic) = self.owner(directory) else {
+                    self.layout.unowned.push((at, of));
                     continue;
                 };
-                if arrived.contains(&(topic, folder.partition)) {
-                    self.found.replaced.push((at, of));
+                if arrived.contains(&(topic, directory.partition)) {
+                    self.layout.replaced.push((at, of));
                     continue;
                 }
-                if let Some(other) = self.places.insert((topic, folder.partition), at) {
-                    let name = format!("{}-{}", folder.topic, folder.partition);
+                if let Some(other) = self.places.insert((topic, directory.partition), at) {
+                    let name = format!("{}-{}", directory.topic, directory.partition);
                     return Err(format!(
                         "partition {name} is stored in two data directories, {} and {}. Keep the \
                          partition directory with the newest records, and move the other one out of \
@@ -257,72 +257,75 @@ impl<'a> Judge<'a> {
     }
 
     /// The id of the topic that owns the partition directory, if this broker has a replica of that partition.
-    fn owner(&self, folder: &Folder) -> Option<Uuid> {
-        let topic = self.image.topics.by_name(&folder.topic)?;
-        topic.partition(folder.partition)?.directory_of(self.node_id)?;
-        (folder.owner == Owner::Unread || folder.owner == Owner::Topic(topic.id)).then_some(topic.id)
+    fn owner(&self, directory: &PartitionDir) -> Option<Uuid> {
+        let topic = self.image.topics.by_name(&directory.topic)?;
+        topic.partition(directory.partition)?.directory_of(self.node_id)?;
+        (directory.owner == Owner::Unread || directory.owner == Owner::Topic(topic.id)).then_some(topic.id)
     }
 
     /// Determines the id of every directory, and which directories are missing.
     fn identify(&mut self) -> Result<(), String> {
         let registered = self.image.brokers.get(&self.node_id).map_or(&[][..], |broker| &broker.log_dirs);
-        let stated = self.replicas().map(|(_, _, said)| said).filter(|said| !directory::is_reserved(*said));
+        let stated = self
+            .replicas()
+            .map(|(_, _, assigned)| assigned)
+            .filter(|assigned| !directory::is_reserved(*assigned));
         let mut missing: BTreeSet<Uuid> = registered.iter().copied().chain(stated).collect();
         for id in self.dirs.iter().filter_map(|dir| dir.id) {
             missing.remove(&id);
         }
         // If the metadata is too old to name directories, a partition that was not found may be in a missing
         // one.
-        let lacks_some = registered.is_empty() && self.lacks_folders();
+        let lacks_some = registered.is_empty() && self.lacks_partition_dirs();
         for (at, dir) in self.dirs.iter().enumerate() {
             let id = match dir.id {
                 Some(id) => id,
-                None => match self.lost_identity(at, &missing) {
+                None => match self.recover_id(at, &missing) {
                     Some(id) => id,
                     None if dir.has_metadata_log || !dir.folders.is_empty() => dir.fresh_id,
                     None if !missing.is_empty() || lacks_some => {
-                        return Err(self.mount_point(dir, missing.first()));
+                        return Err(self.unformatted_error(dir, missing.first()));
                     }
                     None => dir.fresh_id,
                 },
             };
             missing.remove(&id);
-            self.found.ids.push(id);
+            self.layout.ids.push(id);
         }
-        self.found.missing = missing.into_iter().collect();
+        self.layout.missing = missing.into_iter().collect();
         Ok(())
     }
 
     /// Recovers the id of a directory that lost only its `meta.properties`, from the assignments of its
     /// partitions.
-    fn lost_identity(&self, at: usize, missing: &BTreeSet<Uuid>) -> Option<Uuid> {
+    fn recover_id(&self, at: usize, missing: &BTreeSet<Uuid>) -> Option<Uuid> {
         if !self.dirs[at].has_metadata_log && !self.dirs[at].was_used {
             return None;
         }
         let here = self.replicas().filter(|(topic, it, _)| self.places.get(&(*topic, it.index)) == Some(&at));
         let mut claimed: BTreeSet<Uuid> =
-            here.map(|(_, _, said)| said).filter(|said| missing.contains(said)).collect();
+            here.map(|(_, _, assigned)| assigned).filter(|assigned| missing.contains(assigned)).collect();
         if claimed.is_empty() && self.dirs[at].has_metadata_log && missing.len() == 1 {
             claimed.clone_from(missing);
         }
         claimed.pop_first().filter(|_| claimed.is_empty())
     }
 
-    fn lacks_folders(&self) -> bool {
+    fn lacks_partition_dirs(&self) -> bool {
         self.replicas().any(|(topic, it, _)| !self.places.contains_key(&(topic, it.index)))
     }
 
     /// Whether a partition that was not found may be stored in this missing directory.
-    fn may_hold_some(&self, missing: Uuid) -> bool {
-        let mut homeless =
+    fn may_hold_partitions(&self, missing: Uuid) -> bool {
+        let mut not_found =
             self.replicas().filter(|(topic, it, _)| !self.places.contains_key(&(*topic, it.index)));
-        homeless.any(|(_, _, said)| said == missing || directory::is_reserved(said))
+        not_found.any(|(_, _, assigned)| assigned == missing || directory::is_reserved(assigned))
     }
 
-    fn mount_point(&self, dir: &DataDir, missing: Option<&Uuid>) -> String {
+    fn unformatted_error(&self, dir: &DataDir, missing: Option<&Uuid>) -> String {
         let (path, cluster, node) = (&dir.path, &self.image.cluster_id, self.node_id);
-        let (which, anew) = match missing {
-            Some(id) if !self.may_hold_some(*id) => {
+        let (which, id_flag) = match missing {
+            Some(id) if !self.may_hold_partitions(*id) => {
                 return format!(
                     "data directory {path} is not formatted, and directory {id}, in which nothing is \
                      stored, is missing: {path} may be the empty mount point of its disk. Mount the \
@@ -345,30 +348,30 @@ impl<'a> Judge<'a> {
             "data directory {path} is not formatted, and {which}: {path} may be the empty mount point of \
              its disk. Mount the disk; or remove {path} from log.dirs, which leaves the disk's \
              partitions offline until it is back; or, if it is lost for good, start again with an empty \
-             one: millstream format {path} --cluster-id {cluster} --node-id {node}{anew}"
+             one: millstream format {path} --cluster-id {cluster} --node-id {node}{id_flag}"
         )
     }
 
     /// Compares each partition's actual or intended directory with its assignment in the metadata.
     fn assign(&mut self) {
-        let mut counts: BTreeMap<Uuid, usize> = self.found.ids.iter().map(|id| (*id, 0)).collect();
+        let mut counts: BTreeMap<Uuid, usize> = self.layout.ids.iter().map(|id| (*id, 0)).collect();
         let (mut unplaced, mut missed) = (Vec::new(), BTreeSet::new());
         // A cluster member recreates lost replicas at run time instead, with more checks.
         let unused =
             self.dirs.iter().filter(|dir| !self.is_member && !dir.was_used && dir.folders.is_empty());
         let new_dirs: Vec<Uuid> = unused.filter_map(|dir| dir.id).collect();
-        let is_only = self.found.ids.len() == 1 && self.found.missing.is_empty();
-        for (topic_id, it, said) in self.replicas() {
-            let place = self.places.get(&(topic_id, it.index)).map(|at| self.found.ids[*at]);
-            let is_unsaid = said == directory::MIGRATING || said == directory::UNASSIGNED;
-            let is_lost = place.is_none() && !is_unsaid && !counts.contains_key(&said);
-            let can_be_copied = is_lost && it.isr.iter().any(|id| *id != self.node_id);
-            let anew = new_dirs.iter().copied().filter(|_| can_be_copied).min_by_key(|id| counts[id]);
-            let belongs = match (place.or(anew), &self.found.missing[..]) {
+        let is_only = self.layout.ids.len() == 1 && self.layout.missing.is_empty();
+        for (topic_id, it, assigned) in self.replicas() {
+            let place = self.places.get(&(topic_id, it.index)).map(|at| self.layout.ids[*at]);
+            let is_unassigned = assigned == directory::MIGRATING || assigned == directory::UNASSIGNED;
+            let is_lost = place.is_none() && !is_unassigned && !counts.contains_key(&assigned);
+            let can_be_replicated = is_lost && it.isr.iter().any(|id| *id != self.node_id);
+            let new_dir = new_dirs.iter().copied().filter(|_| can_be_replicated).min_by_key(|id| counts[id]);
+            let belongs = match (place.or(new_dir), &self.layout.missing[..]) {
                 // With a single directory, no assignment needs to be reported.
-                _ if is_unsaid && is_only => continue,
+                _ if is_unassigned && is_only => continue,
                 (Some(place), _) => place,
-                (None, _) if !is_unsaid => said,
+                (None, _) if !is_unassigned => assigned,
                 (None, []) => {
                     unplaced.push((topic_id, it.index));
                     continue;
@@ -379,24 +382,24 @@ impl<'a> Judge<'a> {
             match counts.get_mut(&belongs) {
                 Some(count) => *count += 1,
                 None => {
-                    self.found.offline += 1;
+                    self.layout.offline += 1;
                     missed.insert(belongs);
                 }
             }
-            if belongs != said {
+            if belongs != assigned {
                 let assignment = Assignment { topic_id, partition: it.index, directory: belongs };
-                self.found.assignments.push(assignment);
+                self.layout.assignments.push(assignment);
             }
         }
         if !missed.contains(&directory::LOST) {
-            self.found.missing.retain(|id| missed.contains(id));
+            self.layout.missing.retain(|id| missed.contains(id));
         }
         for (topic_id, partition) in unplaced {
             let Some((&directory, count)) = counts.iter_mut().min_by_key(|(_, count)| **count) else {
                 return;
             };
             *count += 1;
-            self.found.assignments.push(Assignment { topic_id, partition, directory });
+            self.layout.assignments.push(Assignment { topic_id, partition, directory });
         }
     }
 }

@@ -7,9 +7,9 @@ use crate::metadata::{Layers, Overrides};
 use crate::setting::Default::{self, Text};
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Boolean, Int, List, Long, String};
-use crate::setting::Standing::{self, Accepted, Honoured, NotYet};
-use crate::setting::Valid::{self, Any, AtLeast, OffsetReset, OneOf};
-use crate::setting::{Invalid, Setting};
+use crate::setting::SupportLevel::{self, Accepted, Honoured, NotYet};
+use crate::setting::Validator::{self, Any, AtLeast, OffsetReset, OneOf};
+use crate::setting::{InvalidValue, Setting};
 use crate::topic_settings::Synonym;
 
 /// A group config and the broker setting that it defaults to.
@@ -28,9 +28,9 @@ pub fn find(name: &str) -> Option<&'static GroupSetting> {
 }
 
 /// Validates a group's configs. `layers` holds them together with the broker's.
-pub fn check(own: &Overrides, layers: &Layers<'_>) -> Result<(), Invalid> {
+pub fn check(own: &Overrides, layers: &Layers<'_>) -> Result<(), InvalidValue> {
     if let Some((unknown, _)) = own.iter().find(|(name, _)| find(name).is_none()) {
-        return Err(Invalid(format!("Unknown group config name: {unknown}")));
+        return Err(InvalidValue(format!("Unknown group config name: {unknown}")));
     }
     for group in GROUP_SETTINGS {
         if let Some(text) = own.get(group.setting.name) {
@@ -43,16 +43,16 @@ pub fn check(own: &Overrides, layers: &Layers<'_>) -> Result<(), Invalid> {
     for (session, heartbeat) in SESSIONS {
         let is_own = own.get(session).is_some() || own.get(heartbeat).is_some();
         if is_own && number(session, layers) <= number(heartbeat, layers) {
-            return Err(Invalid(format!("{session} must be greater than {heartbeat}")));
+            return Err(InvalidValue(format!("{session} must be greater than {heartbeat}")));
         }
     }
     Ok(())
 }
 
 /// Checks that a broker setting that groups inherit is within their bounds. `layers` are the broker's.
-pub fn check_default(name: &str, layers: &Layers<'_>) -> Result<(), Invalid> {
-    let takes_it = |group: &&GroupSetting| group.synonyms.iter().any(|one| one.name == name);
-    let group = GROUP_SETTINGS.iter().find(takes_it).expect("the setting is the default of a group config");
+pub fn check_default(name: &str, layers: &Layers<'_>) -> Result<(), InvalidValue> {
+    let inherits = |group: &&GroupSetting| group.synonyms.iter().any(|one| one.name == name);
+    let group = GROUP_SETTINGS.iter().find(inherits).expect("the setting is the default of a group config");
     BOUNDS
         .iter()
         .filter(|bound| bound.name == group.setting.name)
@@ -60,24 +60,25 @@ pub fn check_default(name: &str, layers: &Layers<'_>) -> Result<(), Invalid> {
 }
 
 /// Returns an error for a value that Kafka accepts but that would have no effect in Millstream.
-pub fn is_refused(name: &str, text: &str) -> Option<Invalid> {
+pub fn unsupported_value_error(name: &str, text: &str) -> Option<InvalidValue> {
     let group = find(name).filter(|group| group.setting.standing == NotYet)?;
     let is_default = group.setting.parse(text).ok() == group.setting.default_value();
     let kind = name.split('.').next().expect("a split has a first part");
-    (!is_default).then(|| Invalid(format!("{name} would have no effect: {kind} groups are not served yet")))
+    (!is_default)
+        .then(|| InvalidValue(format!("{name} would have no effect: {kind} groups are not served yet")))
 }
 
 /// The broker settings that bound group configs, with their defaults.
 pub fn bounds() -> impl Iterator<Item = (&'static str, i64)> {
-    let limits = BOUNDS.iter().flat_map(|bound| bound.least.iter().chain(&bound.most));
+    let limits = BOUNDS.iter().flat_map(|bound| bound.min.iter().chain(&bound.max));
     limits.map(|limit| (limit.broker, limit.default))
 }
 
 /// The two broker settings that bound a group config.
 struct Bound {
     name: &'static str,
-    least: Option<Limit>,
-    most: Option<Limit>,
+    min: Option<Limit>,
+    max: Option<Limit>,
 }
 
 struct Limit {
@@ -87,13 +88,13 @@ struct Limit {
 
 impl Bound {
     /// `name` is the name to use in the error message.
-    fn check(&self, name: &str, layers: &Layers<'_>) -> Result<(), Invalid> {
+    fn check(&self, name: &str, layers: &Layers<'_>) -> Result<(), InvalidValue> {
         let value = number(self.name, layers);
-        if let Some(least) = self.least.as_ref().filter(|least| value < least.in_force(layers)) {
-            return Err(Invalid(format!("{name} must be greater than or equal to {}", least.broker)));
+        if let Some(min) = self.min.as_ref().filter(|min| value < min.effective(layers)) {
+            return Err(InvalidValue(format!("{name} must be greater than or equal to {}", min.broker)));
         }
-        if let Some(most) = self.most.as_ref().filter(|most| value > most.in_force(layers)) {
-            return Err(Invalid(format!("{name} must be less than or equal to {}", most.broker)));
+        if let Some(max) = self.max.as_ref().filter(|max| value > max.effective(layers)) {
+            return Err(InvalidValue(format!("{name} must be less than or equal to {}", max.broker)));
         }
         Ok(())
     }
@@ -101,7 +102,7 @@ impl Bound {
 
 impl Limit {
     /// The limit's effective value. It is static.
-    fn in_force(&self, layers: &Layers<'_>) -> i64 {
+    fn effective(&self, layers: &Layers<'_>) -> i64 {
         let given = layers.statics.get(self.broker).and_then(|text| text.trim().parse().ok());
         given.unwrap_or(self.default)
     }
@@ -116,8 +117,8 @@ fn number(name: &str, layers: &Layers<'_>) -> i64 {
     value.and_then(|value| value.as_i64()).expect("the config is an integer with a default")
 }
 
-const fn bound(name: &'static str, least: Option<Limit>, most: Option<Limit>) -> Bound {
-    Bound { name, least, most }
+const fn bound(name: &'static str, min: Option<Limit>, max: Option<Limit>) -> Bound {
+    Bound { name, min, max }
 }
 
 const fn limit(broker: &'static str, default: i64) -> Option<Limit> {
@@ -128,8 +129,8 @@ const fn group(
     name: &'static str,
     kind: Kind,
     default: Default,
-    valid: Valid,
-    standing: Standing,
+    valid: Validator,
+    standing: SupportLevel,
     synonyms: &'static [Synonym],
     doc: &'static str,
 ) -> GroupSetting {
@@ -145,7 +146,7 @@ const fn from(name: &'static str, default: &'static str) -> Synonym {
     Synonym { name, factor: 1, default: Some(default) }
 }
 
-const ASSIGNED_AT_ONCE: Standing =
+const ASSIGNED_INLINE: SupportLevel =
     Accepted("assignments are computed on the coordinator's core, too quickly to need another thread");
 
 #[rustfmt::skip]
@@ -156,7 +157,7 @@ pub const GROUP_SETTINGS: &[GroupSetting] = &[
         "The heartbeat interval given to members of a consumer group."),
     group("consumer.assignment.interval.ms", Int, Text("1000"), AtLeast(0), Honoured, &[from("group.consumer.assignment.interval.ms", "1000")],
         "The minimum time between two assignments of a consumer group."),
-    internal(group("consumer.assignor.offload.enable", Boolean, Text("true"), Any, ASSIGNED_AT_ONCE, &[from("group.consumer.assignor.offload.enable", "true")],
+    internal(group("consumer.assignor.offload.enable", Boolean, Text("true"), Any, ASSIGNED_INLINE, &[from("group.consumer.assignor.offload.enable", "true")],
         "Whether a consumer group's assignment is computed outside the coordinator's thread.")),
     group("share.session.timeout.ms", Int, Text("45000"), AtLeast(1), NotYet, &[from("group.share.session.timeout.ms", "45000")],
         "How long a share group keeps a member that sends no heartbeats."),
@@ -257,13 +258,13 @@ mod tests {
             let Text(default) = default else { continue };
             assert_eq!(group.synonyms[0].default, Some(default), "{name}");
             assert_eq!(checked(&[(name, default)], &[]), Ok(()), "{name}");
-            assert_eq!(is_refused(name, default), None);
+            assert_eq!(unsupported_value_error(name, default), None);
         }
         assert_eq!(GROUP_SETTINGS.len(), 27);
     }
 
     #[test]
-    fn bounds_follow_what_the_broker_was_started_with() {
+    fn bounds_come_from_static_broker_settings() {
         let session = ("consumer.session.timeout.ms", "20000");
         let low = "consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms";
         assert_eq!(checked(&[session], &[]), Err(low.to_owned()));
@@ -282,12 +283,12 @@ mod tests {
     }
 
     #[test]
-    fn what_would_have_no_effect_is_refused() {
-        assert_eq!(is_refused("consumer.session.timeout.ms", "50000"), None);
-        assert_eq!(is_refused("share.session.timeout.ms", " 45000"), None);
-        let refused = is_refused("streams.num.standby.replicas", "1").unwrap();
+    fn ineffective_values_are_rejected() {
+        assert_eq!(unsupported_value_error("consumer.session.timeout.ms", "50000"), None);
+        assert_eq!(unsupported_value_error("share.session.timeout.ms", " 45000"), None);
+        let rejected = unsupported_value_error("streams.num.standby.replicas", "1").unwrap();
         assert_eq!(
-            refused.0,
+            rejected.0,
             "streams.num.standby.replicas would have no effect: streams groups are not served yet"
         );
     }

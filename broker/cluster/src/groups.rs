@@ -9,27 +9,27 @@ mod classic;
 mod command;
 mod consumer;
 pub mod consumer_protocol;
+mod context;
 mod deletion;
 mod group;
 mod limits;
 mod listing;
-mod long_texts;
 mod members;
 pub mod metadata_hash;
 mod name;
 mod offsets;
 mod record;
 mod settings;
+mod string_limits;
 pub mod subscription;
 mod sweep;
 mod taken_names;
 #[cfg(test)]
 mod tests;
 mod timers;
-mod turn;
+mod transient;
 mod unreplicated;
 mod unserved;
-mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,21 +44,21 @@ use protocol::primitives::EncodeError;
 
 use crate::machine::{Decision, KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
 use crate::metadata::Image;
-pub use command::{Answer, Asked, Client, Command, FetchOffsets, Reply, TransactionalCommit};
+pub use command::{Client, Command, FetchOffsets, IncomingRequest, Reply, TicketReply, TransactionalCommit};
 use consumer::ConsumerGroup;
+use context::DecisionContext;
+pub use context::Tally;
 use deletion::Deletions;
 use group::{Group, Kind};
 use name::Name;
 use offsets::{commit, delete, fetch};
-pub use record::{GroupRecord, RecordError, Said};
+pub use record::{GroupRecord, KeyedRecord, RecordError};
 pub use settings::{Bounds, ConsumerTimes, GroupSettings, MigrationPolicy};
 use sweep::Sweep;
 use timers::{Timer, Timers};
-pub use turn::Tally;
-use turn::Turn;
+use transient::TransientState;
 use unreplicated::Unreplicated;
 use unserved::UnservedGroups;
-use watch::Watch;
 
 /// The groups of one partition.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub struct Groups {
     settings: Arc<GroupSettings>,
     groups: BTreeMap<Name, Group>,
     timers: Timers,
-    watch: Watch,
+    transient: TransientState,
     sweep: Sweep,
     deletions: Deletions,
     offsets: usize,
@@ -100,19 +100,19 @@ pub struct CommittedOffset<'a> {
 const TICK_RECORDS_MAX: usize = 500;
 
 /// Builds a `DecisionContext` that borrows the state machine's fields other than its groups.
-macro_rules! turn {
+macro_rules! context {
     ($machine:ident, $image:expr, $now:expr) => {
-        Turn {
+        DecisionContext {
             settings: &$machine.settings,
             image: $image,
             now: $now.uptime,
             wall: $now.wall,
             timers: &mut $machine.timers,
-            watch: &mut $machine.watch,
+            transient: &mut $machine.transient,
             tally: &mut $machine.tally,
             unserved: &$machine.unserved,
             records: Vec::new(),
-            answers: Vec::new(),
+            replies: Vec::new(),
         }
     };
 }
@@ -122,7 +122,7 @@ impl Machine for Groups {
     type Command = Command;
     type Record = GroupRecord;
     type Reply = Reply;
-    type Damage = RecordError;
+    type Corruption = RecordError;
 
     const SUBJECT: &'static str = "groups";
 
@@ -131,7 +131,7 @@ impl Machine for Groups {
             settings,
             groups: BTreeMap::new(),
             timers: Timers::default(),
-            watch: Watch::default(),
+            transient: TransientState::default(),
             sweep: Sweep::default(),
             deletions: Deletions::default(),
             offsets: 0,
@@ -142,40 +142,45 @@ impl Machine for Groups {
         }
     }
 
-    fn decide(&mut self, command: Command, image: &Image, now: Moment) -> Decision<GroupRecord, Vec<Answer>> {
-        if let Some(refusal) = taken_names::refusal(&self.unserved, &command) {
-            return Decision::answer(vec![refusal]);
+    fn decide(
+        &mut self,
+        command: Command,
+        image: &Image,
+        now: Moment,
+    ) -> Decision<GroupRecord, Vec<TicketReply>> {
+        if let Some(rejection) = taken_names::rejection(&self.unserved, &command) {
+            return Decision::reply_only(vec![rejection]);
         }
         let released = if command == Command::Tick { self.deletions.release() } else { None };
         match released.or_else(|| self.deletions.hold(command)) {
             Some(command) => self.decide_now(command, image, now),
-            None => Decision::answer(Vec::new()),
+            None => Decision::reply_only(Vec::new()),
         }
     }
 
     fn apply(&mut self, record: &GroupRecord) {
         match record {
-            GroupRecord::OffsetCommit(said) => self.apply_offset(&said.key, said.value.as_ref()),
-            GroupRecord::GroupMetadata(said) => match &said.value {
+            GroupRecord::OffsetCommit(entry) => self.apply_offset(&entry.key, entry.value.as_ref()),
+            GroupRecord::GroupMetadata(entry) => match &entry.value {
                 Some(value) => {
                     // A group that took this name before names were protected continues to be served.
-                    self.unserved.release(&said.key.group);
-                    let group = entry(&mut self.groups, &said.key.group);
+                    self.unserved.release(&entry.key.group);
+                    let group = get_or_create(&mut self.groups, &entry.key.group);
                     match &mut group.kind {
                         Kind::Classic(classic) => classic.apply(value),
                         // A consumer group's tombstones always precede the classic group's record.
                         Kind::Consumer(_) => (),
                     }
                 }
-                None => self.remove_classic(&said.key.group),
+                None => self.remove_classic(&entry.key.group),
             },
             record => self.apply_consumer(record),
         }
     }
 
     fn apply_pending(&mut self, record: &GroupRecord, producer_id: i64) {
-        if let GroupRecord::OffsetCommit(Said { key, value: Some(value) }) = record {
-            let group = entry(&mut self.groups, &key.group);
+        if let GroupRecord::OffsetCommit(KeyedRecord { key, value: Some(value) }) = record {
+            let group = get_or_create(&mut self.groups, &key.group);
             group.offsets.set_pending(producer_id, &key.topic, key.partition, value.clone());
             let groups = self.in_transaction.entry(producer_id).or_default();
             groups.insert(Name::from(&*key.group));
@@ -215,23 +220,23 @@ impl Machine for Groups {
     fn needs_replicas(command: &Command) -> bool {
         match command {
             // A heartbeat of an existing member must be processed, or its session would expire.
-            Command::ConsumerGroupHeartbeat(asked) => asked.request.member_epoch <= 0,
+            Command::ConsumerGroupHeartbeat(incoming) => incoming.request.member_epoch <= 0,
             Command::TopicsDeleted(_) | Command::Tick => false,
             command => Self::may_write(command),
         }
     }
 
-    fn loaded(&mut self, image: &Image, now: Moment) -> Decision<GroupRecord, Vec<Answer>> {
+    fn loaded(&mut self, image: &Image, now: Moment) -> Decision<GroupRecord, Vec<TicketReply>> {
         let Self { groups, sweep, .. } = self;
-        let mut turn = turn!(self, image, now);
+        let mut ctx = context!(self, image, now);
         for group in groups.values_mut() {
             match &mut group.kind {
-                Kind::Classic(classic) => classic.loaded(&mut turn),
-                Kind::Consumer(group) => group.loaded(&mut turn),
+                Kind::Classic(classic) => classic.loaded(&mut ctx),
+                Kind::Consumer(group) => group.loaded(&mut ctx),
             }
         }
-        sweep.begin(&mut turn);
-        turn.over()
+        sweep.schedule_next_round(&mut ctx);
+        ctx.finish()
     }
 
     fn deadline(&self) -> Option<Uptime> {
@@ -255,7 +260,7 @@ impl Machine for Groups {
 
     fn transaction_of(command: &Command) -> Option<ProducerEpoch> {
         match command {
-            Command::TxnOffsetCommit(asked) => Some(asked.request.producer),
+            Command::TxnOffsetCommit(incoming) => Some(incoming.request.producer),
             _ => None,
         }
     }
@@ -268,7 +273,7 @@ impl Machine for Groups {
         match GroupRecord::from_bytes(key, value) {
             Ok(record) => Ok(Some(record)),
             Err(RecordError::Kind(_)) => Ok(None),
-            Err(damage) => Err(damage),
+            Err(corruption) => Err(corruption),
         }
     }
 }
@@ -279,64 +284,64 @@ impl Groups {
         command: Command,
         image: &Image,
         now: Moment,
-    ) -> Decision<GroupRecord, Vec<Answer>> {
+    ) -> Decision<GroupRecord, Vec<TicketReply>> {
         let Self { groups, sweep, deletions, .. } = self;
-        let mut turn = turn!(self, image, now);
-        if long_texts::refuse_long_texts(&command, &mut turn) {
-            return turn.over();
+        let mut ctx = context!(self, image, now);
+        if string_limits::reject_long_strings(&command, &mut ctx) {
+            return ctx.finish();
         }
         match command {
-            Command::JoinGroup(asked) => members::join(groups, &asked, &mut turn),
-            Command::SyncGroup(asked) => members::sync(groups, &asked, &mut turn),
-            Command::Heartbeat(asked) => members::heartbeat(groups, &asked, &mut turn),
-            Command::LeaveGroup(asked) => members::leave(groups, &asked, &mut turn),
-            Command::ConsumerGroupHeartbeat(asked) => {
-                let response = consumer::heartbeat::decide(groups, &asked, &mut turn);
-                turn.answer(asked.ticket, Reply::ConsumerGroupHeartbeat(response));
+            Command::JoinGroup(incoming) => members::join(groups, &incoming, &mut ctx),
+            Command::SyncGroup(incoming) => members::sync(groups, &incoming, &mut ctx),
+            Command::Heartbeat(incoming) => members::heartbeat(groups, &incoming, &mut ctx),
+            Command::LeaveGroup(incoming) => members::leave(groups, &incoming, &mut ctx),
+            Command::ConsumerGroupHeartbeat(incoming) => {
+                let response = consumer::heartbeat::decide(groups, &incoming, &mut ctx);
+                ctx.respond(incoming.ticket, Reply::ConsumerGroupHeartbeat(response));
             }
-            Command::OffsetCommit(asked) => {
-                let response = commit_offsets(groups, &asked, &mut turn);
-                turn.answer(asked.ticket, Reply::OffsetCommit(response));
+            Command::OffsetCommit(incoming) => {
+                let response = commit_offsets(groups, &incoming, &mut ctx);
+                ctx.respond(incoming.ticket, Reply::OffsetCommit(response));
             }
-            Command::TxnOffsetCommit(asked) => {
-                let response = commit_in_transaction(groups, &asked.request.offsets, &mut turn);
-                turn.answer(asked.ticket, Reply::TxnOffsetCommit(response));
+            Command::TxnOffsetCommit(incoming) => {
+                let response = commit_in_transaction(groups, &incoming.request.offsets, &mut ctx);
+                ctx.respond(incoming.ticket, Reply::TxnOffsetCommit(response));
             }
-            Command::OffsetFetch(asked) => {
-                let response = fetch_offsets(groups, &self.unreplicated, &asked.request, turn.image);
-                turn.answer(asked.ticket, Reply::OffsetFetch(response));
+            Command::OffsetFetch(incoming) => {
+                let response = fetch_offsets(groups, &self.unreplicated, &incoming.request, ctx.image);
+                ctx.respond(incoming.ticket, Reply::OffsetFetch(response));
             }
-            Command::OffsetDelete(asked) => {
-                let response = delete_offsets(groups, &asked.request, &mut turn);
-                turn.answer(asked.ticket, Reply::OffsetDelete(response));
+            Command::OffsetDelete(incoming) => {
+                let response = delete_offsets(groups, &incoming.request, &mut ctx);
+                ctx.respond(incoming.ticket, Reply::OffsetDelete(response));
             }
-            Command::ListGroups(asked) => {
-                let listed = |(id, group): (&Name, &Group)| listing::listed(id, group, &asked.request);
-                let served = groups.iter().filter(|(id, _)| !turn.unserved.contains(id));
+            Command::ListGroups(incoming) => {
+                let listed = |(id, group): (&Name, &Group)| listing::listed(id, group, &incoming.request);
+                let served = groups.iter().filter(|(id, _)| !ctx.unserved.contains(id));
                 let listed = served.filter_map(listed).collect();
-                turn.answer(asked.ticket, Reply::ListGroups(listed));
+                ctx.respond(incoming.ticket, Reply::ListGroups(listed));
             }
-            Command::DescribeGroup(asked) => {
-                let id = &asked.request;
-                let described = listing::described(id, groups.get(&**id), asked.version);
-                turn.answer(asked.ticket, Reply::DescribeGroup(described));
+            Command::DescribeGroup(incoming) => {
+                let id = &incoming.request;
+                let described = listing::described(id, groups.get(&**id), incoming.version);
+                ctx.respond(incoming.ticket, Reply::DescribeGroup(described));
             }
-            Command::DescribeConsumerGroup(asked) => {
-                let id = &asked.request;
+            Command::DescribeConsumerGroup(incoming) => {
+                let id = &incoming.request;
                 let described = match groups.get(&**id) {
                     Some(Group { kind: Kind::Consumer(group), .. }) => group.described(image, &self.settings),
-                    other => listing::not_described_consumer(id, other),
+                    other => listing::describe_consumer_error(id, other),
                 };
-                turn.answer(asked.ticket, Reply::DescribeConsumerGroup(described));
+                ctx.respond(incoming.ticket, Reply::DescribeConsumerGroup(described));
             }
-            Command::DeleteGroup(asked) => match listing::admit_delete(groups, &asked.request) {
-                Ok((name, group)) => deletions.begin(name, group, asked.ticket, &mut turn),
-                Err(error) => turn.answer(asked.ticket, Reply::DeleteGroup(error)),
+            Command::DeleteGroup(incoming) => match listing::validate_delete(groups, &incoming.request) {
+                Ok((name, group)) => deletions.start(name, group, incoming.ticket, &mut ctx),
+                Err(error) => ctx.respond(incoming.ticket, Reply::DeleteGroup(error)),
             },
-            Command::TopicsDeleted(topics) => sweep.forget(topics, groups, &mut turn),
-            Command::Tick => tick(groups, sweep, deletions, &mut turn),
+            Command::TopicsDeleted(topics) => sweep.on_topics_deleted(topics, groups, &mut ctx),
+            Command::Tick => tick(groups, sweep, deletions, &mut ctx),
         }
-        turn.over()
+        ctx.finish()
     }
 
     pub fn counts(&self) -> Counts {
@@ -368,7 +373,7 @@ impl Groups {
     fn apply_offset(&mut self, key: &OffsetCommitKey, value: Option<&OffsetCommitValue>) {
         let group = match value {
             // Kafka: committing an offset creates the group, even without members.
-            Some(_) => entry(&mut self.groups, &key.group),
+            Some(_) => get_or_create(&mut self.groups, &key.group),
             None => match self.groups.get_mut(&*key.group) {
                 Some(group) => group,
                 None => return,
@@ -383,20 +388,20 @@ impl Groups {
     }
 
     fn apply_consumer(&mut self, record: &GroupRecord) {
-        let Some((id, is_said)) = consumer::subject(record) else { return };
-        if is_said {
+        let Some((id, has_value)) = consumer::group_of_record(record) else { return };
+        if has_value {
             self.unserved.release(id);
         }
         let kind = match self.groups.get_mut(id) {
             Some(group) => &mut group.kind,
-            None if is_said => &mut entry(&mut self.groups, id).kind,
+            None if has_value => &mut get_or_create(&mut self.groups, id).kind,
             None => return,
         };
-        if is_said && matches!(kind, Kind::Classic(_)) {
+        if has_value && matches!(kind, Kind::Classic(_)) {
             *kind = Kind::Consumer(Box::new(ConsumerGroup::new(&Name::from(id))));
         }
         let Kind::Consumer(group) = kind else { return };
-        if matches!(record, GroupRecord::ConsumerGroupMetadata(Said { value: None, .. })) {
+        if matches!(record, GroupRecord::ConsumerGroupMetadata(KeyedRecord { value: None, .. })) {
             self.remove(id);
         } else {
             group.apply(record);
@@ -419,7 +424,7 @@ impl Groups {
     }
 }
 
-fn entry<'a>(groups: &'a mut BTreeMap<Name, Group>, id: &str) -> &'a mut Group {
+fn get_or_create<'a>(groups: &'a mut BTreeMap<Name, Group>, id: &str) -> &'a mut Group {
     if !groups.contains_key(id) {
         let name = Name::from(id);
         groups.insert(name.clone(), Group::new(&name));
@@ -429,19 +434,19 @@ fn entry<'a>(groups: &'a mut BTreeMap<Name, Group>, id: &str) -> &'a mut Group {
 
 fn commit_offsets(
     groups: &mut BTreeMap<Name, Group>,
-    asked: &Asked<OffsetCommitRequest>,
-    turn: &mut Turn<'_>,
+    incoming: &IncomingRequest<OffsetCommitRequest>,
+    ctx: &mut DecisionContext<'_>,
 ) -> OffsetCommitResponse {
-    let request = &asked.request;
+    let request = &incoming.request;
     let admitted = match groups.get_mut(&*request.group_id) {
-        Some(group) => group.admit_commit(request, asked.version, turn),
+        Some(group) => group.validate_commit(request, incoming.version, ctx),
         None if request.generation_id_or_member_epoch < 0 => Ok(()),
-        None if asked.version >= 9 => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+        None if incoming.version >= 9 => Err(ErrorCode::GROUP_ID_NOT_FOUND),
         None => Err(ErrorCode::ILLEGAL_GENERATION),
     };
     match admitted {
-        Ok(()) => commit::committed(request, turn),
-        Err(error) => commit::refused(request, error),
+        Ok(()) => commit::write_offsets(request, ctx),
+        Err(error) => commit::error_response(request, error),
     }
 }
 
@@ -450,7 +455,7 @@ fn commit_offsets(
 fn commit_in_transaction(
     groups: &mut BTreeMap<Name, Group>,
     request: &OffsetCommitRequest,
-    turn: &mut Turn<'_>,
+    ctx: &mut DecisionContext<'_>,
 ) -> OffsetCommitResponse {
     const WITH_EPOCHS: i16 = 9;
     let is_without_member = request.generation_id_or_member_epoch < 0
@@ -458,46 +463,46 @@ fn commit_in_transaction(
         && request.group_instance_id.is_none();
     let admitted = match groups.get_mut(&*request.group_id) {
         _ if is_without_member => Ok(()),
-        Some(group) => group.admit_commit(request, WITH_EPOCHS, turn),
+        Some(group) => group.validate_commit(request, WITH_EPOCHS, ctx),
         None if request.generation_id_or_member_epoch < 0 => Ok(()),
         None => Err(ErrorCode::ILLEGAL_GENERATION),
     };
     match admitted {
-        Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => commit::committed(request, turn),
-        Err(ErrorCode::STALE_MEMBER_EPOCH) => commit::refused(request, ErrorCode::ILLEGAL_GENERATION),
-        Err(error) => commit::refused(request, error),
+        Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => commit::write_offsets(request, ctx),
+        Err(ErrorCode::STALE_MEMBER_EPOCH) => commit::error_response(request, ErrorCode::ILLEGAL_GENERATION),
+        Err(error) => commit::error_response(request, error),
     }
 }
 
 fn fetch_offsets(
     groups: &BTreeMap<Name, Group>,
     unreplicated: &Unreplicated,
-    asked: &FetchOffsets,
+    incoming: &FetchOffsets,
     image: &Image,
 ) -> OffsetFetchResponseGroup {
-    let group = groups.get(&*asked.group.group_id);
+    let group = groups.get(&*incoming.group.group_id);
     let admitted = group.map_or(Ok(()), |group| {
-        group.admit_fetch(asked.group.member_id.as_deref(), asked.group.member_epoch)
+        group.validate_fetch(incoming.group.member_id.as_deref(), incoming.group.member_epoch)
     });
     if let Err(error) = admitted {
-        return fetch::refused(asked, error);
+        return fetch::error_response(incoming, error);
     }
     let current = group.map(|group| &group.offsets);
-    let replicated = unreplicated.replicated_offsets(&asked.group.group_id, current);
-    fetch::fetched(replicated.as_ref().or(current), asked, image)
+    let replicated = unreplicated.replicated_offsets(&incoming.group.group_id, current);
+    fetch::response(replicated.as_ref().or(current), incoming, image)
 }
 
 fn delete_offsets(
     groups: &BTreeMap<Name, Group>,
     request: &OffsetDeleteRequest,
-    turn: &mut Turn<'_>,
+    ctx: &mut DecisionContext<'_>,
 ) -> OffsetDeleteResponse {
     let Some(group) = groups.get(&*request.group_id) else {
-        return delete::refused(ErrorCode::GROUP_ID_NOT_FOUND);
+        return delete::error_response(ErrorCode::GROUP_ID_NOT_FOUND);
     };
-    match group.admit_offset_delete() {
-        Ok(()) => delete::deleted(group, request, turn),
-        Err(error) => delete::refused(error),
+    match group.validate_offset_delete() {
+        Ok(()) => delete::delete_offsets(group, request, ctx),
+        Err(error) => delete::error_response(error),
     }
 }
 
@@ -505,49 +510,49 @@ fn tick(
     groups: &mut BTreeMap<Name, Group>,
     sweep: &mut Sweep,
     deletions: &mut Deletions,
-    turn: &mut Turn<'_>,
+    ctx: &mut DecisionContext<'_>,
 ) {
-    while turn.records.len() < TICK_RECORDS_MAX {
-        let Some((at, timer)) = turn.timers.pop(turn.now) else { return };
+    while ctx.records.len() < TICK_RECORDS_MAX {
+        let Some((at, timer)) = ctx.timers.pop(ctx.now) else { return };
         match timer {
             Timer::Session { group, member } => {
                 if let Some(Kind::Classic(group)) = groups.get_mut(&group).map(|group| &mut group.kind) {
-                    group.session_rings(&member, at, turn);
+                    group.on_session_timer(&member, at, ctx);
                 }
             }
             Timer::Join(group) => {
                 if let Some(Kind::Classic(group)) = groups.get_mut(&group).map(|group| &mut group.kind) {
-                    group.joining_rings(at, turn);
+                    group.on_join_timer(at, ctx);
                 }
             }
             Timer::Sync(group) => {
                 if let Some(Kind::Classic(group)) = groups.get_mut(&group).map(|group| &mut group.kind) {
-                    group.syncing_rings(at, turn);
+                    group.on_sync_timer(at, ctx);
                 }
             }
             Timer::Member { group, member, wait } => {
                 match groups.get(&group).map(|group| &group.kind) {
-                    Some(Kind::Consumer(group)) => group.time_is_over(&member, wait, at, turn),
-                    _ => turn.watch.forget_group(&group),
+                    Some(Kind::Consumer(group)) => group.on_timer(&member, wait, at, ctx),
+                    _ => ctx.transient.forget_group(&group),
                 }
                 // The next timer may concern the same group, to which these records have not been applied
                 // yet.
-                if !turn.records.is_empty() {
+                if !ctx.records.is_empty() {
                     return;
                 }
             }
             Timer::Resolve(group) => {
                 if let Some(Kind::Consumer(group)) = groups.get(&group).map(|group| &group.kind) {
-                    return group.resolve_patterns(turn);
+                    return group.resolve_patterns(ctx);
                 }
             }
             Timer::Downgraded { group, rebalance } => {
                 if let Some(Kind::Classic(group)) = groups.get_mut(&group).map(|group| &mut group.kind) {
-                    group.takes_over(rebalance, turn);
+                    group.on_downgraded(rebalance, ctx);
                 }
             }
-            Timer::Delete(group) => return deletions.go_on(&group, groups, turn),
-            Timer::Sweep => return sweep.go_on(groups, turn),
+            Timer::Delete(group) => return deletions.resume(&group, groups, ctx),
+            Timer::Sweep => return sweep.resume(groups, ctx),
         }
     }
 }

@@ -8,16 +8,16 @@ use crate::metadata::Layers;
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::{Low, Medium};
 use crate::setting::Kind::{self, Boolean, Double, Int, Long, Password};
-use crate::setting::Standing::Honoured;
-use crate::setting::Valid::{self, AddressLimits, Any, AtLeast};
-use crate::setting::{Invalid, Setting};
-use crate::topic_settings::changeable_default;
+use crate::setting::SupportLevel::Honoured;
+use crate::setting::Validator::{self, AddressLimits, Any, AtLeast};
+use crate::setting::{InvalidValue, Setting};
+use crate::topic_settings::dynamic_default;
 
 const fn live(
     name: &'static str,
     kind: Kind,
     default: &'static str,
-    valid: Valid,
+    valid: Validator,
     doc: &'static str,
 ) -> Setting {
     Setting { name, kind, default: Text(default), valid, importance: Medium, standing: Honoured, doc }
@@ -65,23 +65,23 @@ const REPLICATION_RATES: &[Setting] = &[
 /// Kafka's minimum key map size per cleaner thread.
 const DEDUPE_BUFFER_SIZE_MIN: i64 = 1 << 20;
 
-const fn of_keys(name: &'static str, kind: Kind) -> Setting {
+const fn tls_setting(name: &'static str, kind: Kind) -> Setting {
     Setting { name, kind, default: Null, valid: Any, importance: Medium, standing: Honoured, doc: "" }
 }
 
 /// Per-listener TLS key settings, prefixed with [`LISTENER_PREFIX`] and the listener name. They are
 /// documented in the broker's settings table.
 const KEY_SETTINGS: &[Setting] = &[
-    of_keys("ssl.keystore.location", Kind::String),
-    of_keys("ssl.keystore.password", Password),
-    of_keys("ssl.keystore.key", Password),
-    of_keys("ssl.keystore.certificate.chain", Password),
-    of_keys("ssl.keystore.type", Kind::String),
-    of_keys("ssl.key.password", Password),
-    of_keys("ssl.truststore.location", Kind::String),
-    of_keys("ssl.truststore.password", Password),
-    of_keys("ssl.truststore.certificates", Password),
-    of_keys("ssl.truststore.type", Kind::String),
+    tls_setting("ssl.keystore.location", Kind::String),
+    tls_setting("ssl.keystore.password", Password),
+    tls_setting("ssl.keystore.key", Password),
+    tls_setting("ssl.keystore.certificate.chain", Password),
+    tls_setting("ssl.keystore.type", Kind::String),
+    tls_setting("ssl.key.password", Password),
+    tls_setting("ssl.truststore.location", Kind::String),
+    tls_setting("ssl.truststore.password", Password),
+    tls_setting("ssl.truststore.certificates", Password),
+    tls_setting("ssl.truststore.type", Kind::String),
 ];
 
 /// The prefix of per-listener settings.
@@ -90,7 +90,7 @@ pub const LISTENER_PREFIX: &str = "listener.name.";
 /// Finds a dynamic setting by name.
 pub fn find(name: &str) -> Option<Setting> {
     let rate = || REPLICATION_RATES.iter().copied().find(|setting| setting.name == name);
-    let acting = own(name).or_else(|| changeable_default(name)).or_else(rate);
+    let acting = own(name).or_else(|| dynamic_default(name)).or_else(rate);
     acting.or_else(|| key_setting(name)).or_else(|| listener_limit(name)).or_else(|| without_effect(name))
 }
 
@@ -131,17 +131,22 @@ pub fn own(name: &str) -> Option<Setting> {
 }
 
 /// Validates the effective configuration after a change, beyond the validity of each value.
-pub fn check(before: &Layers<'_>, after: &Layers<'_>) -> Result<(), Invalid> {
+pub fn check(before: &Layers<'_>, after: &Layers<'_>) -> Result<(), InvalidValue> {
     let number = |layers: &Layers<'_>, name| {
         let setting = own(name).expect("the setting is in LIVE_SETTINGS");
-        layers.of_broker(&setting).and_then(|value| value.as_i64()).expect("the setting is an integer with a default")
+        layers
+            .of_broker(&setting)
+            .and_then(|value| value.as_i64())
+            .expect("the setting is an integer with a default")
     };
     let changed = |name| Some(number(after, name)).filter(|now| *now != number(before, name));
     if let Some(bytes) = changed(DEDUPE_BUFFER_SIZE) {
         let threads =
             after.statics.get("log.cleaner.threads").and_then(|text| text.trim().parse::<i64>().ok());
         if bytes / threads.unwrap_or(1).max(1) <= DEDUPE_BUFFER_SIZE_MIN {
-            return Err(Invalid(format!("{DEDUPE_BUFFER_SIZE} must be at least 1MB per cleaner thread.")));
+            return Err(InvalidValue(format!(
+                "{DEDUPE_BUFFER_SIZE} must be at least 1MB per cleaner thread."
+            )));
         }
     }
     match changed(ASSIGNMENT_INTERVAL_MS) {
@@ -180,12 +185,12 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_sound() {
+    fn tables_are_consistent() {
         for (at, setting) in LIVE_SETTINGS.iter().enumerate() {
             assert!(LIVE_SETTINGS[..at].iter().all(|other| other.name != setting.name));
             let default = setting.default_text().unwrap();
             assert_eq!(setting.parse(default).unwrap().to_string(), default);
-            assert!(changeable_default(setting.name).is_none(), "{} is a topic's", setting.name);
+            assert!(dynamic_default(setting.name).is_none(), "{} is a topic's", setting.name);
             assert_eq!(find(setting.name).map(|found| found.name), Some(setting.name));
         }
         assert!(find("log.retention.ms").is_some());
@@ -193,14 +198,14 @@ mod tests {
     }
 
     #[test]
-    fn memory_for_keys_is_more_than_a_mebibyte_for_each_thread() {
-        let refused =
+    fn dedupe_buffer_must_exceed_one_mebibyte_per_thread() {
+        let rejected =
             Err("log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.".to_owned());
-        assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "1048576")], &NONE, &NONE), refused);
-        assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "-5")], &NONE, &NONE), refused);
+        assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "1048576")], &NONE, &NONE), rejected);
+        assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "-5")], &NONE, &NONE), rejected);
         assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "1048577")], &NONE, &NONE), Ok(()));
         let threads = [("log.cleaner.threads", "2")];
-        assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "2097153")], &NONE, &threads), refused);
+        assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "2097153")], &NONE, &threads), rejected);
         assert_eq!(changed(&NONE, &[(DEDUPE_BUFFER_SIZE, "2097154")], &NONE, &threads), Ok(()));
         // Static settings are not validated again.
         let small = [(DEDUPE_BUFFER_SIZE, "5")];
@@ -208,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn wait_between_assignments_keeps_to_the_bounds_of_groups() {
+    fn assignment_interval_must_be_within_group_bounds() {
         let interval = |text| [(ASSIGNMENT_INTERVAL_MS, text)];
         let max = "group.consumer.assignment.interval.ms must be less than or equal to \
                    group.consumer.max.assignment.interval.ms";

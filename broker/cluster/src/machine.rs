@@ -34,7 +34,7 @@ pub struct Ticket(pub u64);
 
 /// A reply with the ticket of its request, which may have arrived much earlier.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer<Reply> {
+pub struct TicketReply<Reply> {
     pub ticket: Ticket,
     pub reply: Reply,
 }
@@ -49,7 +49,7 @@ pub struct Decision<Record, Reply> {
 
 impl<Record, Reply> Decision<Record, Reply> {
     /// A decision without records.
-    pub fn answer(reply: Reply) -> Self {
+    pub fn reply_only(reply: Reply) -> Self {
         Self { records: Vec::new(), reply }
     }
 
@@ -130,7 +130,7 @@ pub trait Machine: Sized {
     type Record;
     type Reply;
     /// The error for a corrupt record.
-    type Damage: std::error::Error;
+    type Corruption: std::error::Error;
 
     /// What the partition holds, as named in log messages.
     const SUBJECT: &'static str;
@@ -149,7 +149,7 @@ pub trait Machine: Sized {
         command: Self::Command,
         image: &Image,
         now: Moment,
-    ) -> Decision<Self::Record, Vec<Answer<Self::Reply>>>;
+    ) -> Decision<Self::Record, Vec<TicketReply<Self::Reply>>>;
 
     /// Applies a record, right after it was appended or while the log is loaded.
     fn apply(&mut self, record: &Self::Record);
@@ -187,7 +187,8 @@ pub trait Machine: Sized {
     }
 
     /// Called once the entire log has been applied.
-    fn loaded(&mut self, image: &Image, now: Moment) -> Decision<Self::Record, Vec<Answer<Self::Reply>>>;
+    fn loaded(&mut self, image: &Image, now: Moment)
+    -> Decision<Self::Record, Vec<TicketReply<Self::Reply>>>;
 
     /// When [`Machine::tick`] is next due. The tick may turn out to have nothing to do.
     fn deadline(&self) -> Option<Uptime>;
@@ -209,5 +210,5 @@ pub trait Machine: Sized {
 
     /// Decodes a log record of any version. Returns `None` for an unknown record type, which is skipped as in
     /// Kafka.
-    fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, Self::Damage>;
+    fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, Self::Corruption>;
 }

@@ -21,7 +21,7 @@ use protocol::messages::{
 };
 
 pub use brokers::{Broker, Endpoint, SecurityProtocol};
-pub use configs::{Configs, Described, Layers, Overrides, ResourceKind, Source};
+pub use configs::{Configs, DescribedConfig, Layers, Overrides, ResourceKind, Source};
 pub(crate) use metadata_version::{DIRECTORIES_SINCE, NETWORKS_SINCE};
 pub use metadata_version::{METADATA_VERSION_MAX, METADATA_VERSION_MIN};
 pub use record::{MetadataRecord, RecordError};
@@ -74,11 +74,11 @@ impl Image {
 
     /// Applies the record at `offset`. The records of a metadata transaction take effect when it ends.
     pub fn apply(&mut self, record: &MetadataRecord, offset: i64) -> Result<(), ApplyError> {
-        let refused = |reason| ApplyError { offset, reason };
+        let error = |reason| ApplyError { offset, reason };
         match (record, self.pending.take()) {
             (MetadataRecord::BeginTransaction(_), None) => self.pending = Some(Vec::new()),
             (MetadataRecord::BeginTransaction(_), Some(_)) => {
-                return Err(refused("a metadata transaction begins inside another".to_owned()));
+                return Err(error("a metadata transaction begins inside another".to_owned()));
             }
             (MetadataRecord::EndTransaction(_), Some(records)) => {
                 for (record, offset) in &records {
@@ -87,13 +87,13 @@ impl Image {
             }
             (MetadataRecord::AbortTransaction(_), Some(_)) => (),
             (MetadataRecord::EndTransaction(_) | MetadataRecord::AbortTransaction(_), None) => {
-                return Err(refused("a metadata transaction ends that never began".to_owned()));
+                return Err(error("a metadata transaction ends that never began".to_owned()));
             }
             (record, Some(mut records)) => {
                 records.push((record.clone(), offset));
                 self.pending = Some(records);
             }
-            (record, None) => self.change(record).map_err(refused)?,
+            (record, None) => self.change(record).map_err(error)?,
         }
         self.offset = offset;
         Ok(())
@@ -195,8 +195,8 @@ impl Image {
                 Ok(())
             }
             R::BrokerRegistrationChange(it) => {
-                let makes_sense = self.registered(it.broker_id, it.broker_epoch)?.change(it);
-                fine_if(makes_sense, || format!("invalid broker registration change: {it:?}"))
+                let is_valid = self.registered(it.broker_id, it.broker_epoch)?.change(it);
+                ensure(is_valid, || format!("invalid broker registration change: {it:?}"))
             }
             R::FenceBroker(it) => self.registered(it.id, it.epoch).map(|broker| broker.is_fenced = true),
             R::UnfenceBroker(it) => self.registered(it.id, it.epoch).map(|broker| broker.is_fenced = false),
@@ -208,13 +208,13 @@ impl Image {
                 self.controllers.remove(&it.controller_id);
                 Ok(())
             }
-            R::Topic(it) => fine_if(self.topics.add(&it.name, it.topic_id), || {
+            R::Topic(it) => ensure(self.topics.add(&it.name, it.topic_id), || {
                 format!("a topic with the name {} or the id {} already exists", it.name, it.topic_id)
             }),
-            R::Partition(it) => fine_if(self.topics.set_partition(it), || {
+            R::Partition(it) => ensure(self.topics.set_partition(it), || {
                 format!("partition {} of the unknown topic {}", it.partition_id, it.topic_id)
             }),
-            R::PartitionChange(it) => fine_if(self.topics.change_partition(it), || {
+            R::PartitionChange(it) => ensure(self.topics.change_partition(it), || {
                 format!(
                     "change of partition {} of the topic {}, which is unknown",
                     it.partition_id, it.topic_id
@@ -227,11 +227,11 @@ impl Image {
                 }
                 None => Err(format!("removal of the unknown topic {}", it.topic_id)),
             },
-            R::ClearElr(it) => fine_if(self.topics.clear_elr(&it.topic_name), || {
+            R::ClearElr(it) => ensure(self.topics.clear_elr(&it.topic_name), || {
                 format!("eligible leaders of the unknown topic {}", it.topic_name)
             }),
             R::Config(it) => self.configure(it),
-            R::FeatureLevel(it) => self.finalise(it),
+            R::FeatureLevel(it) => self.finalize(it),
             R::ProducerIds(it) => self.allocate(it),
             R::NoOp(_) | R::ZkMigrationState(_) => Ok(()),
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
@@ -269,7 +269,7 @@ impl Image {
         Ok(())
     }
 
-    fn finalise(&mut self, record: &FeatureLevelRecord) -> Result<(), String> {
+    fn finalize(&mut self, record: &FeatureLevelRecord) -> Result<(), String> {
         let FeatureLevelRecord { name, feature_level } = record;
         if name == features::METADATA_VERSION && *feature_level > METADATA_VERSION_MAX {
             return Err(format!(
@@ -295,8 +295,8 @@ impl Image {
     }
 }
 
-fn fine_if(is_fine: bool, reason: impl FnOnce() -> String) -> Result<(), String> {
-    if is_fine { Ok(()) } else { Err(reason()) }
+fn ensure(condition: bool, reason: impl FnOnce() -> String) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(reason()) }
 }
 
 impl fmt::Display for ApplyError {

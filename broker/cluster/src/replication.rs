@@ -45,7 +45,7 @@ const NEVER: i64 = i64::MIN / 2;
 
 /// The position reported by a follower's fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fetched {
+pub struct FollowerFetch {
     pub replica_id: i32,
     pub broker_epoch: i64,
     /// The fetch offset. The follower has every record below it.
@@ -65,7 +65,7 @@ pub struct Limits {
 /// An ISR change to send in AlterPartition. Each member comes with the broker epoch from its last fetch, or
 /// -1 to skip the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proposal {
+pub struct IsrProposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: Vec<(i32, i64)>,
@@ -73,7 +73,7 @@ pub struct Proposal {
 
 /// The outcome of an ISR proposal, according to the controller's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ProposalOutcome {
     Taken {
         isr: Vec<i32>,
         partition_epoch: i32,
@@ -85,10 +85,10 @@ pub enum Verdict {
     Overtaken,
 }
 
-impl Verdict {
+impl ProposalOutcome {
     /// Classifies an error response. `None` means that the outcome is unknown and the request must be
     /// retried.
-    pub fn of_error(error: ErrorCode) -> Option<Self> {
+    pub fn from_error(error: ErrorCode) -> Option<Self> {
         match error {
             ErrorCode::INELIGIBLE_REPLICA | ErrorCode::OPERATION_NOT_ATTEMPTED => Some(Self::Refused),
             ErrorCode::INVALID_UPDATE_VERSION
@@ -104,7 +104,7 @@ impl Verdict {
 
 impl Leadership {
     /// Starts a leader epoch, with no follower progress known yet.
-    pub fn begin(partition: &Partition, node_id: i32, end_offset: i64, now_ms: i64) -> Self {
+    pub fn new(partition: &Partition, node_id: i32, end_offset: i64, now_ms: i64) -> Self {
         let mut this = Self {
             node_id,
             leader_epoch: partition.leader_epoch,
@@ -114,13 +114,13 @@ impl Leadership {
             proposed: None,
             followers: Vec::new(),
         };
-        this.know_replicas(partition, now_ms);
+        this.update_followers(partition, now_ms);
         this
     }
 
     /// Applies a metadata change of the partition within the same leader epoch.
-    pub fn follow(&mut self, partition: &Partition, now_ms: i64) {
-        self.know_replicas(partition, now_ms);
+    pub fn apply_metadata(&mut self, partition: &Partition, now_ms: i64) {
+        self.update_followers(partition, now_ms);
         if partition.partition_epoch > self.partition_epoch {
             self.partition_epoch = partition.partition_epoch;
             self.isr = partition.isr.to_vec();
@@ -128,7 +128,7 @@ impl Leadership {
         }
     }
 
-    fn know_replicas(&mut self, partition: &Partition, now_ms: i64) {
+    fn update_followers(&mut self, partition: &Partition, now_ms: i64) {
         self.followers.retain(|follower| partition.replicas.contains(&follower.id));
         for &id in partition.replicas.iter().filter(|id| **id != self.node_id) {
             if self.follower(id).is_none() {
@@ -155,7 +155,7 @@ impl Leadership {
     }
 
     /// Whether a follower is in the ISR and has reached `offset`.
-    pub fn has_at(&self, id: i32, offset: i64) -> bool {
+    pub fn isr_member_has_reached(&self, id: i32, offset: i64) -> bool {
         self.isr.contains(&id) && self.follower(id).is_some_and(|follower| follower.end_offset >= offset)
     }
 
@@ -179,12 +179,12 @@ impl Leadership {
     }
 
     /// Whether the ISR has at least min.insync.replicas members.
-    pub fn has_enough(&self, limits: Limits) -> bool {
+    pub fn has_min_isr(&self, limits: Limits) -> bool {
         self.isr.len() >= limits.isr_min.min(self.followers.len() + 1)
     }
 
     /// Records a follower's fetch. Returns false if the broker is not a follower of this partition.
-    pub fn fetched(&mut self, fetched: Fetched, leader_end: i64, now_ms: i64) -> bool {
+    pub fn fetched(&mut self, fetched: FollowerFetch, leader_end: i64, now_ms: i64) -> bool {
         let Some(follower) = self.followers.iter_mut().find(|it| it.id == fetched.replica_id) else {
             return false;
         };
@@ -207,7 +207,7 @@ impl Leadership {
 
     /// A follower repeated a fetch at the log's end until `fetched_ms`. Ignored if it has fetched from
     /// another position since.
-    pub fn was_idle(&mut self, fetched: Fetched, fetched_ms: i64) {
+    pub fn record_idle_fetch(&mut self, fetched: FollowerFetch, fetched_ms: i64) {
         let position = (fetched.replica_id, fetched.broker_epoch, fetched.offset);
         let follower =
             self.followers.iter_mut().find(|it| (it.id, it.broker_epoch, it.end_offset) == position);
@@ -229,25 +229,26 @@ impl Leadership {
     ) -> i64 {
         // Kafka: do not advance below min.insync.replicas. Replicas in the ELR may lead next, and have only
         // the records up to here.
-        if !self.has_enough(limits) {
+        if !self.has_min_isr(limits) {
             return high_watermark;
         }
         let is_close =
             |it: &Follower| it.fetched_ms != NEVER && now_ms - it.caught_up_ms <= limits.lag_max_ms;
-        let counts =
-            |it: &&Follower| self.is_member(it.id) || (is_close(it) && may_join(it.id, it.broker_epoch));
+        let counts = |it: &&Follower| {
+            self.is_in_maximal_isr(it.id) || (is_close(it) && may_join(it.id, it.broker_epoch))
+        };
         let ends = self.followers.iter().filter(counts).map(|follower| follower.end_offset);
         ends.fold(leader_end, i64::min).max(high_watermark)
     }
 
     /// The lowest log start offset among the leader and its live followers.
-    pub fn low_watermark(&self, leader_start: i64, is_there: impl Fn(i32) -> bool) -> i64 {
-        let there = self.followers.iter().filter(|follower| is_there(follower.id));
-        there.map(|follower| follower.start_offset).fold(leader_start, i64::min)
+    pub fn low_watermark(&self, leader_start: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
+        let alive = self.followers.iter().filter(|follower| is_alive(follower.id));
+        alive.map(|follower| follower.start_offset).fold(leader_start, i64::min)
     }
 
     /// Whether the broker is in the committed or the proposed ISR.
-    fn is_member(&self, id: i32) -> bool {
+    fn is_in_maximal_isr(&self, id: i32) -> bool {
         self.isr.contains(&id) || self.proposed.as_ref().is_some_and(|proposed| proposed.contains(&id))
     }
 
@@ -257,12 +258,12 @@ impl Leadership {
         replica_id: i32,
         high_watermark: i64,
         may_join: impl Fn(i32, i64) -> bool,
-    ) -> Option<Proposal> {
+    ) -> Option<IsrProposal> {
         let follower = self.follower(replica_id)?;
-        let has_come = follower.end_offset >= high_watermark.max(self.epoch_start);
+        let is_caught_up = follower.end_offset >= high_watermark.max(self.epoch_start);
         if self.proposed.is_some()
             || self.isr.contains(&replica_id)
-            || !has_come
+            || !is_caught_up
             || !may_join(replica_id, follower.broker_epoch)
         {
             return None;
@@ -273,7 +274,7 @@ impl Leadership {
     }
 
     /// Proposes removing the followers that have lagged for too long from the ISR.
-    pub fn shrink(&mut self, leader_end: i64, limits: Limits, now_ms: i64) -> Option<Proposal> {
+    pub fn shrink(&mut self, leader_end: i64, limits: Limits, now_ms: i64) -> Option<IsrProposal> {
         if self.proposed.is_some() {
             return None;
         }
@@ -285,9 +286,9 @@ impl Leadership {
         (isr.len() < self.isr.len()).then(|| self.propose(isr))
     }
 
-    fn propose(&mut self, isr: Vec<i32>) -> Proposal {
+    fn propose(&mut self, isr: Vec<i32>) -> IsrProposal {
         let epoch = |id: i32| self.follower(id).map_or(-1, |follower| follower.broker_epoch);
-        let proposal = Proposal {
+        let proposal = IsrProposal {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             isr: isr.iter().map(|id| (*id, epoch(*id))).collect(),
@@ -298,16 +299,16 @@ impl Leadership {
 
     /// Applies the outcome of a proposal. It is ignored if the metadata changed first, since another proposal
     /// may then be in flight.
-    pub fn conclude(&mut self, proposal: &Proposal, verdict: Verdict) {
+    pub fn complete_proposal(&mut self, proposal: &IsrProposal, outcome: ProposalOutcome) {
         if (proposal.leader_epoch, proposal.partition_epoch) != (self.leader_epoch, self.partition_epoch) {
             return;
         }
-        match verdict {
-            Verdict::Taken { isr, partition_epoch } => {
+        match outcome {
+            ProposalOutcome::Taken { isr, partition_epoch } => {
                 (self.isr, self.partition_epoch) = (isr, partition_epoch)
             }
-            Verdict::Refused => {}
-            Verdict::Overtaken => return,
+            ProposalOutcome::Refused => {}
+            ProposalOutcome::Overtaken => return,
         }
         self.proposed = None;
     }
@@ -334,126 +335,148 @@ mod tests {
         })
     }
 
-    fn anybody(_: i32, _: i64) -> bool {
+    fn always_eligible(_: i32, _: i64) -> bool {
         true
     }
 
     fn fetch(leadership: &mut Leadership, replica_id: i32, offset: i64, leader_end: i64, now_ms: i64) {
-        let fetched =
-            Fetched { replica_id, broker_epoch: 70 + i64::from(replica_id), offset, log_start_offset: 0 };
+        let fetched = FollowerFetch {
+            replica_id,
+            broker_epoch: 70 + i64::from(replica_id),
+            offset,
+            log_start_offset: 0,
+        };
         assert!(leadership.fetched(fetched, leader_end, now_ms));
     }
 
     #[test]
-    fn what_counts_as_kept_is_what_all_in_sync_have() {
-        let mut leading = Leadership::begin(&partition(&[1, 2, 3], 0), 1, 10, 1000);
-        let watermark =
-            |leading: &Leadership, before| leading.high_watermark(before, 50, LIMITS, 2000, anybody);
-        assert_eq!(watermark(&leading, 5), 5, "no follower has fetched yet");
-        fetch(&mut leading, 2, 40, 50, 1500);
-        assert_eq!(watermark(&leading, 5), 5);
-        fetch(&mut leading, 3, 30, 50, 1500);
-        assert_eq!(watermark(&leading, 5), 30);
-        assert_eq!(watermark(&leading, 35), 35, "the high watermark never falls");
-        assert!(!leading.fetched(
-            Fetched { replica_id: 7, broker_epoch: 1, offset: 0, log_start_offset: 0 },
+    fn high_watermark_is_the_minimum_over_the_isr() {
+        let mut leadership = Leadership::new(&partition(&[1, 2, 3], 0), 1, 10, 1000);
+        let watermark = |leadership: &Leadership, before| {
+            leadership.high_watermark(before, 50, LIMITS, 2000, always_eligible)
+        };
+        assert_eq!(watermark(&leadership, 5), 5, "no follower has fetched yet");
+        fetch(&mut leadership, 2, 40, 50, 1500);
+        assert_eq!(watermark(&leadership, 5), 5);
+        fetch(&mut leadership, 3, 30, 50, 1500);
+        assert_eq!(watermark(&leadership, 5), 30);
+        assert_eq!(watermark(&leadership, 35), 35, "the high watermark never falls");
+        assert!(!leadership.fetched(
+            FollowerFetch { replica_id: 7, broker_epoch: 1, offset: 0, log_start_offset: 0 },
             50,
             1500
         ));
     }
 
     #[test]
-    fn with_too_few_in_sync_nothing_more_counts() {
-        let mut leading = Leadership::begin(&partition(&[1], 0), 1, 10, 1000);
-        assert!(!leading.has_enough(LIMITS));
-        assert_eq!(leading.high_watermark(5, 50, LIMITS, 2000, |_, _| false), 5);
+    fn high_watermark_stalls_below_min_isr() {
+        let mut leadership = Leadership::new(&partition(&[1], 0), 1, 10, 1000);
+        assert!(!leadership.has_min_isr(LIMITS));
+        assert_eq!(leadership.high_watermark(5, 50, LIMITS, 2000, |_, _| false), 5);
         let one = Limits { isr_min: 1, ..LIMITS };
-        assert_eq!(leading.high_watermark(5, 50, one, 2000, |_, _| false), 50);
+        assert_eq!(leadership.high_watermark(5, 50, one, 2000, |_, _| false), 50);
         // A follower that is about to join already counts; otherwise it could join without all committed
         // records.
-        fetch(&mut leading, 2, 20, 50, 2000);
-        fetch(&mut leading, 2, 50, 60, 2100);
-        assert_eq!(leading.high_watermark(5, 60, one, 2200, anybody), 50);
-        assert_eq!(leading.high_watermark(5, 60, one, 2200, |_, _| false), 60);
+        fetch(&mut leadership, 2, 20, 50, 2000);
+        fetch(&mut leadership, 2, 50, 60, 2100);
+        assert_eq!(leadership.high_watermark(5, 60, one, 2200, always_eligible), 50);
+        assert_eq!(leadership.high_watermark(5, 60, one, 2200, |_, _| false), 60);
     }
 
     #[test]
     fn a_follower_joins_when_it_has_the_leaders_epoch_and_the_high_watermark() {
-        let mut leading = Leadership::begin(&partition(&[1, 2], 3), 1, 10, 1000);
-        fetch(&mut leading, 3, 9, 50, 1500);
-        assert_eq!(leading.expand(3, 5, anybody), None, "the follower has not reached the start of the epoch");
-        fetch(&mut leading, 3, 20, 50, 1500);
-        assert_eq!(leading.expand(3, 21, anybody), None);
-        assert_eq!(leading.expand(3, 20, |_, epoch| epoch != 73), None, "the broker has restarted since its fetch");
-        let proposal = leading.expand(3, 20, anybody).unwrap();
+        let mut leadership = Leadership::new(&partition(&[1, 2], 3), 1, 10, 1000);
+        fetch(&mut leadership, 3, 9, 50, 1500);
+        assert_eq!(
+            leadership.expand(3, 5, always_eligible),
+            None,
+            "the follower has not reached the start of the epoch"
+        );
+        fetch(&mut leadership, 3, 20, 50, 1500);
+        assert_eq!(leadership.expand(3, 21, always_eligible), None);
+        assert_eq!(
+            leadership.expand(3, 20, |_, epoch| epoch != 73),
+            None,
+            "the broker has restarted since its fetch"
+        );
+        let proposal = leadership.expand(3, 20, always_eligible).unwrap();
         assert_eq!(proposal.isr, [(1, -1), (2, -1), (3, 73)]);
         assert_eq!((proposal.leader_epoch, proposal.partition_epoch), (4, 3));
-        assert_eq!(leading.expand(3, 20, anybody), None, "only one proposal may be in flight");
-        leading.conclude(&proposal, Verdict::Taken { isr: vec![1, 2, 3], partition_epoch: 4 });
-        leading.follow(&partition(&[1, 2], 3), 1600);
-        assert_eq!(leading.isr(), [1, 2, 3], "older metadata is ignored");
+        assert_eq!(leadership.expand(3, 20, always_eligible), None, "only one proposal may be in flight");
+        leadership
+            .complete_proposal(&proposal, ProposalOutcome::Taken { isr: vec![1, 2, 3], partition_epoch: 4 });
+        leadership.apply_metadata(&partition(&[1, 2], 3), 1600);
+        assert_eq!(leadership.isr(), [1, 2, 3], "older metadata is ignored");
     }
 
     #[test]
-    fn one_that_may_have_joined_is_waited_for() {
-        let watermark = |leading: &Leadership| leading.high_watermark(0, 50, LIMITS, 900_000, anybody);
-        let mut leading = Leadership::begin(&partition(&[1, 2], 3), 1, 10, 1000);
-        fetch(&mut leading, 2, 50, 50, 1500);
-        fetch(&mut leading, 3, 20, 50, 1500);
-        let first = leading.expand(3, 20, anybody).unwrap();
-        leading.conclude(&first, Verdict::of_error(ErrorCode::INVALID_UPDATE_VERSION).unwrap());
-        assert_eq!(watermark(&leading), 20, "a retry of a committed proposal also gets this error");
-        leading.follow(&partition(&[1, 2], 4), 1600);
-        assert_eq!(watermark(&leading), 50);
-        leading.expand(3, 20, anybody).unwrap();
-        leading.conclude(&first, Verdict::Refused);
-        assert_eq!(watermark(&leading), 20, "a late response does not affect the next proposal");
+    fn high_watermark_waits_for_a_proposed_member() {
+        let watermark =
+            |leadership: &Leadership| leadership.high_watermark(0, 50, LIMITS, 900_000, always_eligible);
+        let mut leadership = Leadership::new(&partition(&[1, 2], 3), 1, 10, 1000);
+        fetch(&mut leadership, 2, 50, 50, 1500);
+        fetch(&mut leadership, 3, 20, 50, 1500);
+        let first = leadership.expand(3, 20, always_eligible).unwrap();
+        leadership.complete_proposal(
+            &first,
+            ProposalOutcome::from_error(ErrorCode::INVALID_UPDATE_VERSION).unwrap(),
+        );
+        assert_eq!(watermark(&leadership), 20, "a retry of a committed proposal also gets this error");
+        leadership.apply_metadata(&partition(&[1, 2], 4), 1600);
+        assert_eq!(watermark(&leadership), 50);
+        leadership.expand(3, 20, always_eligible).unwrap();
+        leadership.complete_proposal(&first, ProposalOutcome::Refused);
+        assert_eq!(watermark(&leadership), 20, "a late response does not affect the next proposal");
     }
 
     #[test]
-    fn a_fetch_from_before_a_restart_counts_for_nothing() {
-        let mut leading = Leadership::begin(&partition(&[1, 2], 3), 1, 10, 1000);
-        fetch(&mut leading, 2, 20, 50, 1500);
-        leading.fetched(
-            Fetched { replica_id: 2, broker_epoch: 1, offset: 50, log_start_offset: 0 },
+    fn fetch_with_a_stale_broker_epoch_is_ignored() {
+        let mut leadership = Leadership::new(&partition(&[1, 2], 3), 1, 10, 1000);
+        fetch(&mut leadership, 2, 20, 50, 1500);
+        leadership.fetched(
+            FollowerFetch { replica_id: 2, broker_epoch: 1, offset: 50, log_start_offset: 0 },
             50,
             1600,
         );
-        assert_eq!(leading.high_watermark(0, 50, LIMITS, 1700, anybody), 20);
+        assert_eq!(leadership.high_watermark(0, 50, LIMITS, 1700, always_eligible), 20);
     }
 
     #[test]
     fn a_follower_ahead_of_the_leaders_fsync_is_in_sync_but_commits_nothing() {
-        let mut leading = Leadership::begin(&partition(&[1, 2], 0), 1, 10, 1000);
-        fetch(&mut leading, 2, 60, 50, 1500);
-        fetch(&mut leading, 3, 60, 50, 1500);
-        assert_eq!(leading.high_watermark(10, 50, LIMITS, 1500, anybody), 50);
-        assert_eq!(leading.shrink(50, LIMITS, 900_000), None);
-        assert!(leading.expand(3, 50, anybody).is_some());
-        assert_eq!(leading.high_watermark(50, 70, LIMITS, 1600, anybody), 60);
+        let mut leadership = Leadership::new(&partition(&[1, 2], 0), 1, 10, 1000);
+        fetch(&mut leadership, 2, 60, 50, 1500);
+        fetch(&mut leadership, 3, 60, 50, 1500);
+        assert_eq!(leadership.high_watermark(10, 50, LIMITS, 1500, always_eligible), 50);
+        assert_eq!(leadership.shrink(50, LIMITS, 900_000), None);
+        assert!(leadership.expand(3, 50, always_eligible).is_some());
+        assert_eq!(leadership.high_watermark(50, 70, LIMITS, 1600, always_eligible), 60);
     }
 
     #[test]
-    fn who_is_behind_for_too_long_leaves() {
-        let mut leading = Leadership::begin(&partition(&[1, 2, 3], 0), 1, 10, 1000);
-        assert_eq!(leading.shrink(50, LIMITS, 31_000), None, "every follower starts with the full lag allowance");
-        fetch(&mut leading, 2, 50, 50, 20_000);
-        fetch(&mut leading, 3, 20, 50, 20_000);
+    fn lagging_follower_leaves_the_isr() {
+        let mut leadership = Leadership::new(&partition(&[1, 2, 3], 0), 1, 10, 1000);
+        assert_eq!(
+            leadership.shrink(50, LIMITS, 31_000),
+            None,
+            "every follower starts with the full lag allowance"
+        );
+        fetch(&mut leadership, 2, 50, 50, 20_000);
+        fetch(&mut leadership, 3, 20, 50, 20_000);
         // The follower has reached the leader's end offset of 10 s ago.
-        fetch(&mut leading, 2, 50, 90, 30_000);
-        let shrunk = leading.shrink(90, LIMITS, 31_001).unwrap();
+        fetch(&mut leadership, 2, 50, 90, 30_000);
+        let shrunk = leadership.shrink(90, LIMITS, 31_001).unwrap();
         assert_eq!(shrunk.isr, [(1, -1), (2, 72)]);
         assert_eq!(
-            leading.high_watermark(0, 90, LIMITS, 31_001, |_, _| false),
+            leadership.high_watermark(0, 90, LIMITS, 31_001, |_, _| false),
             20,
             "the follower may still be in the ISR"
         );
-        leading.conclude(&shrunk, Verdict::Refused);
-        assert!(leading.shrink(90, LIMITS, 31_001).is_some());
-        leading.conclude(&shrunk, Verdict::Taken { isr: vec![1, 2], partition_epoch: 1 });
-        assert_eq!(leading.high_watermark(20, 90, LIMITS, 31_001, |_, _| false), 50);
+        leadership.complete_proposal(&shrunk, ProposalOutcome::Refused);
+        assert!(leadership.shrink(90, LIMITS, 31_001).is_some());
+        leadership.complete_proposal(&shrunk, ProposalOutcome::Taken { isr: vec![1, 2], partition_epoch: 1 });
+        assert_eq!(leadership.high_watermark(20, 90, LIMITS, 31_001, |_, _| false), 50);
         // A fully caught-up follower of an idle partition never leaves the ISR.
-        fetch(&mut leading, 2, 90, 90, 32_000);
-        assert_eq!(leading.shrink(90, LIMITS, 900_000), None);
+        fetch(&mut leadership, 2, 90, 90, 32_000);
+        assert_eq!(leadership.shrink(90, LIMITS, 900_000), None);
     }
 }

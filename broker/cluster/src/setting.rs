@@ -14,16 +14,16 @@ pub struct Setting {
     pub name: &'static str,
     pub kind: Kind,
     pub default: Default,
-    pub valid: Valid,
+    pub valid: Validator,
     pub importance: Importance,
-    pub standing: Standing,
+    pub standing: SupportLevel,
     /// One sentence.
     pub doc: &'static str,
 }
 
 /// How far Millstream supports a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum SupportLevel {
     Honoured,
     /// Parsed, validated and described so that existing configurations work, but without effect. The text
     /// explains why that is safe.
@@ -57,7 +57,7 @@ pub enum Default {
 
 /// What a value must satisfy beyond its type.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Valid {
+pub enum Validator {
     Any,
     AtLeast(i64),
     Between(i64, i64),
@@ -106,18 +106,19 @@ pub enum Value {
 
 /// Kafka's error message for an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Invalid(pub String);
+pub struct InvalidValue(pub String);
 
 impl Setting {
     /// Parses and validates one value.
-    pub fn parse(&self, text: &str) -> Result<Value, Invalid> {
+    pub fn parse(&self, text: &str) -> Result<Value, InvalidValue> {
         let value = self.kind.read(text).map_err(|reason| self.invalid(text, reason))?;
         self.check(&value)?;
         Ok(match (value, self.valid) {
             // Kafka: duplicates are dropped.
-            (Value::List(list), Valid::RepeatedElements | Valid::ElementsOneOf { may_repeat: true, .. }) => {
-                Value::List(without_repetition(list))
-            }
+            (
+                Value::List(list),
+                Validator::RepeatedElements | Validator::ElementsOneOf { may_repeat: true, .. },
+            ) => Value::List(without_repetition(list)),
             (value, _) => value,
         })
     }
@@ -139,43 +140,43 @@ impl Setting {
         }
     }
 
-    fn check(&self, value: &Value) -> Result<(), Invalid> {
+    fn check(&self, value: &Value) -> Result<(), InvalidValue> {
         match (value, self.valid) {
-            (Value::Integer(n), Valid::AtLeast(min)) => self.check_range(*n, min, i64::MAX),
-            (Value::Integer(n), Valid::Between(min, max)) => self.check_range(*n, min, max),
-            (Value::Integer(n), Valid::GzipLevel) if *n != -1 && !(1..=9).contains(n) => {
+            (Value::Integer(n), Validator::AtLeast(min)) => self.check_range(*n, min, i64::MAX),
+            (Value::Integer(n), Validator::Between(min, max)) => self.check_range(*n, min, max),
+            (Value::Integer(n), Validator::GzipLevel) if *n != -1 && !(1..=9).contains(n) => {
                 Err(self.invalid(n, "Value must be between 1 and 9 or equal to -1"))
             }
-            (Value::Double(n), Valid::UpTo(_)) if *n < 0.0 => {
+            (Value::Double(n), Validator::UpTo(_)) if *n < 0.0 => {
                 Err(self.invalid(value, "Value must be at least 0"))
             }
-            (Value::Double(n), Valid::UpTo(max)) if *n > max => {
+            (Value::Double(n), Validator::UpTo(max)) if *n > max => {
                 Err(self.invalid(value, format!("Value must be no more than {max}")))
             }
-            (Value::Text(text), Valid::OneOf(of)) if !of.contains(&text.as_str()) => {
+            (Value::Text(text), Validator::OneOf(of)) if !of.contains(&text.as_str()) => {
                 Err(self.invalid(text, format!("String must be one of: {}", of.join(", "))))
             }
-            (Value::Text(text), Valid::OneOfAnyCase(of))
+            (Value::Text(text), Validator::OneOfAnyCase(of))
                 if !of.iter().any(|one| one.eq_ignore_ascii_case(text)) =>
             {
                 let reason = format!("String must be one of (case insensitive): {}", of.join(", "));
                 Err(self.invalid(text, reason))
             }
-            (Value::Text(text), Valid::NonEmptyString) if text.is_empty() => {
+            (Value::Text(text), Validator::NonEmptyString) if text.is_empty() => {
                 Err(self.invalid(text, "String must be non-empty"))
             }
-            (Value::List(list), Valid::Elements { may_be_empty }) => {
+            (Value::List(list), Validator::Elements { may_be_empty }) => {
                 self.check_list(list, None, may_be_empty, false)
             }
-            (Value::List(list), Valid::RepeatedElements) => self.check_list(list, None, true, true),
-            (Value::List(list), Valid::ElementsOneOf { of, may_be_empty, may_repeat }) => {
+            (Value::List(list), Validator::RepeatedElements) => self.check_list(list, None, true, true),
+            (Value::List(list), Validator::ElementsOneOf { of, may_be_empty, may_repeat }) => {
                 self.check_list(list, Some(of), may_be_empty, may_repeat)
             }
-            (Value::List(list), Valid::ThrottledReplicas) => self.check_throttled(list),
-            (Value::Text(text), Valid::AddressLimits) if address_limits(text).is_none() => {
+            (Value::List(list), Validator::ThrottledReplicas) => self.check_throttled(list),
+            (Value::Text(text), Validator::AddressLimits) if address_limits(text).is_none() => {
                 Err(self.invalid(text, "The value must be of the format 'address:limit,address:limit,...'"))
             }
-            (Value::Text(text), Valid::OffsetReset) if !is_offset_reset(text) => Err(self.invalid(
+            (Value::Text(text), Validator::OffsetReset) if !is_offset_reset(text) => Err(self.invalid(
                 text,
                 "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
             )),
@@ -183,7 +184,7 @@ impl Setting {
         }
     }
 
-    fn check_range(&self, n: i64, min: i64, max: i64) -> Result<(), Invalid> {
+    fn check_range(&self, n: i64, min: i64, max: i64) -> Result<(), InvalidValue> {
         if n < min {
             return Err(self.invalid(n, format!("Value must be at least {min}")));
         }
@@ -199,19 +200,19 @@ impl Setting {
         of: Option<&[&str]>,
         may_be_empty: bool,
         may_repeat: bool,
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), InvalidValue> {
         let name = self.name;
         if list.is_empty() && !may_be_empty {
             let valid = of.map_or("any non-empty value".to_owned(), |of| format!("[{}]", of.join(", ")));
             let message = format!("Configuration '{name}' must not be empty. Valid values include: {valid}");
-            return Err(Invalid(message));
+            return Err(InvalidValue(message));
         }
         if !may_repeat && list.iter().collect::<BTreeSet<_>>().len() < list.len() {
-            return Err(Invalid(format!("Configuration '{name}' values must not be duplicated.")));
+            return Err(InvalidValue(format!("Configuration '{name}' values must not be duplicated.")));
         }
         for one in list {
             if one.is_empty() {
-                return Err(Invalid(format!("Configuration '{name}' values must not be empty.")));
+                return Err(InvalidValue(format!("Configuration '{name}' values must not be empty.")));
             }
             if let Some(of) = of.filter(|of| !of.contains(&one.as_str())) {
                 return Err(self.invalid(one, format!("String must be one of: {}", of.join(", "))));
@@ -220,7 +221,7 @@ impl Setting {
         Ok(())
     }
 
-    fn check_throttled(&self, list: &[String]) -> Result<(), Invalid> {
+    fn check_throttled(&self, list: &[String]) -> Result<(), InvalidValue> {
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
         let is_pair = |one: &String| one.split_once(':').is_some_and(|(p, b)| digits(p) && digits(b));
         // Kafka: empty elements are allowed.
@@ -235,16 +236,16 @@ impl Setting {
         Err(self.invalid(format!("[{}]", list.join(", ")), reason))
     }
 
-    fn invalid(&self, value: impl fmt::Display, reason: impl fmt::Display) -> Invalid {
-        Invalid(format!("Invalid value {value} for configuration {}: {reason}", self.name))
+    fn invalid(&self, value: impl fmt::Display, reason: impl fmt::Display) -> InvalidValue {
+        InvalidValue(format!("Invalid value {value} for configuration {}: {reason}", self.name))
     }
 }
 
 /// Whether a text has a `${...}` in it, or a `${name:` that lacks its closing brace.
 pub fn has_reference(text: &str) -> bool {
     text.split("${").skip(1).any(|rest| {
-        let behind_name = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "._-".contains(c));
-        rest.contains('}') || behind_name.len() < rest.len() && behind_name.starts_with(':')
+        let after_name = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "._-".contains(c));
+        rest.contains('}') || after_name.len() < rest.len() && after_name.starts_with(':')
     })
 }
 
@@ -269,11 +270,11 @@ fn is_duration(text: &str) -> bool {
         Some((days, time)) => (days, Some(time)),
         None => (text, None),
     };
-    let time_is_fine = match time {
+    let is_time_valid = match time {
         Some(time) => !time.is_empty() && after(after(after(time, 'H'), 'M'), 'S').is_empty(),
         None => !days.is_empty(),
     };
-    after(days, 'D').is_empty() && time_is_fine
+    after(days, 'D').is_empty() && is_time_valid
 }
 
 /// Returns the text after a leading number with this unit, or all of it if there is none. Seconds may have a
@@ -281,11 +282,11 @@ fn is_duration(text: &str) -> bool {
 fn after(text: &str, unit: char) -> &str {
     let Some((number, rest)) = text.split_once([unit, unit.to_ascii_lowercase()]) else { return text };
     let digits = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
-    let whole = match number.split_once(['.', ',']) {
-        Some((whole, fraction)) if unit == 'S' && fraction.len() <= 9 && digits(fraction) => whole,
+    let integer = match number.split_once(['.', ',']) {
+        Some((integer, fraction)) if unit == 'S' && fraction.len() <= 9 && digits(fraction) => integer,
         _ => number,
     };
-    if !whole.is_empty() && digits(whole) { rest } else { text }
+    if !integer.is_empty() && digits(integer) { rest } else { text }
 }
 
 fn without_repetition(mut list: Vec<String>) -> Vec<String> {
@@ -402,13 +403,13 @@ impl fmt::Display for Value {
     }
 }
 
-impl fmt::Display for Invalid {
+impl fmt::Display for InvalidValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Invalid {}
+impl std::error::Error for InvalidValue {}
 
 // Kafka: Java's grammar, with an optional type suffix and its spelling of `NaN` and `Infinity`. Java's
 // hexadecimal form is not supported.
@@ -443,22 +444,22 @@ fn double_text(value: f64) -> String {
 mod tests {
     use super::*;
 
-    const LEVELS: Valid = Valid::OneOf(&["low", "high"]);
-    const CLEANUP: Valid =
-        Valid::ElementsOneOf { of: &["compact", "delete"], may_be_empty: true, may_repeat: false };
+    const LEVELS: Validator = Validator::OneOf(&["low", "high"]);
+    const CLEANUP: Validator =
+        Validator::ElementsOneOf { of: &["compact", "delete"], may_be_empty: true, may_repeat: false };
 
-    const REPEATING: Valid =
-        Valid::ElementsOneOf { of: &["compact", "delete"], may_be_empty: true, may_repeat: true };
+    const REPEATING: Validator =
+        Validator::ElementsOneOf { of: &["compact", "delete"], may_be_empty: true, may_repeat: true };
 
     #[track_caller]
-    fn check(kind: Kind, valid: Valid, text: &str, expected: Result<&str, &str>) {
+    fn check(kind: Kind, valid: Validator, text: &str, expected: Result<&str, &str>) {
         let setting = Setting {
             name: "a.b",
             kind,
             default: Default::Null,
             valid,
             importance: Importance::Low,
-            standing: Standing::Honoured,
+            standing: SupportLevel::Honoured,
             doc: "",
         };
         let got = setting.parse(text).map(|value| value.to_string()).map_err(|invalid| invalid.0);
@@ -470,16 +471,16 @@ mod tests {
         let of_type = |text: &str, name: &str| {
             format!("Invalid value {text} for configuration a.b: Not a number of type {name}")
         };
-        check(Kind::Int, Valid::Any, " 100 ", Ok("100"));
-        check(Kind::Int, Valid::Any, "+5", Ok("5"));
-        check(Kind::Int, Valid::Any, "-2147483648", Ok("-2147483648"));
+        check(Kind::Int, Validator::Any, " 100 ", Ok("100"));
+        check(Kind::Int, Validator::Any, "+5", Ok("5"));
+        check(Kind::Int, Validator::Any, "-2147483648", Ok("-2147483648"));
         for bad in ["", "1.5", "0x10", "1_000", "3000000000", "abc"] {
-            check(Kind::Int, Valid::Any, bad, Err(&of_type(bad, "INT")));
+            check(Kind::Int, Validator::Any, bad, Err(&of_type(bad, "INT")));
         }
-        check(Kind::Short, Valid::Any, "40000", Err(&of_type("40000", "SHORT")));
-        check(Kind::Long, Valid::Any, "9223372036854775807", Ok("9223372036854775807"));
+        check(Kind::Short, Validator::Any, "40000", Err(&of_type("40000", "SHORT")));
+        check(Kind::Long, Validator::Any, "9223372036854775807", Ok("9223372036854775807"));
         let over = "99999999999999999999";
-        check(Kind::Long, Valid::Any, over, Err(&of_type(over, "LONG")));
+        check(Kind::Long, Validator::Any, over, Err(&of_type(over, "LONG")));
         for (text, shown) in [
             ("0.5", "0.5"),
             ("1e-1", "0.1"),
@@ -492,46 +493,46 @@ mod tests {
             ("123456789.125", "1.23456789125E8"),
             ("1.7976931348623157E308", "1.7976931348623157E308"),
         ] {
-            check(Kind::Double, Valid::Any, text, Ok(shown));
+            check(Kind::Double, Validator::Any, text, Ok(shown));
         }
         for bad in ["x", "inf", "nan", "", "1 2"] {
-            check(Kind::Double, Valid::Any, bad, Err(&of_type(bad, "DOUBLE")));
+            check(Kind::Double, Validator::Any, bad, Err(&of_type(bad, "DOUBLE")));
         }
     }
 
     #[test]
-    fn ranges_are_kept() {
-        let refused =
+    fn ranges_are_enforced() {
+        let error =
             |text: &str, reason: &str| format!("Invalid value {text} for configuration a.b: {reason}");
-        check(Kind::Int, Valid::AtLeast(1), "1", Ok("1"));
-        check(Kind::Int, Valid::AtLeast(1), "0", Err(&refused("0", "Value must be at least 1")));
-        let levels = Valid::Between(1, 17);
-        check(Kind::Int, levels, "18", Err(&refused("18", "Value must be no more than 17")));
-        check(Kind::Int, Valid::GzipLevel, "-1", Ok("-1"));
+        check(Kind::Int, Validator::AtLeast(1), "1", Ok("1"));
+        check(Kind::Int, Validator::AtLeast(1), "0", Err(&error("0", "Value must be at least 1")));
+        let levels = Validator::Between(1, 17);
+        check(Kind::Int, levels, "18", Err(&error("18", "Value must be no more than 17")));
+        check(Kind::Int, Validator::GzipLevel, "-1", Ok("-1"));
         let gzip = "Value must be between 1 and 9 or equal to -1";
-        check(Kind::Int, Valid::GzipLevel, "0", Err(&refused("0", gzip)));
-        let ratio = Valid::UpTo(1.0);
-        check(Kind::Double, ratio, "1.5", Err(&refused("1.5", "Value must be no more than 1")));
-        check(Kind::Double, ratio, "-0.1", Err(&refused("-0.1", "Value must be at least 0")));
-        check(Kind::Double, Valid::UpTo(0.5), "1", Err(&refused("1.0", "Value must be no more than 0.5")));
+        check(Kind::Int, Validator::GzipLevel, "0", Err(&error("0", gzip)));
+        let ratio = Validator::UpTo(1.0);
+        check(Kind::Double, ratio, "1.5", Err(&error("1.5", "Value must be no more than 1")));
+        check(Kind::Double, ratio, "-0.1", Err(&error("-0.1", "Value must be at least 0")));
+        check(Kind::Double, Validator::UpTo(0.5), "1", Err(&error("1.0", "Value must be no more than 0.5")));
     }
 
     #[test]
-    fn words_are_of_their_set() {
-        check(Kind::Boolean, Valid::Any, "TRUE", Ok("true"));
+    fn strings_and_booleans_must_be_allowed_values() {
+        check(Kind::Boolean, Validator::Any, "TRUE", Ok("true"));
         let boolean = "Invalid value yes for configuration a.b: Expected value to be either true or false";
-        check(Kind::Boolean, Valid::Any, "yes", Err(boolean));
+        check(Kind::Boolean, Validator::Any, "yes", Err(boolean));
         check(Kind::String, LEVELS, " low", Ok("low"));
         let one_of = "Invalid value Low for configuration a.b: String must be one of: low, high";
         check(Kind::String, LEVELS, "Low", Err(one_of));
-        check(Kind::String, Valid::OneOfAnyCase(&["UP", "DOWN"]), "up", Ok("up"));
+        check(Kind::String, Validator::OneOfAnyCase(&["UP", "DOWN"]), "up", Ok("up"));
         let any_case =
             "Invalid value x for configuration a.b: String must be one of (case insensitive): UP, DOWN";
-        check(Kind::String, Valid::OneOfAnyCase(&["UP", "DOWN"]), "x", Err(any_case));
+        check(Kind::String, Validator::OneOfAnyCase(&["UP", "DOWN"]), "x", Err(any_case));
     }
 
     #[test]
-    fn lists_are_checked_as_wholes_and_by_element() {
+    fn lists_and_their_elements_are_validated() {
         check(Kind::List, CLEANUP, "", Ok(""));
         check(Kind::List, CLEANUP, "compact, delete", Ok("compact,delete"));
         let repeated = "Configuration 'a.b' values must not be duplicated.";
@@ -540,34 +541,34 @@ mod tests {
         let odd = "Invalid value foo for configuration a.b: String must be one of: compact, delete";
         check(Kind::List, CLEANUP, "delete,foo", Err(odd));
         let empty = "Configuration 'a.b' must not be empty. Valid values include: any non-empty value";
-        check(Kind::List, Valid::Elements { may_be_empty: false }, "", Err(empty));
-        check(Kind::List, Valid::ThrottledReplicas, "*", Ok("*"));
-        check(Kind::List, Valid::ThrottledReplicas, "1:1, 2:2", Ok("1:1,2:2"));
-        check(Kind::List, Valid::ThrottledReplicas, "1:1,,2:2,", Ok("1:1,,2:2,"));
-        check(Kind::List, Valid::ThrottledReplicas, "*,", Ok("*,"));
-        check(Kind::List, Valid::ThrottledReplicas, "", Ok(""));
-        check(Kind::List, Valid::RepeatedElements, "b, a,b", Ok("b,a"));
+        check(Kind::List, Validator::Elements { may_be_empty: false }, "", Err(empty));
+        check(Kind::List, Validator::ThrottledReplicas, "*", Ok("*"));
+        check(Kind::List, Validator::ThrottledReplicas, "1:1, 2:2", Ok("1:1,2:2"));
+        check(Kind::List, Validator::ThrottledReplicas, "1:1,,2:2,", Ok("1:1,,2:2,"));
+        check(Kind::List, Validator::ThrottledReplicas, "*,", Ok("*,"));
+        check(Kind::List, Validator::ThrottledReplicas, "", Ok(""));
+        check(Kind::List, Validator::RepeatedElements, "b, a,b", Ok("b,a"));
         check(
             Kind::List,
-            Valid::RepeatedElements,
+            Validator::RepeatedElements,
             "a,",
             Err("Configuration 'a.b' values must not be empty."),
         );
         check(Kind::List, REPEATING, "compact, delete,compact", Ok("compact,delete"));
         let replicas = "Invalid value [*, 1:1] for configuration a.b: a.b must be the literal '*' or a list of \
                         replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],...";
-        check(Kind::List, Valid::ThrottledReplicas, "*,1:1", Err(replicas));
+        check(Kind::List, Validator::ThrottledReplicas, "*,1:1", Err(replicas));
     }
 
     #[test]
     fn limits_of_addresses_are_pairs() {
         for good in ["10.0.0.1:5, ::1:7", ""] {
-            check(Kind::String, Valid::AddressLimits, good, Ok(good));
+            check(Kind::String, Validator::AddressLimits, good, Ok(good));
         }
         for bad in ["10.0.0.1", "host:5", "10.0.0.1:-1", "10.0.0.1:x"] {
             let reason = "The value must be of the format 'address:limit,address:limit,...'";
-            let refused = format!("Invalid value {bad} for configuration a.b: {reason}");
-            check(Kind::String, Valid::AddressLimits, bad, Err(&refused));
+            let error = format!("Invalid value {bad} for configuration a.b: {reason}");
+            check(Kind::String, Validator::AddressLimits, bad, Err(&error));
         }
     }
 
@@ -575,7 +576,7 @@ mod tests {
     fn offsets_may_be_reset_to_an_end_or_by_a_duration() {
         for good in ["latest", "earliest", "by_duration:PT1H", "by_duration:p1dt2h3m4.5s", "by_duration:P2D"]
         {
-            check(Kind::String, Valid::OffsetReset, good, Ok(good));
+            check(Kind::String, Validator::OffsetReset, good, Ok(good));
         }
         for bad in
             ["", "none", "Latest", "by_duration:", "by_duration:P", "by_duration:PT", "by_duration:-PT1H"]
@@ -589,8 +590,8 @@ mod tests {
                 ])
         {
             let reason = "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.";
-            let refused = format!("Invalid value {bad} for configuration a.b: {reason}");
-            check(Kind::String, Valid::OffsetReset, bad, Err(&refused));
+            let error = format!("Invalid value {bad} for configuration a.b: {reason}");
+            check(Kind::String, Validator::OffsetReset, bad, Err(&error));
         }
     }
 }

@@ -5,11 +5,11 @@
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Boolean, Double, Int, List, Long, String};
-use crate::setting::Standing::{self, Accepted, Honoured, NotYet};
-use crate::setting::Valid::{
+use crate::setting::SupportLevel::{self, Accepted, Honoured, NotYet};
+use crate::setting::Validator::{
     Any, AtLeast, Between, ElementsOneOf, GzipLevel, OneOf, ThrottledReplicas, UpTo,
 };
-use crate::setting::{Default, Setting, Valid};
+use crate::setting::{Default, Setting, Validator};
 
 /// A topic config and the broker settings that it defaults to.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +37,7 @@ pub fn find(name: &str) -> Option<&'static TopicSetting> {
 
 /// Finds the dynamic broker setting of this name that changes the default of a topic config. Only configs
 /// that take effect are found.
-pub fn changeable_default(name: &str) -> Option<Setting> {
+pub fn dynamic_default(name: &str) -> Option<Setting> {
     let of_that_name =
         |topic: &TopicSetting| topic.synonyms.iter().any(|one| one.name == name && one.factor == 1);
     let topic = TOPIC_SETTINGS.iter().find(|topic| of_that_name(topic))?;
@@ -49,8 +49,8 @@ const fn topic(
     name: &'static str,
     kind: Kind,
     default: Default,
-    valid: Valid,
-    standing: Standing,
+    valid: Validator,
+    standing: SupportLevel,
     synonyms: &'static [Synonym],
     doc: &'static str,
 ) -> TopicSetting {
@@ -75,12 +75,13 @@ const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const FOREVER: &str = "9223372036854775807";
 
-const CLEANUP: Valid = ElementsOneOf { of: &["compact", "delete"], may_be_empty: true, may_repeat: true };
-const CODECS: Valid = OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
-const TIMESTAMPS: Valid = OneOf(&["CreateTime", "LogAppendTime"]);
+const CLEANUP: Validator = ElementsOneOf { of: &["compact", "delete"], may_be_empty: true, may_repeat: true };
+const CODECS: Validator = OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
+const TIMESTAMPS: Validator = OneOf(&["CreateTime", "LogAppendTime"]);
 
-const ZERO_FILLED: Standing = Accepted("segments are always preallocated; appends never extend a file");
-const FLUSHED: Standing = Accepted("the broker's `durability` setting applies to every write");
+const ALWAYS_PREALLOCATED: SupportLevel =
+    Accepted("segments are always preallocated; appends never extend a file");
+const ALWAYS_SYNCED: SupportLevel = Accepted("the broker's `durability` setting applies to every write");
 
 /// In Kafka's validation order, so that the first of several invalid values is the one reported.
 #[rustfmt::skip]
@@ -94,9 +95,9 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
         "The maximum random time subtracted from segment.ms, so that segments do not all roll at once."),
     topic("segment.index.bytes", Int, Text("10485760"), AtLeast(4), Honoured, &[same("log.index.size.max.bytes", "10485760")],
         "The maximum size of a segment's offset index. A full index rolls the segment."),
-    topic("flush.messages", Long, Text(FOREVER), AtLeast(1), FLUSHED, &[same("log.flush.interval.messages", FOREVER)],
+    topic("flush.messages", Long, Text(FOREVER), AtLeast(1), ALWAYS_SYNCED, &[same("log.flush.interval.messages", FOREVER)],
         "The number of records after which an fsync is forced."),
-    topic("flush.ms", Long, Text(FOREVER), AtLeast(0), FLUSHED, &[unset("log.flush.interval.ms", 1), same("log.flush.scheduler.interval.ms", FOREVER)],
+    topic("flush.ms", Long, Text(FOREVER), AtLeast(0), ALWAYS_SYNCED, &[unset("log.flush.interval.ms", 1), same("log.flush.scheduler.interval.ms", FOREVER)],
         "The time after which an fsync is forced."),
     topic("retention.bytes", Long, Text("-1"), Any, Honoured, &[same("log.retention.bytes", "-1")],
         "How much of a partition is kept before its oldest segments are deleted; -1 keeps all."),
@@ -134,7 +135,7 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
         "The lz4 level used when the broker compresses."),
     topic("compression.zstd.level", Int, Text("3"), Between(-131_072, 22), Honoured, &[same("compression.zstd.level", "3")],
         "The zstd level used when the broker compresses."),
-    topic("preallocate", Boolean, Text("false"), Any, ZERO_FILLED, &[same("log.preallocate", "false")],
+    topic("preallocate", Boolean, Text("false"), Any, ALWAYS_PREALLOCATED, &[same("log.preallocate", "false")],
         "Whether a new segment's file is preallocated in full."),
     topic("message.timestamp.type", String, Text("CreateTime"), TIMESTAMPS, Honoured, &[same("log.message.timestamp.type", "CreateTime")],
         "Whether a record keeps its producer's timestamp or gets the time at which it was appended."),

@@ -30,15 +30,16 @@ use crate::machine::{
 };
 use crate::metadata::Image;
 pub use command::{
-    AddPartitions, Answer, Command, Described, EndTxn, InitProducerId, ListFilter, Listed, Reply,
+    AddPartitions, Command, DescribedTransaction, EndTxn, InitProducerId, ListFilter, ListedTransaction,
+    Reply, TicketReply,
 };
-use markers::Marking;
-pub use markers::{Ended, Markers};
+use markers::MarkerQueue;
+pub use markers::{DecidedTransaction, Markers};
 pub use record::TransactionRecord;
 use sweep::Sweep;
 use transaction::partition_bytes;
 pub use transaction::{ClientVersion, Partitions, Transaction, TransactionState};
-use waiting::Waiting;
+use waiting::ParkedCommands;
 
 /// The transaction coordinator's settings.
 #[derive(Clone, Copy, Debug)]
@@ -63,8 +64,8 @@ pub struct Transactions {
     ids: BTreeMap<Name, Transaction>,
     /// Each producer's epoch before its last bump, so that a retry gets the same response.
     last_epochs: BTreeMap<Name, i16>,
-    marking: Marking,
-    waiting: Waiting,
+    markers: MarkerQueue,
+    waiting: ParkedCommands,
     sweep: Sweep,
     tally: Tally,
     /// By transactional id.
@@ -92,26 +93,26 @@ pub struct Tally {
 }
 
 /// The records and replies of the decision in progress.
-struct Draft {
+struct PendingDecision {
     now: Moment,
     /// The record version to write: 0 while the cluster must stay readable by older Kafka versions.
     record_version: i16,
     records: Vec<TransactionRecord>,
     /// The size of the ids and partitions in `records`.
     bytes: usize,
-    answers: Vec<Answer>,
+    replies: Vec<TicketReply>,
 }
 
 /// A decision's records form one batch. Beyond this size, work that can wait is left for the next decision.
 const DRAFT_BYTES_MAX: usize = 16 << 20;
 
-impl Draft {
+impl PendingDecision {
     fn is_full(&self) -> bool {
         self.bytes >= DRAFT_BYTES_MAX
     }
 
-    fn answer(&mut self, ticket: Ticket, reply: Reply) {
-        self.answers.push(Answer { ticket, reply });
+    fn respond(&mut self, ticket: Ticket, reply: Reply) {
+        self.replies.push(TicketReply { ticket, reply });
     }
 }
 
@@ -123,7 +124,7 @@ impl Machine for Transactions {
     type Command = Command;
     type Record = TransactionRecord;
     type Reply = Reply;
-    type Damage = DecodeError;
+    type Corruption = DecodeError;
 
     const SUBJECT: &'static str = "transactions";
     const PAUSES_IN_STALLS: bool = false;
@@ -133,8 +134,8 @@ impl Machine for Transactions {
             settings,
             ids: BTreeMap::new(),
             last_epochs: BTreeMap::new(),
-            marking: Marking::default(),
-            waiting: Waiting::default(),
+            markers: MarkerQueue::default(),
+            waiting: ParkedCommands::default(),
             sweep: Sweep::default(),
             tally: Tally::default(),
             unreplicated: Barriers::default(),
@@ -146,15 +147,15 @@ impl Machine for Transactions {
         command: Command,
         image: &Image,
         now: Moment,
-    ) -> Decision<TransactionRecord, Vec<Answer>> {
+    ) -> Decision<TransactionRecord, Vec<TicketReply>> {
         let mut draft = draft(image, now);
-        self.carry_out(command, &mut draft);
-        self.marking.hand_out(&mut draft);
-        Decision { records: draft.records, reply: draft.answers }
+        self.execute(command, &mut draft);
+        self.markers.dispatch(&mut draft);
+        Decision { records: draft.records, reply: draft.replies }
     }
 
     fn apply(&mut self, record: &TransactionRecord) {
-        let Some(value) = &record.value else { return self.forget(&record.id) };
+        let Some(value) = &record.value else { return self.remove(&record.id) };
         let mut next = Transaction::from(value);
         // Earlier Millstream versions recorded the client version of AddPartitions, so a decision could claim
         // an epoch bump that never happened. Partitions reject such markers.
@@ -198,13 +199,13 @@ impl Machine for Transactions {
         matches!(command, Command::InitProducerId(..) | Command::AddPartitions(..) | Command::EndTxn(..))
     }
 
-    fn loaded(&mut self, image: &Image, now: Moment) -> Decision<TransactionRecord, Vec<Answer>> {
+    fn loaded(&mut self, image: &Image, now: Moment) -> Decision<TransactionRecord, Vec<TicketReply>> {
         for (id, transaction) in &self.ids {
-            self.marking.note(id, transaction);
+            self.markers.enqueue_if_decided(id, transaction);
         }
-        self.sweep.begin(&self.settings, now.uptime);
+        self.sweep.schedule(&self.settings, now.uptime);
         let draft = draft(image, now);
-        Decision { records: draft.records, reply: draft.answers }
+        Decision { records: draft.records, reply: draft.replies }
     }
 
     fn deadline(&self) -> Option<Uptime> {
@@ -239,13 +240,13 @@ impl Machine for Transactions {
     }
 }
 
-fn draft(image: &Image, now: Moment) -> Draft {
+fn draft(image: &Image, now: Moment) -> PendingDecision {
     let record_version = i16::from(image.feature(TRANSACTION_VERSION) > 0);
-    Draft { now, record_version, records: Vec::new(), bytes: 0, answers: Vec::new() }
+    PendingDecision { now, record_version, records: Vec::new(), bytes: 0, replies: Vec::new() }
 }
 
 impl Transactions {
-    fn carry_out(&mut self, command: Command, draft: &mut Draft) {
+    fn execute(&mut self, command: Command, draft: &mut PendingDecision) {
         let (ticket, reply) = match &command {
             Command::InitProducerId(ticket, request) => (*ticket, self.init_producer_id(request, draft)),
             Command::AddPartitions(ticket, request) => (*ticket, self.add_partitions(request, draft)),
@@ -255,7 +256,7 @@ impl Transactions {
             Command::List(ticket, filter) => {
                 (*ticket, Some(Reply::List(self.listed(filter, draft.now.wall))))
             }
-            Command::NextMarkers(ticket) => return self.marking.wait(*ticket),
+            Command::NextMarkers(ticket) => return self.markers.wait(*ticket),
             Command::MarkersWritten(ticket, ended) => {
                 self.complete(ended, draft);
                 (*ticket, Some(Reply::MarkersWritten))
@@ -263,10 +264,10 @@ impl Transactions {
             Command::Tick => return self.tick_now(draft),
         };
         match reply {
-            Some(reply) => draft.answer(ticket, reply),
+            Some(reply) => draft.respond(ticket, reply),
             // A parked request occupies an inter-broker connection that healthy transactions need, too.
             None if self.is_stalled(&command, draft) => {
-                command.refuse(ErrorCode::CONCURRENT_TRANSACTIONS, draft)
+                command.reject(ErrorCode::CONCURRENT_TRANSACTIONS, draft)
             }
             // The previous transaction's markers are still being written.
             None => self.waiting.add(command, draft.now.uptime),
@@ -275,20 +276,21 @@ impl Transactions {
 
     /// Whether the markers that a command would wait for have already been pending for longer than the wait
     /// timeout.
-    fn is_stalled(&self, command: &Command, draft: &Draft) -> bool {
+    fn is_stalled(&self, command: &Command, draft: &PendingDecision) -> bool {
         let transaction = command.id().and_then(|id| self.ids.get(id));
-        transaction.is_some_and(|it| draft.now.wall.0.saturating_sub(it.updated_ms) >= waiting::PATIENCE_MS)
+        transaction
+            .is_some_and(|it| draft.now.wall.0.saturating_sub(it.updated_ms) >= waiting::WAIT_TIMEOUT_MS)
     }
 
-    fn tick_now(&mut self, draft: &mut Draft) {
-        for command in self.waiting.impatient(draft.now.uptime) {
-            command.refuse(ErrorCode::CONCURRENT_TRANSACTIONS, draft);
+    fn tick_now(&mut self, draft: &mut PendingDecision) {
+        for command in self.waiting.take_expired(draft.now.uptime) {
+            command.reject(ErrorCode::CONCURRENT_TRANSACTIONS, draft);
         }
         self.sweep(draft);
     }
 
     /// Sets an id's new state and appends its record.
-    fn write(&mut self, id: &Name, transaction: Transaction, draft: &mut Draft) {
+    fn write(&mut self, id: &Name, transaction: Transaction, draft: &mut PendingDecision) {
         let transaction = Transaction { updated_ms: draft.now.wall.0, ..transaction };
         draft.bytes += id.len() + partition_bytes(&transaction.partitions);
         draft.records.push(TransactionRecord {
@@ -296,11 +298,11 @@ impl Transactions {
             version: draft.record_version,
             value: Some(transaction.to_value()),
         });
-        self.marking.note(id, &transaction);
+        self.markers.enqueue_if_decided(id, &transaction);
         self.ids.insert(id.clone(), transaction);
     }
 
-    fn forget(&mut self, id: &str) {
+    fn remove(&mut self, id: &str) {
         self.ids.remove(id);
         self.last_epochs.remove(id);
     }

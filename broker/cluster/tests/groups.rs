@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster::groups::{Asked, Client, Command, FetchOffsets, GroupRecord, GroupSettings, Groups, Reply};
+use cluster::groups::{
+    Client, Command, FetchOffsets, GroupRecord, GroupSettings, Groups, IncomingRequest, Reply,
+};
 use cluster::machine::{Machine, Moment, Ticket};
 use cluster::metadata::Image;
 use groups_under_test::GroupsUnderTest;
@@ -23,9 +25,9 @@ mod random;
 /// A random command that may or may not be valid.
 fn random_command(random: &mut Random) -> String {
     let group = random.pick(&["g", "g", "h", "i"]);
-    let who = random.pick(&["a", "b", "c"]);
-    let instance = if who == "c" { " instance=i" } else { "" };
-    let id = format!("{}-{}", if who == "c" { "i" } else { who }, 1 + random.below(4));
+    let client = random.pick(&["a", "b", "c"]);
+    let instance = if client == "c" { " instance=i" } else { "" };
+    let id = format!("{}-{}", if client == "c" { "i" } else { client }, 1 + random.below(4));
     let generation = 1 + random.below(8);
     let member = format!("as={id} gen={generation}{instance}");
     match random.below(20) {
@@ -35,16 +37,16 @@ fn random_command(random: &mut Random) -> String {
                 random.pick(&["range:[t]", "range:[t] sticky:[t]", "sticky:[u] range:[u]", "range:x"]);
             let version = if instance.is_empty() { random.pick(&["", " v=3", " v=8"]) } else { "" };
             let times = random.pick(&["", " session=30", " rebalance=8"]);
-            format!("{who} join {group} {protocols}{known}{instance}{version}{times}")
+            format!("{client} join {group} {protocols}{known}{instance}{version}{times}")
         }
-        5..=8 => format!("{who} sync {group} {member} a-1:1 b-1:2 i-1:3"),
-        9 | 10 => format!("{who} beat {group} {member}"),
-        11 => format!("{who} leave {group} {id} @i"),
-        12 => format!("{who} leave {group} {id}"),
-        13 => format!("{who} commit {group} t-{}={} {member}", random.below(4), random.below(100)),
-        14 => format!("{who} commit {group} u-0={}/m t#7-1=1", random.below(100)),
-        15 => format!("{who} forget {group} t-{} u-0", random.below(4)),
-        16 => format!("{who} delete {group}"),
+        5..=8 => format!("{client} sync {group} {member} a-1:1 b-1:2 i-1:3"),
+        9 | 10 => format!("{client} beat {group} {member}"),
+        11 => format!("{client} leave {group} {id} @i"),
+        12 => format!("{client} leave {group} {id}"),
+        13 => format!("{client} commit {group} t-{}={} {member}", random.below(4), random.below(100)),
+        14 => format!("{client} commit {group} u-0={}/m t#7-1=1", random.below(100)),
+        15 => format!("{client} forget {group} t-{} u-0", random.below(4)),
+        16 => format!("{client} delete {group}"),
         17 if random.below(8) == 0 => {
             random.pick(&["restart", "restart max-size=2", "gone t#7 u"]).to_owned()
         }
@@ -54,22 +56,22 @@ fn random_command(random: &mut Random) -> String {
 
 /// The logged state of each group, as far as it is visible from outside: offsets always, members unless the
 /// group is rebalancing. Groups that never wrote a record are omitted.
-fn held(groups: &mut Groups, image: &Image, now: Moment) -> BTreeMap<String, (String, String)> {
-    let mut ask = |command: fn(Asked<String>) -> Command, group: &str| {
-        let asked = Asked {
+fn logged_state(groups: &mut Groups, image: &Image, now: Moment) -> BTreeMap<String, (String, String)> {
+    let mut send = |command: fn(IncomingRequest<String>) -> Command, group: &str| {
+        let incoming = IncomingRequest {
             ticket: Ticket(0),
             version: 6,
             client: Client::default(),
             fresh_id: Uuid::ZERO,
             request: group.to_owned(),
         };
-        let decision = groups.decide(command(asked), image, now);
+        let decision = groups.decide(command(incoming), image, now);
         assert_eq!(decision.records, []);
         decision.reply.into_iter().next().unwrap().reply
     };
-    let list = |it: Asked<String>| {
-        let Asked { ticket, version, client, fresh_id, .. } = it;
-        Command::ListGroups(Asked {
+    let list = |it: IncomingRequest<String>| {
+        let IncomingRequest { ticket, version, client, fresh_id, .. } = it;
+        Command::ListGroups(IncomingRequest {
             ticket,
             version,
             client,
@@ -77,26 +79,26 @@ fn held(groups: &mut Groups, image: &Image, now: Moment) -> BTreeMap<String, (St
             request: ListGroupsRequest::default(),
         })
     };
-    let fetch = |it: Asked<String>| {
-        let Asked { ticket, version, client, fresh_id, request } = it;
+    let fetch = |it: IncomingRequest<String>| {
+        let IncomingRequest { ticket, version, client, fresh_id, request } = it;
         let group = OffsetFetchRequestGroup { group_id: request, topics: None, ..Default::default() };
         let request = FetchOffsets { group, require_stable: false };
-        Command::OffsetFetch(Asked { ticket, version, client, fresh_id, request })
+        Command::OffsetFetch(IncomingRequest { ticket, version, client, fresh_id, request })
     };
-    let Reply::ListGroups(listed) = ask(list, "") else { panic!("expected a ListGroups reply") };
-    let mut held = BTreeMap::new();
+    let Reply::ListGroups(listed) = send(list, "") else { panic!("expected a ListGroups reply") };
+    let mut logged_state = BTreeMap::new();
     for group in listed {
-        let offsets = format!("{:?}", ask(fetch, &group.group_id));
+        let offsets = format!("{:?}", send(fetch, &group.group_id));
         let members = match &*group.group_state {
-            "Empty" | "Stable" => format!("{:?}", ask(Command::DescribeGroup, &group.group_id)),
+            "Empty" | "Stable" => format!("{:?}", send(Command::DescribeGroup, &group.group_id)),
             _ => String::new(),
         };
         let is_written = !group.protocol_type.is_empty() || offsets.contains("committed_offset");
         if is_written {
-            held.insert(group.group_id, (offsets, members));
+            logged_state.insert(group.group_id, (offsets, members));
         }
     }
-    held
+    logged_state
 }
 
 fn replayed(history: &[GroupRecord]) -> Groups {
@@ -115,12 +117,15 @@ fn replay_gives_the_state_that_deciding_did() {
             let command = random_command(&mut random);
             groups.command(&command);
             let (mut again, now) = (replayed(&groups.history), groups.moment());
-            let ours = held(&mut groups.groups, &groups.image, now);
-            let theirs = held(&mut again, &groups.image, now);
+            let ours = logged_state(&mut groups.groups, &groups.image, now);
+            let theirs = logged_state(&mut again, &groups.image, now);
             for (group, (offsets, members)) in &ours {
                 // A group that has never settled has no logged state yet.
                 let Some((replayed_offsets, replayed_members)) = theirs.get(group) else {
-                    assert!(members.is_empty(), "seed {seed} step {step}: {command}: {group} is missing from the log");
+                    assert!(
+                        members.is_empty(),
+                        "seed {seed} step {step}: {command}: {group} is missing from the log"
+                    );
                     continue;
                 };
                 assert_eq!(replayed_offsets, offsets, "seed {seed} step {step}: {command}");
@@ -139,7 +144,7 @@ fn replay_gives_the_state_that_deciding_did() {
 }
 
 #[test]
-fn nobody_waits_for_ever_and_in_the_end_all_is_gone() {
+fn every_request_gets_a_reply_and_all_groups_expire() {
     for seed in 0..100 {
         let mut random = Random(seed);
         let mut groups = GroupsUnderTest::new();
@@ -147,7 +152,7 @@ fn nobody_waits_for_ever_and_in_the_end_all_is_gone() {
             groups.command(&random_command(&mut random));
         }
         groups.command("+3600");
-        assert!(groups.asked.is_empty(), "seed {seed}: {:?}", groups.asked);
+        assert!(groups.pending.is_empty(), "seed {seed}: {:?}", groups.pending);
         assert_eq!(groups.groups.counts().members, 0, "seed {seed}");
         groups.command("+700000");
         assert_eq!(groups.command("x list"), [""; 0], "seed {seed}");
@@ -169,7 +174,7 @@ fn kafkas_log() -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
 }
 
 #[test]
-fn kafkas_records_come_back_byte_for_byte() {
+fn kafkas_records_round_trip() {
     for (key, value) in kafkas_log() {
         let record = GroupRecord::from_bytes(&key, value.as_deref()).unwrap();
         let again = record.to_bytes().unwrap();
@@ -184,9 +189,9 @@ fn kafkas_log_is_read() {
     for (key, value) in kafkas_log() {
         let record = GroupRecord::from_bytes(&key, value.as_deref()).unwrap();
         groups.apply(&record);
-        if let GroupRecord::OffsetCommit(said) = record {
-            let key = (said.key.group, said.key.topic, said.key.partition);
-            match said.value {
+        if let GroupRecord::OffsetCommit(entry) = record {
+            let key = (entry.key.group, entry.key.topic, entry.key.partition);
+            match entry.value {
                 Some(value) => offsets.insert(key, value.offset),
                 None => offsets.remove(&key),
             };
@@ -199,12 +204,12 @@ fn kafkas_log_is_read() {
     assert!(groups.counts().members > 0, "{:?}", groups.counts());
 }
 
-fn told(groups: &mut GroupsUnderTest, command: &str) -> String {
+fn output(groups: &mut GroupsUnderTest, command: &str) -> String {
     groups.command(command).join("\n")
 }
 
 #[test]
-fn what_no_record_can_hold_is_refused() {
+fn strings_too_long_for_a_record_are_rejected() {
     let mut groups = GroupsUnderTest::new();
     let long = "x".repeat(32_768);
     for command in [
@@ -215,11 +220,11 @@ fn what_no_record_can_hold_is_refused() {
         format!("{} join g range:x", &long[..32_740]),
         format!("a commit {long} t-0=1"),
     ] {
-        let told = told(&mut groups, &command);
+        let output = output(&mut groups, &command);
         assert!(
-            told.ends_with("INVALID_REQUEST") || told.ends_with("INVALID_REQUEST as -"),
+            output.ends_with("INVALID_REQUEST") || output.ends_with("INVALID_REQUEST as -"),
             "{}",
-            &told[..90]
+            &output[..90]
         );
     }
     assert_eq!(groups.history.len(), 0);
@@ -227,44 +232,47 @@ fn what_no_record_can_hold_is_refused() {
 }
 
 #[test]
-fn what_no_batch_can_hold_is_refused() {
+fn requests_too_large_for_a_batch_are_rejected() {
     let mut groups = GroupsUnderTest::new();
     let long = "x".repeat(32_000);
     let partitions: String = (0..2_000).map(|partition| format!(" t-{partition}=1")).collect();
     assert!(
-        told(&mut groups, &format!("a commit {long}{partitions}")).contains("INVALID_COMMIT_OFFSET_SIZE")
+        output(&mut groups, &format!("a commit {long}{partitions}")).contains("INVALID_COMMIT_OFFSET_SIZE")
     );
     for part in 0..4 {
         let partitions: String =
             (0..500).map(|partition| format!(" t-{}=1", part * 500 + partition)).collect();
-        assert!(!told(&mut groups, &format!("a commit {long}{partitions}")).contains("INVALID"));
+        assert!(!output(&mut groups, &format!("a commit {long}{partitions}")).contains("INVALID"));
     }
     let partitions: String = (0..2_000).map(|partition| format!(" t-{partition}")).collect();
-    assert_eq!(told(&mut groups, &format!("a forget {long}{partitions}")), "a forgot: UNKNOWN_SERVER_ERROR");
+    assert_eq!(
+        output(&mut groups, &format!("a forget {long}{partitions}")),
+        "a forgot: UNKNOWN_SERVER_ERROR"
+    );
 }
 
 /// A group with that many offsets, more than are deleted at once.
 fn large_group(groups: &mut GroupsUnderTest, count: usize) {
     for part in (0..count).collect::<Vec<_>>().chunks(10_000) {
         let partitions: String = part.iter().map(|partition| format!(" t-{partition}=1")).collect();
-        assert!(!told(groups, &format!("a commit g{partitions}")).contains("INVALID"));
+        assert!(!output(groups, &format!("a commit g{partitions}")).contains("INVALID"));
     }
 }
 
 #[test]
-fn large_group_is_deleted_in_parts_and_whoever_asks_meanwhile_waits() {
+fn large_group_is_deleted_in_parts_while_its_requests_wait() {
     const COUNT: usize = 400_000;
     let mut groups = GroupsUnderTest::new();
     large_group(&mut groups, COUNT);
-    let first = groups.ask("a delete g");
+    let first = groups.send("a delete g");
     assert!(first.len() > 5_000 && first.len() < 50_000, "{}", first.len());
     assert!(first.iter().all(|line| line.starts_with("+ ")), "no response before all offsets are deleted");
     assert_eq!(groups.groups.counts().offsets, COUNT - first.len());
     // Commands for this group wait; those for other groups do not.
-    assert_eq!(groups.ask("b commit g t-0=5"), [""; 0]);
-    assert_eq!(groups.ask("c delete g"), [""; 0]);
-    assert_eq!(groups.ask("d fetch g t-0"), [""; 0]);
-    assert!(!groups.ask("e commit other t-0=5").is_empty());
+    assert_eq!(groups.send("b commit g t-0=5"), [""; 0]);
+    assert_eq!(groups.send("c delete g"), [""; 0]);
+    assert_eq!(groups.send("d fetch g t-0"), [""; 0]);
+    assert!(!groups.send("e commit other t-0=5").is_empty());
     let after = groups.command("+0");
     let at = |line: &str| {
         after.iter().position(|found| found.starts_with(line)).unwrap_or_else(|| panic!("{line}"))
@@ -274,7 +282,7 @@ fn large_group_is_deleted_in_parts_and_whoever_asks_meanwhile_waits() {
     assert!(end < at("b commit") && at("b commit") < at("c deleted: NONE"), "replies come in request order");
     assert!(at("c deleted: NONE") < at("d fetched: NONE [t-0 = -1]"));
     assert_eq!(groups.groups.counts().offsets, 1);
-    assert_eq!(told(&mut groups, "a delete g"), "a deleted: GROUP_ID_NOT_FOUND");
+    assert_eq!(output(&mut groups, "a delete g"), "a deleted: GROUP_ID_NOT_FOUND");
 }
 
 #[test]
@@ -282,13 +290,13 @@ fn crash_in_the_middle_of_a_deletion_leaves_a_smaller_group() {
     const COUNT: usize = 40_000;
     let mut groups = GroupsUnderTest::new();
     large_group(&mut groups, COUNT);
-    let first = groups.ask("a delete g").len();
+    let first = groups.send("a delete g").len();
     groups.command("restart");
     let left = groups.groups.counts();
     assert_eq!((left.groups.len(), left.offsets), (1, COUNT - first));
     // The remaining offsets are intact, and the deletion can be retried.
-    assert!(told(&mut groups, "b fetch g t-0").contains("t-0 = 1"));
-    groups.ask("b delete g");
+    assert!(output(&mut groups, "b fetch g t-0").contains("t-0 = 1"));
+    groups.send("b delete g");
     assert!(groups.command("+0").contains(&"b deleted: NONE".to_owned()));
     assert_eq!(groups.groups.counts().groups.len(), 0);
     groups.command("restart");
@@ -296,17 +304,17 @@ fn crash_in_the_middle_of_a_deletion_leaves_a_smaller_group() {
 }
 
 #[test]
-fn a_group_keeps_no_more_than_its_log_can() {
+fn group_metadata_is_limited_to_what_the_log_can_hold() {
     let mut groups = GroupsUnderTest::new();
     let large = "x".repeat(6 << 20);
-    for who in ["a", "b"] {
+    for client in ["a", "b"] {
         assert_eq!(
-            told(&mut groups, &format!("{who} join g range:{large} v=3")).matches("joined").count(),
+            output(&mut groups, &format!("{client} join g range:{large} v=3")).matches("joined").count(),
             0
         );
     }
     assert_eq!(
-        told(&mut groups, &format!("c join g range:{large} v=3")),
+        output(&mut groups, &format!("c join g range:{large} v=3")),
         "c not joined: GROUP_MAX_SIZE_REACHED as -"
     );
     groups.command("+6");
@@ -314,27 +322,27 @@ fn a_group_keeps_no_more_than_its_log_can() {
     // The leader's assignment is too large to write, so the group rebalances again.
     let assigned = format!("a sync g as=a-1 gen=1 a-1:{large} b-1:{large} c-1:{large}");
     let expected = "b not synced: UNKNOWN_SERVER_ERROR\na not synced: UNKNOWN_SERVER_ERROR";
-    let mut told_all: Vec<String> = groups.command(&assigned);
-    told_all.sort();
+    let mut outputs: Vec<String> = groups.command(&assigned);
+    outputs.sort();
     let mut expected: Vec<&str> = expected.lines().collect();
     expected.sort_unstable();
-    assert_eq!(told_all, expected);
-    assert_eq!(told(&mut groups, "a beat g as=a-1 gen=1"), "a heard: REBALANCE_IN_PROGRESS");
+    assert_eq!(outputs, expected);
+    assert_eq!(output(&mut groups, "a beat g as=a-1 gen=1"), "a heard: REBALANCE_IN_PROGRESS");
 }
 
 #[test]
-fn ids_are_not_given_out_without_end() {
+fn pending_member_ids_are_limited() {
     let mut groups = GroupsUnderTest::new();
     for _ in 0..10_000 {
-        assert!(told(&mut groups, "a join g range:x").contains("MEMBER_ID_REQUIRED"));
+        assert!(output(&mut groups, "a join g range:x").contains("MEMBER_ID_REQUIRED"));
     }
-    assert_eq!(told(&mut groups, "a join g range:x"), "a not joined: GROUP_MAX_SIZE_REACHED as -");
+    assert_eq!(output(&mut groups, "a join g range:x"), "a not joined: GROUP_MAX_SIZE_REACHED as -");
     groups.command("+11");
-    assert!(told(&mut groups, "a join g range:x").contains("MEMBER_ID_REQUIRED"));
+    assert!(output(&mut groups, "a join g range:x").contains("MEMBER_ID_REQUIRED"));
 }
 
 #[test]
-fn much_is_cleaned_up_a_little_at_a_time() {
+fn large_cleanups_are_split_into_batches() {
     for forgotten in [false, true] {
         let mut groups = GroupsUnderTest::new();
         groups.command("restart retention=100 check=10");
@@ -351,9 +359,9 @@ fn much_is_cleaned_up_a_little_at_a_time() {
         let happened = groups.command("+200");
         assert!(happened.iter().any(|line| line == "+ group g gone"));
         // The output is a time, followed by the records written at that time.
-        let turns = happened.split(|line| !line.starts_with('+')).map(<[String]>::len);
-        assert!(turns.max().unwrap() <= 2_001);
-        assert_eq!(told(&mut groups, "x list"), "");
+        let batch_sizes = happened.split(|line| !line.starts_with('+')).map(<[String]>::len);
+        assert!(batch_sizes.max().unwrap() <= 2_001);
+        assert_eq!(output(&mut groups, "x list"), "");
         assert_eq!(groups.history.len() - before, 5_002 + 2);
     }
 }

@@ -32,7 +32,7 @@ fn records_are_written_byte_by_byte_as_kafka_writes_them() {
 }
 
 #[test]
-fn a_log_of_kafkas_can_be_read_to_any_place() {
+fn every_prefix_of_kafkas_log_can_be_loaded() {
     let records = records();
     let image = Image::new("c");
     for end in 0..=records.len() {

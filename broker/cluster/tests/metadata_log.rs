@@ -29,7 +29,7 @@ fn image_up_to(end: i64) -> Image {
 }
 
 #[test]
-fn every_record_comes_back_byte_for_byte() {
+fn every_record_round_trips() {
     for (offset, bytes) in log() {
         let record = MetadataRecord::from_bytes(&bytes).unwrap();
         assert_eq!(record.to_bytes(), bytes, "{offset}: {record:?}");
@@ -44,7 +44,7 @@ fn fresh_cluster_begins_with_kafkas_records() {
 }
 
 #[test]
-fn image_says_what_the_log_says() {
+fn image_matches_the_log() {
     // Just before the first stop.
     let image = image_up_to(172);
     assert_eq!((image.offset, image.next_producer_id), (115, 1000));
@@ -139,7 +139,7 @@ fn transaction_counts_when_it_ends_and_not_if_it_is_aborted() {
 }
 
 #[test]
-fn contradictions_are_refused_with_their_offset() {
+fn contradictions_are_rejected_with_their_offset() {
     let bytes = log();
     let record_at = |at: i64| {
         let (_, bytes) = bytes.iter().find(|(offset, _)| *offset == at).unwrap();
@@ -157,7 +157,7 @@ fn contradictions_are_refused_with_their_offset() {
 }
 
 #[test]
-fn foreign_bytes_are_refused() {
+fn invalid_bytes_are_rejected() {
     let check = |bytes: &[u8], error| assert_eq!(MetadataRecord::from_bytes(bytes), Err(error));
     check(&[2, 20, 0, 0], RecordError::Frame(2));
     check(&[1, 99, 0, 0], RecordError::Kind(99));

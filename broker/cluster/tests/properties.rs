@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use cluster::controller::{AlterConfigs, Altered, Change, Command, Controller, Refused, UnfenceBroker};
+use cluster::controller::{
+    AlterConfigs, ApiError, Change, Command, Controller, ResourceChanges, UnfenceBroker,
+};
 use cluster::metadata::{Image, MetadataRecord, NO_LEADER};
 use cluster::quota::Mutations;
 use cluster_under_test::{ClusterUnderTest, settings};
@@ -111,9 +113,9 @@ fn check_topics(image: &Image, seed: u64) {
             // another data directory.
             let may_lead =
                 |id: &i32| image.brokers[id].is_active() && image.brokers[id].has_replica(partition);
-            let is_led = partition.isr.contains(&partition.leader);
+            let has_leader = partition.isr.contains(&partition.leader);
             assert!(
-                is_led || partition.leader == NO_LEADER && !partition.isr.iter().any(may_lead),
+                has_leader || partition.leader == NO_LEADER && !partition.isr.iter().any(may_lead),
                 "seed {seed}"
             );
             assert_eq!(partition.directories.len(), partition.replicas.len(), "seed {seed}");
@@ -153,21 +155,27 @@ fn leaders_come_back_as_in_kafkas_own_log() {
 }
 
 #[test]
-fn one_request_changes_so_many_settings_and_no_more() {
+fn config_changes_per_request_are_limited() {
     let cluster = ClusterUnderTest::new();
     let alter = |groups: usize, value: &str| {
         let change = |name: &str| Change { name: name.into(), operation: 0, value: Some(value.to_owned()) };
-        let group = |at: usize| Altered {
+        let group = |at: usize| ResourceChanges {
             kind: 32,
             name: format!("group-{at}"),
             changes: vec![change("consumer.session.timeout.ms"), change("share.session.timeout.ms")],
             replaces_all: false,
         };
-        let mut resources: Vec<Altered> = (0..groups).map(group).collect();
-        resources.push(Altered { kind: 99, name: String::new(), changes: Vec::new(), replaces_all: false });
+        let mut resources: Vec<ResourceChanges> = (0..groups).map(group).collect();
+        resources.push(ResourceChanges {
+            kind: 99,
+            name: String::new(),
+            changes: Vec::new(),
+            replaces_all: false,
+        });
         let decided = cluster.controller.alter_configs(&AlterConfigs { resources, validate_only: true });
         assert!(decided.records.is_empty(), "validate_only writes no records");
-        let code = |outcome: &Result<(), Refused>| outcome.as_ref().map_err(|refused| refused.code.0).err();
+        let code =
+            |outcome: &Result<(), ApiError>| outcome.as_ref().map_err(|rejected| rejected.code.0).err();
         let codes: BTreeSet<Option<i16>> = decided.reply.iter().map(code).collect();
         (decided.reply.len(), codes)
     };

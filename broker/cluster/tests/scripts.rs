@@ -24,7 +24,7 @@ use groups_under_test::GroupsUnderTest;
 use transactions_under_test::TransactionsUnderTest;
 
 #[test]
-fn every_script_says_what_happens() {
+fn every_script_produces_its_expected_output() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let mut scripts = Vec::new();
     find(&root, &mut scripts);
@@ -55,9 +55,9 @@ fn every_script_says_what_happens() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-fn find(folder: &Path, into: &mut Vec<PathBuf>) {
+fn find(directory: &Path, into: &mut Vec<PathBuf>) {
     let mut entries: Vec<PathBuf> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+        fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     entries.sort();
     for path in entries {
         if path.is_dir() {

@@ -49,10 +49,10 @@ impl World {
             70..80 => self.broker.flush_partition(self.random.below(PARTITIONS as u64) as usize),
             80..86 => self.broker.write_markers(),
             86..92 => self.broker.complete(),
-            92..95 => self.broker.pass(self.random.below(300) as i64),
+            92..95 => self.broker.advance(self.random.below(300) as i64),
             95 => self.deliver_late(),
             96 if self.random.once_in(4) => self.broker.kill(),
-            97 if self.random.once_in(4) => self.broker.pass(30_000),
+            97 if self.random.once_in(4) => self.broker.advance(30_000),
             98 => self.replace_client(),
             _ => {}
         }
@@ -60,12 +60,14 @@ impl World {
 
     fn run_client(&mut self) {
         let client = &mut self.clients[self.random.below(3) as usize];
-        if let Some((number, request)) = client.waits.take() {
-            match self.broker.answers.remove(&number) {
-                Some(outcome) => client.hear(&request, outcome, &mut self.random),
+        if let Some((number, request)) = client.in_flight.take() {
+            match self.broker.responses.remove(&number) {
+                Some(outcome) => client.receive(&request, outcome, &mut self.random),
                 // The request or its response was lost.
-                None if self.random.once_in(30) => client.waits = Some((self.broker.ask(&request), request)),
-                None => client.waits = Some((number, request)),
+                None if self.random.once_in(30) => {
+                    client.in_flight = Some((self.broker.send(&request), request))
+                }
+                None => client.in_flight = Some((number, request)),
             }
             return;
         }
@@ -74,31 +76,31 @@ impl World {
             self.late.push(request.clone());
         }
         const LOST: u64 = 0;
-        let number = if self.random.once_in(20) { LOST } else { self.broker.ask(&request) };
-        client.waits = Some((number, request));
+        let number = if self.random.once_in(20) { LOST } else { self.broker.send(&request) };
+        client.in_flight = Some((number, request));
     }
 
     fn deliver_late(&mut self) {
         if !self.late.is_empty() {
             let at = self.random.below(self.late.len() as u64) as usize;
-            self.broker.ask(&self.late.remove(at));
+            self.broker.send(&self.late.remove(at));
         }
     }
 
     /// Replaces a client, whose last request may still be in flight.
     fn replace_client(&mut self) {
         let client = &mut self.clients[self.random.below(3) as usize];
-        if let Some((_, request)) = client.waits.take().filter(|(_, it)| !matches!(it, Request::Introduce(_)))
+        if let Some((_, request)) = client.in_flight.take().filter(|(_, it)| !matches!(it, Request::Init(_)))
         {
             self.late.push(request);
         }
-        client.give_up();
+        client.abandon();
     }
 
     /// Stops all clients and lets everything in progress complete.
     fn settle(&mut self) {
         for client in &mut self.clients {
-            client.give_up();
+            client.abandon();
         }
         while !self.late.is_empty() {
             self.deliver_late();
@@ -108,7 +110,7 @@ impl World {
             (0..PARTITIONS).for_each(|at| self.broker.flush_partition(at));
             self.broker.write_markers();
             self.broker.complete();
-            self.broker.pass(10_000);
+            self.broker.advance(10_000);
         }
     }
 
@@ -129,11 +131,11 @@ impl World {
             for (transaction, (fate, records)) in &client.ledger {
                 let mut found = seen.remove(&(at, *transaction)).unwrap_or_default();
                 found.sort_unstable();
-                let is_whole = found.iter().copied().eq(0..*records);
+                let is_complete = found.iter().copied().eq(0..*records);
                 let is_right = match fate {
-                    Fate::Committed => is_whole,
+                    Fate::Committed => is_complete,
                     Fate::Aborted => found.is_empty(),
-                    Fate::Either => is_whole || found.is_empty(),
+                    Fate::Either => is_complete || found.is_empty(),
                 };
                 assert!(is_right, "{fate:?}: of {records} records of {at}/{transaction} there are {found:?}");
                 count += usize::from(*fate == Fate::Committed);
@@ -157,13 +159,13 @@ enum Ending {
 impl World {
     /// Runs a request of the first client to completion, without faults.
     fn exchange(&mut self, request: &Request) {
-        let number = self.broker.ask(request);
+        let number = self.broker.send(request);
         for _ in 0..3 {
             self.broker.flush_log();
             (0..PARTITIONS).for_each(|at| self.broker.flush_partition(at));
-            if let Some(outcome) = self.broker.answers.remove(&number) {
+            if let Some(outcome) = self.broker.responses.remove(&number) {
                 assert!(outcome.is_ok(), "{request:?}: {outcome:?}");
-                return self.clients[0].hear(request, outcome, &mut self.random);
+                return self.clients[0].receive(request, outcome, &mut self.random);
             }
             self.broker.write_markers();
             (0..PARTITIONS).for_each(|at| self.broker.flush_partition(at));
@@ -180,7 +182,7 @@ fn every_mix_of_versions_ends_its_transaction() {
     for (versions, ending) in Versions::all().into_iter().flat_map(|it| endings.map(|ending| (it, ending))) {
         let mut world = World::new(1);
         world.clients[0] = Client::new(0, vec![versions]);
-        let introduction = world.clients[0].next_request();
+        let init_request = world.clients[0].next_request();
         let mut end = loop {
             match world.clients[0].next_request() {
                 Request::End(end) => break end,
@@ -190,7 +192,7 @@ fn every_mix_of_versions_ends_its_transaction() {
         end.is_commit = matches!(ending, Commit | CommitOfEarlierVersion);
         match ending {
             Commit | Abort | CommitOfEarlierVersion => world.exchange(&Request::End(end.clone())),
-            NewProducer => world.exchange(&introduction),
+            NewProducer => world.exchange(&init_request),
             Timeout => {}
         }
         if ending == CommitOfEarlierVersion {
@@ -205,7 +207,7 @@ fn every_mix_of_versions_ends_its_transaction() {
 }
 
 #[test]
-fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
+fn read_committed_sees_transactions_atomically() {
     let mut committed = 0;
     for seed in 0..2_000 {
         let run = std::panic::catch_unwind(|| {

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use hdrhistogram::Histogram;
-use raw::{Answer, Receive};
-use reactor::machine::Main;
+use raw::{ReceiveMode, SendMode};
+use reactor::runtime::Main;
 use reactor::{Kind, Pin, Plan, host, start};
 use rustix::time::{ClockId, clock_gettime};
 use storage::disk::{Class, Mode, Sync};
@@ -46,13 +46,13 @@ fn main() {
         }
     }
     if is_wanted("echo") {
-        for shape in [
-            Shape::new(1, 100, 100),
-            Shape::new(100, 100, 100),
-            Shape::new(5000, 100, 100),
-            Shape::new(32, 16_384, 64),
+        for workload in [
+            Workload::new(1, 100, 100),
+            Workload::new(100, 100, 100),
+            Workload::new(5000, 100, 100),
+            Workload::new(32, 16_384, 64),
         ] {
-            echoes(shape);
+            echoes(workload);
         }
     }
     if is_wanted("idle") {
@@ -73,14 +73,14 @@ fn report(name: &str, times: &Histogram<u64>, elapsed: Duration, cpu_us: u64) {
     );
 }
 
-fn folder(kind: Kind) -> PathBuf {
+fn bench_dir(kind: Kind) -> PathBuf {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("bench-{kind:?}"));
     fs::create_dir_all(&path).unwrap();
     path
 }
 
 fn plan(kind: Kind, cores: usize) -> Plan {
-    Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![folder(kind)]) }
+    Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![bench_dir(kind)]) }
 }
 
 fn run<F: Future<Output = ()> + 'static>(
@@ -110,12 +110,12 @@ fn disk(kind: Kind, bytes: usize, writers: usize) {
             file.sync().await.unwrap();
             files.push(file);
         }
-        let (began, cpu) = (host().now_ns(), cpu_us());
+        let (started, cpu) = (host().now_ns(), cpu_us());
         for file in files {
             let (done, times, disk) = (done.clone(), times.clone(), disk.clone());
             let task = async move {
                 let mut at = 0;
-                while host().now_ns() - began < TIME.as_nanos() as u64 {
+                while host().now_ns() - started < TIME.as_nanos() as u64 {
                     let mut data = disk.buffer(bytes);
                     data.set_len(bytes);
                     let before = host().now_ns();
@@ -128,11 +128,11 @@ fn disk(kind: Kind, bytes: usize, writers: usize) {
             host().spawn(Class::Append, Box::pin(task));
         }
         done.acquire_many(writers as u32).await.unwrap().forget();
-        let elapsed = Duration::from_nanos(host().now_ns() - began);
+        let elapsed = Duration::from_nanos(host().now_ns() - started);
         let name = format!("{kind:?} {} KiB durable, {writers} writers", bytes >> 10);
         report(&name, &times.borrow(), elapsed, cpu_us() - cpu);
     });
-    fs::remove_dir_all(folder(kind)).unwrap();
+    fs::remove_dir_all(bench_dir(kind)).unwrap();
 }
 
 /// Measures a message round trip between two idle cores.
@@ -143,73 +143,73 @@ fn mail(kind: Kind) {
             return;
         }
         let mut times = Histogram::<u64>::new(3).unwrap();
-        let (began, cpu) = (host().now_ns(), cpu_us());
-        while host().now_ns() - began < TIME.as_nanos() as u64 {
+        let (started, cpu) = (host().now_ns(), cpu_us());
+        while host().now_ns() - started < TIME.as_nanos() as u64 {
             let before = host().now_ns();
-            let (answer, answered) = tokio::sync::oneshot::channel::<()>();
-            let there = move || {
-                host().send(0, Box::new(move || answer.send(()).unwrap()));
+            let (reply_tx, reply_rx) = tokio::sync::oneshot::channel::<()>();
+            let ping = move || {
+                host().send(0, Box::new(move || reply_tx.send(()).unwrap()));
             };
-            host().send(1, Box::new(there));
-            answered.await.unwrap();
+            host().send(1, Box::new(ping));
+            reply_rx.await.unwrap();
             times.record(host().now_ns() - before).unwrap();
         }
-        let elapsed = Duration::from_nanos(host().now_ns() - began);
+        let elapsed = Duration::from_nanos(host().now_ns() - started);
         report(&format!("{kind:?} message to another core and back"), &times, elapsed, cpu_us() - cpu);
     });
 }
 
 #[derive(Clone, Copy)]
-struct Shape {
+struct Workload {
     connections: usize,
     request_bytes: usize,
-    answer_bytes: usize,
+    response_bytes: usize,
 }
 
-impl Shape {
-    fn new(connections: usize, request_bytes: usize, answer_bytes: usize) -> Self {
-        Self { connections, request_bytes, answer_bytes }
+impl Workload {
+    fn new(connections: usize, request_bytes: usize, response_bytes: usize) -> Self {
+        Self { connections, request_bytes, response_bytes }
     }
 
     fn name(self, server: &str) -> String {
-        format!("{server}: {} conns, {} B -> {} B", self.connections, self.request_bytes, self.answer_bytes)
+        format!("{server}: {} conns, {} B -> {} B", self.connections, self.request_bytes, self.response_bytes)
     }
 }
 
 /// Runs the servers in alternating rounds, because other load on the host varies, and reports each server's
 /// round with the lowest CPU cost.
-fn echoes(shape: Shape) {
-    type Server = (String, Box<dyn Fn(Shape) -> Load>);
+fn echoes(workload: Workload) {
+    type Server = (String, Box<dyn Fn(Workload) -> LoadResult>);
     let mut servers: Vec<Server> = vec![("tokio alone".to_owned(), Box::new(echo_on_tokio))];
     for kind in [Kind::Portable, Kind::Ring] {
-        servers.push((format!("{kind:?}"), Box::new(move |shape| echo(kind, shape))));
+        servers.push((format!("{kind:?}"), Box::new(move |workload| echo(kind, workload))));
     }
-    for receive in [Receive::Readiness, Receive::Once, Receive::Multishot] {
-        for answer in [Answer::Call, Answer::Ring] {
-            let serve = move |shape| echo_on_a_bare_ring(shape, receive, answer);
-            servers.push((format!("bare, {receive:?}, {answer:?}"), Box::new(serve)));
+    for receive in [ReceiveMode::Readiness, ReceiveMode::Once, ReceiveMode::Multishot] {
+        for send_mode in [SendMode::Syscall, SendMode::Ring] {
+            let serve = move |workload| echo_on_a_bare_ring(workload, receive, send_mode);
+            servers.push((format!("bare, {receive:?}, {send_mode:?}"), Box::new(serve)));
         }
     }
-    let mut best: Vec<Option<Load>> = servers.iter().map(|_| None).collect();
+    let mut best: Vec<Option<LoadResult>> = servers.iter().map(|_| None).collect();
     for _round in 0..ROUNDS {
         for ((_, serve), best) in servers.iter().zip(&mut best) {
-            let load = serve(shape);
-            if best.as_ref().is_none_or(|best| load.cpu_us_each() < best.cpu_us_each()) {
+            let load = serve(workload);
+            if best.as_ref().is_none_or(|best| load.cpu_us_per_op() < best.cpu_us_per_op()) {
                 *best = Some(load);
             }
         }
     }
     for ((name, _), best) in servers.iter().zip(best) {
-        best.unwrap().report(&shape.name(name));
+        best.unwrap().report(&workload.name(name));
     }
 }
 
-fn echo(kind: Kind, shape: Shape) -> Load {
-    let (address, addressed) = mpsc::channel::<SocketAddr>();
+fn echo(kind: Kind, workload: Workload) -> LoadResult {
+    let (address, address_rx) = mpsc::channel::<SocketAddr>();
     let stop = Arc::new(tokio::sync::Notify::new());
-    let (address, theirs) = (Mutex::new(address), stop.clone());
+    let (address, stop_signal) = (Mutex::new(address), stop.clone());
     let main: Main = Arc::new(move || {
-        let (address, stop) = (address.lock().unwrap().clone(), theirs.clone());
+        let (address, stop) = (address.lock().unwrap().clone(), stop_signal.clone());
         Box::pin(async move {
             let listener = host().listen("127.0.0.1:0".parse().unwrap(), 128).unwrap();
             address.send(listener.local()).unwrap();
@@ -220,7 +220,7 @@ fn echo(kind: Kind, shape: Shape) -> Load {
                     let conn = host().adopt(listener.accept().await.unwrap()).unwrap();
                     let ended = ended.clone();
                     let serving = async move {
-                        serve(conn, shape).await;
+                        serve(conn, workload).await;
                         ended.set(ended.get() + 1);
                     };
                     host().spawn(Class::Append, Box::pin(serving));
@@ -229,40 +229,40 @@ fn echo(kind: Kind, shape: Shape) -> Load {
             host().spawn(Class::Append, Box::pin(accepting));
             stop.notified().await;
             // Connections that are still being served when the runtime stops would stay open.
-            while served.get() < shape.connections {
+            while served.get() < workload.connections {
                 host().sleep(Duration::from_millis(1)).await;
             }
         })
     });
-    let machine = start(plan(kind, 1), main).unwrap();
-    let result = load(addressed.recv().unwrap(), shape, "core-0");
-    machine.handle().send(0, Box::new(move || stop.notify_one()));
-    machine.join().unwrap();
+    let runtime = start(plan(kind, 1), main).unwrap();
+    let result = load(address_rx.recv().unwrap(), workload, "core-0");
+    runtime.handle().send(0, Box::new(move || stop.notify_one()));
+    runtime.join().unwrap();
     result
 }
 
-async fn serve(conn: Rc<dyn reactor::Conn>, shape: Shape) {
-    let answer = Bytes::from(vec![1; shape.answer_bytes]);
+async fn serve(conn: Rc<dyn reactor::Conn>, workload: Workload) {
+    let response = Bytes::from(vec![1; workload.response_bytes]);
     let mut buffer = BytesMut::new();
     loop {
-        if buffer.len() < shape.request_bytes && !buffer.is_empty() {
-            buffer.reserve(shape.request_bytes - buffer.len());
+        if buffer.len() < workload.request_bytes && !buffer.is_empty() {
+            buffer.reserve(workload.request_bytes - buffer.len());
         }
         if conn.read(&mut buffer).await.unwrap_or(0) == 0 {
             return;
         }
-        while buffer.len() >= shape.request_bytes {
-            drop(buffer.split_to(shape.request_bytes));
-            conn.write(std::slice::from_ref(&answer)).await.unwrap();
+        while buffer.len() >= workload.request_bytes {
+            drop(buffer.split_to(workload.request_bytes));
+            conn.write(std::slice::from_ref(&response)).await.unwrap();
         }
     }
 }
 
 /// The same echo server on plain tokio.
-fn echo_on_tokio(shape: Shape) -> Load {
-    let (address, addressed) = mpsc::channel();
+fn echo_on_tokio(workload: Workload) -> LoadResult {
+    let (address, address_rx) = mpsc::channel();
     let stop = Arc::new(tokio::sync::Notify::new());
-    let theirs = stop.clone();
+    let stop_signal = stop.clone();
     let serving = thread::Builder::new().name("tokio".into()).spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
@@ -273,52 +273,52 @@ fn echo_on_tokio(shape: Shape) -> Load {
                     let (mut stream, _) = listener.accept().await.unwrap();
                     stream.set_nodelay(true).unwrap();
                     tokio::spawn(async move {
-                        let answer = vec![1; shape.answer_bytes];
+                        let response = vec![1; workload.response_bytes];
                         let mut buffer = vec![0; 65_536];
-                        let mut have = 0;
+                        let mut buffered = 0;
                         loop {
                             match stream.read(&mut buffer).await {
-                                Ok(n) if n > 0 => have += n,
+                                Ok(n) if n > 0 => buffered += n,
                                 _ => return,
                             }
-                            while have >= shape.request_bytes {
-                                have -= shape.request_bytes;
-                                stream.write_all(&answer).await.unwrap();
+                            while buffered >= workload.request_bytes {
+                                buffered -= workload.request_bytes;
+                                stream.write_all(&response).await.unwrap();
                             }
                         }
                     });
                 }
             };
             tokio::spawn(accepting);
-            theirs.notified().await;
+            stop_signal.notified().await;
         });
     });
-    let result = load(addressed.recv().unwrap(), shape, "tokio");
+    let result = load(address_rx.recv().unwrap(), workload, "tokio");
     stop.notify_one();
     serving.unwrap().join().unwrap();
     result
 }
 
 /// The same echo server on a bare io_uring.
-fn echo_on_a_bare_ring(shape: Shape, receive: Receive, answer: Answer) -> Load {
+fn echo_on_a_bare_ring(workload: Workload, receive: ReceiveMode, send_mode: SendMode) -> LoadResult {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let sizes = (shape.request_bytes, shape.answer_bytes);
-    let serving = move || raw::serve(&listener, shape.connections, (receive, answer), sizes);
+    let sizes = (workload.request_bytes, workload.response_bytes);
+    let serving = move || raw::serve(&listener, workload.connections, (receive, send_mode), sizes);
     let serving = thread::Builder::new().name("bare".into()).spawn(serving).unwrap();
-    let result = load(address, shape, "bare");
+    let result = load(address, workload, "bare");
     serving.join().unwrap();
     result
 }
 
-struct Load {
+struct LoadResult {
     times: Histogram<u64>,
     elapsed: Duration,
     server_cpu_us: u64,
 }
 
-impl Load {
-    fn cpu_us_each(&self) -> f64 {
+impl LoadResult {
+    fn cpu_us_per_op(&self) -> f64 {
         self.server_cpu_us as f64 / self.times.len() as f64
     }
 
@@ -329,31 +329,32 @@ impl Load {
 
 /// Generates closed-loop load from this thread: each connection sends its next request as soon as it has a
 /// response.
-fn load(address: SocketAddr, shape: Shape, server: &str) -> Load {
+fn load(address: SocketAddr, workload: Workload, server: &str) -> LoadResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
         let mut streams = Vec::new();
-        for _ in 0..shape.connections {
+        for _ in 0..workload.connections {
             let stream = TcpStream::connect(address).await.unwrap();
             stream.set_nodelay(true).unwrap();
             streams.push(stream);
         }
-        let over = Rc::new(Cell::new(false));
+        let finished = Rc::new(Cell::new(false));
         let times = Rc::new(RefCell::new(Histogram::<u64>::new(3).unwrap()));
-        let ask = |mut stream: TcpStream| {
-            let (over, times) = (over.clone(), times.clone());
+        let run_client = |mut stream: TcpStream| {
+            let (finished, times) = (finished.clone(), times.clone());
             async move {
-                let (request, mut answer) = (vec![0; shape.request_bytes], vec![0; shape.answer_bytes]);
-                while !over.get() {
+                let (request, mut response) =
+                    (vec![0; workload.request_bytes], vec![0; workload.response_bytes]);
+                while !finished.get() {
                     let before = Instant::now();
                     stream.write_all(&request).await.unwrap();
-                    stream.read_exact(&mut answer).await.unwrap();
+                    stream.read_exact(&mut response).await.unwrap();
                     times.borrow_mut().record(before.elapsed().as_nanos() as u64).unwrap();
                 }
             }
         };
         let clients: Vec<_> =
-            streams.into_iter().map(|stream| tokio::task::spawn_local(ask(stream))).collect();
+            streams.into_iter().map(|stream| tokio::task::spawn_local(run_client(stream))).collect();
         // Exclude the initial burst from the measurement.
         tokio::time::sleep(ROUND / 4).await;
         times.borrow_mut().reset();
@@ -361,20 +362,20 @@ fn load(address: SocketAddr, shape: Shape, server: &str) -> Load {
         tokio::time::sleep(ROUND).await;
         let (elapsed, server_cpu_us) = (start.elapsed(), thread_cpu_us(server) - cpu);
         let times = times.borrow().clone();
-        over.set(true);
+        finished.set(true);
         for client in clients {
             client.await.unwrap();
         }
-        Load { times, elapsed, server_cpu_us }
+        LoadResult { times, elapsed, server_cpu_us }
     })
 }
 
 /// Reports resident memory and CPU time of a process with an idle two-core runtime.
 fn idle_on(kind: &str) {
     let stop = Arc::new(tokio::sync::Notify::new());
-    let theirs = stop.clone();
+    let stop_signal = stop.clone();
     let main: Main = Arc::new(move || {
-        let stop = theirs.clone();
+        let stop = stop_signal.clone();
         Box::pin(async move { stop.notified().await })
     });
     let kind = match kind {
@@ -382,7 +383,7 @@ fn idle_on(kind: &str) {
         "Ring" => Some(Kind::Ring),
         _ => None,
     };
-    let machine = kind.map(|kind| start(plan(kind, 2), main).unwrap());
+    let runtime = kind.map(|kind| start(plan(kind, 2), main).unwrap());
     thread::sleep(Duration::from_millis(200));
     let cpu = cpu_us();
     thread::sleep(Duration::from_secs(2));
@@ -395,12 +396,12 @@ fn idle_on(kind: &str) {
         rss.replace('\t', " "),
         cpu / 2
     );
-    if let Some(machine) = machine {
+    if let Some(runtime) = runtime {
         for core in 0..2 {
             let stop = stop.clone();
-            machine.handle().send(core, Box::new(move || stop.notify_one()));
+            runtime.handle().send(core, Box::new(move || stop.notify_one()));
         }
-        machine.join().unwrap();
+        runtime.join().unwrap();
     }
 }
 

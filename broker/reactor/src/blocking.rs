@@ -10,23 +10,23 @@ use bytes::Bytes;
 use storage::buffer::Buffer;
 use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
 
-use crate::folder::{self, Folder};
-use crate::machine::DataDir;
-use crate::seat::Seat;
+use crate::core_context::CoreContext;
+use crate::dir_ops::{self, DirOps};
+use crate::runtime::DataDir;
 
-pub(crate) struct Directory {
-    seat: Rc<Seat>,
-    folder: Folder,
+pub(crate) struct BlockingDisk {
+    ctx: Rc<CoreContext>,
+    ops: DirOps,
     direct: bool,
 }
 
-impl Directory {
-    pub(crate) fn new(seat: Rc<Seat>, dir: &DataDir) -> Self {
-        Self { seat, folder: Folder::new(dir.path.clone()), direct: dir.direct }
+impl BlockingDisk {
+    pub(crate) fn new(ctx: Rc<CoreContext>, dir: &DataDir) -> Self {
+        Self { ctx, ops: DirOps::new(dir.path.clone()), direct: dir.direct }
     }
 
-    pub(crate) fn folder(&self) -> &Folder {
-        &self.folder
+    pub(crate) fn ops(&self) -> &DirOps {
+        &self.ops
     }
 
     /// Whether the filesystem supports `O_DIRECT`.
@@ -34,72 +34,72 @@ impl Directory {
         self.direct
     }
 
-    fn on_folder<T: Send + 'static>(
+    fn on_dir<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Folder) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&DirOps) -> io::Result<T> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
-        let folder = self.folder.clone();
-        Box::pin(self.seat.blocking(move || work(&folder)))
+        let ops = self.ops.clone();
+        Box::pin(self.ctx.blocking(move || work(&ops)))
     }
 }
 
-impl Disk for Directory {
+impl Disk for BlockingDisk {
     fn buffer(&self, bytes: usize) -> Buffer {
         Buffer::heap(bytes)
     }
 
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
-        let (folder, path, direct) = (self.folder.clone(), path.to_owned(), self.direct);
-        let opening = self.seat.blocking(move || folder.open(&path, mode, direct));
+        let (ops, path, direct) = (self.ops.clone(), path.to_owned(), self.direct);
+        let opening = self.ctx.blocking(move || ops.open(&path, mode, direct));
         Box::pin(async move {
-            let direct = self.direct && folder::is_direct(mode);
-            let file: Rc<dyn File> = Rc::new(Blocking::new(self.seat.clone(), opening.await?, direct));
+            let direct = self.direct && dir_ops::is_direct(mode);
+            let file: Rc<dyn File> = Rc::new(BlockingFile::new(self.ctx.clone(), opening.await?, direct));
             Ok(file)
         })
     }
 
     fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>> {
         let path = path.to_owned();
-        self.on_folder(move |folder| folder.list(&path))
+        self.on_dir(move |ops| ops.list(&path))
     }
 
     fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let path = path.to_owned();
-        self.on_folder(move |folder| folder.create_dir(&path))
+        self.on_dir(move |ops| ops.create_dir(&path))
     }
 
     fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
         let (from, to) = (from.to_owned(), to.to_owned());
-        self.on_folder(move |folder| folder.rename(&from, &to))
+        self.on_dir(move |ops| ops.rename(&from, &to))
     }
 
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let path = path.to_owned();
-        self.on_folder(move |folder| folder.remove(&path))
+        self.on_dir(move |ops| ops.remove(&path))
     }
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let path = path.to_owned();
-        self.on_folder(move |folder| folder.sync_dir(&path))
+        self.on_dir(move |ops| ops.sync_dir(&path))
     }
 
     fn space(&self) -> io::Result<Space> {
-        self.folder.space()
+        self.ops.space()
     }
 }
 
 /// A file whose operations run as blocking calls on helper threads.
-pub(crate) struct Blocking {
-    seat: Rc<Seat>,
+pub(crate) struct BlockingFile {
+    ctx: Rc<CoreContext>,
     file: Arc<fs::File>,
     direct: bool,
-    _counted: Arc<()>,
+    _open_token: Arc<()>,
 }
 
-impl Blocking {
-    pub(crate) fn new(seat: Rc<Seat>, file: fs::File, direct: bool) -> Self {
-        let counted = seat.shared.files_open.clone();
-        Self { seat, file: Arc::new(file), direct, _counted: counted }
+impl BlockingFile {
+    pub(crate) fn new(ctx: Rc<CoreContext>, file: fs::File, direct: bool) -> Self {
+        let open_token = ctx.shared.files_open.clone();
+        Self { ctx, file: Arc::new(file), direct, _open_token: open_token }
     }
 
     fn on_file<T: Send + 'static>(
@@ -107,14 +107,14 @@ impl Blocking {
         work: impl FnOnce(&fs::File) -> io::Result<T> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
         let file = self.file.clone();
-        Box::pin(self.seat.blocking(move || work(&file)))
+        Box::pin(self.ctx.blocking(move || work(&file)))
     }
 }
 
-impl File for Blocking {
+impl File for BlockingFile {
     fn read_at(&self, position: u64, bytes: usize, _class: Class) -> LocalFuture<'_, io::Result<Bytes>> {
         let direct = self.direct;
-        self.on_file(move |file| folder::read_at(file, position, bytes, direct))
+        self.on_file(move |file| dir_ops::read_at(file, position, bytes, direct))
     }
 
     fn write_at(
@@ -124,7 +124,7 @@ impl File for Blocking {
         sync: Sync,
         _class: Class,
     ) -> LocalFuture<'_, io::Result<()>> {
-        self.on_file(move |file| folder::write_at(file, position, &data, sync))
+        self.on_file(move |file| dir_ops::write_at(file, position, &data, sync))
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
@@ -132,7 +132,7 @@ impl File for Blocking {
     }
 
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.on_file(move |file| folder::allocate(file, position, bytes))
+        self.on_file(move |file| dir_ops::allocate(file, position, bytes))
     }
 
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
@@ -141,7 +141,7 @@ impl File for Blocking {
 
     fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
         // `fstat` is served from memory, so it does not need a helper thread.
-        let len = self.file.metadata().map(|facts| facts.len());
+        let len = self.file.metadata().map(|metadata| metadata.len());
         Box::pin(std::future::ready(len))
     }
 }

@@ -29,7 +29,7 @@ pub enum Stream {
 }
 
 impl Stream {
-    pub(crate) fn of_kernel(self) -> io::Result<TcpStream> {
+    pub(crate) fn into_tcp(self) -> io::Result<TcpStream> {
         match self {
             Self::Kernel(stream) => Ok(stream),
             Self::Simulated(_) => Err(io::ErrorKind::Unsupported.into()),

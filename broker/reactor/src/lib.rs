@@ -9,20 +9,20 @@
 mod blocking;
 mod bytes_pool;
 mod clock;
-mod folder;
+mod core_context;
+mod dir_ops;
 pub mod host;
 mod limits;
-pub mod machine;
 mod mailbox;
 mod pool;
 mod portable;
 pub mod probe;
 mod ring;
-mod seat;
+pub mod runtime;
 mod socket;
 mod sys;
 
 pub use bytes_pool::BytesPool;
 pub use host::{Conn, Host, Job, Listener, Load, Socket, Stream, host};
 pub use limits::Memlock;
-pub use machine::{CorePlan, Found, Handle, Kind, Machine, Pin, Plan, Shares, start};
+pub use runtime::{CorePlan, Environment, Handle, Kind, Pin, Plan, Runtime, Shares, start};

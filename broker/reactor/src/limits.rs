@@ -41,19 +41,19 @@ fn raise(resource: Resource) -> Rlimit {
 /// directories. Some descriptors are reserved for more files, so that clients cannot prevent a log from
 /// opening its own. If logs have used up even the reserve, a few connections are still allowed.
 pub(crate) fn connections_max(open_max: u64, files: usize, cores: usize) -> usize {
-    let kept = (open_max / KEPT_SHARE).min(KEPT_MAX);
-    let others = files as u64 + MACHINES_OWN + cores as u64 * CORES_OWN;
-    let left = open_max.saturating_sub(others + kept).max(kept / 2);
-    usize::try_from(left).unwrap_or(usize::MAX)
+    let reserved = (open_max / RESERVED_DIVISOR).min(RESERVED_MAX);
+    let others = files as u64 + FDS_PER_PROCESS + cores as u64 * FDS_PER_CORE;
+    let available = open_max.saturating_sub(others + reserved).max(reserved / 2);
+    usize::try_from(available).unwrap_or(usize::MAX)
 }
 
 /// The reserve for files is 1/`RESERVED_DIVISOR` of all descriptors, and at most `RESERVED_MAX`.
-const KEPT_SHARE: u64 = 8;
-const KEPT_MAX: u64 = 1024;
+const RESERVED_DIVISOR: u64 = 8;
+const RESERVED_MAX: u64 = 1024;
 /// Descriptors that the process needs for listeners, locks, standard streams and HTTP.
-const MACHINES_OWN: u64 = 24;
+const FDS_PER_PROCESS: u64 = 24;
 /// Descriptors that each core needs for rings, eventfds and the like.
-const CORES_OWN: u64 = 8;
+const FDS_PER_CORE: u64 = 8;
 
 #[cfg(test)]
 mod tests {

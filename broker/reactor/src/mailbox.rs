@@ -10,19 +10,19 @@ use crossbeam_queue::SegQueue;
 use crate::host::Job;
 
 /// Wakes the task that drains a core's mailbox. May be called from any thread.
-pub(crate) trait Bell: Send + Sync {
-    fn ring(&self);
+pub(crate) trait Wakeup: Send + Sync {
+    fn signal(&self);
 }
 
 pub(crate) struct Mailbox {
     jobs: SegQueue<Job>,
     waiting: AtomicBool,
-    bell: Box<dyn Bell>,
+    wakeup: Box<dyn Wakeup>,
 }
 
 impl Mailbox {
-    pub(crate) fn new(bell: Box<dyn Bell>) -> Self {
-        Self { jobs: SegQueue::new(), waiting: AtomicBool::new(false), bell }
+    pub(crate) fn new(wakeup: Box<dyn Wakeup>) -> Self {
+        Self { jobs: SegQueue::new(), waiting: AtomicBool::new(false), wakeup }
     }
 
     /// Enqueues a job and wakes the receiver if needed. Returns true if it was woken.
@@ -42,16 +42,16 @@ impl Mailbox {
 
     /// Wakes the receiver. Returns true if it was still asleep.
     pub(crate) fn wake(&self) -> bool {
-        let rings = self.waiting.swap(false, Ordering::AcqRel);
-        if rings {
-            self.bell.ring();
+        let was_waiting = self.waiting.swap(false, Ordering::AcqRel);
+        if was_waiting {
+            self.wakeup.signal();
         }
-        rings
+        was_waiting
     }
 
     /// Runs queued jobs, up to a limit. Returns true if more may be queued.
     pub(crate) fn run_some(&self) -> bool {
-        for _ in 0..JOBS_PER_TURN {
+        for _ in 0..JOBS_PER_BATCH {
             match self.jobs.pop() {
                 Some(job) => job(),
                 None => return false,
@@ -84,7 +84,7 @@ impl Mailbox {
 }
 
 /// Maximum number of jobs to run before yielding to the core's other tasks.
-const JOBS_PER_TURN: usize = 256;
+const JOBS_PER_BATCH: usize = 256;
 
 #[cfg(test)]
 mod tests {
@@ -93,32 +93,32 @@ mod tests {
 
     use super::*;
 
-    struct Count(Arc<AtomicUsize>);
+    struct CountingWakeup(Arc<AtomicUsize>);
 
-    impl Bell for Count {
-        fn ring(&self) {
+    impl Wakeup for CountingWakeup {
+        fn signal(&self) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     #[test]
-    fn a_burst_rings_once_and_only_if_the_receiver_waits() {
-        let rings = Arc::new(AtomicUsize::new(0));
-        let mailbox = Mailbox::new(Box::new(Count(rings.clone())));
+    fn burst_wakes_once_and_only_a_sleeping_receiver() {
+        let signals = Arc::new(AtomicUsize::new(0));
+        let mailbox = Mailbox::new(Box::new(CountingWakeup(signals.clone())));
         assert!(!mailbox.post(Box::new(|| {})));
-        assert_eq!(rings.load(Ordering::Relaxed), 0);
+        assert_eq!(signals.load(Ordering::Relaxed), 0);
         assert!(!mailbox.begin_wait(), "a job is queued");
         assert!(!mailbox.run_some());
         assert!(mailbox.begin_wait());
         let woke = (0..10).filter(|_| mailbox.post(Box::new(|| {}))).count();
         assert_eq!(woke, 1);
-        assert_eq!(rings.load(Ordering::Relaxed), 1);
+        assert_eq!(signals.load(Ordering::Relaxed), 1);
     }
 
     #[test]
-    fn a_flood_does_not_keep_the_core_from_its_other_tasks() {
-        let mailbox = Mailbox::new(Box::new(Count(Arc::default())));
-        for _ in 0..=JOBS_PER_TURN {
+    fn job_flood_does_not_starve_other_tasks() {
+        let mailbox = Mailbox::new(Box::new(CountingWakeup(Arc::default())));
+        for _ in 0..=JOBS_PER_BATCH {
             mailbox.post(Box::new(|| {}));
         }
         assert!(mailbox.run_some());

@@ -40,7 +40,7 @@ struct State {
     threads: usize,
     idle: usize,
     /// The last attempt to start a thread failed.
-    is_short: bool,
+    spawn_failed: bool,
 }
 
 impl Pool {
@@ -50,14 +50,14 @@ impl Pool {
     }
 
     /// Makes the pool's threads run at the lowest priority. Must be called before the pool is used.
-    pub(crate) fn in_nobodys_way(self) -> Self {
+    pub(crate) fn with_lowest_priority(self) -> Self {
         let mut shared = Arc::into_inner(self.shared).expect("the pool is not shared yet");
         shared.is_nice = true;
         Self { shared: Arc::new(shared) }
     }
 
     /// Starts the permanent thread.
-    pub(crate) fn begin(&self) -> io::Result<()> {
+    pub(crate) fn start(&self) -> io::Result<()> {
         // Order: count the thread before spawning it, since it may read the count immediately.
         lock(&self.shared.state).threads += 1;
         self.start_thread().inspect_err(|_| lock(&self.shared.state).threads -= 1)
@@ -71,11 +71,11 @@ impl Pool {
         W: FnOnce() -> T + Send + 'static,
     {
         let slot: Arc<Mutex<Slot<T>>> = Arc::new(Mutex::new(Slot { result: None, waker: None }));
-        let (theirs, mailbox) = (slot.clone(), mailbox.clone());
+        let (worker_slot, mailbox) = (slot.clone(), mailbox.clone());
         self.spawn(Box::new(move || {
             let result = catch_unwind(AssertUnwindSafe(work));
             let waker = {
-                let mut slot = lock(&theirs);
+                let mut slot = lock(&worker_slot);
                 slot.result = Some(result);
                 slot.waker.take()
             };
@@ -114,10 +114,10 @@ impl Pool {
         } else if state.threads < self.shared.threads_max {
             let started = self.start_thread();
             state.threads += usize::from(started.is_ok());
-            let was_short = std::mem::replace(&mut state.is_short, started.is_err());
+            let already_failed = std::mem::replace(&mut state.spawn_failed, started.is_err());
             // The job stays queued for an existing thread.
             if let Err(error) = started
-                && !was_short
+                && !already_failed
             {
                 tracing::warn!(%error, pool = self.shared.name, "failed to start another helper thread; jobs will wait for the existing ones");
             }
@@ -129,7 +129,7 @@ impl Pool {
         let thread = thread::Builder::new().name(shared.name.into());
         let started = thread.spawn(move || {
             // If setting the affinity fails, for example in a sandbox, only performance suffers.
-            let _ = run_on(&shared.cpus);
+            let _ = set_affinity(&shared.cpus);
             if shared.is_nice {
                 // On Linux the nice value applies to this thread only.
                 let _ = setpriority_process(None, NICEST);
@@ -151,8 +151,9 @@ impl Shared {
                 continue;
             }
             state.idle += 1;
-            let (back, wait) = self.work.wait_timeout(state, IDLE).expect("the pool lock is never poisoned");
-            state = back;
+            let (guard, wait) =
+                self.work.wait_timeout(state, IDLE_TIMEOUT).expect("the pool lock is never poisoned");
+            state = guard;
             state.idle -= 1;
             let is_spare = state.threads > 1 || Arc::strong_count(self) == state.threads;
             if wait.timed_out() && state.queue.is_empty() && is_spare {
@@ -164,7 +165,7 @@ impl Shared {
 }
 
 /// Sets the current thread's CPU affinity.
-fn run_on(cpus: &[usize]) -> io::Result<()> {
+fn set_affinity(cpus: &[usize]) -> io::Result<()> {
     if cpus.is_empty() {
         return Ok(());
     }
@@ -185,4 +186,4 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The nice value of the lowest scheduling priority.
 const NICEST: i32 = 19;
 /// How long an idle helper thread waits before it exits.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);

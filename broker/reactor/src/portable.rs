@@ -16,34 +16,34 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local, yield_now};
 
-use self::conn::{Accepting, Connected};
-use crate::blocking::Directory;
+use self::conn::{EpollConn, EpollListener};
+use crate::blocking::BlockingDisk;
 use crate::clock;
+use crate::core_context::CoreContext;
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
-use crate::mailbox::{Bell, Mailbox};
-use crate::seat::Seat;
+use crate::mailbox::{Mailbox, Wakeup};
 use crate::socket;
 
-impl Bell for Arc<Notify> {
-    fn ring(&self) {
+impl Wakeup for Arc<Notify> {
+    fn signal(&self) {
         self.notify_one();
     }
 }
 
 /// Creates a mailbox and the `Notify` that its core sleeps on.
 pub(crate) fn mailbox() -> (Arc<Mailbox>, Arc<Notify>) {
-    let bell = Arc::new(Notify::new());
-    (Arc::new(Mailbox::new(Box::new(bell.clone()))), bell)
+    let wakeup = Arc::new(Notify::new());
+    (Arc::new(Mailbox::new(Box::new(wakeup.clone()))), wakeup)
 }
 
 /// The body of a core's thread.
 pub(crate) fn run(
-    seat: Seat,
-    bell: Arc<Notify>,
+    ctx: CoreContext,
+    wakeup: Arc<Notify>,
     main: &dyn Fn() -> LocalFuture<'static, ()>,
     ready: &dyn Fn(io::Result<()>) -> bool,
 ) {
-    let runtime = match set_up(&seat) {
+    let runtime = match set_up(&ctx) {
         Ok(runtime) => runtime,
         Err(error) => {
             ready(Err(error));
@@ -53,21 +53,21 @@ pub(crate) fn run(
     if !ready(Ok(())) {
         return;
     }
-    let seat = Rc::new(seat);
-    let _alarm = seat.alarm();
-    set_host(Rc::new(Portable::new(seat.clone())));
+    let ctx = Rc::new(ctx);
+    let _panic_guard = ctx.panic_guard();
+    set_host(Rc::new(PortableHost::new(ctx.clone())));
     let local = LocalSet::new();
     local.block_on(&runtime, async {
-        spawn_local(seat.main(main()));
-        serve(&seat, &bell).await;
+        spawn_local(ctx.main(main()));
+        serve(&ctx, &wakeup).await;
     });
     // Order: drop the tasks first, while the host that they use still exists.
     drop(local);
     clear_host();
 }
 
-fn set_up(seat: &Seat) -> io::Result<Runtime> {
-    if let Some(cpu) = seat.cpu {
+fn set_up(ctx: &CoreContext) -> io::Result<Runtime> {
+    if let Some(cpu) = ctx.cpu {
         let mut set = CpuSet::new();
         set.set(cpu);
         sched_setaffinity(None, &set)?;
@@ -76,49 +76,49 @@ fn set_up(seat: &Seat) -> io::Result<Runtime> {
 }
 
 /// Runs jobs from the mailbox until the runtime stops.
-async fn serve(seat: &Seat, bell: &Notify) {
-    let mailbox = seat.mailbox();
+async fn serve(ctx: &CoreContext, wakeup: &Notify) {
+    let mailbox = ctx.mailbox();
     loop {
         let more = mailbox.run_some();
         // Order: check after running the jobs, since the stop notification may have been one of them.
-        if seat.shared.is_stopping() {
+        if ctx.shared.is_stopping() {
             return;
         }
         if more {
             yield_now().await;
         } else if mailbox.begin_wait() {
-            bell.notified().await;
+            wakeup.notified().await;
         }
     }
 }
 
-struct Portable {
-    seat: Rc<Seat>,
+struct PortableHost {
+    ctx: Rc<CoreContext>,
     disks: Vec<Rc<dyn Disk>>,
 }
 
-impl Portable {
-    fn new(seat: Rc<Seat>) -> Self {
-        let disks = seat.shared.dirs.iter().map(|dir| {
-            let disk: Rc<dyn Disk> = Rc::new(Directory::new(seat.clone(), dir));
+impl PortableHost {
+    fn new(ctx: Rc<CoreContext>) -> Self {
+        let disks = ctx.shared.dirs.iter().map(|dir| {
+            let disk: Rc<dyn Disk> = Rc::new(BlockingDisk::new(ctx.clone(), dir));
             disk
         });
         let disks = disks.collect();
-        Self { seat, disks }
+        Self { ctx, disks }
     }
 }
 
-impl Host for Portable {
+impl Host for PortableHost {
     fn core(&self) -> usize {
-        self.seat.core
+        self.ctx.core
     }
 
     fn cores(&self) -> usize {
-        self.seat.shared.mailboxes.len()
+        self.ctx.shared.mailboxes.len()
     }
 
     fn now_ns(&self) -> u64 {
-        self.seat.shared.clock.now_ns()
+        self.ctx.shared.clock.now_ns()
     }
 
     fn wall_ms(&self) -> i64 {
@@ -126,7 +126,7 @@ impl Host for Portable {
     }
 
     fn random(&self) -> u64 {
-        self.seat.random.next()
+        self.ctx.random.next()
     }
 
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {
@@ -135,7 +135,7 @@ impl Host for Portable {
 
     fn spawn(&self, _class: Class, task: LocalFuture<'static, ()>) {
         // tokio has no task classes, so fairness relies on `breathe`.
-        spawn_local(self.seat.guard(task));
+        spawn_local(self.ctx.guard(task));
     }
 
     fn breathe(&self) -> LocalFuture<'static, ()> {
@@ -144,36 +144,36 @@ impl Host for Portable {
     }
 
     fn send(&self, core: usize, job: Job) -> bool {
-        self.seat.send(core, job)
+        self.ctx.send(core, job)
     }
 
     fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.seat.offload(work)
+        self.ctx.offload(work)
     }
 
     fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.seat.offload_promptly(work)
+        self.ctx.offload_promptly(work)
     }
 
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
-        Ok(Rc::new(Accepting::new(socket::bind(address, backlog)?)?))
+        Ok(Rc::new(EpollListener::new(socket::bind(address, backlog)?)?))
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
-        let seat = self.seat.clone();
+        let ctx = self.ctx.clone();
         Box::pin(async move {
             let stream = TcpStream::connect(address).await?;
-            let conn: Rc<dyn Conn> = Rc::new(Connected::new(seat, stream.into_std()?)?);
+            let conn: Rc<dyn Conn> = Rc::new(EpollConn::new(ctx, stream.into_std()?)?);
             Ok(conn)
         })
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
-        Ok(Rc::new(Connected::new(self.seat.clone(), socket.stream.of_kernel()?)?))
+        Ok(Rc::new(EpollConn::new(self.ctx.clone(), socket.stream.into_tcp()?)?))
     }
 
     fn connections_max(&self) -> usize {
-        self.seat.connections_max()
+        self.ctx.connections_max()
     }
 
     fn disks(&self) -> Vec<Rc<dyn Disk>> {
@@ -182,7 +182,7 @@ impl Host for Portable {
 
     fn load(&self) -> Load {
         let (transfers, transfers_waiting) =
-            if self.seat.core == 0 { self.seat.shared.files.load() } else { (0, 0) };
-        Load { mailbox: self.seat.mailbox().len(), transfers, transfers_waiting }
+            if self.ctx.core == 0 { self.ctx.shared.files.load() } else { (0, 0) };
+        Load { mailbox: self.ctx.mailbox().len(), transfers, transfers_waiting }
     }
 }

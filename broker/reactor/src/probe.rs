@@ -13,7 +13,7 @@ use crate::ring;
 
 /// The reason why the io_uring runtime cannot run on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum ProbeError {
     /// The sysctl `kernel.io_uring_disabled` is 1 (privileged processes only) or 2 (disabled for all).
     Sysctl(u32),
     /// A seccomp filter blocks the system call, which is the default in container runtimes.
@@ -37,7 +37,7 @@ pub enum Obstacle {
     Other(i32),
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for ProbeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Sysctl(1) => f.write_str(
@@ -79,9 +79,9 @@ impl fmt::Display for Obstacle {
                  open files (`ulimit -n`), of which this user's other processes may use a part",
                 io::Error::from_raw_os_error(*errno)
             ),
-            Self::Start(why) => write!(
+            Self::Start(reason) => write!(
                 f,
-                "io_uring is available, but a core cannot be started on it ({why}): raise the limits on \
+                "io_uring is available, but a core cannot be started on it ({reason}): raise the limits on \
                  locked memory (`ulimit -l`) and open files (`ulimit -n`)"
             ),
             Self::Other(errno) => {
@@ -91,11 +91,11 @@ impl fmt::Display for Obstacle {
     }
 }
 
-impl std::error::Error for Obstacle {}
+impl std::error::Error for ProbeError {}
 
 /// The optional io_uring features that this kernel supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RingFacts {
+pub struct RingFeatures {
     /// Completions wait for the core's next system call instead of interrupting it
     /// (`IORING_SETUP_COOP_TASKRUN`, Linux 5.19).
     pub cooperative: bool,
@@ -107,11 +107,11 @@ pub struct RingFacts {
 
 /// Tests io_uring as a runtime with `cores` cores would use it. Also raises the memlock limit as far as
 /// permitted.
-pub fn io_uring(cores: usize) -> Result<RingFacts, Obstacle> {
+pub fn io_uring(cores: usize) -> Result<RingFeatures, ProbeError> {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
-    memlock_verdict(raise_memlock(), cores, counts_rings(&release))?;
+    check_memlock(raise_memlock(), cores, counts_rings(&release))?;
     let ring =
-        IoUring::new(8).map_err(|error| verdict(error.raw_os_error().unwrap_or(0), sysctl(), seccomp()))?;
+        IoUring::new(8).map_err(|error| diagnose(error.raw_os_error().unwrap_or(0), sysctl(), seccomp()))?;
     let mut probe = Probe::new();
     let missing = match ring.submitter().register_probe(&mut probe) {
         Ok(()) => missing(|code| probe.is_supported(code)),
@@ -119,47 +119,47 @@ pub fn io_uring(cores: usize) -> Result<RingFacts, Obstacle> {
         Err(_) => missing(|_| false),
     };
     if !missing.is_empty() {
-        return Err(Obstacle::NoOperations(missing));
+        return Err(ProbeError::NoOperations(missing));
     }
     // Some required features have no opcode to probe for, so try them out.
-    match ring::try_to_sleep() {
+    match ring::probe_sleep() {
         Ok(None) => {}
-        Ok(Some(lacks)) => return Err(Obstacle::NoOperations(vec![lacks])),
-        Err(error) => return Err(verdict(error.raw_os_error().unwrap_or(0), sysctl(), seccomp())),
+        Ok(Some(feature)) => return Err(ProbeError::NoOperations(vec![feature])),
+        Err(error) => return Err(diagnose(error.raw_os_error().unwrap_or(0), sysctl(), seccomp())),
     }
-    Ok(RingFacts {
-        cooperative: knows(|builder| builder.setup_coop_taskrun().setup_taskrun_flag()),
-        single_issuer: knows(|builder| builder.setup_single_issuer()),
+    Ok(RingFeatures {
+        cooperative: supports_flags(|builder| builder.setup_coop_taskrun().setup_taskrun_flag()),
+        single_issuer: supports_flags(|builder| builder.setup_single_issuer()),
         registered_memory: ring.submitter().register_buffers_sparse(1).is_ok(),
     })
 }
 
-fn knows(flags: impl FnOnce(&mut io_uring::Builder) -> &mut io_uring::Builder) -> bool {
+fn supports_flags(flags: impl FnOnce(&mut io_uring::Builder) -> &mut io_uring::Builder) -> bool {
     let result = flags(&mut IoUring::builder()).build(8);
     !result.is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL))
 }
 
 /// Determines why `io_uring_setup` failed with `errno`.
-fn verdict(errno: i32, sysctl: Option<u32>, seccomp: bool) -> Obstacle {
+fn diagnose(errno: i32, sysctl: Option<u32>, seccomp: bool) -> ProbeError {
     match (errno, sysctl) {
-        (libc::EPERM | libc::EACCES, Some(value)) if value > 0 => Obstacle::Sysctl(value),
-        (libc::EPERM | libc::EACCES, _) if seccomp => Obstacle::Seccomp,
-        (libc::EPERM | libc::EACCES, _) => Obstacle::Forbidden,
+        (libc::EPERM | libc::EACCES, Some(value)) if value > 0 => ProbeError::Sysctl(value),
+        (libc::EPERM | libc::EACCES, _) if seccomp => ProbeError::Seccomp,
+        (libc::EPERM | libc::EACCES, _) => ProbeError::Forbidden,
         // Some seccomp filters return `ENOSYS`, as if the system call did not exist.
-        (libc::ENOSYS, _) if seccomp => Obstacle::Seccomp,
-        (libc::ENOSYS, _) => Obstacle::NoSystemCall,
-        (libc::EMFILE | libc::ENFILE | libc::ENOMEM, _) => Obstacle::Exhausted(errno),
-        _ => Obstacle::Other(errno),
+        (libc::ENOSYS, _) if seccomp => ProbeError::Seccomp,
+        (libc::ENOSYS, _) => ProbeError::NoSystemCall,
+        (libc::EMFILE | libc::ENFILE | libc::ENOMEM, _) => ProbeError::Exhausted(errno),
+        _ => ProbeError::Other(errno),
     }
 }
 
 /// Checks that the memlock limit is sufficient. `counts_rings` is whether the kernel counts the rings
 /// themselves as locked memory.
-fn memlock_verdict(memlock: Memlock, cores: usize, counts_rings: bool) -> Result<(), Obstacle> {
+fn check_memlock(memlock: Memlock, cores: usize, counts_rings: bool) -> Result<(), ProbeError> {
     let Memlock { soft, hard, exempt } = memlock;
     let rings = if counts_rings && !exempt { cores as u64 * MEMLOCK_BYTES_PER_CORE } else { 0 };
     let needed = (rings + MEMLOCK_BYTES_ONCE).max(MEMLOCK_BYTES_MIN);
-    if soft < needed { Err(Obstacle::Memlock { soft, hard, needed }) } else { Ok(()) }
+    if soft < needed { Err(ProbeError::Memlock { soft, hard, needed }) } else { Ok(()) }
 }
 
 /// Whether the kernel counts rings as locked memory, as those before 5.12 and from 6.14 on do.
@@ -225,41 +225,41 @@ mod tests {
     use super::*;
 
     /// Checks the diagnosis, and that its message names the remedy.
-    fn check(errno: i32, sysctl: Option<u32>, seccomp: bool, expected: Obstacle, remedy: &str) {
-        let found = verdict(errno, sysctl, seccomp);
-        assert_eq!(found, expected);
-        assert!(found.to_string().contains(remedy), "{found}");
+    fn check(errno: i32, sysctl: Option<u32>, seccomp: bool, expected: ProbeError, remedy: &str) {
+        let diagnosis = diagnose(errno, sysctl, seccomp);
+        assert_eq!(diagnosis, expected);
+        assert!(diagnosis.to_string().contains(remedy), "{diagnosis}");
     }
 
     #[test]
-    fn each_refusal_has_its_own_remedy() {
-        check(libc::EPERM, Some(2), false, Obstacle::Sysctl(2), "io_uring_disabled = 2): set it to 0");
-        check(libc::EPERM, Some(1), true, Obstacle::Sysctl(1), "kernel.io_uring_group");
-        check(libc::EPERM, Some(0), true, Obstacle::Seccomp, "--security-opt seccomp=");
-        check(libc::ENOSYS, None, true, Obstacle::Seccomp, "seccomp");
-        check(libc::EPERM, None, false, Obstacle::Forbidden, "SELinux");
-        check(libc::EACCES, Some(0), false, Obstacle::Forbidden, "AppArmor");
-        check(libc::ENOSYS, None, false, Obstacle::NoSystemCall, "Linux 5.19");
-        check(libc::EMFILE, Some(0), false, Obstacle::Exhausted(libc::EMFILE), "ulimit -n");
-        check(libc::ENOMEM, Some(0), false, Obstacle::Exhausted(libc::ENOMEM), "ulimit -l");
-        check(libc::EINVAL, Some(0), false, Obstacle::Other(libc::EINVAL), "Invalid argument");
+    fn each_failure_has_its_own_remedy() {
+        check(libc::EPERM, Some(2), false, ProbeError::Sysctl(2), "io_uring_disabled = 2): set it to 0");
+        check(libc::EPERM, Some(1), true, ProbeError::Sysctl(1), "kernel.io_uring_group");
+        check(libc::EPERM, Some(0), true, ProbeError::Seccomp, "--security-opt seccomp=");
+        check(libc::ENOSYS, None, true, ProbeError::Seccomp, "seccomp");
+        check(libc::EPERM, None, false, ProbeError::Forbidden, "SELinux");
+        check(libc::EACCES, Some(0), false, ProbeError::Forbidden, "AppArmor");
+        check(libc::ENOSYS, None, false, ProbeError::NoSystemCall, "Linux 5.19");
+        check(libc::EMFILE, Some(0), false, ProbeError::Exhausted(libc::EMFILE), "ulimit -n");
+        check(libc::ENOMEM, Some(0), false, ProbeError::Exhausted(libc::ENOMEM), "ulimit -l");
+        check(libc::EINVAL, Some(0), false, ProbeError::Other(libc::EINVAL), "Invalid argument");
     }
 
     #[test]
-    fn too_little_lockable_memory_is_told_with_the_limit() {
+    fn low_memlock_error_reports_the_limit() {
         let check = |kib: u64, exempt, cores, counts, needed: Option<u64>| {
             let memlock = Memlock { soft: kib << 10, hard: kib << 10, exempt };
-            let obstacle = needed.map(|needed| Obstacle::Memlock {
+            let obstacle = needed.map(|needed| ProbeError::Memlock {
                 soft: kib << 10,
                 hard: kib << 10,
                 needed: needed << 10,
             });
-            assert_eq!(memlock_verdict(memlock, cores, counts).err(), obstacle);
+            assert_eq!(check_memlock(memlock, cores, counts).err(), obstacle);
             obstacle.map_or_else(String::new, |obstacle| obstacle.to_string())
         };
-        let words = check(64, false, 1, false, Some(512));
-        assert!(words.contains("only 64 KiB") && words.contains("512 KiB are needed"), "{words}");
-        assert!(words.contains("LimitMEMLOCK"), "{words}");
+        let message = check(64, false, 1, false, Some(512));
+        assert!(message.contains("only 64 KiB") && message.contains("512 KiB are needed"), "{message}");
+        assert!(message.contains("LimitMEMLOCK"), "{message}");
         check(64, true, 1, true, Some(512));
         check(512, false, 1, true, None);
         check(512, false, 4, true, None);
@@ -281,8 +281,8 @@ mod tests {
     fn missing_operations_are_named() {
         let old = missing(|code| code != opcode::Send::CODE && code != opcode::AsyncCancel::CODE);
         assert_eq!(old, ["SEND", "ASYNC_CANCEL"]);
-        let words = Obstacle::NoOperations(old).to_string();
-        assert!(words.contains("cannot do SEND, ASYNC_CANCEL"), "{words}");
+        let message = ProbeError::NoOperations(old).to_string();
+        assert!(message.contains("cannot do SEND, ASYNC_CANCEL"), "{message}");
         assert!(missing(|_| true).is_empty());
     }
 }

@@ -29,41 +29,41 @@ use std::time::Duration;
 use glommio::{Latency, LocalExecutor, Shares, TaskQueueHandle, executor, spawn_local_into};
 use storage::disk::{Class, Disk, LocalFuture};
 
-use self::conn::{Accepting, Connected};
+use self::conn::{RingConn, RingListener};
 use self::driver::Driver;
 use self::file::RingDisk;
-use self::pump::{Breaths, Eventfd};
-use self::tasks::{Counted, Due};
+use self::pump::{BackgroundYields, Eventfd};
+use self::tasks::{CountedTask, RunnableCount};
 use self::timers::Timers;
-use self::wakeups::Wakeups;
-use crate::blocking::Directory;
+use self::wakeups::DeferredWakeups;
+use crate::blocking::BlockingDisk;
 use crate::clock;
+use crate::core_context::{CoreContext, GuardedTask};
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
-use crate::mailbox::{Bell, Mailbox};
-use crate::seat::{Guarded, Seat};
+use crate::mailbox::{Mailbox, Wakeup};
 use crate::socket;
 
 /// Creates a mailbox and the eventfd that wakes its core.
 pub(crate) fn mailbox() -> io::Result<(Arc<Mailbox>, OwnedFd)> {
-    let bell = Eventfd::new()?;
-    let eventfd = bell.try_clone()?;
-    Ok((Arc::new(Mailbox::new(Box::new(bell))), eventfd))
+    let wakeup = Eventfd::new()?;
+    let eventfd = wakeup.try_clone()?;
+    Ok((Arc::new(Mailbox::new(Box::new(wakeup))), eventfd))
 }
 
 /// Tests whether a core can sleep in its ring. Returns the missing kernel feature, if any.
-pub(crate) fn try_to_sleep() -> io::Result<Option<&'static str>> {
-    let bell = Eventfd::new()?;
-    let driver = Driver::new(bell.try_clone()?, 0)?;
+pub(crate) fn probe_sleep() -> io::Result<Option<&'static str>> {
+    let wakeup = Eventfd::new()?;
+    let driver = Driver::new(wakeup.try_clone()?, 0)?;
     // The second wakeup distinguishes a multishot poll (Linux 5.13) from one that must be re-armed.
     for _ in 0..2 {
-        bell.ring();
-        match driver.wait(Some(TRIAL)) {
+        wakeup.signal();
+        match driver.wait(Some(PROBE_TIMEOUT)) {
             // `IORING_ENTER_EXT_ARG` needs Linux 5.11.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(Some("EXT_ARG")),
             waited => waited?,
         }
         driver.reap();
-        if !driver.hears() {
+        if !driver.is_wakeup_armed() {
             return Ok(Some("multishot POLL_ADD"));
         }
     }
@@ -72,12 +72,12 @@ pub(crate) fn try_to_sleep() -> io::Result<Option<&'static str>> {
 
 /// The body of a core's thread.
 pub(crate) fn run(
-    seat: Seat,
+    ctx: CoreContext,
     eventfd: OwnedFd,
     main: &dyn Fn() -> LocalFuture<'static, ()>,
     ready: &dyn Fn(io::Result<()>) -> bool,
 ) {
-    let (executor, driver) = match set_up(&seat, eventfd) {
+    let (executor, driver) = match set_up(&ctx, eventfd) {
         Ok(parts) => parts,
         Err(error) => {
             ready(Err(error));
@@ -87,34 +87,34 @@ pub(crate) fn run(
     if !ready(Ok(())) {
         return;
     }
-    let seat = Rc::new(seat);
-    let _alarm = seat.alarm();
+    let ctx = Rc::new(ctx);
+    let _panic_guard = ctx.panic_guard();
     executor.run(async {
-        let ring = Rc::new(Ring::new(seat.clone(), driver.clone()));
+        let ring = Rc::new(RingHost::new(ctx.clone(), driver.clone()));
         set_host(ring.clone());
-        ring.spawn_into(ring.queues.append, seat.main(main()));
+        ring.spawn_into(ring.queues.append, ctx.main(main()));
         let queue = ring.queues.append;
         let pumping = async move {
-            let Ring { seat, driver, timers, breaths, due, wakeups, .. } = &*ring;
-            pump::pump(seat, driver, timers, breaths, due, wakeups).await;
+            let RingHost { ctx, driver, timers, yields, runnable, wakeups, .. } = &*ring;
+            pump::pump(ctx, driver, timers, yields, runnable, wakeups).await;
         };
-        spawn_local_into(seat.guard(Box::pin(pumping)), queue).expect(QUEUE).await;
+        spawn_local_into(ctx.guard(Box::pin(pumping)), queue).expect(QUEUE).await;
     });
     // Order: drop the tasks first, since they hold the driver's futures; then wait for the transfers that
     // they left in flight.
     drop(executor);
     clear_host();
-    if let Err(error) = driver.outwait_transfers() {
-        tracing::error!(%error, core = seat.core, "failed to wait for in-flight writes at shutdown");
+    if let Err(error) = driver.drain_transfers() {
+        tracing::error!(%error, core = ctx.core, "failed to wait for in-flight writes at shutdown");
     }
 }
 
-fn set_up(seat: &Seat, bell: OwnedFd) -> io::Result<(LocalExecutor, Rc<Driver>)> {
+fn set_up(ctx: &CoreContext, wakeup: OwnedFd) -> io::Result<(LocalExecutor, Rc<Driver>)> {
     // Set up one core at a time; see `executor`.
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let driver = Driver::new(bell, seat.plan.registered_bytes)?;
-    let executor = executor::make(seat.cpu)?;
+    static SETUP_LOCK: Mutex<()> = Mutex::new(());
+    let _guard = SETUP_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    let driver = Driver::new(wakeup, ctx.plan.registered_bytes)?;
+    let executor = executor::create(ctx.cpu)?;
     Ok((executor, driver))
 }
 
@@ -127,10 +127,10 @@ struct Queues {
 }
 
 impl Queues {
-    fn new(seat: &Seat) -> Self {
+    fn new(ctx: &CoreContext) -> Self {
         let queue =
             |shares, name| executor().create_task_queue(Shares::Static(shares), Latency::NotImportant, name);
-        let shares = seat.plan.shares;
+        let shares = ctx.plan.shares;
         Self {
             append: queue(shares.append, "append"),
             read: queue(shares.read, "read"),
@@ -147,54 +147,54 @@ impl Queues {
     }
 }
 
-struct Ring {
-    seat: Rc<Seat>,
+struct RingHost {
+    ctx: Rc<CoreContext>,
     driver: Rc<Driver>,
     timers: Rc<Timers>,
-    breaths: Rc<Breaths>,
-    due: Arc<Due>,
-    wakeups: Wakeups,
+    yields: Rc<BackgroundYields>,
+    runnable: Arc<RunnableCount>,
+    wakeups: DeferredWakeups,
     queues: Queues,
     disks: Vec<Rc<dyn Disk>>,
 }
 
-impl Ring {
-    fn new(seat: Rc<Seat>, driver: Rc<Driver>) -> Self {
-        let disks = seat.shared.dirs.iter().map(|dir| {
-            let directory = Directory::new(seat.clone(), dir);
-            let disk: Rc<dyn Disk> = Rc::new(RingDisk::new(seat.clone(), driver.clone(), directory));
+impl RingHost {
+    fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>) -> Self {
+        let disks = ctx.shared.dirs.iter().map(|dir| {
+            let blocking = BlockingDisk::new(ctx.clone(), dir);
+            let disk: Rc<dyn Disk> = Rc::new(RingDisk::new(ctx.clone(), driver.clone(), blocking));
             disk
         });
         Self {
             timers: Rc::default(),
-            breaths: Rc::new(Breaths::new(seat.plan.shares)),
-            due: Due::new(seat.mailbox().clone()),
-            wakeups: Wakeups::new(seat.shared.mailboxes.clone()),
-            queues: Queues::new(&seat),
+            yields: Rc::new(BackgroundYields::new(ctx.plan.shares)),
+            runnable: RunnableCount::new(ctx.mailbox().clone()),
+            wakeups: DeferredWakeups::new(ctx.shared.mailboxes.clone()),
+            queues: Queues::new(&ctx),
             disks: disks.collect(),
-            seat,
+            ctx,
             driver,
         }
     }
 
-    fn spawn_into(&self, queue: TaskQueueHandle, task: Guarded) {
-        spawn_local_into(Counted::new(task, &self.due), queue).expect(QUEUE).detach();
+    fn spawn_into(&self, queue: TaskQueueHandle, task: GuardedTask) {
+        spawn_local_into(CountedTask::new(task, &self.runnable), queue).expect(QUEUE).detach();
     }
 }
 
 const QUEUE: &str = "task queues live as long as the executor";
 
-impl Host for Ring {
+impl Host for RingHost {
     fn core(&self) -> usize {
-        self.seat.core
+        self.ctx.core
     }
 
     fn cores(&self) -> usize {
-        self.seat.shared.mailboxes.len()
+        self.ctx.shared.mailboxes.len()
     }
 
     fn now_ns(&self) -> u64 {
-        self.seat.shared.clock.now_ns()
+        self.ctx.shared.clock.now_ns()
     }
 
     fn wall_ms(&self) -> i64 {
@@ -202,7 +202,7 @@ impl Host for Ring {
     }
 
     fn random(&self) -> u64 {
-        self.seat.random.next()
+        self.ctx.random.next()
     }
 
     fn sleep(&self, duration: Duration) -> LocalFuture<'static, ()> {
@@ -211,11 +211,11 @@ impl Host for Ring {
     }
 
     fn spawn(&self, class: Class, task: LocalFuture<'static, ()>) {
-        self.spawn_into(self.queues.of(class), self.seat.guard(task));
+        self.spawn_into(self.queues.of(class), self.ctx.guard(task));
     }
 
     fn breathe(&self) -> LocalFuture<'static, ()> {
-        self.breaths.breathe()
+        self.yields.wait()
     }
 
     fn send(&self, core: usize, job: Job) -> bool {
@@ -223,32 +223,32 @@ impl Host for Ring {
     }
 
     fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.seat.offload(work)
+        self.ctx.offload(work)
     }
 
     fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.seat.offload_promptly(work)
+        self.ctx.offload_promptly(work)
     }
 
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
-        Ok(Rc::new(Accepting::new(self.driver.clone(), socket::bind(address, backlog)?)?))
+        Ok(Rc::new(RingListener::new(self.driver.clone(), socket::bind(address, backlog)?)?))
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
-        let (seat, driver) = (self.seat.clone(), self.driver.clone());
+        let (ctx, driver) = (self.ctx.clone(), self.driver.clone());
         Box::pin(async move {
             let stream = conn::connect(&driver, address).await?;
-            let conn: Rc<dyn Conn> = Rc::new(Connected::new(seat, driver, stream)?);
+            let conn: Rc<dyn Conn> = Rc::new(RingConn::new(ctx, driver, stream)?);
             Ok(conn)
         })
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
-        Ok(Rc::new(Connected::new(self.seat.clone(), self.driver.clone(), socket.stream.of_kernel()?)?))
+        Ok(Rc::new(RingConn::new(self.ctx.clone(), self.driver.clone(), socket.stream.into_tcp()?)?))
     }
 
     fn connections_max(&self) -> usize {
-        self.seat.connections_max()
+        self.ctx.connections_max()
     }
 
     fn disks(&self) -> Vec<Rc<dyn Disk>> {
@@ -257,9 +257,9 @@ impl Host for Ring {
 
     fn load(&self) -> Load {
         let (transfers, transfers_waiting) = self.driver.load();
-        Load { mailbox: self.seat.mailbox().len(), transfers, transfers_waiting }
+        Load { mailbox: self.ctx.mailbox().len(), transfers, transfers_waiting }
     }
 }
 
 /// Timeout for the trial sleep; ample for an eventfd that is already signaled.
-const TRIAL: Duration = Duration::from_millis(100);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);

@@ -39,14 +39,14 @@ fn stream_socket(address: SocketAddr) -> io::Result<socket2::Socket> {
 
 /// Pairs a new stream with its local and peer addresses. IPv4-mapped addresses from a dual-stack listener are
 /// converted to IPv4.
-pub(crate) fn named(stream: TcpStream, peer: SocketAddr) -> io::Result<Socket> {
-    let plain = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
-    let local = plain(stream.local_addr()?);
-    Ok(Socket { stream: Stream::Kernel(stream), peer: plain(peer), local })
+pub(crate) fn with_addresses(stream: TcpStream, peer: SocketAddr) -> io::Result<Socket> {
+    let canonical = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+    let local = canonical(stream.local_addr()?);
+    Ok(Socket { stream: Stream::Kernel(stream), peer: canonical(peer), local })
 }
 
 /// Sets the options that every connection needs: non-blocking mode, `TCP_NODELAY` and keepalive.
-pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
+pub(crate) fn configure(stream: &TcpStream) -> io::Result<()> {
     stream.set_nonblocking(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_nodelay(true)?;
@@ -54,18 +54,18 @@ pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// Duplicates a connection's descriptor, for another core to adopt.
-pub(crate) fn again(stream: &impl AsFd) -> io::Result<Socket> {
+pub(crate) fn duplicate(stream: &impl AsFd) -> io::Result<Socket> {
     let stream = TcpStream::from(stream.as_fd().try_clone_to_owned()?);
     let peer = stream.peer_addr()?;
-    named(stream, peer)
+    with_addresses(stream, peer)
 }
 
 pub(crate) fn peer_is_done(stream: &impl AsFd) -> bool {
-    let mut asked = [PollFd::new(stream, PollFlags::RDHUP)];
-    poll(&mut asked, Some(&Timespec::default())).is_ok_and(|found| found > 0)
+    let mut fds = [PollFd::new(stream, PollFlags::RDHUP)];
+    poll(&mut fds, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
 }
 
-pub(crate) fn shut(stream: &impl AsFd) {
+pub(crate) fn shutdown(stream: &impl AsFd) {
     // This only fails if the peer has already disconnected.
     let _ = SockRef::from(stream).shutdown(Shutdown::Both);
 }
@@ -75,7 +75,7 @@ pub(crate) fn is_try_again(error: &io::Error) -> bool {
 }
 
 /// Whether an `accept` error concerns only that one connection, so that the call can be retried immediately.
-pub(crate) fn is_peers_fault(error: &io::Error) -> bool {
+pub(crate) fn is_transient_accept_error(error: &io::Error) -> bool {
     let transient = [
         libc::ECONNABORTED,
         libc::EPROTO,
@@ -92,7 +92,7 @@ pub(crate) fn is_peers_fault(error: &io::Error) -> bool {
 }
 
 /// How much one write may send before it yields to the core's other tasks.
-pub(crate) const TURN_BYTES: usize = 1 << 20;
+pub(crate) const YIELD_AFTER_BYTES: usize = 1 << 20;
 
 /// Starts connecting. The flag is true if the connection is still in progress; the caller must then wait
 /// until the socket is writable.

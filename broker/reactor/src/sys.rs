@@ -38,7 +38,7 @@ impl Drop for LowWater<'_> {
     fn drop(&mut self) {
         // If the mark cannot be reset, small requests would never be noticed, so close the connection.
         if set_low_water(self.0, 1).is_err() {
-            crate::socket::shut(self.0);
+            crate::socket::shutdown(self.0);
         }
     }
 }
@@ -53,11 +53,11 @@ fn set_low_water(stream: &TcpStream, bytes: libc::c_int) -> io::Result<()> {
 
 /// Sends as much of the gather list as the socket accepts without blocking, starting at `cursor` and
 /// advancing it.
-pub(crate) fn send(stream: &impl AsFd, gather: &[Bytes], at: &mut Cursor) -> io::Result<usize> {
+pub(crate) fn send(stream: &impl AsFd, gather: &[Bytes], cursor: &mut Cursor) -> io::Result<usize> {
     let mut slices = [IoSlice::new(&[]); SLICES_MAX];
     let mut used = 0;
-    for (index, part) in gather.iter().enumerate().skip(at.part) {
-        let from = if index == at.part { at.byte } else { 0 };
+    for (index, part) in gather.iter().enumerate().skip(cursor.part) {
+        let from = if index == cursor.part { cursor.byte } else { 0 };
         if part.len() > from {
             slices[used] = IoSlice::new(&part[from..]);
             used += 1;
@@ -67,11 +67,11 @@ pub(crate) fn send(stream: &impl AsFd, gather: &[Bytes], at: &mut Cursor) -> io:
         }
     }
     if used == 0 {
-        at.part = gather.len();
+        cursor.part = gather.len();
         return Ok(0);
     }
     let sent = send_slices(stream, &slices[..used])?;
-    at.advance(gather, sent);
+    cursor.advance(gather, sent);
     Ok(sent)
 }
 
@@ -94,12 +94,12 @@ impl Cursor {
 
     fn advance(&mut self, gather: &[Bytes], mut sent: usize) {
         while let Some(part) = gather.get(self.part) {
-            let left = part.len() - self.byte;
-            if sent < left {
+            let remaining = part.len() - self.byte;
+            if sent < remaining {
                 self.byte += sent;
                 return;
             }
-            sent -= left;
+            sent -= remaining;
             self.part += 1;
             self.byte = 0;
         }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use reactor::machine::Main;
+use reactor::runtime::Main;
 use reactor::{Kind, Pin, Plan, host, start};
 use storage::disk::{Class, Disk, LocalFuture};
 
@@ -35,8 +35,8 @@ where
 }
 
 fn run(kind: Kind, cores: usize, main: Main) -> io::Result<()> {
-    let folder = Folder::new();
-    let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![folder.0.clone()]) };
+    let dir = TestDir::new();
+    let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![dir.0.clone()]) };
     start(plan, main)?.join()
 }
 
@@ -51,9 +51,9 @@ fn kinds() -> Vec<Kind> {
 }
 
 /// A test's data directory. It is under `target`, since `/tmp` may be a tmpfs.
-struct Folder(PathBuf);
+struct TestDir(PathBuf);
 
-impl Folder {
+impl TestDir {
     fn new() -> Self {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         let name = format!("data-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
@@ -63,7 +63,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

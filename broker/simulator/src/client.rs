@@ -23,29 +23,29 @@ use reactor::{Conn, host};
 use storage::disk::memory::Random;
 
 /// After this long without a response, a client retries later or on another broker.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) struct Client {
     conn: Rc<dyn Conn>,
     name: String,
     received: BytesMut,
-    asked: VecDeque<(i32, i16)>,
-    next: i32,
+    in_flight: VecDeque<(i32, i16)>,
+    next_correlation_id: i32,
 }
 
 /// The `key_type` of a FindCoordinator request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Coordinated {
+pub(crate) enum CoordinatorType {
     Group = 0,
     Transaction = 1,
 }
 
 impl Client {
     pub(crate) async fn connect(to: SocketAddr, name: &str) -> io::Result<Self> {
-        let conn = within(PATIENCE, host().connect(to)).await??;
-        let (received, asked) = (BytesMut::new(), VecDeque::new());
-        Ok(Self { conn, name: name.to_owned(), received, asked, next: 0 })
+        let conn = with_timeout(REQUEST_TIMEOUT, host().connect(to)).await??;
+        let (received, in_flight) = (BytesMut::new(), VecDeque::new());
+        Ok(Self { conn, name: name.to_owned(), received, in_flight, next_correlation_id: 0 })
     }
 
     /// Connects to a partition's leader, as reported by a random broker. Kafka: metadata with a leader epoch
@@ -57,28 +57,31 @@ impl Client {
         name: &str,
     ) -> io::Result<Self> {
         let mut client = Self::connect_to_any(brokers, name).await?;
-        let answer = client.metadata(topic).await?;
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = client.metadata(topic).await?;
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let known =
             partitions.into_iter().find(|it| it.partition_index == partition && it.leader_epoch >= *epoch);
         let known = known.ok_or(ErrorKind::HostUnreachable)?;
         *epoch = known.leader_epoch;
-        let leader = answer.brokers.iter().find(|broker| broker.node_id == known.leader_id);
+        let leader = response.brokers.iter().find(|broker| broker.node_id == known.leader_id);
         let leader = leader.ok_or(ErrorKind::HostUnreachable)?;
         Self::connect(address(&leader.host, leader.port), name).await
     }
 
     pub(crate) async fn connect_to_coordinator(
         brokers: &[SocketAddr],
-        of: Coordinated,
+        coordinator_type: CoordinatorType,
         name: &str,
     ) -> io::Result<Self> {
         let mut client = Self::connect_to_any(brokers, name).await?;
-        let request =
-            FindCoordinatorRequest { key: name.to_owned(), key_type: of as i8, ..Default::default() };
-        let answer: FindCoordinatorResponse = client.ask(FIND_COORDINATOR, &request).await?;
-        passes(answer.error_code)?;
-        Self::connect(address(&answer.host, answer.port), name).await
+        let request = FindCoordinatorRequest {
+            key: name.to_owned(),
+            key_type: coordinator_type as i8,
+            ..Default::default()
+        };
+        let response: FindCoordinatorResponse = client.call(FIND_COORDINATOR, &request).await?;
+        check_error_code(response.error_code)?;
+        Self::connect(address(&response.host, response.port), name).await
     }
 
     pub(crate) async fn connect_to_any(brokers: &[SocketAddr], name: &str) -> io::Result<Self> {
@@ -92,45 +95,45 @@ impl Client {
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        self.ask(METADATA, &request).await
+        self.call(METADATA, &request).await
     }
 
     /// Sends a request without waiting for its response, so that requests can be pipelined.
     pub(crate) async fn send<Q: Message>(&mut self, version: i16, request: &Q) -> io::Result<()> {
         let key = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
-        let correlation_id = self.next;
-        self.next += 1;
+        let correlation_id = self.next_correlation_id;
+        self.next_correlation_id += 1;
         let head = RequestHead { key, version, correlation_id, client_id: Some(Cow::from(&self.name)) };
         let frame = head.frame(request).expect("the request can be encoded");
-        self.asked.push_back((correlation_id, version));
-        within(PATIENCE, self.conn.write(&[frame])).await?
+        self.in_flight.push_back((correlation_id, version));
+        with_timeout(REQUEST_TIMEOUT, self.conn.write(&[frame])).await?
     }
 
     /// Receives the response to the oldest request in flight.
-    pub(crate) async fn receive<A: Message>(&mut self, patience: Duration) -> io::Result<A> {
+    pub(crate) async fn receive<A: Message>(&mut self, timeout: Duration) -> io::Result<A> {
         let key = A::KEY.and_then(ApiKey::from_i16).expect("only responses are received");
-        let (correlation_id, version) = self.asked.pop_front().expect("a request is in flight");
-        let frame = within(patience, self.read_frame()).await;
+        let (correlation_id, version) = self.in_flight.pop_front().expect("a request is in flight");
+        let frame = with_timeout(timeout, self.read_frame()).await;
         if frame.is_err() && host().random().is_multiple_of(2) {
             // Left open, so that the end of the run can check that the response comes after all.
             drop(self.conn.release());
         }
         let frame = frame??;
         let mut reader = Reader::new(&frame);
-        let answers = decode_response_head(&mut reader, key, version).expect("a response header");
-        assert_eq!(answers, correlation_id, "responses arrive in the order of the requests");
+        let received_id = decode_response_head(&mut reader, key, version).expect("a response header");
+        assert_eq!(received_id, correlation_id, "responses arrive in the order of the requests");
         Ok(A::decode(&mut reader, version).unwrap_or_else(|error| panic!("{}: {error}", A::NAME)))
     }
 
-    pub(crate) async fn ask<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> io::Result<A> {
+    pub(crate) async fn call<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> io::Result<A> {
         self.send(version, request).await?;
-        self.receive(PATIENCE).await
+        self.receive(REQUEST_TIMEOUT).await
     }
 
     async fn read_frame(&mut self) -> io::Result<BytesMut> {
         loop {
             if let Some(prefix) = self.received.first_chunk::<LENGTH_BYTES>() {
-                let bytes = frame_len(*prefix, ANSWER_BYTES_MAX).expect("a valid frame length");
+                let bytes = frame_len(*prefix, RESPONSE_BYTES_MAX).expect("a valid frame length");
                 if self.received.len() >= LENGTH_BYTES + bytes {
                     self.received.advance(LENGTH_BYTES);
                     return Ok(self.received.split_to(bytes));
@@ -151,7 +154,7 @@ fn address(host: &str, port: i32) -> SocketAddr {
 
 /// Turns a retriable error code into an I/O error, which closes the connection. Any other error fails the
 /// run.
-pub(crate) fn passes(code: i16) -> io::Result<()> {
+pub(crate) fn check_error_code(code: i16) -> io::Result<()> {
     match ErrorCode(code) {
         ErrorCode::NONE => Ok(()),
         error if error.is_retriable() => Err(io::Error::other(error.to_string())),
@@ -161,7 +164,7 @@ pub(crate) fn passes(code: i16) -> io::Result<()> {
 
 /// Pauses at random, so that clients work in bursts. Faults are scheduled by step count, so they hit the
 /// bursts, and the seconds that a failover takes cost few steps.
-pub(crate) async fn rest(random: &mut Random, one_in: u64) {
+pub(crate) async fn maybe_pause(random: &mut Random, one_in: u64) {
     if random.one_in(one_in) {
         host().sleep(Duration::from_millis(random.below(2000))).await;
     }
@@ -172,13 +175,13 @@ const METADATA: i16 = 9;
 const READ_BYTES: usize = 16 << 10;
 
 /// Runs `work` with a timeout.
-pub(crate) async fn within<T>(patience: Duration, work: impl Future<Output = T>) -> io::Result<T> {
-    let (mut work, mut over) = (pin!(work), host().sleep(patience));
+pub(crate) async fn with_timeout<T>(timeout: Duration, work: impl Future<Output = T>) -> io::Result<T> {
+    let (mut work, mut timer) = (pin!(work), host().sleep(timeout));
     poll_fn(|context| {
         if let Poll::Ready(done) = work.as_mut().poll(context) {
             return Poll::Ready(Ok(done));
         }
-        over.as_mut().poll(context).map(|()| Err(ErrorKind::TimedOut.into()))
+        timer.as_mut().poll(context).map(|()| Err(ErrorKind::TimedOut.into()))
     })
     .await
 }

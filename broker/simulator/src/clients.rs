@@ -13,7 +13,7 @@ use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, Coordinated};
+use crate::client::{Client, CoordinatorType};
 use crate::committed::CommittedReader;
 use crate::consumer::{Consumer, fetch, stable_offset};
 use crate::events::{EVENTS, EventLog, Events};
@@ -45,9 +45,9 @@ pub(crate) struct Clients {
     events: Option<Rc<Events>>,
     users: Option<Rc<Users>>,
     /// Once set, clients start no new work.
-    is_over: Rc<Cell<bool>>,
+    is_stopping: Rc<Cell<bool>>,
     /// The number of client tasks that are still running.
-    busy: Rc<Cell<usize>>,
+    running_tasks: Rc<Cell<usize>>,
 }
 
 impl Clients {
@@ -63,8 +63,8 @@ impl Clients {
             transactional: 0,
             events: None,
             users: None,
-            is_over: Rc::default(),
-            busy: Rc::default(),
+            is_stopping: Rc::default(),
+            running_tasks: Rc::default(),
         }
     }
 
@@ -73,12 +73,12 @@ impl Clients {
         for name in [LEDGER, TOPIC] {
             self.spawn(create_topic(from, topic(name, self.partitions, replicas, settings)));
         }
-        assert!(self.are_done_within(PATIENCE), "timed out creating the topics");
+        assert!(self.are_done_within(TIMEOUT), "timed out creating the topics");
     }
 
     /// Creates topics with three replicas whose records are deleted, compacted, or written only once, and
     /// starts their writers.
-    pub(crate) fn begin_cleaned_topics(&mut self, from: SocketAddr, random: &mut Random) {
+    pub(crate) fn start_cleaned_topics(&mut self, from: SocketAddr, random: &mut Random) {
         let min_isr = ("min.insync.replicas", ["1", "2"][random.below(2) as usize]);
         let small = [min_isr, ("segment.ms", "1000"), ("file.delete.delay.ms", "1000")];
         let retention = [("retention.ms", "-1"), ("retention.ms", "3000"), ("retention.bytes", "1000")];
@@ -97,18 +97,18 @@ impl Clients {
             while archive.produce(&[(None, Some(b"old".to_vec()))], ACKS_ALL).await.is_none() {}
         });
         let (events, users) = (Rc::new(Events::new(retention.1 != "-1")), Rc::new(Users::default()));
-        self.spawn(events.clone().write(client(EVENTS), random.fork(), self.is_over.clone()));
-        self.spawn(users.clone().write(client(USERS), random.fork(), self.is_over.clone()));
+        self.spawn(events.clone().write(client(EVENTS), random.fork(), self.is_stopping.clone()));
+        self.spawn(users.clone().write(client(USERS), random.fork(), self.is_stopping.clone()));
         (self.events, self.users) = (Some(events), Some(users));
     }
 
-    pub(crate) fn begin(&mut self, random: &mut Random) {
-        self.begin_producers(random);
-        self.begin_consumers(random);
-        self.begin_transactions(random);
+    pub(crate) fn start(&mut self, random: &mut Random) {
+        self.start_producers(random);
+        self.start_consumers(random);
+        self.start_transactions(random);
     }
 
-    fn begin_producers(&mut self, random: &mut Random) {
+    fn start_producers(&mut self, random: &mut Random) {
         for number in 0..2 + random.below(3) as u32 {
             let producer = Producer {
                 number,
@@ -119,7 +119,7 @@ impl Clients {
                 is_idempotent: !random.one_in(3),
                 random: random.fork(),
                 history: self.history.clone(),
-                is_over: self.is_over.clone(),
+                is_stopping: self.is_stopping.clone(),
             };
             if producer.is_idempotent {
                 self.idempotent.push((producer.partition, number));
@@ -128,7 +128,7 @@ impl Clients {
         }
     }
 
-    fn begin_consumers(&self, random: &mut Random) {
+    fn start_consumers(&self, random: &mut Random) {
         for number in 0..1 + random.below(2) as u32 {
             let consumer = Consumer {
                 number,
@@ -138,7 +138,7 @@ impl Clients {
                 leader_epoch: 0,
                 random: random.fork(),
                 history: self.history.clone(),
-                is_over: self.is_over.clone(),
+                is_stopping: self.is_stopping.clone(),
             };
             self.spawn(consumer.run());
         }
@@ -148,13 +148,13 @@ impl Clients {
                 topic: TOPIC.to_owned(),
                 random: random.fork(),
                 history: self.history.clone(),
-                is_over: self.is_over.clone(),
+                is_stopping: self.is_stopping.clone(),
             };
             self.spawn(member.run());
         }
     }
 
-    fn begin_transactions(&mut self, random: &mut Random) {
+    fn start_transactions(&mut self, random: &mut Random) {
         self.transactional = 2 + random.below(2) as u32;
         for number in 0..self.transactional {
             let producer = TransactionalProducer {
@@ -164,16 +164,16 @@ impl Clients {
                 versions: Versions::any(random),
                 random: random.fork(),
                 ledger: self.ledger.clone(),
-                is_over: self.is_over.clone(),
+                is_stopping: self.is_stopping.clone(),
                 session: Session::default(),
             };
             self.spawn(producer.run());
         }
         let mut reader = CommittedReader::new(0, self.history.clone(), self.ledger.clone());
-        let (brokers, is_over, mut epoch) = (self.brokers.clone(), self.is_over.clone(), 0);
-        self.spawn(until_done(async move || {
+        let (brokers, is_stopping, mut epoch) = (self.brokers.clone(), self.is_stopping.clone(), 0);
+        self.spawn(retry_until_ok(async move || {
             let mut client = Client::connect_to_leader(&brokers, (LEDGER, 0), &mut epoch, "reader").await?;
-            while !is_over.get() {
+            while !is_stopping.get() {
                 reader.read(&mut client, 1000).await?;
             }
             Ok(())
@@ -185,7 +185,7 @@ impl Clients {
         let done = Rc::new(Cell::new(None));
         let result = done.clone();
         self.spawn(async move { result.set(Some(work.await)) });
-        assert!(self.are_done_within(PATIENCE), "a client timed out waiting for {what}");
+        assert!(self.are_done_within(TIMEOUT), "a client timed out waiting for {what}");
         done.take().expect("the task has finished")
     }
 
@@ -204,25 +204,25 @@ impl Clients {
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + 'static) {
-        let busy = self.busy.clone();
-        busy.set(busy.get() + 1);
+        let running_tasks = self.running_tasks.clone();
+        running_tasks.set(running_tasks.get() + 1);
         self.process.spawn(0, async move {
             work.await;
-            busy.set(busy.get() - 1);
+            running_tasks.set(running_tasks.get() - 1);
         });
     }
 
     /// Makes the clients stop once their work in flight is complete.
     pub(crate) fn finish(&self) {
-        self.is_over.set(true);
+        self.is_stopping.set(true);
     }
 
     pub(crate) fn are_done(&self) -> bool {
-        self.busy.get() == 0
+        self.running_tasks.get() == 0
     }
 
-    pub(crate) fn are_done_within(&self, patience: Duration) -> bool {
-        self.world.run_until(patience, || self.are_done())
+    pub(crate) fn are_done_within(&self, timeout: Duration) -> bool {
+        self.world.run_until(timeout, || self.are_done())
     }
 
     /// Checks the `events` topic. `since_epoch` is the leader epoch of its last unclean election.
@@ -230,7 +230,7 @@ impl Clients {
         let Some(events) = &self.events else { return };
         let brokers = self.brokers.clone();
         events.check(
-            &self.wait_for(EVENTS, until_done(async move || EventLog::read(&brokers).await)),
+            &self.wait_for(EVENTS, retry_until_ok(async move || EventLog::read(&brokers).await)),
             since_epoch,
         );
     }
@@ -239,7 +239,7 @@ impl Clients {
     pub(crate) fn check_users(&self, end_offset: i64, since_epoch: i32) {
         let Some(users) = &self.users else { return };
         for &broker in self.brokers.iter() {
-            let reading = until_done(async move || read_table(broker, end_offset).await);
+            let reading = retry_until_ok(async move || read_table(broker, end_offset).await);
             users.check(&self.wait_for(&format!("{USERS} at {broker}"), reading), since_epoch, broker);
         }
     }
@@ -248,12 +248,12 @@ impl Clients {
     pub(crate) fn check(&self, from: SocketAddr) {
         for partition in 0..self.partitions {
             let history = self.history.clone();
-            let reading = until_done(async move || read_all(from, partition, &history).await);
+            let reading = retry_until_ok(async move || read_all(from, partition, &history).await);
             let log = self.wait_for(&format!("{TOPIC}-{partition} at {from}"), reading);
-            let its = self.idempotent.iter().filter(|(of, _)| *of == partition);
-            let idempotent: Vec<u32> = its.map(|(_, producer)| *producer).collect();
+            let of_partition = self.idempotent.iter().filter(|(of, _)| *of == partition);
+            let idempotent: Vec<u32> = of_partition.map(|(_, producer)| *producer).collect();
             self.history.check(partition, &log, &idempotent);
-            self.world.tell(format_args!("partition {partition} has {} records at {from}", log.len()));
+            self.world.trace(format_args!("partition {partition} has {} records at {from}", log.len()));
         }
         self.check_transactions(from);
     }
@@ -262,15 +262,16 @@ impl Clients {
         for partition in 0..self.partitions {
             let mut reader = CommittedReader::new(partition, self.history.clone(), self.ledger.clone());
             let reading = async move || reader.read_all(&mut Client::connect(from, "reader").await?).await;
-            self.wait_for(&format!("{LEDGER}-{partition} at {from}"), until_done(reading));
+            self.wait_for(&format!("{LEDGER}-{partition} at {from}"), retry_until_ok(reading));
         }
         for producer in 0..self.transactional {
-            let asking = async move || {
+            let fetch_offset = async move || {
                 let group = name_of(producer);
-                let mut client = Client::connect_to_coordinator(&[from], Coordinated::Group, &group).await?;
+                let mut client =
+                    Client::connect_to_coordinator(&[from], CoordinatorType::Group, &group).await?;
                 stable_offset(&mut client, &group, (LEDGER, 0)).await
             };
-            self.ledger.check(producer, self.wait_for("a stable offset", until_done(asking)));
+            self.ledger.check(producer, self.wait_for("a stable offset", retry_until_ok(fetch_offset)));
         }
     }
 }
@@ -292,13 +293,13 @@ pub(crate) fn topic(name: &str, partitions: i32, replicas: i16, settings: &[(&st
 pub(crate) async fn create_topic(from: SocketAddr, topic: CreatableTopic) {
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 3000, ..Default::default() };
     loop {
-        let asked = async {
+        let request_future = async {
             let mut client = Client::connect(from, "admin").await?;
-            client.ask::<_, CreateTopicsResponse>(CREATE_TOPICS, &request).await
+            client.call::<_, CreateTopicsResponse>(CREATE_TOPICS, &request).await
         };
-        let answer = asked.await;
-        tracing::debug!(?answer, "CreateTopics completed");
-        if answer.is_ok_and(|answer| [0, TOPIC_ALREADY_EXISTS].contains(&answer.topics[0].error_code)) {
+        let response = request_future.await;
+        tracing::debug!(?response, "CreateTopics completed");
+        if response.is_ok_and(|response| [0, TOPIC_ALREADY_EXISTS].contains(&response.topics[0].error_code)) {
             return;
         }
         host().sleep(Duration::from_millis(50)).await;
@@ -315,7 +316,7 @@ async fn read_all(from: SocketAddr, partition: i32, history: &History) -> io::Re
     Ok(log)
 }
 
-pub(crate) async fn until_done<T>(mut attempt: impl AsyncFnMut() -> io::Result<T>) -> T {
+pub(crate) async fn retry_until_ok<T>(mut attempt: impl AsyncFnMut() -> io::Result<T>) -> T {
     loop {
         match attempt().await {
             Ok(done) => return done,
@@ -325,6 +326,6 @@ pub(crate) async fn until_done<T>(mut attempt: impl AsyncFnMut() -> io::Result<T
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const CREATE_TOPICS: i16 = 5;
 const TOPIC_ALREADY_EXISTS: i16 = 36;

@@ -11,17 +11,17 @@ use bytes::{Buf, Bytes, BytesMut};
 use reactor::{Conn, Listener, Socket, Stream};
 use storage::disk::LocalFuture;
 
-use crate::network::{ATTEMPTS_MAX, Packet, RESEND, State, travel_time};
+use crate::network::{ATTEMPTS_MAX, Packet, RETRANSMIT_TIMEOUT, State, random_latency};
 use crate::world::World;
 
 /// A listening socket of one process.
-pub(crate) struct Listened {
+pub(crate) struct SimulatedListener {
     pub(crate) world: World,
     pub(crate) process: u64,
     pub(crate) address: SocketAddr,
 }
 
-impl Listener for Listened {
+impl Listener for SimulatedListener {
     fn accept(&self) -> LocalFuture<'_, io::Result<Socket>> {
         Box::pin(poll_fn(|context| {
             let mut network = self.world.network();
@@ -42,7 +42,7 @@ impl Listener for Listened {
     }
 }
 
-impl Drop for Listened {
+impl Drop for SimulatedListener {
     fn drop(&mut self) {
         self.world.network().stop_listening(self.process, self.address);
     }
@@ -56,27 +56,27 @@ pub(crate) async fn connect(
     to: SocketAddr,
 ) -> io::Result<Rc<dyn Conn>> {
     for attempt in 0..ATTEMPTS_MAX {
-        world.sleep(travel_time(&world)).await;
-        let is_cut = world.network().is_cut(from, to.ip());
-        if !is_cut {
+        world.sleep(random_latency(&world)).await;
+        let is_partitioned = world.network().is_partitioned(from, to.ip());
+        if !is_partitioned {
             let end = world.network().connect(process, from, to)?;
-            let connected = Connected::open(&world, end);
-            world.sleep(travel_time(&world)).await;
+            let connected = SimulatedConn::open(&world, end);
+            world.sleep(random_latency(&world)).await;
             return Ok(connected);
         }
-        world.sleep(RESEND * (1 << attempt)).await;
+        world.sleep(RETRANSMIT_TIMEOUT * (1 << attempt)).await;
     }
     Err(ErrorKind::TimedOut.into())
 }
 
 /// One end of a connection. Dropping it closes that end.
-pub(crate) struct Connected {
+pub(crate) struct SimulatedConn {
     world: World,
     end: u64,
     is_released: Cell<bool>,
 }
 
-impl Connected {
+impl SimulatedConn {
     pub(crate) fn open(world: &World, end: u64) -> Rc<dyn Conn> {
         Rc::new(Self { world: world.clone(), end, is_released: Cell::new(false) })
     }
@@ -85,14 +85,14 @@ impl Connected {
         let mut network = self.world.network();
         let Some(end) = network.end(self.end) else { return Poll::Ready(Ok(0)) };
         if let Some(first) = end.arrived.front_mut() {
-            let room = into.capacity() - into.len();
-            let taken = if room == 0 { first.len() } else { first.len().min(room) };
+            let spare_capacity = into.capacity() - into.len();
+            let taken = if spare_capacity == 0 { first.len() } else { first.len().min(spare_capacity) };
             into.extend_from_slice(&first[..taken]);
             first.advance(taken);
             if first.is_empty() {
                 end.arrived.pop_front();
             }
-            end.has_read(taken);
+            end.consume(taken);
             return Poll::Ready(Ok(taken));
         }
         match end.state {
@@ -119,8 +119,8 @@ impl Connected {
                 peer.writer = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            let whole = rest.len() as u64;
-            let piece = if self.world.below(4) == 0 { 1 + self.world.below(whole) } else { whole };
+            let remaining = rest.len() as u64;
+            let piece = if self.world.below(4) == 0 { 1 + self.world.below(remaining) } else { remaining };
             let piece = rest.split_to(piece.min(PIECE_BYTES_MAX) as usize);
             network.send(&self.world, self.end ^ 1, Packet::Data(piece));
         }
@@ -128,7 +128,7 @@ impl Connected {
     }
 }
 
-impl Conn for Connected {
+impl Conn for SimulatedConn {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
         Box::pin(poll_fn(|context| self.poll_read(context, into)))
     }
@@ -164,7 +164,7 @@ impl Conn for Connected {
     }
 }
 
-impl Drop for Connected {
+impl Drop for SimulatedConn {
     fn drop(&mut self) {
         self.close();
     }

@@ -20,7 +20,7 @@ use protocol::records::record::records;
 use reactor::host;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, Coordinated, PATIENCE, passes};
+use crate::client::{Client, CoordinatorType, REQUEST_TIMEOUT, check_error_code};
 use crate::history::{History, Value};
 
 pub(crate) struct Consumer {
@@ -31,16 +31,16 @@ pub(crate) struct Consumer {
     pub(crate) leader_epoch: i32,
     pub(crate) random: Random,
     pub(crate) history: Rc<History>,
-    pub(crate) is_over: Rc<Cell<bool>>,
+    pub(crate) is_stopping: Rc<Cell<bool>>,
 }
 
 /// The offsets that the group may validly return as committed.
 #[derive(Default)]
-struct Committed {
+struct ExpectedOffsets {
     /// The last offset that the coordinator acknowledged or returned.
     last: i64,
     /// Offsets whose commit was sent but not acknowledged. Such a request may take effect much later.
-    unanswered: BTreeSet<i64>,
+    unacknowledged: BTreeSet<i64>,
     /// [`coordinator_epochs`] when `last` was read.
     epochs: i32,
 }
@@ -51,8 +51,8 @@ const OFFSET_FETCH: i16 = 7;
 
 impl Consumer {
     pub(crate) async fn run(mut self) {
-        let mut committed = Committed::default();
-        while !self.is_over.get() {
+        let mut committed = ExpectedOffsets::default();
+        while !self.is_stopping.get() {
             // After any failure, resume from the group's committed offset.
             let consumed = self.consume(&mut committed).await;
             tracing::debug!(consumer = self.number, ?consumed);
@@ -60,17 +60,19 @@ impl Consumer {
         }
     }
 
-    async fn consume(&mut self, committed: &mut Committed) -> io::Result<()> {
+    async fn consume(&mut self, committed: &mut ExpectedOffsets) -> io::Result<()> {
         let mut group =
-            Client::connect_to_coordinator(&self.brokers, Coordinated::Group, &self.group()).await?;
-        let mut position = self.remembered(&mut group, committed).await?;
-        let place = (&*self.topic, self.partition);
+            Client::connect_to_coordinator(&self.brokers, CoordinatorType::Group, &self.group()).await?;
+        let mut position = self.fetch_committed_offset(&mut group, committed).await?;
+        let topic_partition = (&*self.topic, self.partition);
         let mut client =
-            Client::connect_to_leader(&self.brokers, place, &mut self.leader_epoch, "consumer").await?;
-        while !self.is_over.get() {
-            let patience = self.random.below(1000) as i32;
+            Client::connect_to_leader(&self.brokers, topic_partition, &mut self.leader_epoch, "consumer")
+                .await?;
+        while !self.is_stopping.get() {
+            let max_wait_ms = self.random.below(1000) as i32;
             let read =
-                fetch(&mut client, &self.history, (&self.topic, self.partition), position, patience).await?;
+                fetch(&mut client, &self.history, (&self.topic, self.partition), position, max_wait_ms)
+                    .await?;
             position += read.len() as i64;
             if self.random.one_in(3) {
                 self.commit(&mut group, committed, position).await?;
@@ -83,33 +85,42 @@ impl Consumer {
         format!("group-{}", self.number)
     }
 
-    async fn remembered(&self, client: &mut Client, committed: &mut Committed) -> io::Result<i64> {
+    async fn fetch_committed_offset(
+        &self,
+        client: &mut Client,
+        committed: &mut ExpectedOffsets,
+    ) -> io::Result<i64> {
         // Kafka: a coordinator that does not yet know that it was replaced serves stale offsets.
         if coordinator_epochs(client).await? < committed.epochs {
             return Err(io::Error::other("the coordinator's metadata is stale"));
         }
         let found = stable_offset(client, &self.group(), (&self.topic, self.partition)).await?.max(0);
         committed.epochs = coordinator_epochs(client).await?;
-        let is_known = found == committed.last || committed.unanswered.contains(&found);
+        let is_known = found == committed.last || committed.unacknowledged.contains(&found);
         assert!(
             is_known,
             "{} has committed offset {found}, expected {} or one of {:?}",
             self.group(),
             committed.last,
-            committed.unanswered
+            committed.unacknowledged
         );
         committed.last = found;
         Ok(found)
     }
 
-    async fn commit(&self, client: &mut Client, committed: &mut Committed, offset: i64) -> io::Result<()> {
+    async fn commit(
+        &self,
+        client: &mut Client,
+        committed: &mut ExpectedOffsets,
+        offset: i64,
+    ) -> io::Result<()> {
         let request = commit_request(&self.group(), (&self.topic, self.partition), offset);
-        let is_new = committed.unanswered.insert(offset);
-        let answer: OffsetCommitResponse = client.ask(OFFSET_COMMIT, &request).await?;
-        passes(answer.topics[0].partitions[0].error_code)?;
+        let is_new = committed.unacknowledged.insert(offset);
+        let response: OffsetCommitResponse = client.call(OFFSET_COMMIT, &request).await?;
+        check_error_code(response.topics[0].partitions[0].error_code)?;
         committed.last = offset;
         if is_new {
-            committed.unanswered.remove(&offset);
+            committed.unacknowledged.remove(&offset);
         }
         Ok(())
     }
@@ -145,10 +156,10 @@ pub(crate) async fn stable_offset(
         Some(vec![OffsetFetchRequestTopic { name: topic.to_owned(), partition_indexes: vec![partition] }]);
     let request =
         OffsetFetchRequest { group_id: group.to_owned(), topics, require_stable: true, ..Default::default() };
-    let answer: OffsetFetchResponse = client.ask(OFFSET_FETCH, &request).await?;
-    passes(answer.error_code)?;
-    let partition = &answer.topics[0].partitions[0];
-    passes(partition.error_code)?;
+    let response: OffsetFetchResponse = client.call(OFFSET_FETCH, &request).await?;
+    check_error_code(response.error_code)?;
+    let partition = &response.topics[0].partitions[0];
+    check_error_code(partition.error_code)?;
     Ok(partition.committed_offset)
 }
 
@@ -158,17 +169,16 @@ pub(crate) async fn fetch(
     history: &History,
     (topic, partition): (&str, i32),
     from: i64,
-    patience_ms: i32,
+    wait_ms: i32,
 ) -> io::Result<Vec<Value>> {
     let known_end = history.end(partition);
-    let found =
-        fetch_partition(client, history, &fetch_request((topic, partition), from, patience_ms)).await?;
-    history.learn_end(partition, found.high_watermark, known_end);
+    let found = fetch_partition(client, history, &fetch_request((topic, partition), from, wait_ms)).await?;
+    history.observe_end(partition, found.high_watermark, known_end);
     let mut read = Vec::new();
     for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
         for (offset, value) in values(&batch).filter(|(offset, _)| *offset >= from) {
             assert_eq!(offset, from + read.len() as i64, "a fetch returned an offset gap");
-            history.learn(partition, offset, value);
+            history.observe_record(partition, offset, value);
             read.push(value);
         }
     }
@@ -178,13 +188,13 @@ pub(crate) async fn fetch(
 pub(crate) fn fetch_request(
     (topic, partition): (&str, i32),
     fetch_offset: i64,
-    patience_ms: i32,
+    wait_ms: i32,
 ) -> FetchRequest {
-    let asked =
+    let requested =
         FetchPartition { partition, fetch_offset, partition_max_bytes: FETCH_BYTES, ..Default::default() };
-    let topic = FetchTopic { topic: topic.to_owned(), partitions: vec![asked], ..FetchTopic::default() };
+    let topic = FetchTopic { topic: topic.to_owned(), partitions: vec![requested], ..FetchTopic::default() };
     FetchRequest {
-        max_wait_ms: patience_ms,
+        max_wait_ms: wait_ms,
         min_bytes: 1,
         max_bytes: FETCH_BYTES,
         session_epoch: -1,
@@ -200,14 +210,20 @@ pub(crate) async fn fetch_partition(
     request: &FetchRequest,
 ) -> io::Result<PartitionData> {
     let found = fetch_once(client, request).await?;
-    passes(found.error_code)?;
-    assert!(found.last_stable_offset <= found.high_watermark, "the last stable offset is above the high watermark");
+    check_error_code(found.error_code)?;
+    assert!(
+        found.last_stable_offset <= found.high_watermark,
+        "the last stable offset is above the high watermark"
+    );
     // The last batch may be truncated.
     for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
         batch.verify_crc().expect("the batch has a valid CRC");
-        assert!(batch.next_offset() <= found.high_watermark, "a fetch returned records above the high watermark");
-        let place = (&*request.topics[0].topic, found.partition_index);
-        history.learn_batch(place, batch.base_offset(), batch.leader_epoch(), batch.crc());
+        assert!(
+            batch.next_offset() <= found.high_watermark,
+            "a fetch returned records above the high watermark"
+        );
+        let topic_partition = (&*request.topics[0].topic, found.partition_index);
+        history.observe_batch(topic_partition, batch.base_offset(), batch.leader_epoch(), batch.crc());
     }
     Ok(found)
 }
@@ -215,9 +231,9 @@ pub(crate) async fn fetch_partition(
 /// Returns the response for the request's single partition, without checking the partition's error code.
 pub(crate) async fn fetch_once(client: &mut Client, request: &FetchRequest) -> io::Result<PartitionData> {
     client.send(FETCH, request).await?;
-    let timeout = PATIENCE + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
+    let timeout = REQUEST_TIMEOUT + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
     let mut response: FetchResponse = client.receive(timeout).await?;
-    passes(response.error_code)?;
+    check_error_code(response.error_code)?;
     Ok(response.responses[0].partitions.remove(0))
 }
 

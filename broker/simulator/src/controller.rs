@@ -70,11 +70,11 @@ struct Batch {
 /// A broker's session, as updated by its heartbeats.
 #[derive(Clone, Copy, Default)]
 struct Session {
-    heard_ns: u64,
+    last_heartbeat_ns: u64,
     metadata_offset: i64,
     /// In a controlled shutdown, the metadata offset that all other brokers must reach before this one may
     /// stop.
-    leaves_at: Option<i64>,
+    shutdown_offset: Option<i64>,
 }
 
 impl Controller {
@@ -114,7 +114,7 @@ impl Controller {
     pub(crate) fn restart(this: &Rc<RefCell<Self>>, world: &World) -> Rc<Process> {
         let mut controller = this.borrow_mut();
         controller.epoch += 1;
-        controller.sessions.values_mut().for_each(|session| session.heard_ns = world.now_ns());
+        controller.sessions.values_mut().for_each(|session| session.last_heartbeat_ns = world.now_ns());
         let process = Process::start(world, "controller", ADDRESS.ip(), 1, &[]);
         process.spawn(0, service::serve(this.clone()));
         process.spawn(0, service::watch_sessions(this.clone()));
@@ -151,17 +151,17 @@ impl Controller {
     }
 
     fn is_due_for_fencing(&self, broker: i32) -> bool {
-        !self.was_heard_within(broker, SESSION + Duration::from_secs(self.is_kafka_3.into()))
+        !self.has_heartbeat_within(broker, SESSION + Duration::from_secs(self.is_kafka_3.into()))
     }
 
-    fn was_heard_within(&self, broker: i32, time: Duration) -> bool {
+    fn has_heartbeat_within(&self, broker: i32, time: Duration) -> bool {
         let session = self.sessions.get(&broker);
-        session.is_some_and(|it| host().now_ns() - it.heard_ns < time.as_nanos() as u64)
+        session.is_some_and(|it| host().now_ns() - it.last_heartbeat_ns < time.as_nanos() as u64)
     }
 
     fn register(&mut self, request: BrokerRegistrationRequest) -> BrokerRegistrationResponse {
         let id = request.broker_id;
-        let session_is_valid = self.was_heard_within(id, SESSION);
+        let session_is_valid = self.has_heartbeat_within(id, SESSION);
         let command =
             cluster::controller::RegisterBroker { request, epoch: self.end_offset, session_is_valid };
         if let Some(broker) = self.machine.image().brokers.get(&id)
@@ -177,33 +177,35 @@ impl Controller {
         };
         match registered {
             Ok(broker_epoch) => {
-                self.sessions.insert(id, Session { heard_ns: host().now_ns(), ..Session::default() });
+                self.sessions
+                    .insert(id, Session { last_heartbeat_ns: host().now_ns(), ..Session::default() });
                 BrokerRegistrationResponse { broker_epoch, ..BrokerRegistrationResponse::default() }
             }
-            Err(refused) => BrokerRegistrationResponse {
-                error_code: refused.code.0,
+            Err(rejection) => BrokerRegistrationResponse {
+                error_code: rejection.code.0,
                 ..BrokerRegistrationResponse::default()
             },
         }
     }
 
     /// Whether `epoch` is the epoch of the broker's latest registration.
-    fn knows(&self, broker: i32, epoch: i64) -> bool {
+    fn is_current_registration(&self, broker: i32, epoch: i64) -> bool {
         self.machine.image().brokers.get(&broker).is_some_and(|it| it.epoch == epoch)
     }
 
     fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
         let (id, broker_epoch) = (request.broker_id, request.broker_epoch);
-        if !self.knows(id, broker_epoch) {
+        if !self.is_current_registration(id, broker_epoch) {
             let error_code = ErrorCode::STALE_BROKER_EPOCH.0;
             return BrokerHeartbeatResponse { error_code, ..BrokerHeartbeatResponse::default() };
         }
         let session = self.sessions.entry(id).or_default();
-        (session.heard_ns, session.metadata_offset) = (host().now_ns(), request.current_metadata_offset);
+        (session.last_heartbeat_ns, session.metadata_offset) =
+            (host().now_ns(), request.current_metadata_offset);
         let is_caught_up = request.current_metadata_offset >= broker_epoch;
         let is_fenced = self.machine.image().brokers[&id].is_fenced;
         if request.want_shut_down {
-            self.let_go(id);
+            self.start_controlled_shutdown(id);
         } else if request.want_fence && !is_fenced {
             self.fence(id);
         } else if !request.want_fence && is_caught_up && is_fenced {
@@ -213,16 +215,18 @@ impl Controller {
         BrokerHeartbeatResponse {
             is_caught_up,
             is_fenced: self.machine.image().brokers[&id].is_fenced,
-            should_shut_down: request.want_shut_down && self.may_go(id),
+            should_shut_down: request.want_shut_down && self.may_shut_down(id),
             ..BrokerHeartbeatResponse::default()
         }
     }
 
     /// Whether all other active brokers have applied the records that moved this broker's leaderships away.
-    fn may_go(&self, id: i32) -> bool {
-        let Some(leaves_at) = self.sessions.get(&id).and_then(|it| it.leaves_at) else { return false };
+    fn may_shut_down(&self, id: i32) -> bool {
+        let Some(shutdown_offset) = self.sessions.get(&id).and_then(|it| it.shutdown_offset) else {
+            return false;
+        };
         let others = self.machine.image().brokers.values().filter(|it| it.id != id && it.is_active());
         let mut offsets = others.map(|it| self.sessions.get(&it.id).map_or(-1, |it| it.metadata_offset));
-        offsets.all(|offset| offset >= leaves_at)
+        offsets.all(|offset| offset >= shutdown_offset)
     }
 }

@@ -15,7 +15,7 @@ use protocol::messages::{
 use protocol::records::batch::batches;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, passes, rest};
+use crate::client::{Client, check_error_code, maybe_pause};
 use crate::consumer::{fetch_once, fetch_request, values};
 use crate::history::Value;
 use crate::leader_client::{ACKS_ALL, LeaderClient, Record};
@@ -53,10 +53,10 @@ impl Events {
         self: Rc<Self>,
         mut client: LeaderClient,
         mut random: Random,
-        is_over: Rc<Cell<bool>>,
+        is_stopping: Rc<Cell<bool>>,
     ) {
         let mut number = 0;
-        while !is_over.get() {
+        while !is_stopping.get() {
             let first = number;
             number += 1 + random.below(6) as u32;
             let values: Vec<Value> = (first..number).map(|number| Value { producer: 0, number }).collect();
@@ -72,7 +72,7 @@ impl Events {
                     self.delete_before(&mut client, (end_offset - random.below(12) as i64).max(0)).await;
                 }
             }
-            rest(&mut random, 4).await;
+            maybe_pause(&mut random, 4).await;
         }
     }
 
@@ -113,9 +113,9 @@ impl EventLog {
         let partitions = vec![ListOffsetsPartition { timestamp: EARLIEST, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: EVENTS.to_owned(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
-        let response: ListOffsetsResponse = client.ask(LIST_OFFSETS, &request).await?;
+        let response: ListOffsetsResponse = client.call(LIST_OFFSETS, &request).await?;
         let earliest = &response.topics[0].partitions[0];
-        passes(earliest.error_code)?;
+        check_error_code(earliest.error_code)?;
         let mut log = Self { start_offset: earliest.offset, records: BTreeMap::new() };
         let mut position = log.start_offset;
         loop {
@@ -159,13 +159,13 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "deleted records are back")]
-    fn a_start_that_falls_is_detected() {
+    fn a_decreasing_log_start_offset_is_detected() {
         check(4, &[(9, VALUE)], 0);
     }
 
     #[test]
     #[should_panic(expected = "above every DeleteRecords")]
-    fn a_start_that_nobody_requested_is_detected() {
+    fn an_unrequested_deletion_is_detected() {
         check(10, &[], 0);
     }
 

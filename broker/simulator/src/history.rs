@@ -16,7 +16,9 @@ impl Value {
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
-        let word = |at: usize| u32::from_be_bytes(*bytes[at..].first_chunk().expect("a value written by a simulated producer"));
+        let word = |at: usize| {
+            u32::from_be_bytes(*bytes[at..].first_chunk().expect("a value written by a simulated producer"))
+        };
         Self { producer: word(0), number: word(4) }
     }
 }
@@ -31,22 +33,22 @@ pub(crate) struct History {
     /// The group member that owns each (partition, epoch).
     owners: RefCell<BTreeMap<(i32, i32), String>>,
     /// Observed records by partition.
-    told: RefCell<BTreeMap<i32, Told>>,
+    observed: RefCell<BTreeMap<i32, Observed>>,
     /// Whether the high watermark must never decrease. Kafka: in a cluster, a new leader's may lag briefly.
-    pub(crate) ends_stay: bool,
+    pub(crate) is_end_monotonic: bool,
 }
 
 #[derive(Default)]
-struct Told {
+struct Observed {
     /// The records that were acknowledged or fetched, by offset.
-    at: BTreeMap<i64, Value>,
+    records: BTreeMap<i64, Value>,
     /// The highest end offset implied by any observation.
     end: i64,
 }
 
 impl History {
     pub(crate) fn of_one_broker() -> Self {
-        Self { ends_stay: true, ..Self::default() }
+        Self { is_end_monotonic: true, ..Self::default() }
     }
 
     pub(crate) fn of_a_cluster() -> Self {
@@ -54,17 +56,17 @@ impl History {
     }
 
     /// Records that a broker acknowledged or returned `value` at `offset`.
-    pub(crate) fn learn(&self, partition: i32, offset: i64, value: Value) {
-        let mut all = self.told.borrow_mut();
-        let told = all.entry(partition).or_default();
-        told.end = told.end.max(offset + 1);
-        let known = *told.at.entry(offset).or_insert(value);
+    pub(crate) fn observe_record(&self, partition: i32, offset: i64, value: Value) {
+        let mut all = self.observed.borrow_mut();
+        let observed = all.entry(partition).or_default();
+        observed.end = observed.end.max(offset + 1);
+        let known = *observed.records.entry(offset).or_insert(value);
         assert_eq!(known, value, "partition {partition} has another record at {offset} than it had");
     }
 
     /// Records a fetched batch. Checks that all replicas have the same one and that leader epochs rise with
     /// the offsets.
-    pub(crate) fn learn_batch(&self, (topic, partition): (&str, i32), offset: i64, epoch: i32, crc: u32) {
+    pub(crate) fn observe_batch(&self, (topic, partition): (&str, i32), offset: i64, epoch: i32, crc: u32) {
         let mut all = self.batches.borrow_mut();
         let batches = all.entry((topic.to_owned(), partition)).or_default();
         let known = *batches.entry(offset).or_insert((epoch, crc));
@@ -73,7 +75,7 @@ impl History {
         assert!(before <= epoch, "the leader epoch of {topic}-{partition} goes back at {offset}");
     }
 
-    pub(crate) fn learn_owner(&self, partition: i32, epoch: i32, member: &str) {
+    pub(crate) fn observe_owner(&self, partition: i32, epoch: i32, member: &str) {
         let mut owners = self.owners.borrow_mut();
         let known = owners.entry((partition, epoch)).or_insert_with(|| member.to_owned());
         assert_eq!(known, member, "partition {partition} has two owners in epoch {epoch}");
@@ -81,38 +83,38 @@ impl History {
 
     /// The highest observed end offset. No later response may report less.
     pub(crate) fn end(&self, partition: i32) -> i64 {
-        self.told.borrow().get(&partition).map_or(0, |told| told.end)
+        self.observed.borrow().get(&partition).map_or(0, |observed| observed.end)
     }
 
     /// Records a high watermark from a response. `known` is the end offset observed before the request was
     /// sent.
-    pub(crate) fn learn_end(&self, partition: i32, end: i64, known: i64) {
+    pub(crate) fn observe_end(&self, partition: i32, end: i64, known: i64) {
         assert!(
-            end >= known || !self.ends_stay,
+            end >= known || !self.is_end_monotonic,
             "partition {partition} ends at {end}, and ended at {known} before"
         );
-        let mut all = self.told.borrow_mut();
-        let told = all.entry(partition).or_default();
-        told.end = told.end.max(end);
+        let mut all = self.observed.borrow_mut();
+        let observed = all.entry(partition).or_default();
+        observed.end = observed.end.max(end);
     }
 
     /// Compares a complete log with all observations of it. The `idempotent` producers must have no gaps or
     /// duplicates.
     pub(crate) fn check(&self, partition: i32, log: &[Value], idempotent: &[u32]) {
-        let all = self.told.borrow();
-        let empty = Told::default();
-        let told = all.get(&partition).unwrap_or(&empty);
-        for (offset, value) in &told.at {
+        let all = self.observed.borrow();
+        let empty = Observed::default();
+        let observed = all.get(&partition).unwrap_or(&empty);
+        for (offset, value) in &observed.records {
             let found = log.get(*offset as usize);
             assert_eq!(found, Some(value), "partition {partition} has lost its record at {offset}");
         }
         for producer in idempotent {
-            let its: Vec<u32> =
+            let sequence: Vec<u32> =
                 log.iter().filter(|value| value.producer == *producer).map(|it| it.number).collect();
-            let is_whole = its.iter().enumerate().all(|(at, number)| at as u32 == *number);
+            let is_contiguous = sequence.iter().enumerate().all(|(at, number)| at as u32 == *number);
             assert!(
-                is_whole,
-                "producer {producer} wrote 0, 1, 2 and so on; partition {partition} has {its:?}"
+                is_contiguous,
+                "producer {producer} wrote 0, 1, 2 and so on; partition {partition} has {sequence:?}"
             );
         }
     }
@@ -128,54 +130,54 @@ mod tests {
         Value { producer: 7, number }
     }
 
-    fn told() -> History {
+    fn observed() -> History {
         let history = History::of_one_broker();
-        (0..).zip(LOG).for_each(|(offset, value)| history.learn(0, offset, value));
+        (0..).zip(LOG).for_each(|(offset, value)| history.observe_record(0, offset, value));
         history
     }
 
     #[test]
-    fn what_was_told_holds() {
-        told().check(0, &LOG, &[7]);
-        told().learn(0, 1, value(1));
-        told().learn_end(0, 3, 3);
+    fn consistent_observations_pass() {
+        observed().check(0, &LOG, &[7]);
+        observed().observe_record(0, 1, value(1));
+        observed().observe_end(0, 3, 3);
     }
 
     #[test]
     #[should_panic(expected = "lost its record at 2")]
-    fn a_lost_record_is_missed() {
-        told().check(0, &LOG[..2], &[]);
+    fn a_lost_record_is_detected() {
+        observed().check(0, &LOG[..2], &[]);
     }
 
     #[test]
     #[should_panic(expected = "wrote 0, 1, 2")]
-    fn a_record_written_twice_is_seen() {
+    fn a_duplicate_record_is_detected() {
         History::of_one_broker().check(0, &[value(0), value(1), value(1)], &[7]);
     }
 
     #[test]
     #[should_panic(expected = "another record at 1")]
-    fn an_offset_has_one_record_for_good() {
-        told().learn(0, 1, value(2));
+    fn a_changed_record_is_detected() {
+        observed().observe_record(0, 1, value(2));
     }
 
     #[test]
     #[should_panic(expected = "differ at 4")]
     fn replicas_have_the_same_batches() {
-        let history = told();
-        [1, 2].into_iter().for_each(|epoch| history.learn_batch(("t", 0), 4, epoch, 99));
+        let history = observed();
+        [1, 2].into_iter().for_each(|epoch| history.observe_batch(("t", 0), 4, epoch, 99));
     }
 
     #[test]
     #[should_panic(expected = "two owners")]
     fn a_partition_has_one_owner() {
-        let history = told();
-        ["a", "b"].into_iter().for_each(|member| history.learn_owner(0, 3, member));
+        let history = observed();
+        ["a", "b"].into_iter().for_each(|member| history.observe_owner(0, 3, member));
     }
 
     #[test]
     #[should_panic(expected = "ended at 3 before")]
-    fn a_log_never_ends_earlier() {
-        told().learn_end(0, 2, 3);
+    fn a_decreasing_end_offset_is_detected() {
+        observed().observe_end(0, 2, 3);
     }
 }

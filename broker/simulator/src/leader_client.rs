@@ -59,7 +59,7 @@ impl LeaderClient {
             self.client = Client::connect_to_leader(&self.brokers, partition, epoch, self.topic).await.ok();
         }
         if let Some(client) = &mut self.client
-            && let Ok(response) = client.ask::<Q, A>(version, request).await
+            && let Ok(response) = client.call::<Q, A>(version, request).await
         {
             let error = ErrorCode(error_of(&response));
             tracing::debug!(self.topic, self.leader_epoch, %error, "{}", Q::NAME);

@@ -12,7 +12,7 @@ pub(crate) const LEDGER: &str = "ledger";
 pub(crate) struct Ledger {
     transactions: RefCell<BTreeMap<Value, Transaction>>,
     /// Per partition, the longest sequence of committed records that any consumer has read from the start.
-    shown: RefCell<BTreeMap<i32, Vec<Entry>>>,
+    visible: RefCell<BTreeMap<i32, Vec<Entry>>>,
 }
 
 /// A record at its offset.
@@ -20,7 +20,7 @@ pub(crate) type Entry = (i64, Value);
 
 #[derive(Default)]
 struct Transaction {
-    fate: Fate,
+    outcome: Outcome,
     /// Partition and offset of each acknowledged record. A commit is requested only after all are
     /// acknowledged.
     records: Vec<(i32, i64)>,
@@ -28,7 +28,7 @@ struct Transaction {
 
 /// A transaction's outcome, as far as its producer knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Outcome {
     /// Open, abandoned or aborted.
     #[default]
     NotCommitted,
@@ -38,12 +38,12 @@ pub(crate) enum Fate {
 }
 
 impl Ledger {
-    pub(crate) fn learn_record(&self, transaction: Value, partition: i32, offset: i64) {
+    pub(crate) fn observe_record(&self, transaction: Value, partition: i32, offset: i64) {
         self.transactions.borrow_mut().entry(transaction).or_default().records.push((partition, offset));
     }
 
-    pub(crate) fn learn_fate(&self, transaction: Value, fate: Fate) {
-        self.transactions.borrow_mut().entry(transaction).or_default().fate = fate;
+    pub(crate) fn observe_outcome(&self, transaction: Value, outcome: Outcome) {
+        self.transactions.borrow_mut().entry(transaction).or_default().outcome = outcome;
     }
 
     /// The offset after the last acknowledged record.
@@ -54,39 +54,47 @@ impl Ledger {
     }
 
     /// Checks and records the next record of a consumer that has read `count` records of the partition.
-    pub(crate) fn learn_shown(&self, partition: i32, count: usize, entry: Entry) {
+    pub(crate) fn observe_visible(&self, partition: i32, count: usize, entry: Entry) {
         let (offset, value) = entry;
         let transactions = self.transactions.borrow();
-        let transaction = transactions.get(&value).filter(|it| it.fate != Fate::NotCommitted);
+        let transaction = transactions.get(&value).filter(|it| it.outcome != Outcome::NotCommitted);
         let Some(transaction) = transaction else { panic!("{value:?} was read but never committed") };
-        assert!(transaction.records.contains(&(partition, offset)), "{value:?} is duplicated at offset {offset}");
-        let mut shown = self.shown.borrow_mut();
-        let shown = shown.entry(partition).or_default();
-        if count == shown.len() {
-            let before = shown.iter().rfind(|(_, it)| it.producer == value.producer);
-            assert!(before.is_none_or(|(_, before)| *before <= value), "{value:?} is out of order: it follows {before:?}");
-            shown.push(entry);
+        assert!(
+            transaction.records.contains(&(partition, offset)),
+            "{value:?} is duplicated at offset {offset}"
+        );
+        let mut visible = self.visible.borrow_mut();
+        let visible = visible.entry(partition).or_default();
+        if count == visible.len() {
+            let before = visible.iter().rfind(|(_, it)| it.producer == value.producer);
+            assert!(
+                before.is_none_or(|(_, before)| *before <= value),
+                "{value:?} is out of order: it follows {before:?}"
+            );
+            visible.push(entry);
         }
-        assert_eq!(shown[count], entry, "consumers of partition {partition} read different records");
+        assert_eq!(visible[count], entry, "consumers of partition {partition} read different records");
     }
 
     /// Checks the record count of a consumer that has reached the end of the partition.
     pub(crate) fn check_count(&self, partition: i32, count: usize) {
-        let known = self.shown.borrow().get(&partition).map_or(0, Vec::len);
+        let known = self.visible.borrow().get(&partition).map_or(0, Vec::len);
         assert_eq!(count, known, "partition {partition} has lost committed records");
     }
 
     /// Checks, after all partitions have been read, that each of a producer's transactions is visible
     /// completely or not at all, and that its group's `offset` is that of the last visible one.
     pub(crate) fn check(&self, producer: u32, offset: i64) {
-        let (transactions, shown) = (self.transactions.borrow(), self.shown.borrow());
+        let (transactions, visible) = (self.transactions.borrow(), self.visible.borrow());
         let mut last = -1;
         for (value, transaction) in transactions.iter().filter(|(it, _)| it.producer == producer) {
-            let is_shown = |(partition, offset): &&(i32, i64)| {
-                shown.get(partition).is_some_and(|shown| shown.binary_search(&(*offset, *value)).is_ok())
+            let is_visible = |(partition, offset): &&(i32, i64)| {
+                visible
+                    .get(partition)
+                    .is_some_and(|visible| visible.binary_search(&(*offset, *value)).is_ok())
             };
-            let count = transaction.records.iter().filter(is_shown).count();
-            if count > 0 || transaction.fate == Fate::Committed {
+            let count = transaction.records.iter().filter(is_visible).count();
+            if count > 0 || transaction.outcome == Outcome::Committed {
                 assert_eq!(count, transaction.records.len(), "{value:?} is only partly visible");
                 last = value.number.into();
             }
@@ -102,41 +110,41 @@ mod tests {
     const VALUE: Value = Value { producer: 7, number: 3 };
 
     /// A transaction with one record in each of two partitions, of which so many are shown.
-    fn check(fate: Fate, shown: i32, offset: i64) {
+    fn check(outcome: Outcome, visible: i32, offset: i64) {
         let ledger = Ledger::default();
-        (0..2).for_each(|partition| ledger.learn_record(VALUE, partition, 5));
-        ledger.learn_fate(VALUE, fate);
-        (0..shown).for_each(|partition| ledger.learn_shown(partition, 0, (5, VALUE)));
+        (0..2).for_each(|partition| ledger.observe_record(VALUE, partition, 5));
+        ledger.observe_outcome(VALUE, outcome);
+        (0..visible).for_each(|partition| ledger.observe_visible(partition, 0, (5, VALUE)));
         ledger.check(VALUE.producer, offset);
     }
 
     #[test]
-    fn a_commit_without_an_answer_may_go_either_way() {
-        check(Fate::Unknown, 0, -1);
-        check(Fate::Unknown, 2, 3);
+    fn an_unacknowledged_commit_may_have_either_outcome() {
+        check(Outcome::Unknown, 0, -1);
+        check(Outcome::Unknown, 2, 3);
     }
 
     #[test]
     #[should_panic(expected = "never committed")]
-    fn an_aborted_record_is_seen() {
-        check(Fate::NotCommitted, 1, -1);
+    fn a_visible_aborted_record_is_detected() {
+        check(Outcome::NotCommitted, 1, -1);
     }
 
     #[test]
     #[should_panic(expected = "is only partly visible")]
-    fn a_torn_transaction_is_seen() {
-        check(Fate::Unknown, 1, 3);
+    fn a_partial_transaction_is_detected() {
+        check(Outcome::Unknown, 1, 3);
     }
 
     #[test]
     #[should_panic(expected = "is only partly visible")]
-    fn a_lost_transaction_is_missed() {
-        check(Fate::Committed, 0, -1);
+    fn a_lost_transaction_is_detected() {
+        check(Outcome::Committed, 0, -1);
     }
 
     #[test]
     #[should_panic(expected = "has not moved with its records")]
-    fn an_offset_without_its_records_is_seen() {
-        check(Fate::Unknown, 0, 3);
+    fn an_offset_without_its_records_is_detected() {
+        check(Outcome::Unknown, 0, 3);
     }
 }

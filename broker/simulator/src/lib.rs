@@ -24,7 +24,7 @@ pub mod single_broker;
 mod slow_disk;
 mod stored_log;
 pub mod three_brokers;
-mod told;
+mod trace;
 mod transactional;
 mod users;
 mod world;

@@ -28,7 +28,10 @@ fn main() -> ExitCode {
     let mut failed = 0;
     for seed in first..first + count {
         if catch_unwind(|| run(seed, count == 1)).is_err() {
-            eprintln!("seed {seed} failed; to see its trace:  cargo run -p simulator -- {} 1 {seed}", arguments[0]);
+            eprintln!(
+                "seed {seed} failed; to see its trace:  cargo run -p simulator -- {} 1 {seed}",
+                arguments[0]
+            );
             failed += 1;
         }
     }

@@ -15,7 +15,7 @@ use protocol::messages::{
 use reactor::host;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, Coordinated, passes};
+use crate::client::{Client, CoordinatorType, check_error_code};
 use crate::consumer::commit_request;
 use crate::history::History;
 
@@ -24,26 +24,26 @@ pub(crate) struct Member {
     pub(crate) topic: String,
     pub(crate) random: Random,
     pub(crate) history: Rc<History>,
-    pub(crate) is_over: Rc<Cell<bool>>,
+    pub(crate) is_stopping: Rc<Cell<bool>>,
 }
 
 const GROUP: &str = "members";
 const HEARTBEAT: i16 = 1;
 const OFFSET_COMMIT: i16 = 9;
-const LEAVES: i32 = -1;
+const LEAVE_GROUP_EPOCH: i32 = -1;
 
 impl Member {
     pub(crate) async fn run(mut self) {
-        let mut heartbeat = self.newcomer();
-        while !self.is_over.get() {
-            if self.stay(&mut heartbeat).await.is_ok() {
-                heartbeat = self.newcomer();
+        let mut heartbeat = self.join_request();
+        while !self.is_stopping.get() {
+            if self.run_session(&mut heartbeat).await.is_ok() {
+                heartbeat = self.join_request();
             }
             host().sleep(Duration::from_millis(self.random.below(2000))).await;
         }
     }
 
-    fn newcomer(&mut self) -> ConsumerGroupHeartbeatRequest {
+    fn join_request(&mut self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
             member_id: format!("member-{:x}", self.random.any()),
@@ -55,25 +55,25 @@ impl Member {
     }
 
     /// Sends heartbeats until the member leaves, is fenced or loses its coordinator.
-    async fn stay(&mut self, heartbeat: &mut ConsumerGroupHeartbeatRequest) -> io::Result<()> {
-        let mut client = Client::connect_to_coordinator(&self.brokers, Coordinated::Group, GROUP).await?;
-        while !self.is_over.get() {
-            let answer: ConsumerGroupHeartbeatResponse = client.ask(HEARTBEAT, heartbeat).await?;
-            let error = ErrorCode(answer.error_code);
+    async fn run_session(&mut self, heartbeat: &mut ConsumerGroupHeartbeatRequest) -> io::Result<()> {
+        let mut client = Client::connect_to_coordinator(&self.brokers, CoordinatorType::Group, GROUP).await?;
+        while !self.is_stopping.get() {
+            let response: ConsumerGroupHeartbeatResponse = client.call(HEARTBEAT, heartbeat).await?;
+            let error = ErrorCode(response.error_code);
             if matches!(error, ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID) {
                 return Ok(());
             }
-            passes(answer.error_code)?;
-            assert!(answer.member_epoch >= heartbeat.member_epoch, "the member epoch decreased");
-            heartbeat.member_epoch = answer.member_epoch;
-            if let Some(assignment) = answer.assignment {
+            check_error_code(response.error_code)?;
+            assert!(response.member_epoch >= heartbeat.member_epoch, "the member epoch decreased");
+            heartbeat.member_epoch = response.member_epoch;
+            if let Some(assignment) = response.assignment {
                 let topics = assignment.topic_partitions.into_iter();
                 let owned =
                     topics.map(|it| TopicPartitions { topic_id: it.topic_id, partitions: it.partitions });
                 heartbeat.topic_partitions = Some(owned.collect());
             }
             for partition in heartbeat.topic_partitions.iter().flatten().flat_map(|it| &it.partitions) {
-                self.history.learn_owner(*partition, heartbeat.member_epoch, &heartbeat.member_id);
+                self.history.observe_owner(*partition, heartbeat.member_epoch, &heartbeat.member_id);
             }
             if self.random.one_in(8) {
                 return self.leave(&mut client, heartbeat).await;
@@ -84,16 +84,19 @@ impl Member {
     }
 
     async fn leave(&self, client: &mut Client, heartbeat: &ConsumerGroupHeartbeatRequest) -> io::Result<()> {
-        let leaving = ConsumerGroupHeartbeatRequest { member_epoch: LEAVES, ..heartbeat.clone() };
-        let left: ConsumerGroupHeartbeatResponse = client.ask(HEARTBEAT, &leaving).await?;
+        let leaving = ConsumerGroupHeartbeatRequest { member_epoch: LEAVE_GROUP_EPOCH, ..heartbeat.clone() };
+        let left: ConsumerGroupHeartbeatResponse = client.call(HEARTBEAT, &leaving).await?;
         let request = OffsetCommitRequest {
             member_id: heartbeat.member_id.clone(),
             generation_id_or_member_epoch: heartbeat.member_epoch,
             ..commit_request(GROUP, (&self.topic, 0), 0)
         };
-        let answer: OffsetCommitResponse = client.ask(OFFSET_COMMIT, &request).await?;
-        let is_committed = answer.topics[0].partitions[0].error_code == 0;
-        assert!(left.error_code != 0 || !is_committed, "a member committed an offset after leaving its group");
+        let response: OffsetCommitResponse = client.call(OFFSET_COMMIT, &request).await?;
+        let is_committed = response.topics[0].partitions[0].error_code == 0;
+        assert!(
+            left.error_code != 0 || !is_committed,
+            "a member committed an offset after leaving its group"
+        );
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Network {
     ends: BTreeMap<u64, End>,
     connections: u64,
     /// Network partitions: no packet gets from the first address to the second.
-    cuts: BTreeSet<(IpAddr, IpAddr)>,
+    partitions: BTreeSet<(IpAddr, IpAddr)>,
 }
 
 #[derive(Default)]
@@ -36,9 +36,9 @@ pub(crate) struct End {
     local: SocketAddr,
     peer: SocketAddr,
     /// Packets in flight to this end, in order.
-    coming: VecDeque<Packet>,
+    in_flight: VecDeque<Packet>,
     /// How often the first packet in flight has been retransmitted.
-    resent: u32,
+    retransmissions: u32,
     pub(crate) arrived: VecDeque<Bytes>,
     /// The bytes in flight plus those that have arrived and are unread.
     bytes: usize,
@@ -69,7 +69,7 @@ pub(crate) enum Packet {
 
 /// What happens to the connections of a process that dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ends {
+pub(crate) enum Teardown {
     /// The kernel closes them.
     Closed,
     /// The host went down too, so its peers are left with half-open connections.
@@ -82,8 +82,8 @@ impl End {
             process,
             local,
             peer,
-            coming: VecDeque::new(),
-            resent: 0,
+            in_flight: VecDeque::new(),
+            retransmissions: 0,
             arrived: VecDeque::new(),
             bytes: 0,
             state: State::Open,
@@ -93,7 +93,7 @@ impl End {
     }
 
     /// Frees window space for the bytes that the reader has consumed.
-    pub(crate) fn has_read(&mut self, bytes: usize) {
+    pub(crate) fn consume(&mut self, bytes: usize) {
         self.bytes -= bytes;
         if let Some(writer) = self.writer.take() {
             writer.wake();
@@ -130,8 +130,8 @@ impl Network {
         }
     }
 
-    pub(crate) fn is_cut(&self, one: IpAddr, other: IpAddr) -> bool {
-        self.cuts.contains(&(one, other)) || self.cuts.contains(&(other, one))
+    pub(crate) fn is_partitioned(&self, one: IpAddr, other: IpAddr) -> bool {
+        self.partitions.contains(&(one, other)) || self.partitions.contains(&(other, one))
     }
 
     /// Queues a new connection for the listener to accept. Returns the number of the caller's end.
@@ -154,8 +154,8 @@ impl Network {
 
     /// The peer of a connection that a process has left open, and on which nothing has arrived although it
     /// still could.
-    pub(crate) fn unanswered(&self, process: u64) -> Option<SocketAddr> {
-        let is_intact = |end: &End| end.state == State::Open && end.resent <= ATTEMPTS_MAX;
+    pub(crate) fn peer_without_response(&self, process: u64) -> Option<SocketAddr> {
+        let is_intact = |end: &End| end.state == State::Open && end.retransmissions <= ATTEMPTS_MAX;
         let mut waiting = self.ends.iter().filter(|(number, end)| {
             let peer_is_intact = self.ends.get(&(*number ^ 1)).is_some_and(is_intact);
             end.process == process && end.arrived.is_empty() && is_intact(end) && peer_is_intact
@@ -164,14 +164,14 @@ impl Network {
     }
 
     /// Closes all sockets of a dead process, or leaves them half-open.
-    pub(crate) fn abandon(&mut self, world: &World, process: u64, ends: Ends) {
+    pub(crate) fn abandon(&mut self, world: &World, process: u64, teardown: Teardown) {
         self.listening.retain(|_, listening| listening.process != process);
-        let its = self.ends.iter().filter(|(_, end)| end.process == process);
-        let its: Vec<u64> = its.map(|(number, _)| *number).collect();
-        for number in its {
-            match ends {
-                Ends::Closed => self.close(world, number),
-                Ends::Silent => {
+        let numbers = self.ends.iter().filter(|(_, end)| end.process == process);
+        let numbers: Vec<u64> = numbers.map(|(number, _)| *number).collect();
+        for number in numbers {
+            match teardown {
+                Teardown::Closed => self.close(world, number),
+                Teardown::Silent => {
                     self.ends.get_mut(&number).into_iter().for_each(|it| it.state = State::Silent)
                 }
             }
@@ -186,7 +186,7 @@ impl Network {
         }
         let has_unread = !end.arrived.is_empty();
         end.arrived.clear();
-        self.turn(number, State::Closed);
+        self.set_state(number, State::Closed);
         if self.ends.get(&(number ^ 1)).is_some_and(|peer| peer.state == State::Closed) {
             self.ends.remove(&number);
             self.ends.remove(&(number ^ 1));
@@ -196,7 +196,7 @@ impl Network {
     }
 
     /// Changes the state of an end and wakes the tasks that wait to read or write there.
-    fn turn(&mut self, number: u64, state: State) {
+    fn set_state(&mut self, number: u64, state: State) {
         if let Some(end) = self.ends.get_mut(&number) {
             end.state = state;
             end.reader.take().into_iter().chain(end.writer.take()).for_each(Waker::wake);
@@ -208,34 +208,36 @@ impl Network {
     /// Queues a packet for delivery to an end.
     pub(crate) fn send(&mut self, world: &World, to: u64, packet: Packet) {
         // Packets that follow lost bytes never arrive.
-        let Some(end) = self.ends.get_mut(&to).filter(|end| end.resent <= ATTEMPTS_MAX) else { return };
+        let Some(end) = self.ends.get_mut(&to).filter(|end| end.retransmissions <= ATTEMPTS_MAX) else {
+            return;
+        };
         if let Packet::Data(bytes) = &packet {
             end.bytes += bytes.len();
         }
-        end.coming.push_back(packet);
-        if end.coming.len() == 1 {
-            deliver_after(world, to, travel_time(world));
+        end.in_flight.push_back(packet);
+        if end.in_flight.len() == 1 {
+            deliver_after(world, to, random_latency(world));
         }
     }
 
     /// Delivers the first packet in flight, or retransmits it if the network is partitioned.
     fn deliver(&mut self, world: &World, to: u64) {
         let Some(end) = self.ends.get_mut(&to) else { return };
-        if self.cuts.contains(&(end.peer.ip(), end.local.ip())) {
-            end.resent += 1;
-            if end.resent <= ATTEMPTS_MAX {
-                return deliver_after(world, to, RESEND * (1 << end.resent));
+        if self.partitions.contains(&(end.peer.ip(), end.local.ip())) {
+            end.retransmissions += 1;
+            if end.retransmissions <= ATTEMPTS_MAX {
+                return deliver_after(world, to, RETRANSMIT_TIMEOUT * (1 << end.retransmissions));
             }
             // Only the sender notices the timeout.
-            end.coming.clear();
+            end.in_flight.clear();
             if self.ends.get(&(to ^ 1)).is_some_and(|sender| sender.state != State::Closed) {
-                self.turn(to ^ 1, State::Broken(ErrorKind::TimedOut));
+                self.set_state(to ^ 1, State::Broken(ErrorKind::TimedOut));
             }
             return;
         }
-        end.resent = 0;
-        let Some(packet) = end.coming.pop_front() else { return };
-        if !end.coming.is_empty() {
+        end.retransmissions = 0;
+        let Some(packet) = end.in_flight.pop_front() else { return };
+        if !end.in_flight.is_empty() {
             deliver_after(world, to, Duration::from_micros(1 + world.below(100)));
         }
         self.arrive(world, to, packet);
@@ -245,14 +247,14 @@ impl Network {
         let Some(end) = self.ends.get_mut(&to) else { return };
         match (end.state, packet) {
             (State::Open, Packet::Data(bytes)) => {
-                world.note(&bytes);
+                world.add_to_digest(&bytes);
                 end.arrived.push_back(bytes);
                 end.reader.take().into_iter().for_each(Waker::wake);
             }
-            (State::Open, Packet::Finish) => self.turn(to, State::Finished),
+            (State::Open, Packet::Finish) => self.set_state(to, State::Finished),
             (State::Open | State::Finished, Packet::Reset) => {
                 end.arrived.clear();
-                self.turn(to, State::Broken(ErrorKind::ConnectionReset));
+                self.set_state(to, State::Broken(ErrorKind::ConnectionReset));
             }
             (State::Closed, Packet::Data(_)) => self.send(world, to ^ 1, Packet::Reset),
             // The host has restarted and does not know this connection.
@@ -266,20 +268,20 @@ impl Network {
 
 impl World {
     /// Drops all further packets from `from` to `to`.
-    pub(crate) fn cut(&self, from: IpAddr, to: IpAddr) {
-        self.network().cuts.insert((from, to));
+    pub(crate) fn partition(&self, from: IpAddr, to: IpAddr) {
+        self.network().partitions.insert((from, to));
     }
 
     pub(crate) fn heal_network(&self) {
-        self.network().cuts.clear();
+        self.network().partitions.clear();
     }
 
     /// Resets every connection of an address, on both sides.
     pub(crate) fn break_connections(&self, address: IpAddr) {
         let mut network = self.network();
-        let its = network.ends.iter().filter(|(_, end)| end.local.ip() == address);
-        let its: Vec<u64> = its.map(|(number, _)| *number).collect();
-        for number in its {
+        let numbers = network.ends.iter().filter(|(_, end)| end.local.ip() == address);
+        let numbers: Vec<u64> = numbers.map(|(number, _)| *number).collect();
+        for number in numbers {
             network.arrive(self, number, Packet::Reset);
             network.arrive(self, number ^ 1, Packet::Reset);
         }
@@ -292,7 +294,7 @@ fn deliver_after(world: &World, to: u64, delay: Duration) {
 }
 
 /// A random network latency: usually short, occasionally long.
-pub(crate) fn travel_time(world: &World) -> Duration {
+pub(crate) fn random_latency(world: &World) -> Duration {
     let us = if world.below(20) == 0 { world.below(20_000) } else { 20 + world.below(300) };
     Duration::from_micros(us)
 }
@@ -301,4 +303,4 @@ pub(crate) fn travel_time(world: &World) -> Duration {
 const WINDOW_BYTES: usize = 128 << 10;
 /// A sender gives up after this many attempts, with exponential backoff between them.
 pub(crate) const ATTEMPTS_MAX: u32 = 8;
-pub(crate) const RESEND: Duration = Duration::from_millis(50);
+pub(crate) const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(50);

@@ -9,9 +9,9 @@ use millstream::simulated::{Broker, begin_closing};
 use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
 
-use crate::network::Ends;
+use crate::network::Teardown;
 use crate::process::Process;
-use crate::slow_disk::{Pace, SlowDisk};
+use crate::slow_disk::{Latency, SlowDisk};
 use crate::world::World;
 
 pub(crate) struct Node {
@@ -36,7 +36,7 @@ pub(crate) enum Crash {
     /// SIGKILL: data in the page cache survives.
     Killed,
     /// Any data that is not on stable storage may be lost.
-    PowerCut,
+    PowerLoss,
 }
 
 const PORT: u16 = 9092;
@@ -71,12 +71,15 @@ impl Node {
     /// Starts the broker. The number of cores may differ between starts.
     pub(crate) fn start(&mut self, cores: usize) {
         assert!(self.running.is_none(), "the broker is already running");
-        self.world.tell(format_args!("broker {}: starts with {cores} cores", self.id));
+        self.world.trace(format_args!("broker {}: starts with {cores} cores", self.id));
         let broker = Broker::new(self.settings.clone(), cores, &self.disk, &mut self.random);
         let broker = broker.unwrap_or_else(|error| panic!("broker {} cannot start: {error}", self.id));
-        let pace =
-            Pace { world: self.world.clone(), us_max: self.disk_us_max, sync_delay: self.sync_delay.clone() };
-        let disk: Rc<dyn Disk> = Rc::new(SlowDisk { disk: self.disk.clone(), pace });
+        let pace = Latency {
+            world: self.world.clone(),
+            us_max: self.disk_us_max,
+            sync_delay: self.sync_delay.clone(),
+        };
+        let disk: Rc<dyn Disk> = Rc::new(SlowDisk { disk: self.disk.clone(), latency: pace });
         let name = format!("broker {}", self.id);
         let process = Process::start(&self.world, &name, self.address.ip(), cores, &[disk]);
         process.set_clock_offset_ms(self.clock_offset_ms);
@@ -113,11 +116,11 @@ impl Node {
     }
 
     /// Cleans up if the broker has exited or refused to start.
-    pub(crate) fn look_after(&mut self) {
+    pub(crate) fn reap(&mut self) {
         let Some((process, broker)) = &self.running else { return };
         let refused = broker.started().and_then(Result::err);
         if let Some(why) = &refused {
-            self.world.tell(format_args!("broker {}: refused to start: {why}", self.id));
+            self.world.trace(format_args!("broker {}: refused to start: {why}", self.id));
         }
         if refused.is_some() || process.has_exited() || process.has_returned() {
             self.crash(Crash::Killed);
@@ -127,21 +130,21 @@ impl Node {
     /// Terminates the broker at once. The next start sees only what survived on the disk.
     pub(crate) fn crash(&mut self, crash: Crash) {
         let Some((process, _)) = self.running.take() else { return };
-        self.world.tell(format_args!("broker {}: terminated ({crash:?})", self.id));
+        self.world.trace(format_args!("broker {}: terminated ({crash:?})", self.id));
         let seed = self.random.any();
-        let (disk, ends) = match crash {
-            Crash::Killed => (self.disk.kill(seed), Ends::Closed),
-            Crash::PowerCut => (self.disk.crash(seed), Ends::Silent),
+        let (disk, teardown) = match crash {
+            Crash::Killed => (self.disk.kill(seed), Teardown::Closed),
+            Crash::PowerLoss => (self.disk.crash(seed), Teardown::Silent),
         };
-        process.kill(ends);
+        process.kill(teardown);
         self.sync_delay.take();
         (self.disk, self.is_stopping) = (disk, false);
     }
 
     /// Requests a graceful shutdown, like SIGTERM. Returns whether the broker exited within `timeout`.
-    pub(crate) fn stop(&mut self, patience: Duration) -> bool {
+    pub(crate) fn stop(&mut self, timeout: Duration) -> bool {
         let Some((process, broker)) = self.running.as_ref() else { return true };
-        self.world.tell(format_args!("broker {}: shutdown requested", self.id));
+        self.world.trace(format_args!("broker {}: shutdown requested", self.id));
         if !broker.is_open() {
             self.crash(Crash::Killed);
             return true;
@@ -151,21 +154,21 @@ impl Node {
         }
         let process = process.clone();
         self.is_stopping = true;
-        let has_ended = self.world.run_until(patience, || process.has_returned());
-        if has_ended {
+        let has_exited = self.world.run_until(timeout, || process.has_returned());
+        if has_exited {
             self.crash(Crash::Killed);
         }
-        has_ended
+        has_exited
     }
 
     /// Replaces the disk with an empty one.
     pub(crate) fn replace_disk(&mut self) {
-        self.world.tell(format_args!("broker {}: its disk is replaced", self.id));
+        self.world.trace(format_args!("broker {}: its disk is replaced", self.id));
         self.keep_only(|_| false);
     }
 
     pub(crate) fn remove_directory(&mut self, name: &str) {
-        self.world.tell(format_args!("broker {}: {name} is removed", self.id));
+        self.world.trace(format_args!("broker {}: {name} is removed", self.id));
         self.keep_only(|path| path.split('/').next() != Some(name));
     }
 
@@ -181,7 +184,7 @@ impl Node {
 
     /// Makes the wall clock jump.
     pub(crate) fn set_clock_offset_ms(&mut self, offset_ms: i64) {
-        self.world.tell(format_args!("broker {}: clock is {offset_ms} ms off", self.id));
+        self.world.trace(format_args!("broker {}: clock is {offset_ms} ms off", self.id));
         self.clock_offset_ms = offset_ms;
         if let Some((process, _)) = &self.running {
             process.set_clock_offset_ms(offset_ms);

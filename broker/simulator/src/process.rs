@@ -15,13 +15,13 @@ use reactor::{Conn, Host, Job, Listener, Load, Socket, Stream};
 use storage::disk::memory::{Executor, Random, pause};
 use storage::disk::{Class, Disk, LocalFuture};
 
-use crate::connection::{self, Connected, Listened};
-use crate::network::Ends;
-use crate::told;
+use crate::connection::{self, SimulatedConn, SimulatedListener};
+use crate::network::Teardown;
+use crate::trace;
 use crate::world::World;
 
 /// The wall clock at the start of every simulation: a day in 2026.
-const BEGIN_MS: i64 = 1_780_000_000_000;
+const START_MS: i64 = 1_780_000_000_000;
 
 pub(crate) struct Process {
     name: Rc<str>,
@@ -32,7 +32,7 @@ pub(crate) struct Process {
     random: RefCell<Random>,
     /// The offset of the wall clock from the true time.
     clock_offset_ms: Cell<i64>,
-    is_over: Cell<bool>,
+    is_dead: Cell<bool>,
     /// The number of cores whose main task has returned.
     returned: Cell<usize>,
     /// Whether the process called `exit`.
@@ -45,8 +45,8 @@ struct Core {
     executor: Executor,
     /// Jobs sent to this core, by sender. Each sender's jobs stay in order; the order between senders is
     /// random.
-    mail: RefCell<Vec<VecDeque<Job>>>,
-    here: RefCell<Here>,
+    mailbox: RefCell<Vec<VecDeque<Job>>>,
+    core_locals: RefCell<Here>,
     disks: RefCell<Vec<Rc<dyn Disk>>>,
 }
 
@@ -65,8 +65,8 @@ impl Process {
         let mut random = world.fork_random();
         let mut core = || Core {
             executor: Executor::new(random.any()),
-            mail: RefCell::new((0..cores).map(|_| VecDeque::new()).collect()),
-            here: RefCell::default(),
+            mailbox: RefCell::new((0..cores).map(|_| VecDeque::new()).collect()),
+            core_locals: RefCell::default(),
             disks: RefCell::new(disks.to_vec()),
         };
         let all = (0..cores).map(|_| core()).collect();
@@ -78,7 +78,7 @@ impl Process {
             cores: all,
             random: RefCell::new(random),
             clock_offset_ms: Cell::new(0),
-            is_over: Cell::new(false),
+            is_dead: Cell::new(false),
             returned: Cell::new(0),
             has_exited: Cell::new(false),
             tasks_and_timers: Cell::new(0),
@@ -108,13 +108,13 @@ impl Process {
 
     /// Runs `work` on a core, with that core's thread-local state installed.
     pub(crate) fn on<R>(self: &Rc<Self>, core: usize, work: impl FnOnce() -> R) -> R {
-        let seat = Seat { process: Rc::downgrade(self), core, world: self.world.clone() };
-        set_host(Rc::new(seat));
-        told::set_who(&self.name);
-        let here = &self.cores[core].here;
-        here.borrow_mut().swap();
+        let core_host = CoreHost { process: Rc::downgrade(self), core, world: self.world.clone() };
+        set_host(Rc::new(core_host));
+        trace::set_current_process(&self.name);
+        let core_locals = &self.cores[core].core_locals;
+        core_locals.borrow_mut().swap();
         let done = catch_unwind(AssertUnwindSafe(work));
-        here.borrow_mut().swap();
+        core_locals.borrow_mut().swap();
         done.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
@@ -125,35 +125,35 @@ impl Process {
     /// Whether the core has a job or task to run.
     pub(crate) fn is_ready(&self, core: usize) -> bool {
         let core = &self.cores[core];
-        let has_mail = core.mail.borrow().iter().any(|mail| !mail.is_empty());
-        !self.is_over.get() && (has_mail || !core.executor.is_idle())
+        let has_jobs = core.mailbox.borrow().iter().any(|mailbox| !mailbox.is_empty());
+        !self.is_dead.get() && (has_jobs || !core.executor.is_idle())
     }
 
     /// Runs one job, or polls one task.
-    pub(crate) fn turn(self: &Rc<Self>, core: usize) {
+    pub(crate) fn step(self: &Rc<Self>, core: usize) {
         let job = self.next_job(core);
-        let turn = || match job {
+        let step = || match job {
             Some(job) => job(),
             None => _ = self.cores[core].executor.step(),
         };
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.on(core, turn))) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.on(core, step))) {
             if !panic.is::<Exit>() {
                 resume_unwind(panic);
             }
             self.has_exited.set(true);
-            self.is_over.set(true);
+            self.is_dead.set(true);
         }
     }
 
     fn next_job(&self, core: usize) -> Option<Job> {
         let core = &self.cores[core];
-        let mut mail = core.mail.borrow_mut();
+        let mut mailbox = core.mailbox.borrow_mut();
         let mut random = self.random.borrow_mut();
-        let senders: Vec<usize> = (0..mail.len()).filter(|sender| !mail[*sender].is_empty()).collect();
+        let senders: Vec<usize> = (0..mailbox.len()).filter(|sender| !mailbox[*sender].is_empty()).collect();
         if senders.is_empty() || (!core.executor.is_idle() && random.one_in(2)) {
             return None;
         }
-        mail[senders[random.below(senders.len() as u64) as usize]].pop_front()
+        mailbox[senders[random.below(senders.len() as u64) as usize]].pop_front()
     }
 
     pub(crate) fn has_exited(&self) -> bool {
@@ -166,37 +166,37 @@ impl Process {
     }
 
     /// Kills the process at once. `teardown` determines what its peers notice.
-    pub(crate) fn kill(self: &Rc<Self>, ends: Ends) {
-        self.is_over.set(true);
+    pub(crate) fn kill(self: &Rc<Self>, teardown: Teardown) {
+        self.is_dead.set(true);
         self.world.remove(self);
-        self.world.network().abandon(&self.world, self.number, ends);
+        self.world.network().abandon(&self.world, self.number, teardown);
         for core in 0..self.cores.len() {
             self.on(core, || {
                 self.cores[core].executor.kill();
                 let jobs: Vec<_> =
-                    self.cores[core].mail.borrow_mut().iter_mut().map(std::mem::take).collect();
+                    self.cores[core].mailbox.borrow_mut().iter_mut().map(std::mem::take).collect();
                 drop(jobs);
             });
-            drop(self.cores[core].here.take());
+            drop(self.cores[core].core_locals.take());
             self.cores[core].disks.take();
         }
     }
 }
 
 /// A core's `Host`. It refers to its process weakly, because the process owns everything that holds a host.
-struct Seat {
+struct CoreHost {
     process: Weak<Process>,
     core: usize,
     world: World,
 }
 
-impl Seat {
+impl CoreHost {
     fn process(&self) -> Rc<Process> {
         self.process.upgrade().expect("a process outlives its tasks")
     }
 }
 
-impl Host for Seat {
+impl Host for CoreHost {
     fn core(&self) -> usize {
         self.core
     }
@@ -210,7 +210,7 @@ impl Host for Seat {
     }
 
     fn wall_ms(&self) -> i64 {
-        BEGIN_MS + (self.world.now_ns() / 1_000_000) as i64 + self.process().clock_offset_ms.get()
+        START_MS + (self.world.now_ns() / 1_000_000) as i64 + self.process().clock_offset_ms.get()
     }
 
     fn random(&self) -> u64 {
@@ -226,7 +226,7 @@ impl Host for Seat {
         let process = self.process();
         process.tasks_and_timers.update(|count| count + 1);
         // Tasks spawned by a dying process never run.
-        if !process.is_over.get() {
+        if !process.is_dead.get() {
             process.cores[self.core].executor.spawn(task);
         }
     }
@@ -237,11 +237,11 @@ impl Host for Seat {
 
     fn send(&self, core: usize, job: Job) -> bool {
         let process = self.process();
-        if process.is_over.get() {
+        if process.is_dead.get() {
             return false;
         }
         let was_waiting = !process.is_ready(core);
-        process.cores[core].mail.borrow_mut()[self.core].push_back(job);
+        process.cores[core].mailbox.borrow_mut()[self.core].push_back(job);
         was_waiting
     }
 
@@ -249,15 +249,15 @@ impl Host for Seat {
         let (process, world) = (self.process(), self.world.clone());
         let done = Rc::new(Cell::new(false));
         let is_done = done.clone();
-        let patience = Duration::from_nanos(world.below(OFFLOADED_NS_MAX));
-        world.after(patience, move || {
-            if !process.is_over.get() {
+        let delay = Duration::from_nanos(world.below(OFFLOADED_NS_MAX));
+        world.after(delay, move || {
+            if !process.is_dead.get() {
                 work();
                 done.set(true);
             }
         });
         Box::pin(async move {
-            world.sleep(patience).await;
+            world.sleep(delay).await;
             while !is_done.get() {
                 pause(1).await;
             }
@@ -270,7 +270,7 @@ impl Host for Seat {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
         self.world.network().listen(process.number, address)?;
-        Ok(Rc::new(Listened { world: self.world.clone(), process: process.number, address }))
+        Ok(Rc::new(SimulatedListener { world: self.world.clone(), process: process.number, address }))
     }
 
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>> {
@@ -280,7 +280,7 @@ impl Host for Seat {
 
     fn adopt(&self, socket: Socket) -> io::Result<Rc<dyn Conn>> {
         match socket.stream {
-            Stream::Simulated(end) => Ok(Connected::open(&self.world, end)),
+            Stream::Simulated(end) => Ok(SimulatedConn::open(&self.world, end)),
             Stream::Kernel(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
@@ -294,7 +294,7 @@ impl Host for Seat {
     }
 
     fn load(&self) -> Load {
-        let mailbox = self.process().cores[self.core].mail.borrow().iter().map(VecDeque::len).sum();
+        let mailbox = self.process().cores[self.core].mailbox.borrow().iter().map(VecDeque::len).sum();
         Load { mailbox, ..Load::default() }
     }
 

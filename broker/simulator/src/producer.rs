@@ -16,7 +16,7 @@ use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, PATIENCE, rest};
+use crate::client::{Client, REQUEST_TIMEOUT, maybe_pause};
 use crate::history::{History, Value};
 
 pub(crate) struct Producer {
@@ -30,7 +30,7 @@ pub(crate) struct Producer {
     pub(crate) random: Random,
     pub(crate) history: Rc<History>,
     /// Once set, the producer creates no new batches.
-    pub(crate) is_over: Rc<Cell<bool>>,
+    pub(crate) is_stopping: Rc<Cell<bool>>,
 }
 
 /// A batch that is resent unchanged until it is acknowledged.
@@ -41,39 +41,44 @@ struct Batch {
 }
 
 /// Kafka: a broker remembers this many batches per producer.
-const UNDER_WAY_MAX: u64 = 5;
+const IN_FLIGHT_MAX: u64 = 5;
 const PRODUCE: i16 = 9;
 const INIT_PRODUCER_ID: i16 = 4;
 
 impl Producer {
     pub(crate) async fn run(mut self) {
-        let id = if self.is_idempotent { self.introduce().await } else { (-1, -1) };
-        let under_way_max = if self.is_idempotent { 1 + self.random.below(UNDER_WAY_MAX) } else { 1 };
+        let id = if self.is_idempotent { self.init_producer_id().await } else { (-1, -1) };
+        let in_flight_max = if self.is_idempotent { 1 + self.random.below(IN_FLIGHT_MAX) } else { 1 };
         let (mut waiting, mut next) = (VecDeque::new(), 0);
-        while !(self.is_over.get() && waiting.is_empty()) {
+        while !(self.is_stopping.get() && waiting.is_empty()) {
             // After any failure, resend all unacknowledged batches in order.
-            let delivered = self.deliver(id, under_way_max as usize, &mut waiting, &mut next).await;
+            let delivered = self.deliver(id, in_flight_max as usize, &mut waiting, &mut next).await;
             tracing::debug!(producer = self.number, waiting = waiting.len(), ?delivered);
             host().sleep(Duration::from_millis(self.random.below(1000))).await;
         }
     }
 
-    async fn introduce(&mut self) -> (i64, i16) {
+    async fn init_producer_id(&mut self) -> (i64, i16) {
         loop {
             let request = InitProducerIdRequest {
                 transactional_id: None,
                 transaction_timeout_ms: 60_000,
                 ..InitProducerIdRequest::default()
             };
-            let asked = async {
+            let request_future = async {
                 let mut client = Client::connect_to_any(&self.brokers, "producer").await?;
-                client.ask::<_, InitProducerIdResponse>(INIT_PRODUCER_ID, &request).await
+                client.call::<_, InitProducerIdResponse>(INIT_PRODUCER_ID, &request).await
             };
-            let answer = asked.await;
-            tracing::debug!(producer = self.number, ?answer);
-            match answer {
-                Ok(answer) if answer.error_code == 0 => return (answer.producer_id, answer.producer_epoch),
-                Ok(answer) => assert!(ErrorCode(answer.error_code).is_retriable(), "InitProducerId failed with a non-retriable error"),
+            let response = request_future.await;
+            tracing::debug!(producer = self.number, ?response);
+            match response {
+                Ok(response) if response.error_code == 0 => {
+                    return (response.producer_id, response.producer_epoch);
+                }
+                Ok(response) => assert!(
+                    ErrorCode(response.error_code).is_retriable(),
+                    "InitProducerId failed with a non-retriable error"
+                ),
                 Err(_) => {}
             }
             host().sleep(Duration::from_millis(100)).await;
@@ -84,13 +89,14 @@ impl Producer {
     async fn deliver(
         &mut self,
         id: (i64, i16),
-        under_way_max: usize,
+        in_flight_max: usize,
         waiting: &mut VecDeque<Batch>,
         next: &mut u32,
     ) -> io::Result<()> {
-        let place = (&*self.topic, self.partition);
+        let topic_partition = (&*self.topic, self.partition);
         let mut client =
-            Client::connect_to_leader(&self.brokers, place, &mut self.leader_epoch, "producer").await?;
+            Client::connect_to_leader(&self.brokers, topic_partition, &mut self.leader_epoch, "producer")
+                .await?;
         for batch in waiting.iter() {
             client.send(PRODUCE, &self.request(batch)).await?;
         }
@@ -99,8 +105,8 @@ impl Producer {
             // could overtake a first one that was rejected before it reached a log: for lack of replicas, or
             // by a broker that did not know the topic yet.
             let is_known = self.brokers.len() == 1 || waiting.front().map_or(*next, |first| first.first) > 0;
-            let under_way_max = if is_known { under_way_max } else { 1 };
-            while waiting.len() < under_way_max && !self.is_over.get() {
+            let in_flight_max = if is_known { in_flight_max } else { 1 };
+            while waiting.len() < in_flight_max && !self.is_stopping.get() {
                 let batch = self.batch(id, *next);
                 *next += batch.count;
                 waiting.push_back(batch);
@@ -110,28 +116,31 @@ impl Producer {
                 }
             }
             let Some(first) = waiting.front() else { return Ok(()) };
-            let answer: ProduceResponse = client.receive(PATIENCE).await?;
-            let answer = &answer.responses[0].partition_responses[0];
-            let error = ErrorCode(answer.error_code);
-            tracing::debug!(producer = self.number, first.first, first.count, answer.base_offset, %error);
+            let response: ProduceResponse = client.receive(REQUEST_TIMEOUT).await?;
+            let response = &response.responses[0].partition_responses[0];
+            let error = ErrorCode(response.error_code);
+            tracing::debug!(producer = self.number, first.first, first.count, response.base_offset, %error);
             match error {
-                ErrorCode::NONE => self.acknowledged(first, answer.base_offset),
+                ErrorCode::NONE => self.observe_acknowledgement(first, response.base_offset),
                 ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {}
                 error if error.is_retriable() => {
-                    hear_rest(&mut client, error, waiting.len() - 1).await?;
+                    receive_remaining(&mut client, error, waiting.len() - 1).await?;
                     return Err(io::Error::other(error.to_string()));
                 }
-                error => panic!("producer {} got a non-retriable error: {error}, {:?}", self.number, answer.error_message),
+                error => panic!(
+                    "producer {} got a non-retriable error: {error}, {:?}",
+                    self.number, response.error_message
+                ),
             }
             waiting.pop_front();
-            rest(&mut self.random, 8).await;
+            maybe_pause(&mut self.random, 8).await;
         }
     }
 
-    fn acknowledged(&self, batch: &Batch, base_offset: i64) {
+    fn observe_acknowledgement(&self, batch: &Batch, base_offset: i64) {
         for at in 0..batch.count {
             let value = Value { producer: self.number, number: batch.first + at };
-            self.history.learn(self.partition, base_offset + i64::from(at), value);
+            self.history.observe_record(self.partition, base_offset + i64::from(at), value);
         }
     }
 
@@ -159,10 +168,10 @@ impl Producer {
 
 /// Receives the responses that follow a retriable error. None may be OUT_OF_ORDER_SEQUENCE_NUMBER, which
 /// would make some clients write duplicates.
-async fn hear_rest(client: &mut Client, first: ErrorCode, count: usize) -> io::Result<()> {
+async fn receive_remaining(client: &mut Client, first: ErrorCode, count: usize) -> io::Result<()> {
     for _ in 0..count {
-        let answer: ProduceResponse = client.receive(PATIENCE).await?;
-        let error = ErrorCode(answer.responses[0].partition_responses[0].error_code);
+        let response: ProduceResponse = client.receive(REQUEST_TIMEOUT).await?;
+        let error = ErrorCode(response.responses[0].partition_responses[0].error_code);
         assert!(error != ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, "{error} after {first}");
     }
     Ok(())

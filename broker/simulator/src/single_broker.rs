@@ -6,13 +6,13 @@ use storage::disk::memory::Random;
 
 use crate::clients::Clients;
 use crate::history::History;
-use crate::network::Ends;
+use crate::network::Teardown;
 use crate::node::{Crash, DISK_BYTES, Node};
-use crate::told;
+use crate::trace;
 use crate::world::World;
 
 /// Clients that have not finished after this long are stuck.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Run {
     world: World,
@@ -25,20 +25,20 @@ struct Run {
 ///
 /// # Panics
 /// If an invariant is violated.
-pub fn run(seed: u64, is_told: bool) -> u64 {
-    if is_told { told::aloud(|| run_once(seed, true)) } else { run_once(seed, false) }
+pub fn run(seed: u64, is_verbose: bool) -> u64 {
+    if is_verbose { trace::with_logging(|| run_once(seed, true)) } else { run_once(seed, false) }
 }
 
-fn run_once(seed: u64, is_told: bool) -> u64 {
-    let mut run = Run::new(World::new(seed, is_told));
+fn run_once(seed: u64, is_verbose: bool) -> u64 {
+    let mut run = Run::new(World::new(seed, is_verbose));
     run.start();
     run.clients.create_topics(run.node.address, 1, &[]);
-    run.clients.begin(&mut run.random);
+    run.clients.start(&mut run.random);
     for _ in 0..3 + run.random.below(12) {
-        run.something_happens();
+        run.inject_random_fault();
         run.keep_running();
     }
-    run.end();
+    run.finish_and_check();
     run.world.digest()
 }
 
@@ -58,37 +58,37 @@ impl Run {
 
     /// Restarts the broker if it has exited or refused to start.
     fn keep_running(&mut self) {
-        self.node.look_after();
+        self.node.reap();
         if !self.node.is_running() {
             self.start();
         }
     }
 
-    fn something_happens(&mut self) {
+    fn inject_random_fault(&mut self) {
         let (broker, clients) = (self.node.address.ip(), self.clients.process.address);
         match self.random.below(16) {
-            0..4 => self.go_on(),
+            0..4 => self.advance(),
             4..7 => self.node.crash(Crash::Killed),
-            7..10 => self.node.crash(Crash::PowerCut),
+            7..10 => self.node.crash(Crash::PowerLoss),
             10 => {
-                let patience = Duration::from_secs(self.random.below(40));
-                self.node.stop(patience);
+                let timeout = Duration::from_secs(self.random.below(40));
+                self.node.stop(timeout);
             }
             11 => {
-                self.world.tell(format_args!("the disk is full"));
+                self.world.trace(format_args!("the disk is full"));
                 self.node.disk.set_capacity(0);
             }
             12 => {
-                self.world.tell(format_args!("all connections are reset"));
+                self.world.trace(format_args!("all connections are reset"));
                 self.world.break_connections(broker);
             }
             13 => {
-                self.world.tell(format_args!("packets from the broker are dropped"));
-                self.world.cut(broker, clients);
+                self.world.trace(format_args!("packets from the broker are dropped"));
+                self.world.partition(broker, clients);
             }
             14 => {
-                self.world.tell(format_args!("packets to the broker are dropped"));
-                self.world.cut(clients, broker);
+                self.world.trace(format_args!("packets to the broker are dropped"));
+                self.world.partition(clients, broker);
             }
             _ => {
                 let offset_ms = self.random.below(7_200_000) as i64 - 3_600_000;
@@ -96,7 +96,7 @@ impl Run {
             }
         }
         if self.node.is_running() {
-            self.go_on();
+            self.advance();
         } else {
             self.world.run_for(Duration::from_millis(self.random.below(500)));
         }
@@ -107,7 +107,7 @@ impl Run {
 
     /// Runs for a random number of steps, and sometimes a random time, so that the next fault interrupts work
     /// in progress.
-    fn go_on(&mut self) {
+    fn advance(&mut self) {
         if self.random.one_in(3) {
             self.world.run_for(Duration::from_millis(self.random.below(3000)));
         }
@@ -120,24 +120,24 @@ impl Run {
     }
 
     /// Clears all faults, then checks that the clients finish and that the logs match what they observed.
-    fn end(&mut self) {
+    fn finish_and_check(&mut self) {
         self.heal();
         self.clients.finish();
-        self.world.tell(format_args!("all faults are cleared"));
-        let until_ns = self.world.now_ns() + PATIENCE.as_nanos() as u64;
+        self.world.trace(format_args!("all faults are cleared"));
+        let until_ns = self.world.now_ns() + TIMEOUT.as_nanos() as u64;
         while !self.clients.are_done_within(Duration::from_secs(1)) {
             self.keep_running();
             assert!(self.world.now_ns() < until_ns, "clients are stuck");
         }
         self.clients.check(self.node.address);
         match self.random.below(3) {
-            0 => assert!(self.node.stop(PATIENCE), "the broker did not stop in time"),
-            1 => self.node.crash(Crash::PowerCut),
+            0 => assert!(self.node.stop(TIMEOUT), "the broker did not stop in time"),
+            1 => self.node.crash(Crash::PowerLoss),
             _ => self.node.crash(Crash::Killed),
         }
         self.start();
         self.clients.check(self.node.address);
-        self.clients.process.kill(Ends::Closed);
+        self.clients.process.kill(Teardown::Closed);
         self.node.crash(Crash::Killed);
     }
 }

@@ -15,12 +15,12 @@ use crate::world::World;
 #[derive(Clone)]
 pub(crate) struct SlowDisk {
     pub(crate) disk: MemoryDisk,
-    pub(crate) pace: Pace,
+    pub(crate) latency: Latency,
 }
 
 /// The latency of disk operations: usually up to `us_max`, occasionally seconds, like a failing disk.
 #[derive(Clone)]
-pub(crate) struct Pace {
+pub(crate) struct Latency {
     pub(crate) world: World,
     pub(crate) us_max: u64,
     /// Extra latency of each fsync and each synchronous write.
@@ -30,29 +30,32 @@ pub(crate) struct Pace {
 const HANGS_ONE_IN: u64 = 2000;
 const HANG_US_MAX: u64 = 3_000_000;
 
-impl Pace {
+impl Latency {
     /// Delays the completion of an operation that has already been submitted.
-    fn take<'a, T: 'a>(&self, begun: LocalFuture<'a, io::Result<T>>) -> LocalFuture<'a, io::Result<T>> {
+    fn apply<'a, T: 'a>(&self, operation: LocalFuture<'a, io::Result<T>>) -> LocalFuture<'a, io::Result<T>> {
         if self.us_max == 0 {
-            return begun;
+            return operation;
         }
         let hangs = self.world.below(HANGS_ONE_IN) == 0;
         let us = self.world.below(if hangs { HANG_US_MAX } else { self.us_max });
-        self.delay(Duration::from_micros(us), begun)
+        self.delay(Duration::from_micros(us), operation)
     }
 
-    fn take_synced<'a>(&self, begun: LocalFuture<'a, io::Result<()>>) -> LocalFuture<'a, io::Result<()>> {
+    fn apply_to_sync<'a>(
+        &self,
+        operation: LocalFuture<'a, io::Result<()>>,
+    ) -> LocalFuture<'a, io::Result<()>> {
         match self.sync_delay.get() {
-            Duration::ZERO => self.take(begun),
-            delay => self.delay(delay, self.take(begun)),
+            Duration::ZERO => self.apply(operation),
+            delay => self.delay(delay, self.apply(operation)),
         }
     }
 
-    fn delay<'a, T: 'a>(&self, delay: Duration, begun: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
-        let over = self.world.sleep(delay);
+    fn delay<'a, T: 'a>(&self, delay: Duration, operation: LocalFuture<'a, T>) -> LocalFuture<'a, T> {
+        let timer = self.world.sleep(delay);
         Box::pin(async move {
-            over.await;
-            begun.await
+            timer.await;
+            operation.await
         })
     }
 }
@@ -63,31 +66,31 @@ impl Disk for SlowDisk {
     }
 
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
-        let opening = self.pace.take(self.disk.open(path, mode));
+        let opening = self.latency.apply(self.disk.open(path, mode));
         Box::pin(async move {
             let file = opening.await?;
-            Ok(Rc::new(SlowFile { file, pace: self.pace.clone() }) as Rc<dyn File>)
+            Ok(Rc::new(SlowFile { file, latency: self.latency.clone() }) as Rc<dyn File>)
         })
     }
 
     fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>> {
-        self.pace.take(self.disk.list(path))
+        self.latency.apply(self.disk.list(path))
     }
 
     fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take(self.disk.create_dir(path))
+        self.latency.apply(self.disk.create_dir(path))
     }
 
     fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take(self.disk.rename(from, to))
+        self.latency.apply(self.disk.rename(from, to))
     }
 
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take(self.disk.remove(path))
+        self.latency.apply(self.disk.remove(path))
     }
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take(self.disk.sync_dir(path))
+        self.latency.apply(self.disk.sync_dir(path))
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -97,12 +100,12 @@ impl Disk for SlowDisk {
 
 struct SlowFile {
     file: Rc<dyn File>,
-    pace: Pace,
+    latency: Latency,
 }
 
 impl File for SlowFile {
     fn read_at(&self, position: u64, bytes: usize, class: Class) -> LocalFuture<'_, io::Result<Bytes>> {
-        self.pace.take(self.file.read_at(position, bytes, class))
+        self.latency.apply(self.file.read_at(position, bytes, class))
     }
 
     fn write_at(
@@ -112,23 +115,27 @@ impl File for SlowFile {
         sync: Sync,
         class: Class,
     ) -> LocalFuture<'_, io::Result<()>> {
-        let begun = self.file.write_at(position, data, sync, class);
-        if sync == Sync::Durable { self.pace.take_synced(begun) } else { self.pace.take(begun) }
+        let operation = self.file.write_at(position, data, sync, class);
+        if sync == Sync::Durable {
+            self.latency.apply_to_sync(operation)
+        } else {
+            self.latency.apply(operation)
+        }
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take_synced(self.file.sync())
+        self.latency.apply_to_sync(self.file.sync())
     }
 
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take(self.file.allocate(position, bytes))
+        self.latency.apply(self.file.allocate(position, bytes))
     }
 
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.pace.take(self.file.truncate(bytes))
+        self.latency.apply(self.file.truncate(bytes))
     }
 
     fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
-        self.pace.take(self.file.len())
+        self.latency.apply(self.file.len())
     }
 }

@@ -74,15 +74,15 @@ mod tests {
 
     #[test]
     fn replicas_may_differ_only_by_their_cleanup() {
-        let whole = log(&[(0, "a"), (3, "b"), (6, "c")]);
+        let complete = log(&[(0, "a"), (3, "b"), (6, "c")]);
         for (other, expected) in [
-            (whole.clone(), [false, false, false]),
+            (complete.clone(), [false, false, false]),
             (log(&[(3, "b"), (6, "c")]), [true, false, false]),
             (log(&[(0, "a"), (6, "c")]), [true, true, false]),
             (log(&[(0, "a"), (3, "B"), (6, "c")]), [true, true, false]),
             (StoredLog::default(), [true, true, true]),
         ] {
-            let differs = |cleanup| whole.difference(&other, cleanup).is_some();
+            let differs = |cleanup| complete.difference(&other, cleanup).is_some();
             assert_eq!(
                 [Cleanup::None, Cleanup::Delete, Cleanup::Compact].map(differs),
                 expected,

@@ -15,7 +15,7 @@ use crate::history::History;
 use crate::node::Node;
 use crate::process::Process;
 use crate::single_broker::settings;
-use crate::told;
+use crate::trace;
 use crate::world::World;
 
 struct Run {
@@ -34,13 +34,13 @@ struct Run {
 ///
 /// # Panics
 /// If an invariant is violated.
-pub fn run(seed: u64, is_told: bool) -> u64 {
-    let run = if is_told { told::aloud(|| run_once(seed, true)) } else { run_once(seed, false) };
+pub fn run(seed: u64, is_verbose: bool) -> u64 {
+    let run = if is_verbose { trace::with_logging(|| run_once(seed, true)) } else { run_once(seed, false) };
     run.world.digest()
 }
 
-fn run_once(seed: u64, is_told: bool) -> Run {
-    let world = World::new(seed, is_told);
+fn run_once(seed: u64, is_verbose: bool) -> Run {
+    let world = World::new(seed, is_verbose);
     let cleanup = [
         "log.initial.task.delay.ms=100",
         "log.retention.check.interval.ms=1000",
@@ -52,13 +52,13 @@ fn run_once(seed: u64, is_told: bool) -> Run {
     (0..run.nodes.len()).for_each(|at| run.start(at));
     run.wait_for_all();
     run.clients.create_topics(controller::ADDRESS, 3, &[("min.insync.replicas", "2")]);
-    run.clients.begin_cleaned_topics(controller::ADDRESS, &mut run.random);
-    run.clients.begin(&mut run.random);
+    run.clients.start_cleaned_topics(controller::ADDRESS, &mut run.random);
+    run.clients.start(&mut run.random);
     for _ in 0..3 + run.random.below(10) {
-        run.something_happens();
-        run.look_after_all();
+        run.inject_random_fault();
+        run.reap_all();
     }
-    run.end();
+    run.finish_and_check();
     run
 }
 
@@ -94,12 +94,12 @@ impl Run {
         self.nodes[at].start(cores);
     }
 
-    fn look_after_all(&mut self) {
-        self.nodes.iter_mut().for_each(Node::look_after);
+    fn reap_all(&mut self) {
+        self.nodes.iter_mut().for_each(Node::reap);
     }
 
     fn start_all(&mut self) {
-        self.look_after_all();
+        self.reap_all();
         for at in 0..self.nodes.len() {
             if !self.nodes[at].is_running() {
                 self.start(at);
@@ -110,7 +110,7 @@ impl Run {
     /// Performs an operator action on the controller, if it is running.
     fn operate(&self, what: &str, change: impl FnOnce(&mut Controller)) {
         if self.controller_process.is_some() {
-            self.world.tell(format_args!("{what}"));
+            self.world.trace(format_args!("{what}"));
             self.operate_quietly(change);
         }
     }

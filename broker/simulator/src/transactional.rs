@@ -25,9 +25,9 @@ use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, Coordinated, rest};
+use crate::client::{Client, CoordinatorType, maybe_pause};
 use crate::history::Value;
-use crate::ledger::{Fate, LEDGER, Ledger};
+use crate::ledger::{LEDGER, Ledger, Outcome};
 use crate::producer::produce_request;
 
 pub(crate) struct TransactionalProducer {
@@ -37,7 +37,7 @@ pub(crate) struct TransactionalProducer {
     pub(crate) versions: Versions,
     pub(crate) random: Random,
     pub(crate) ledger: Rc<Ledger>,
-    pub(crate) is_over: Rc<Cell<bool>>,
+    pub(crate) is_stopping: Rc<Cell<bool>>,
     pub(crate) session: Session,
 }
 
@@ -50,27 +50,27 @@ pub(crate) struct Versions {
     /// From version 5 on, TxnOffsetCommit adds the group's partition implicitly.
     offset_commit: i16,
     /// From version 5 on, EndTxn bumps the producer epoch.
-    end: i16,
+    end_txn: i16,
 }
 
 impl Versions {
     pub(crate) fn any(random: &mut Random) -> Self {
         let mut one_of = |versions: &[i16]| versions[random.below(versions.len() as u64) as usize];
         match one_of(&[1, 2, 0]) {
-            1 => Self { add_partitions: Some(3), produce: 9, offset_commit: 3, end: 3 },
-            2 => Self { add_partitions: None, produce: 12, offset_commit: 5, end: 5 },
+            1 => Self { add_partitions: Some(3), produce: 9, offset_commit: 3, end_txn: 3 },
+            2 => Self { add_partitions: None, produce: 12, offset_commit: 5, end_txn: 5 },
             _ => {
-                let (produce, add_partitions, end) = (one_of(&[9, 12]), one_of(&[3, 5]), one_of(&[4, 5]));
+                let (produce, add_partitions, end_txn) = (one_of(&[9, 12]), one_of(&[3, 5]), one_of(&[4, 5]));
                 // Kafka: without a new epoch, only AddPartitionsToTxn waits for the last transaction's
                 // markers.
-                let add_partitions = (produce < 12 || end < 5).then_some(add_partitions);
-                Self { add_partitions, produce, offset_commit: one_of(&[3, 5]), end }
+                let add_partitions = (produce < 12 || end_txn < 5).then_some(add_partitions);
+                Self { add_partitions, produce, offset_commit: one_of(&[3, 5]), end_txn }
             }
         }
     }
 
     fn raises_epoch(self) -> bool {
-        self.end >= 5
+        self.end_txn >= 5
     }
 }
 
@@ -81,21 +81,21 @@ pub(crate) struct Session {
     epoch: i16,
     sequences: BTreeMap<i32, i32>,
     leader_epochs: BTreeMap<i32, i32>,
-    connections: BTreeMap<Whom, Client>,
+    connections: BTreeMap<Destination, Client>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Whom {
-    Coordinator(Coordinated),
+enum Destination {
+    Coordinator(CoordinatorType),
     Leader(i32),
 }
 
-const COORDINATOR: Whom = Whom::Coordinator(Coordinated::Transaction);
+const COORDINATOR: Destination = Destination::Coordinator(CoordinatorType::Transaction);
 const TIMEOUT: Duration = Duration::from_secs(4);
 const ATTEMPTS: usize = 6;
 /// The errors that a producer gets after its transaction timed out or an earlier InitProducerId arrived late.
 /// Kafka: also from a coordinator that does not yet know that it was replaced.
-const SHUT_OUT: [ErrorCode; 5] = [
+const FENCING_ERRORS: [ErrorCode; 5] = [
     ErrorCode::INVALID_PRODUCER_ID_MAPPING,
     ErrorCode::PRODUCER_FENCED,
     ErrorCode::INVALID_PRODUCER_EPOCH,
@@ -113,35 +113,39 @@ impl TransactionalProducer {
     pub(crate) async fn run(mut self) {
         let mut value = Value { producer: self.number, number: 0 };
         loop {
-            while self.introduce().await.is_none() {}
-            if self.is_over.get() {
+            while self.init_producer_id().await.is_none() {}
+            if self.is_stopping.get() {
                 return;
             }
-            while !self.is_over.get() {
+            while !self.is_stopping.get() {
                 value.number += 1;
                 if self.transact(value).await.is_none() {
                     break;
                 }
-                rest(&mut self.random, 2).await;
+                maybe_pause(&mut self.random, 2).await;
             }
         }
     }
 
-    async fn introduce(&mut self) -> Option<()> {
+    async fn init_producer_id(&mut self) -> Option<()> {
         let request = InitProducerIdRequest {
             transactional_id: Some(name_of(self.number)),
             transaction_timeout_ms: TIMEOUT.as_millis() as i32,
             ..InitProducerIdRequest::default()
         };
         let error = |it: &InitProducerIdResponse| it.error_code;
-        let answer = self.ask(COORDINATOR, self.versions.end.max(4), &request, error).await?;
-        self.go_on_as(answer.producer_id, answer.producer_epoch);
+        let response = self.call(COORDINATOR, self.versions.end_txn.max(4), &request, error).await?;
+        self.set_identity(response.producer_id, response.producer_epoch);
         Some(())
     }
 
-    fn go_on_as(&mut self, id: i64, epoch: i16) {
+    fn set_identity(&mut self, id: i64, epoch: i16) {
         let session = &mut self.session;
-        assert!(id != session.id || epoch >= session.epoch, "the producer epoch fell to {epoch} from {}", session.epoch);
+        assert!(
+            id != session.id || epoch >= session.epoch,
+            "the producer epoch fell to {epoch} from {}",
+            session.epoch
+        );
         (session.id, session.epoch) = (id, epoch);
         session.sequences.clear();
     }
@@ -160,18 +164,19 @@ impl TransactionalProducer {
         }
         let committed = !self.random.one_in(4);
         if committed {
-            self.ledger.learn_fate(value, Fate::Unknown);
+            self.ledger.observe_outcome(value, Outcome::Unknown);
         }
         let (producer_id, producer_epoch) = (self.session.id, self.session.epoch);
         let transactional_id = name_of(self.number);
         let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed };
-        let answer =
-            self.ask(COORDINATOR, self.versions.end, &request, |it: &EndTxnResponse| it.error_code).await?;
+        let response = self
+            .call(COORDINATOR, self.versions.end_txn, &request, |it: &EndTxnResponse| it.error_code)
+            .await?;
         if committed {
-            self.ledger.learn_fate(value, Fate::Committed);
+            self.ledger.observe_outcome(value, Outcome::Committed);
         }
         if self.versions.raises_epoch() {
-            self.go_on_as(answer.producer_id, answer.producer_epoch);
+            self.set_identity(response.producer_id, response.producer_epoch);
         }
         Some(())
     }
@@ -193,8 +198,13 @@ impl TransactionalProducer {
         let request = produce_request((LEDGER, partition), batch.build().expect("a small batch").into());
         let request = ProduceRequest { transactional_id: Some(name_of(self.number)), ..request };
         let error = |it: &ProduceResponse| it.responses[0].partition_responses[0].error_code;
-        let answer = self.ask(Whom::Leader(partition), self.versions.produce, &request, error).await?;
-        self.ledger.learn_record(value, partition, answer.responses[0].partition_responses[0].base_offset);
+        let response =
+            self.call(Destination::Leader(partition), self.versions.produce, &request, error).await?;
+        self.ledger.observe_record(
+            value,
+            partition,
+            response.responses[0].partition_responses[0].base_offset,
+        );
         Some(())
     }
 
@@ -221,7 +231,7 @@ impl TransactionalProducer {
             let topic = batched.chain(&it.results_by_topic_v3_and_below).next();
             topic.map_or(it.error_code, |topic| topic.results_by_partition[0].partition_error_code)
         };
-        self.ask(COORDINATOR, version, &request, error).await.map(drop)
+        self.call(COORDINATOR, version, &request, error).await.map(drop)
     }
 
     async fn commit_offset(&mut self, committed_offset: i64) -> Option<()> {
@@ -229,7 +239,7 @@ impl TransactionalProducer {
         if self.versions.offset_commit < 5 || !self.versions.raises_epoch() {
             let (transactional_id, group_id) = (name.clone(), name.clone());
             let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
-            self.ask(COORDINATOR, 3, &request, |it: &AddOffsetsToTxnResponse| it.error_code).await?;
+            self.call(COORDINATOR, 3, &request, |it: &AddOffsetsToTxnResponse| it.error_code).await?;
         }
         let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
         let topic = TxnOffsetCommitRequestTopic { name: LEDGER.to_owned(), partitions, ..Default::default() };
@@ -242,34 +252,41 @@ impl TransactionalProducer {
             ..TxnOffsetCommitRequest::default()
         };
         let error = |it: &TxnOffsetCommitResponse| it.topics[0].partitions[0].error_code;
-        self.ask(Whom::Coordinator(Coordinated::Group), self.versions.offset_commit, &request, error)
-            .await
-            .map(drop)
+        self.call(
+            Destination::Coordinator(CoordinatorType::Group),
+            self.versions.offset_commit,
+            &request,
+            error,
+        )
+        .await
+        .map(drop)
     }
 
     /// Sends a request, with up to [`ATTEMPTS`] attempts.
-    async fn ask<Q: Message, A: Message>(
+    async fn call<Q: Message, A: Message>(
         &mut self,
-        whom: Whom,
+        destination: Destination,
         version: i16,
         request: &Q,
         error_of: fn(&A) -> i16,
     ) -> Option<A> {
         for _ in 0..ATTEMPTS {
-            let answer = self.ask_once(whom, version, request).await;
-            let error = answer.as_ref().ok().map(|answer| ErrorCode(error_of(answer)));
-            tracing::debug!(producer = self.number, self.session.epoch, ?whom, ?error, "{}", Q::NAME);
+            let response = self.call_once(destination, version, request).await;
+            let error = response.as_ref().ok().map(|response| ErrorCode(error_of(response)));
+            tracing::debug!(producer = self.number, self.session.epoch, ?destination, ?error, "{}", Q::NAME);
             match error {
-                Some(ErrorCode::NONE) => return answer.ok(),
-                Some(error) if SHUT_OUT.contains(&error) => return None,
-                Some(error) => assert!(error.is_retriable(), "{} failed with a non-retriable error: {error}", Q::NAME),
+                Some(ErrorCode::NONE) => return response.ok(),
+                Some(error) if FENCING_ERRORS.contains(&error) => return None,
+                Some(error) => {
+                    assert!(error.is_retriable(), "{} failed with a non-retriable error: {error}", Q::NAME)
+                }
                 None => {}
             }
-            self.session.connections.remove(&whom);
+            self.session.connections.remove(&destination);
             host().sleep(Duration::from_millis(self.random.below(1000))).await;
             // Kafka: without an epoch bump, no broker can distinguish a late request from one of the next
             // transaction. Only a Produce that adds no partition is rejected then.
-            let is_verified = matches!(whom, Whom::Leader(_)) && self.versions.produce < 12;
+            let is_verified = matches!(destination, Destination::Leader(_)) && self.versions.produce < 12;
             if error.is_none() && !self.versions.raises_epoch() && !is_verified {
                 return None;
             }
@@ -277,21 +294,23 @@ impl TransactionalProducer {
         None
     }
 
-    async fn ask_once<Q: Message, A: Message>(
+    async fn call_once<Q: Message, A: Message>(
         &mut self,
-        whom: Whom,
+        destination: Destination,
         version: i16,
         request: &Q,
     ) -> io::Result<A> {
         let name = name_of(self.number);
-        let client = match (self.session.connections.remove(&whom), whom) {
+        let client = match (self.session.connections.remove(&destination), destination) {
             (Some(client), _) => client,
-            (None, Whom::Coordinator(of)) => Client::connect_to_coordinator(&self.brokers, of, &name).await?,
-            (None, Whom::Leader(of)) => {
+            (None, Destination::Coordinator(of)) => {
+                Client::connect_to_coordinator(&self.brokers, of, &name).await?
+            }
+            (None, Destination::Leader(of)) => {
                 let epoch = self.session.leader_epochs.entry(of).or_default();
                 Client::connect_to_leader(&self.brokers, (LEDGER, of), epoch, &name).await?
             }
         };
-        self.session.connections.entry(whom).or_insert(client).ask(version, request).await
+        self.session.connections.entry(destination).or_insert(client).call(version, request).await
     }
 }

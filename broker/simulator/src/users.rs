@@ -11,7 +11,7 @@ use protocol::records::batch::batches;
 use protocol::records::record::records;
 use storage::disk::memory::Random;
 
-use crate::client::{Client, passes, rest};
+use crate::client::{Client, check_error_code, maybe_pause};
 use crate::consumer::{fetch_once, fetch_request};
 use crate::leader_client::{ACKS_ALL, LeaderClient, Record};
 
@@ -40,9 +40,9 @@ impl Users {
         self: Rc<Self>,
         mut client: LeaderClient,
         mut random: Random,
-        is_over: Rc<Cell<bool>>,
+        is_stopping: Rc<Cell<bool>>,
     ) {
-        while !is_over.get() {
+        while !is_stopping.get() {
             match random.below(3) {
                 0 => self.add(&mut client).await,
                 1 => self.delete(&mut client, &mut random).await,
@@ -51,7 +51,7 @@ impl Users {
                     client.produce(&records, if random.one_in(2) { 1 } else { ACKS_ALL }).await;
                 }
             }
-            rest(&mut random, 4).await;
+            maybe_pause(&mut random, 4).await;
         }
     }
 
@@ -108,7 +108,7 @@ async fn read_once(broker: SocketAddr, end_offset: i64) -> io::Result<Table> {
     let (mut table, mut position) = (Table::new(), 0);
     while position < end_offset {
         let found = fetch_once(&mut client, &fetch_request((USERS, 0), position, 200)).await?;
-        passes(found.error_code)?;
+        check_error_code(found.error_code)?;
         for batch in batches(found.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
             for record in records(batch.records_bytes(), batch.count()) {
                 let record = record.expect("a complete record");

@@ -14,7 +14,7 @@ use storage::disk::memory::Random;
 
 use crate::network::Network;
 use crate::process::Process;
-use crate::told;
+use crate::trace;
 
 /// A handle; clones share the world.
 #[derive(Clone)]
@@ -24,33 +24,33 @@ struct State {
     now_ns: Cell<u64>,
     /// Scheduled events, ordered by time and then by insertion.
     events: RefCell<BTreeMap<Due, Event>>,
-    planned: Cell<u64>,
+    scheduled_count: Cell<u64>,
     random: RefCell<Random>,
     processes: RefCell<Vec<Rc<Process>>>,
     network: RefCell<Network>,
     /// A hash of everything that has happened. Two runs of one seed have the same digest.
     digest: Cell<u64>,
     /// Whether to print the trace to standard error.
-    is_told: bool,
+    is_verbose: bool,
 }
 
 type Due = (u64, u64);
 type Event = Box<dyn FnOnce()>;
 
 /// The maximum virtual time that one step of a core takes.
-const TURN_NS_MAX: u64 = 2000;
+const STEP_NS_MAX: u64 = 2000;
 
 impl World {
-    pub(crate) fn new(seed: u64, is_told: bool) -> Self {
+    pub(crate) fn new(seed: u64, is_verbose: bool) -> Self {
         Self(Rc::new(State {
             now_ns: Cell::new(0),
             events: RefCell::default(),
-            planned: Cell::new(0),
+            scheduled_count: Cell::new(0),
             random: RefCell::new(Random::new(seed)),
             processes: RefCell::default(),
             network: RefCell::default(),
             digest: Cell::new(seed),
-            is_told,
+            is_verbose,
         }))
     }
 
@@ -73,16 +73,16 @@ impl World {
     }
 
     /// Adds a step to the digest, and prints it in a verbose run.
-    pub(crate) fn tell(&self, step: fmt::Arguments<'_>) {
+    pub(crate) fn trace(&self, step: fmt::Arguments<'_>) {
         let text = step.to_string();
-        self.note(text.as_bytes());
-        if self.0.is_told {
-            eprintln!("{} {text}", told::clock(self.now_ns()));
+        self.add_to_digest(text.as_bytes());
+        if self.0.is_verbose {
+            eprintln!("{} {text}", trace::clock(self.now_ns()));
         }
     }
 
     /// Adds bytes to the digest. Every run of this seed must add the same bytes at the same time.
-    pub(crate) fn note(&self, what: &[u8]) {
+    pub(crate) fn add_to_digest(&self, what: &[u8]) {
         let mut hasher = std::hash::DefaultHasher::new();
         hasher.write_u64(self.0.digest.get());
         hasher.write_u64(self.now_ns());
@@ -96,7 +96,7 @@ impl World {
 
     /// Schedules an event, which must not block.
     pub(crate) fn after(&self, delay: Duration, event: impl FnOnce() + 'static) -> Due {
-        let number = self.0.planned.replace(self.0.planned.get() + 1);
+        let number = self.0.scheduled_count.replace(self.0.scheduled_count.get() + 1);
         let due = (self.now_ns() + delay.as_nanos() as u64, number);
         self.0.events.borrow_mut().insert(due, Box::new(event));
         due
@@ -119,17 +119,17 @@ impl World {
     pub(crate) fn step(&self) -> bool {
         let first = self.0.events.borrow().keys().next().copied();
         if let Some(due) = first.filter(|(at_ns, _)| *at_ns <= self.now_ns()) {
-            self.happen(due);
+            self.run_event(due);
             return true;
         }
         if let Some((process, core)) = self.choose_ready() {
-            process.turn(core);
-            self.0.now_ns.set(self.now_ns() + 1 + self.below(TURN_NS_MAX));
+            process.step(core);
+            self.0.now_ns.set(self.now_ns() + 1 + self.below(STEP_NS_MAX));
             return true;
         }
         let Some(due) = first else { return false };
         self.0.now_ns.set(due.0);
-        self.happen(due);
+        self.run_event(due);
         true
     }
 
@@ -147,7 +147,7 @@ impl World {
         chosen
     }
 
-    fn happen(&self, due: Due) {
+    fn run_event(&self, due: Due) {
         let event = self.0.events.borrow_mut().remove(&due);
         if let Some(event) = event {
             event();
@@ -169,11 +169,11 @@ impl World {
     }
 
     /// Runs until `condition` holds. Returns false if it does not hold within `timeout`.
-    pub(crate) fn run_until(&self, patience: Duration, is_so: impl Fn() -> bool) -> bool {
-        let until_ns = self.now_ns() + patience.as_nanos() as u64;
+    pub(crate) fn run_until(&self, timeout: Duration, condition: impl Fn() -> bool) -> bool {
+        let until_ns = self.now_ns() + timeout.as_nanos() as u64;
         // An empty event, so that time advances to the deadline even if nothing else is scheduled.
-        self.after(patience, || {});
-        while !is_so() {
+        self.after(timeout, || {});
+        while !condition() {
             if self.now_ns() >= until_ns || !self.step() {
                 return false;
             }

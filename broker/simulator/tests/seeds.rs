@@ -35,27 +35,27 @@ fn run_seeds(run: Scenario, seeds: u64, half: u64) {
 }
 
 #[test]
-fn one_broker_keeps_its_promises_even_seeds() {
+fn one_broker_invariants_hold_for_even_seeds() {
     run_seeds(single_broker::run, SINGLE_BROKER_SEEDS, 0);
 }
 
 #[test]
-fn one_broker_keeps_its_promises_odd_seeds() {
+fn one_broker_invariants_hold_for_odd_seeds() {
     run_seeds(single_broker::run, SINGLE_BROKER_SEEDS, 1);
 }
 
 #[test]
-fn three_brokers_keep_their_promises_even_seeds() {
+fn three_broker_invariants_hold_for_even_seeds() {
     run_seeds(three_brokers::run, THREE_BROKERS_SEEDS, 0);
 }
 
 #[test]
-fn three_brokers_keep_their_promises_odd_seeds() {
+fn three_broker_invariants_hold_for_odd_seeds() {
     run_seeds(three_brokers::run, THREE_BROKERS_SEEDS, 1);
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn runs_are_deterministic() {
     for seed in 0..4 {
         assert_eq!(single_broker::run(seed, false), single_broker::run(seed, false), "seed {seed}");
         assert_eq!(three_brokers::run(seed, false), three_brokers::run(seed, false), "seed {seed}");

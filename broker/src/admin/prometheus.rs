@@ -7,8 +7,8 @@ use std::fmt::Write;
 use protocol::api_key::ApiKey;
 
 use crate::metrics::clients::Series;
-use crate::metrics::exposition::escaped;
-use crate::metrics::groups::Committed;
+use crate::metrics::exposition::escape_label_value;
+use crate::metrics::groups::CommittedOffset;
 use crate::metrics::histogram::Histogram;
 use crate::metrics::quotas::Throttled;
 use crate::metrics::{ApiMetrics, Snapshot};
@@ -38,31 +38,31 @@ const BYTES_BOUNDS: [u64; 11] =
     [8191, 16_383, 32_767, 65_535, 131_071, 262_143, 524_287, 1_048_575, 2_097_151, 4_194_303, 8_388_607];
 
 /// End offsets by topic name and partition index.
-pub(crate) type Ends = BTreeMap<(Box<str>, i32), i64>;
+pub(crate) type EndOffsets = BTreeMap<(Box<str>, i32), i64>;
 
-pub(crate) fn text(cores: &[Option<Snapshot>], ends: &Ends) -> String {
+pub(crate) fn encode(cores: &[Option<Snapshot>], end_offsets: &EndOffsets) -> String {
     let mut out = String::new();
-    requests(&mut out, cores);
-    values(&mut out, cores);
-    groups(&mut out, cores);
+    write_requests(&mut out, cores);
+    write_values(&mut out, cores);
+    write_groups(&mut out, cores);
     throttled(&mut out, cores);
-    committed(&mut out, cores, ends);
+    write_committed_offsets(&mut out, cores, end_offsets);
     for histogram in &HISTOGRAMS {
-        family(&mut out, histogram.name, "histogram", histogram.help);
-        for (core, snapshot) in answered(cores) {
+        write_family_header(&mut out, histogram.name, "histogram", histogram.help);
+        for (core, snapshot) in responsive_cores(cores) {
             let labels = format!("core=\"{core}\"");
-            let Shown { name, of, bounds, unit, .. } = histogram;
-            series(&mut out, name, &labels, of(snapshot), bounds, *unit);
+            let HistogramSpec { name, select: of, bounds, unit, .. } = histogram;
+            write_histogram(&mut out, name, &labels, of(snapshot), bounds, *unit);
         }
     }
-    clients(&mut out, cores);
+    write_client_metrics(&mut out, cores);
     out.push_str("# EOF\n");
     out
 }
 
 /// Converts OpenMetrics text to the Prometheus text format 0.0.4, in which a counter family has the same name
 /// as its samples.
-pub(crate) fn older(text: &str) -> String {
+pub(crate) fn to_prometheus_text(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut counter = "";
     for line in text.lines() {
@@ -82,52 +82,52 @@ pub(crate) fn older(text: &str) -> String {
 }
 
 /// Describes how a per-core histogram is exported.
-struct Shown {
+struct HistogramSpec {
     name: &'static str,
     help: &'static str,
-    of: fn(&Snapshot) -> &Histogram,
+    select: fn(&Snapshot) -> &Histogram,
     bounds: &'static [u64],
     /// Recorded units per exported unit, such as nanoseconds per second.
     unit: f64,
 }
 
-const HISTOGRAMS: [Shown; 4] = [
-    Shown {
+const HISTOGRAMS: [HistogramSpec; 4] = [
+    HistogramSpec {
         name: "millstream_durable_seconds",
         help: "Time from appending a batch until it is durable",
-        of: |snapshot| &snapshot.durable_ns,
+        select: |snapshot| &snapshot.durable_ns,
         bounds: &LATENCY_BOUNDS_NS,
         unit: NS_PER_SECOND,
     },
-    Shown {
+    HistogramSpec {
         name: "millstream_flush_seconds",
         help: "Duration of a durable write to a log",
-        of: |snapshot| &snapshot.flushes.took_ns,
+        select: |snapshot| &snapshot.flushes.duration_ns,
         bounds: &LATENCY_BOUNDS_NS,
         unit: NS_PER_SECOND,
     },
-    Shown {
+    HistogramSpec {
         name: "millstream_flush_batches",
         help: "Batches made durable by one write",
-        of: |snapshot| &snapshot.flushes.batches,
+        select: |snapshot| &snapshot.flushes.batches,
         bounds: &BATCHES_BOUNDS,
         unit: 1.0,
     },
-    Shown {
+    HistogramSpec {
         name: "millstream_flush_bytes",
         help: "Bytes made durable by one write, rounded up to full blocks",
-        of: |snapshot| &snapshot.flushes.bytes,
+        select: |snapshot| &snapshot.flushes.bytes,
         bounds: &BYTES_BOUNDS,
         unit: 1.0,
     },
 ];
 
-fn answered(cores: &[Option<Snapshot>]) -> impl Iterator<Item = (usize, &Snapshot)> {
+fn responsive_cores(cores: &[Option<Snapshot>]) -> impl Iterator<Item = (usize, &Snapshot)> {
     cores.iter().enumerate().filter_map(|(core, snapshot)| snapshot.as_ref().map(|snapshot| (core, snapshot)))
 }
 
 /// Writes the metadata lines of a metric family. A name that ends in a unit also gets a `UNIT` line.
-fn family(out: &mut String, name: &str, kind: &str, help: &str) {
+fn write_family_header(out: &mut String, name: &str, kind: &str, help: &str) {
     let _ = writeln!(out, "# TYPE {name} {kind}");
     if let Some(unit) = ["seconds", "bytes"].iter().find(|unit| name.ends_with(&format!("_{unit}"))) {
         let _ = writeln!(out, "# UNIT {name} {unit}");
@@ -137,31 +137,36 @@ fn family(out: &mut String, name: &str, kind: &str, help: &str) {
 
 type Count = fn(&ApiMetrics) -> u64;
 
-fn requests(out: &mut String, cores: &[Option<Snapshot>]) {
+fn write_requests(out: &mut String, cores: &[Option<Snapshot>]) {
     let counters: [(&str, &str, Count); 3] = [
         ("millstream_requests", "Requests completed, by API", |api| api.requests),
         ("millstream_request_bytes", "Request bytes, by API", |api| api.request_bytes),
         ("millstream_response_bytes", "Response bytes, by API", |api| api.response_bytes),
     ];
     for (name, help, count) in counters {
-        family(out, name, "counter", help);
-        each_api(out, cores, |out, labels, api| {
+        write_family_header(out, name, "counter", help);
+        for_each_api(out, cores, |out, labels, api| {
             let _ = writeln!(out, "{name}_total{{{labels}}} {}", count(api));
         });
     }
     let name = "millstream_request_latency_seconds";
-    family(out, name, "histogram", "Time from reading a complete request until its response is written, by API");
-    each_api(out, cores, |out, labels, api| {
-        series(out, name, labels, &api.latency_ns, &LATENCY_BOUNDS_NS, NS_PER_SECOND);
+    write_family_header(
+        out,
+        name,
+        "histogram",
+        "Time from reading a complete request until its response is written, by API",
+    );
+    for_each_api(out, cores, |out, labels, api| {
+        write_histogram(out, name, labels, &api.latency_ns, &LATENCY_BOUNDS_NS, NS_PER_SECOND);
     });
 }
 
-fn each_api(
+fn for_each_api(
     out: &mut String,
     cores: &[Option<Snapshot>],
     mut line: impl FnMut(&mut String, &str, &ApiMetrics),
 ) {
-    for (core, snapshot) in answered(cores) {
+    for (core, snapshot) in responsive_cores(cores) {
         for (key, api) in &snapshot.apis {
             let name = ApiKey::from_i16(*key).map_or("unknown", ApiKey::name);
             line(out, &format!("core=\"{core}\",request=\"{name}\""), api);
@@ -169,12 +174,12 @@ fn each_api(
     }
 }
 
-fn values(out: &mut String, cores: &[Option<Snapshot>]) {
-    let Some((_, first)) = answered(cores).next() else { return };
+fn write_values(out: &mut String, cores: &[Option<Snapshot>]) {
+    let Some((_, first)) = responsive_cores(cores).next() else { return };
     for (at, value) in first.values.iter().enumerate() {
-        let (kind, suffix) = if value.grows { ("counter", "_total") } else { ("gauge", "") };
-        family(out, &format!("millstream_{}", value.name), kind, value.help);
-        for (core, snapshot) in answered(cores) {
+        let (kind, suffix) = if value.is_counter { ("counter", "_total") } else { ("gauge", "") };
+        write_family_header(out, &format!("millstream_{}", value.name), kind, value.help);
+        for (core, snapshot) in responsive_cores(cores) {
             let _ = writeln!(
                 out,
                 "millstream_{}{suffix}{{core=\"{core}\"}} {}",
@@ -184,9 +189,14 @@ fn values(out: &mut String, cores: &[Option<Snapshot>]) {
     }
 }
 
-fn groups(out: &mut String, cores: &[Option<Snapshot>]) {
-    family(out, "millstream_groups", "gauge", "Groups coordinated by the core, by type and state");
-    for (core, snapshot) in answered(cores) {
+fn write_groups(out: &mut String, cores: &[Option<Snapshot>]) {
+    write_family_header(
+        out,
+        "millstream_groups",
+        "gauge",
+        "Groups coordinated by the core, by type and state",
+    );
+    for (core, snapshot) in responsive_cores(cores) {
         for ((kind, state), count) in &snapshot.groups.groups {
             let labels = format!("core=\"{core}\",type=\"{kind}\",state=\"{state}\"");
             let _ = writeln!(out, "millstream_groups{{{labels}}} {count}");
@@ -197,12 +207,13 @@ fn groups(out: &mut String, cores: &[Option<Snapshot>]) {
 /// Writes the metrics of clients throttled by a quota.
 fn throttled(out: &mut String, cores: &[Option<Snapshot>]) {
     let mut each = |name: &str, help: &str, count: fn(&Throttled) -> String| {
-        family(out, name, "counter", help);
-        for (core, snapshot) in answered(cores) {
+        write_family_header(out, name, "counter", help);
+        for (core, snapshot) in responsive_cores(cores) {
             for ((of, holder), throttled) in &snapshot.quotas.throttled {
-                let (user, client_id) = (escaped(&holder.user), escaped(&holder.client_id));
-                let whose = format!("user=\"{user}\",client_id=\"{client_id}\"");
-                let labels = format!("core=\"{core}\",quota=\"{}\",{whose}", of.name());
+                let (user, client_id) =
+                    (escape_label_value(&holder.user), escape_label_value(&holder.client_id));
+                let client_labels = format!("user=\"{user}\",client_id=\"{client_id}\"");
+                let labels = format!("core=\"{core}\",quota=\"{}\",{client_labels}", of.name());
                 let _ = writeln!(out, "{name}_total{{{labels}}} {}", count(throttled));
             }
         }
@@ -211,25 +222,35 @@ fn throttled(out: &mut String, cores: &[Option<Snapshot>]) {
         it.times.to_string()
     });
     each("millstream_throttled_seconds", "Throttle time imposed on clients, by quota", |it| {
-        number(it.time_ms as f64 / 1000.0)
+        format_float(it.time_ms as f64 / 1000.0)
     });
 }
 
 /// Writes committed offsets and consumer lag. They have no core label, because a group and its partitions are
 /// on different cores.
-fn committed(out: &mut String, cores: &[Option<Snapshot>], ends: &Ends) {
-    let all = || answered(cores).flat_map(|(_, snapshot)| &snapshot.groups.committed);
-    let labels = |it: &Committed| {
-        let (group, topic) = (escaped(&it.group), escaped(&it.topic));
+fn write_committed_offsets(out: &mut String, cores: &[Option<Snapshot>], end_offsets: &EndOffsets) {
+    let all = || responsive_cores(cores).flat_map(|(_, snapshot)| &snapshot.groups.committed);
+    let labels = |it: &CommittedOffset| {
+        let (group, topic) = (escape_label_value(&it.group), escape_label_value(&it.topic));
         format!("group=\"{group}\",topic=\"{topic}\",partition=\"{}\"", it.partition)
     };
-    family(out, "millstream_group_committed_offset", "gauge", "Committed offset of a group for a partition");
+    write_family_header(
+        out,
+        "millstream_group_committed_offset",
+        "gauge",
+        "Committed offset of a group for a partition",
+    );
     for it in all() {
         let _ = writeln!(out, "millstream_group_committed_offset{{{}}} {}", labels(it), it.offset);
     }
-    family(out, "millstream_group_lag", "gauge", "Records between a group's committed offset and the end of the partition");
+    write_family_header(
+        out,
+        "millstream_group_lag",
+        "gauge",
+        "Records between a group's committed offset and the end of the partition",
+    );
     for it in all() {
-        if let Some(end_offset) = ends.get(&(it.topic.clone(), it.partition)) {
+        if let Some(end_offset) = end_offsets.get(&(it.topic.clone(), it.partition)) {
             let lag = end_offset.saturating_sub(it.offset).max(0);
             let _ = writeln!(out, "millstream_group_lag{{{}}} {lag}", labels(it));
         }
@@ -237,9 +258,9 @@ fn committed(out: &mut String, cores: &[Option<Snapshot>], ends: &Ends) {
 }
 
 /// Writes the metrics that clients have pushed (KIP-714), under the clients' own metric names.
-fn clients(out: &mut String, cores: &[Option<Snapshot>]) {
+fn write_client_metrics(out: &mut String, cores: &[Option<Snapshot>]) {
     let mut families = BTreeMap::<&str, Vec<&Series>>::new();
-    let pushed = answered(cores).flat_map(|(_, snapshot)| &snapshot.clients.pushed);
+    let pushed = responsive_cores(cores).flat_map(|(_, snapshot)| &snapshot.clients.pushed);
     for series in pushed.flat_map(|series| series.iter()) {
         families.entry(&series.name).or_default().push(series);
     }
@@ -247,18 +268,18 @@ fn clients(out: &mut String, cores: &[Option<Snapshot>]) {
         // A counter family is named without the `_total` suffix. If another family already has that name,
         // both are exported as gauges.
         match name.strip_suffix("_total").filter(|family| !families.contains_key(family)) {
-            Some(without_ending) => family(out, without_ending, "counter", PUSHED),
-            None => family(out, name, "gauge", PUSHED),
+            Some(base_name) => write_family_header(out, base_name, "counter", PUSHED_HELP),
+            None => write_family_header(out, name, "gauge", PUSHED_HELP),
         }
         for series in all {
-            let _ = writeln!(out, "{name}{{{}}} {}", series.labels, any_number(series.value));
+            let _ = writeln!(out, "{name}{{{}}} {}", series.labels, format_sample(series.value));
         }
     }
 }
 
-const PUSHED: &str = "Pushed by clients";
+const PUSHED_HELP: &str = "Pushed by clients";
 
-fn any_number(value: f64) -> String {
+fn format_sample(value: f64) -> String {
     match value {
         f64::INFINITY => "+Inf".to_owned(),
         f64::NEG_INFINITY => "-Inf".to_owned(),
@@ -267,18 +288,25 @@ fn any_number(value: f64) -> String {
     }
 }
 
-fn series(out: &mut String, name: &str, labels: &str, histogram: &Histogram, bounds: &[u64], unit: f64) {
+fn write_histogram(
+    out: &mut String,
+    name: &str,
+    labels: &str,
+    histogram: &Histogram,
+    bounds: &[u64],
+    unit: f64,
+) {
     for bound in bounds {
-        let le = number(*bound as f64 / unit);
+        let le = format_float(*bound as f64 / unit);
         let _ = writeln!(out, "{name}_bucket{{{labels},le=\"{le}\"}} {}", histogram.at_most(*bound));
     }
     let _ = writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {}", histogram.count());
     let _ = writeln!(out, "{name}_count{{{labels}}} {}", histogram.count());
-    let _ = writeln!(out, "{name}_sum{{{labels}}} {}", number(histogram.sum() as f64 / unit));
+    let _ = writeln!(out, "{name}_sum{{{labels}}} {}", format_float(histogram.sum() as f64 / unit));
 }
 
 /// Formats a number as OpenMetrics requires for bucket bounds: `1.0`, never `1`.
-fn number(value: f64) -> String {
+fn format_float(value: f64) -> String {
     let text = value.to_string();
     if text.contains('.') { text } else { text + ".0" }
 }

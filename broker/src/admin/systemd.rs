@@ -6,35 +6,35 @@ use std::time::Duration;
 use reactor::Handle;
 use sd_notify::NotifyState;
 
-use super::silent_core;
+use super::unresponsive_core;
 
 /// Pings per watchdog timeout, so that one late or missed ping does not get the broker killed.
-const SIGNS: u32 = 4;
+const PINGS_PER_TIMEOUT: u32 = 4;
 
 /// Reports that the broker accepts clients, so that units ordered after this service can start.
-pub(crate) fn ready() {
-    tell(&NotifyState::Ready);
+pub(crate) fn notify_ready() {
+    notify(&NotifyState::Ready);
 }
 
-pub(crate) fn stopping() {
-    tell(&NotifyState::Stopping);
+pub(crate) fn notify_stopping() {
+    notify(&NotifyState::Stopping);
 }
 
 /// The watchdog timeout (`WatchdogSec=`), if the watchdog is enabled.
-pub(super) fn patience() -> Option<Duration> {
+pub(super) fn watchdog_timeout() -> Option<Duration> {
     sd_notify::watchdog_enabled()
 }
 
 /// Pings the watchdog periodically, skipping the ping whenever a core does not respond.
-pub(super) async fn show_life(handle: Handle, patience: Duration) {
+pub(super) async fn feed_watchdog(handle: Handle, watchdog_timeout: Duration) {
     loop {
-        tokio::time::sleep(patience / SIGNS).await;
-        match silent_core(&handle).await {
-            None => tell(&NotifyState::Watchdog),
+        tokio::time::sleep(watchdog_timeout / PINGS_PER_TIMEOUT).await;
+        match unresponsive_core(&handle).await {
+            None => notify(&NotifyState::Watchdog),
             Some(core) => {
                 tracing::error!(
                     core,
-                    ?patience,
+                    ?watchdog_timeout,
                     "core does not respond; systemd will kill the broker if this lasts for the watchdog \
                      timeout"
                 );
@@ -43,7 +43,7 @@ pub(super) async fn show_life(handle: Handle, patience: Duration) {
     }
 }
 
-fn tell(state: &NotifyState<'_>) {
+fn notify(state: &NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(std::slice::from_ref(state)) {
         tracing::warn!(%error, %state, "failed to notify systemd");
     }

@@ -20,11 +20,11 @@ use protocol::messages::add_partitions_to_txn_response::{
 };
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::{Caller, Reply, Request, fenced};
+use super::{Caller, Reply, Request, map_fenced_error};
 use crate::shard::Shard;
-use crate::shard::access::Rights;
+use crate::shard::access::Permissions;
 
-const SEVERAL_FROM: i16 = 4;
+const BATCHED_FROM: i16 = 4;
 const RAISES_EPOCH_FROM: i16 = 5;
 const FENCED_FROM: i16 = 2;
 
@@ -33,30 +33,32 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<AddPartitionsToTxnRequest>,
 ) -> Reply {
-    let (header, asked, shard) = (request.header, request.body, shard.clone());
-    let is_of_client = header.version < SEVERAL_FROM;
-    let transactions = match is_of_client {
+    let (header, body, shard) = (request.header, request.body, shard.clone());
+    let is_from_client = header.version < BATCHED_FROM;
+    let transactions = match is_from_client {
         true => vec![AddPartitionsToTxnTransaction {
-            transactional_id: asked.v3_and_below_transactional_id,
-            producer_id: asked.v3_and_below_producer_id,
-            producer_epoch: asked.v3_and_below_producer_epoch,
+            transactional_id: body.v3_and_below_transactional_id,
+            producer_id: body.v3_and_below_producer_id,
+            producer_epoch: body.v3_and_below_producer_epoch,
             verify_only: false,
-            topics: asked.v3_and_below_topics,
+            topics: body.v3_and_below_topics,
         }],
-        false => asked.transactions,
+        false => body.transactions,
     };
     let partitions = transactions.iter().flat_map(|it| &it.topics).map(|topic| topic.partitions.len());
-    if let Some(refused) = super::too_many(partitions) {
-        return refused;
+    if let Some(rejection) = super::check_partition_count(partitions) {
+        return rejection;
     }
-    let rights = shard.rights(caller, header.key);
-    if !is_of_client && !rights.allow(Operation::ClusterAction, Resource::CLUSTER) {
+    let permissions = shard.permissions(caller, header.key);
+    if !is_from_client && !permissions.allow(Operation::ClusterAction, Resource::CLUSTER) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
         return header.reply(&AddPartitionsToTxnResponse { error_code, ..Default::default() });
     }
-    if is_of_client && let Some(denied) = denied(&shard, rights, &transactions[0]) {
+    if is_from_client
+        && let Some(authorization_errors) = authorization_errors(&shard, permissions, &transactions[0])
+    {
         let topics = transactions.into_iter().flat_map(|it| it.topics).collect();
-        let results_by_topic_v3_and_below = by_topic(topics, denied);
+        let results_by_topic_v3_and_below = by_topic(topics, authorization_errors);
         return header
             .reply(&AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() });
     }
@@ -65,31 +67,32 @@ pub(crate) fn handle(
         for transaction in transactions {
             results.push(add(&shard, transaction, header.version).await);
         }
-        let mut answer = AddPartitionsToTxnResponse::default();
-        match is_of_client {
-            true => answer.results_by_topic_v3_and_below = results.remove(0).topic_results,
-            false => answer.results_by_transaction = results,
+        let mut response = AddPartitionsToTxnResponse::default();
+        match is_from_client {
+            true => response.results_by_topic_v3_and_below = results.remove(0).topic_results,
+            false => response.results_by_transaction = results,
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
 /// Returns each partition's error if the client is not authorized for all of them. Kafka: internal topics are
 /// always denied; offsets join a transaction through AddOffsetsToTxn.
-fn denied(
+fn authorization_errors(
     shard: &Shard,
-    rights: Rights<'_>,
-    asked: &AddPartitionsToTxnTransaction,
+    permissions: Permissions<'_>,
+    transaction: &AddPartitionsToTxnTransaction,
 ) -> Option<Vec<ErrorCode>> {
     let each = |error: &dyn Fn(&str, i32) -> ErrorCode| {
-        let partitions = asked.topics.iter().flat_map(|it| it.partitions.iter().map(|at| (&*it.name, *at)));
+        let partitions =
+            transaction.topics.iter().flat_map(|it| it.partitions.iter().map(|at| (&*it.name, *at)));
         partitions.map(|(topic, at)| error(topic, at)).collect()
     };
-    if !rights.allow(Operation::Write, Resource::transactional_id(&asked.transactional_id)) {
+    if !permissions.allow(Operation::Write, Resource::transactional_id(&transaction.transactional_id)) {
         return Some(each(&|_, _| ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
     }
-    let may_write = |name: &&str| rights.allow(Operation::Write, Resource::topic(name));
-    let names: BTreeSet<&str> = asked.topics.iter().map(|topic| &*topic.name).collect();
+    let may_write = |name: &&str| permissions.allow(Operation::Write, Resource::topic(name));
+    let names: BTreeSet<&str> = transaction.topics.iter().map(|topic| &*topic.name).collect();
     let allowed: BTreeSet<&str> =
         names.iter().copied().filter(|name| !is_internal_topic(name)).filter(may_write).collect();
     (allowed != names).then(|| {
@@ -103,11 +106,11 @@ fn denied(
 
 async fn add(
     shard: &Rc<Shard>,
-    asked: AddPartitionsToTxnTransaction,
+    transaction: AddPartitionsToTxnTransaction,
     version: i16,
 ) -> AddPartitionsToTxnResult {
     let AddPartitionsToTxnTransaction { transactional_id, producer_id, producer_epoch, verify_only, topics } =
-        asked;
+        transaction;
     let partitions: Vec<(String, i32)> =
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| (topic.name.clone(), *at))).collect();
     let is_known = |(topic, index): &(String, i32)| shard.partition_id(topic, *index).is_ok();
@@ -132,7 +135,7 @@ async fn add(
         match () {
             () if request.id.is_empty() => vec![ErrorCode::INVALID_REQUEST; count],
             () if verify_only => shard.verify_partitions(request).await,
-            () => vec![fenced(shard.add_partitions(request).await, version >= FENCED_FROM); count],
+            () => vec![map_fenced_error(shard.add_partitions(request).await, version >= FENCED_FROM); count],
         }
     };
     AddPartitionsToTxnResult { transactional_id, topic_results: by_topic(topics, errors) }

@@ -20,22 +20,23 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<AlterClientQuotasRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let entities: Vec<_> = asked.entries.iter().map(|entry| entry.entity.clone()).collect();
-    if !shard.rights(caller, header.key).allow(Operation::AlterConfigs, Resource::CLUSTER) {
+    let (header, body) = (request.header, request.body);
+    let entities: Vec<_> = body.entries.iter().map(|entry| entry.entity.clone()).collect();
+    if !shard.permissions(caller, header.key).allow(Operation::AlterConfigs, Resource::CLUSTER) {
         let denied = |entity| {
-            refused(entity, ErrorCode::CLUSTER_AUTHORIZATION_FAILED, "Cluster authorization failed.")
+            error_response(entity, ErrorCode::CLUSTER_AUTHORIZATION_FAILED, "Cluster authorization failed.")
         };
         let entries = entities.into_iter().map(denied).collect();
         return header.reply(&AlterClientQuotasResponse { entries, ..AlterClientQuotasResponse::default() });
     }
-    let deciding = shard.decide(Command::AlterClientQuotas(asked));
+    let decision = shard.decide(Command::AlterClientQuotas(body));
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::AlterClientQuotas(answer)) => header.reply(&answer),
+        match decision.await {
+            Ok(Decided::AlterClientQuotas(response)) => header.reply(&response),
             Ok(other) => unreachable!("unexpected controller reply to AlterClientQuotas: {other:?}"),
             Err(error) => {
-                let failed = |entity| refused(entity, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string());
+                let failed =
+                    |entity| error_response(entity, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string());
                 let entries = entities.into_iter().map(failed).collect();
                 header.reply(&AlterClientQuotasResponse { entries, ..AlterClientQuotasResponse::default() })
             }
@@ -43,7 +44,7 @@ pub(crate) fn handle(
     }))
 }
 
-fn refused(
+fn error_response(
     entity: Vec<alter_client_quotas_request::EntityData>,
     error: ErrorCode,
     message: &str,

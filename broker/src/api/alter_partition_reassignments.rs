@@ -14,22 +14,24 @@ use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReass
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
     caller: &Caller,
     request: Request<AlterPartitionReassignmentsRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
-        return header.reply(&denied(asked));
+    let (header, body) = (request.header, request.body);
+    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        return header.reply(&unauthorized_response(body));
     }
-    let deciding = shard.decide(Command::AlterPartitionReassignments(asked));
+    let decision = shard.decide(Command::AlterPartitionReassignments(body));
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::AlterPartitionReassignments(answer)) => header.reply(&answer),
-            Ok(other) => unreachable!("unexpected controller reply to AlterPartitionReassignments: {other:?}"),
+        match decision.await {
+            Ok(Decided::AlterPartitionReassignments(response)) => header.reply(&response),
+            Ok(other) => {
+                unreachable!("unexpected controller reply to AlterPartitionReassignments: {other:?}")
+            }
             Err(error) => header.reply(&AlterPartitionReassignmentsResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
                 error_message: Some(error.to_string()),
@@ -39,20 +41,20 @@ pub(crate) fn handle(
     }))
 }
 
-fn denied(asked: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse {
+fn unauthorized_response(request: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse {
     let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
     let partition = |partition_index| ReassignablePartitionResponse {
         partition_index,
         error_code: error.0,
-        error_message: refusal(error),
+        error_message: denial_message(error),
     };
-    let topics = asked.topics.into_iter().map(|topic| ReassignableTopicResponse {
+    let topics = request.topics.into_iter().map(|topic| ReassignableTopicResponse {
         name: topic.name,
         partitions: topic.partitions.into_iter().map(|it| partition(it.partition_index)).collect(),
     });
     AlterPartitionReassignmentsResponse {
         error_code: error.0,
-        error_message: refusal(error),
+        error_message: denial_message(error),
         responses: topics.collect(),
         ..AlterPartitionReassignmentsResponse::default()
     }

@@ -15,10 +15,10 @@ use protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
-use storage::data_dir::{FolderState, folder_name_aside};
+use storage::data_dir::{PartitionDirState, suffixed_dir_name};
 
 use super::{Caller, Reply, Request};
-use crate::partition::home::Home;
+use crate::partition::log_dir::LogDir;
 use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(
@@ -26,39 +26,39 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<AlterReplicaLogDirsRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let topics = asked.dirs.iter().flat_map(|dir| &dir.topics);
-    if let Some(refused) = super::too_many(topics.map(|topic| topic.partitions.len())) {
-        return refused;
+    let (header, body) = (request.header, request.body);
+    let topics = body.dirs.iter().flat_map(|dir| &dir.topics);
+    if let Some(rejection) = super::check_partition_count(topics.map(|topic| topic.partitions.len())) {
+        return rejection;
     }
-    let may_move = shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER);
-    let mut answer = AlterReplicaLogDirsResponse::default();
-    let (mut works, mut places) = (Vec::new(), Vec::new());
-    for (topic_at, (topic_name, topic)) in last_of_each(shard, asked).into_iter().enumerate() {
+    let may_move = shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER);
+    let mut response = AlterReplicaLogDirsResponse::default();
+    let (mut work_items, mut positions) = (Vec::new(), Vec::new());
+    for (topic_index, (topic_name, topic)) in targets_by_partition(shard, body).into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.len());
-        for (at, (partition_index, home)) in topic.into_iter().enumerate() {
+        for (at, (partition_index, log_dir)) in topic.into_iter().enumerate() {
             let found = match may_move {
-                true => judge(shard, &topic_name, partition_index, home),
+                true => validate_move(shard, &topic_name, partition_index, log_dir),
                 false => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
             };
             if let Ok(found) = found {
-                works.push(found);
-                places.push((topic_at, at));
+                work_items.push(found);
+                positions.push((topic_index, at));
             }
             let error_code = found.err().unwrap_or(ErrorCode::NONE).0;
             partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code });
         }
-        answer.results.push(AlterReplicaLogDirTopicResult { topic_name, partitions });
+        response.results.push(AlterReplicaLogDirTopicResult { topic_name, partitions });
     }
-    let moving = shard.scatter(works, |shard, id, home: usize| {
-        let moved = shard.move_to(id, &shard.homes[home]);
+    let moving = shard.scatter(work_items, |shard, id, log_dir: usize| {
+        let moved = shard.start_log_move(id, &shard.log_dirs[log_dir]);
         Box::pin(std::future::ready(moved.err().unwrap_or(ErrorCode::NONE)))
     });
     Reply::Later(Box::pin(async move {
-        for ((topic, at), error) in places.into_iter().zip(moving.await) {
-            answer.results[topic].partitions[at].error_code = error.0;
+        for ((topic, at), error) in positions.into_iter().zip(moving.await) {
+            response.results[topic].partitions[at].error_code = error.0;
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
@@ -66,12 +66,15 @@ pub(crate) fn handle(
 type Target = Result<usize, ErrorCode>;
 
 /// Kafka: if a partition is listed twice, the last directory wins.
-fn last_of_each(shard: &Shard, asked: AlterReplicaLogDirsRequest) -> BTreeMap<String, BTreeMap<i32, Target>> {
+fn targets_by_partition(
+    shard: &Shard,
+    request: AlterReplicaLogDirsRequest,
+) -> BTreeMap<String, BTreeMap<i32, Target>> {
     let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for dir in asked.dirs {
-        let home = target(shard, &dir.path);
+    for dir in request.dirs {
+        let log_dir = target(shard, &dir.path);
         for topic in dir.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
-            let partitions = topic.partitions.into_iter().map(|index| (index, home));
+            let partitions = topic.partitions.into_iter().map(|index| (index, log_dir));
             topics.entry(topic.name).or_default().extend(partitions);
         }
     }
@@ -79,25 +82,31 @@ fn last_of_each(shard: &Shard, asked: AlterReplicaLogDirsRequest) -> BTreeMap<St
 }
 
 fn target(shard: &Shard, path: &str) -> Target {
-    let is_it = |dir: &Path| std::path::absolute(dir).is_ok_and(|dir| dir == Path::new(path));
-    if !shard.config.log_dirs.iter().any(|dir| is_it(dir)) {
+    let is_requested = |dir: &Path| std::path::absolute(dir).is_ok_and(|dir| dir == Path::new(path));
+    if !shard.config.log_dirs.iter().any(|dir| is_requested(dir)) {
         return Err(ErrorCode::LOG_DIR_NOT_FOUND);
     }
     // The directory is configured, but may have been unusable at startup or failed since.
-    let is_online = |home: &Home| home.place.is_log_dir && !home.is_offline.get();
-    let found = shard.homes.iter().position(|home| is_online(home) && is_it(&home.place.path));
+    let is_online = |log_dir: &LogDir| log_dir.location.is_log_dir && !log_dir.is_offline.get();
+    let found =
+        shard.log_dirs.iter().position(|log_dir| is_online(log_dir) && is_requested(&log_dir.location.path));
     found.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)
 }
 
-fn judge(shard: &Shard, topic: &str, index: i32, home: Target) -> Result<(PartitionId, usize), ErrorCode> {
-    let copy = folder_name_aside(topic, index, FolderState::Future, Uuid::ZERO);
-    if !copy.starts_with(topic) {
+fn validate_move(
+    shard: &Shard,
+    topic: &str,
+    index: i32,
+    log_dir: Target,
+) -> Result<(PartitionId, usize), ErrorCode> {
+    let future_name = suffixed_dir_name(topic, index, PartitionDirState::Future, Uuid::ZERO);
+    if !future_name.starts_with(topic) {
         // Kafka: the directory name of the future replica must hold the topic name without truncation.
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
-    let home = home?;
+    let log_dir = log_dir?;
     if !shard.image.borrow().names_directories() {
         return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
-    Ok((shard.partition_id(topic, index)?, home))
+    Ok((shard.partition_id(topic, index)?, log_dir))
 }

@@ -19,37 +19,39 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<AlterUserScramCredentialsRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let deleted = asked.deletions.iter().map(|it| &it.name);
-    let users: Vec<_> = deleted.chain(asked.upsertions.iter().map(|it| &it.name)).cloned().collect();
-    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    let (header, body) = (request.header, request.body);
+    let deleted = body.deletions.iter().map(|it| &it.name);
+    let users: Vec<_> = deleted.chain(body.upsertions.iter().map(|it| &it.name)).cloned().collect();
+    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let users: BTreeSet<_> = users.into_iter().collect();
-        return header.reply(&refused(
+        return header.reply(&error_response(
             users,
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             "Cluster authorization failed.",
         ));
     }
-    let deciding = shard.decide(Command::AlterUserScramCredentials(asked));
+    let decision = shard.decide(Command::AlterUserScramCredentials(body));
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::AlterUserScramCredentials(answer)) => header.reply(&answer),
+        match decision.await {
+            Ok(Decided::AlterUserScramCredentials(response)) => header.reply(&response),
             Ok(other) => unreachable!("unexpected controller reply to AlterUserScramCredentials: {other:?}"),
-            Err(error) => header.reply(&refused(users, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string())),
+            Err(error) => {
+                header.reply(&error_response(users, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string()))
+            }
         }
     }))
 }
 
-fn refused(
+fn error_response(
     users: impl IntoIterator<Item = String>,
     error: ErrorCode,
     message: &str,
 ) -> AlterUserScramCredentialsResponse {
-    let refused = |user| AlterUserScramCredentialsResult {
+    let error_response = |user| AlterUserScramCredentialsResult {
         user,
         error_code: error.0,
         error_message: Some(message.to_owned()),
     };
-    let results = users.into_iter().map(refused).collect();
+    let results = users.into_iter().map(error_response).collect();
     AlterUserScramCredentialsResponse { results, ..AlterUserScramCredentialsResponse::default() }
 }

@@ -15,55 +15,56 @@ use protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey,
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 
-use super::{APIS, Caller, Reason, Reply, Request};
+use super::{APIS, Caller, CloseReason, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::member::forward::OF_MEMBERS_ONLY;
+use crate::shard::member::forward::CLUSTER_ONLY_APIS;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let header = &request.header;
     if !ApiKey::ApiVersions.supports(header.version) {
-        let answer = ApiVersionsResponse {
+        let response = ApiVersionsResponse {
             error_code: ErrorCode::UNSUPPORTED_VERSION.0,
             api_keys: vec![range_of(ApiKey::ApiVersions)],
             ..ApiVersionsResponse::default()
         };
-        return header.reply_in(&answer, 0);
+        return header.reply_in(&response, 0);
     }
-    let asked = match ApiVersionsRequest::decode(&mut Reader::new(&request.body), header.version) {
-        Ok(asked) => asked,
-        Err(error) => return Reply::Close(Reason::Undecodable(error)),
+    let body = match ApiVersionsRequest::decode(&mut Reader::new(&request.body), header.version) {
+        Ok(body) => body,
+        Err(error) => return Reply::Close(CloseReason::Undecodable(error)),
     };
-    let is_named = is_name(&asked.client_software_name) && is_name(&asked.client_software_version);
+    let has_valid_software = is_valid_software_name(&body.client_software_name)
+        && is_valid_software_name(&body.client_software_version);
     // Kafka: the expected cluster id and node id must be set together or not at all.
-    let means_half = asked.cluster_id.is_some() != (asked.node_id != NOBODY);
-    if header.version >= 3 && !is_named || means_half {
+    let is_target_incomplete = body.cluster_id.is_some() != (body.node_id != NO_NODE);
+    if header.version >= 3 && !has_valid_software || is_target_incomplete {
         let error_code = ErrorCode::INVALID_REQUEST.0;
         return header.reply(&ApiVersionsResponse { error_code, ..ApiVersionsResponse::default() });
     }
-    if !is_meant(shard, caller, &asked) {
+    if !is_expected_node(shard, caller, &body) {
         let error_code = ErrorCode::REBOOTSTRAP_REQUIRED.0;
         return header.reply(&ApiVersionsResponse { error_code, ..ApiVersionsResponse::default() });
     }
     if header.version >= 3 {
-        let software = format!("{} {}", asked.client_software_name, asked.client_software_version);
-        caller.introduction.borrow_mut().software = Some(software.into());
+        let software = format!("{} {}", body.client_software_name, body.client_software_version);
+        caller.client_info.borrow_mut().software = Some(software.into());
     }
-    header.reply(&answer(shard, header.version))
+    header.reply(&build_response(shard, header.version))
 }
 
-const NOBODY: i32 = -1;
+const NO_NODE: i32 = -1;
 
 /// Whether this is the cluster and node that the client expects.
-fn is_meant(shard: &Shard, caller: &Caller, asked: &ApiVersionsRequest) -> bool {
-    let Some(cluster_id) = &asked.cluster_id else { return true };
+fn is_expected_node(shard: &Shard, caller: &Caller, request: &ApiVersionsRequest) -> bool {
+    let Some(cluster_id) = &request.cluster_id else { return true };
     let is_core = || {
         let cores = shard.core_nodes(caller);
-        cores.is_some_and(|cores| (0..shard.cores).any(|core| cores.id(core) == asked.node_id))
+        cores.is_some_and(|cores| (0..shard.cores).any(|core| cores.id(core) == request.node_id))
     };
-    *cluster_id == shard.image.borrow().cluster_id && (asked.node_id == shard.config.node_id || is_core())
+    *cluster_id == shard.image.borrow().cluster_id && (request.node_id == shard.config.node_id || is_core())
 }
 
-fn answer(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
+fn build_response(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
     let image = shard.image.borrow();
     let levels = image.features.iter().map(|(name, level)| (name.as_str(), *level));
     let kraft = Some((KRAFT_VERSION.name, shard.kraft_version.get())).filter(|(_, level)| *level > 0);
@@ -74,7 +75,7 @@ fn answer(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
         min_version_level: level,
     });
     let supported = supported().filter(|feature| version >= 4 || feature.min > 0);
-    let forwarded = OF_MEMBERS_ONLY.into_iter().filter(|_| shard.config.membership.is_some());
+    let forwarded = CLUSTER_ONLY_APIS.into_iter().filter(|_| shard.config.membership.is_some());
     ApiVersionsResponse {
         api_keys: APIS
             .iter()
@@ -109,7 +110,7 @@ fn range_of(key: ApiKey) -> ApiVersion {
 
 /// Kafka: a valid name consists of letters, digits, dots and hyphens, and starts and ends with a letter or
 /// digit.
-fn is_name(text: &str) -> bool {
+fn is_valid_software_name(text: &str) -> bool {
     let bytes = text.as_bytes();
     let alphanumeric = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     alphanumeric(bytes.first())
@@ -124,10 +125,10 @@ mod tests {
     #[test]
     fn software_names_are_checked_as_kafka_does() {
         for good in ["librdkafka", "a", "v1.2-3"] {
-            assert!(is_name(good), "{good}");
+            assert!(is_valid_software_name(good), "{good}");
         }
         for bad in ["", "a_b", "-x", "x-", "a b"] {
-            assert!(!is_name(bad), "{bad}");
+            assert!(!is_valid_software_name(bad), "{bad}");
         }
     }
 }

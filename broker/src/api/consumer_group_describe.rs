@@ -11,17 +11,17 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::consumer_group_describe_response::DescribedGroup;
 use protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
-use crate::shard::access::Rights;
+use crate::shard::access::Permissions;
 
-const QUESTION: GroupQuestion<String, Result<DescribedGroup, ErrorCode>> = GroupQuestion {
+const GROUP_CALL: GroupCall<String, Result<DescribedGroup, ErrorCode>> = GroupCall {
     command: Command::DescribeConsumerGroup,
-    answer: |reply| match reply {
-        GroupReply::DescribeConsumerGroup(answer) => Some(Ok(answer)),
+    extract: |reply| match reply {
+        GroupReply::DescribeConsumerGroup(response) => Some(Ok(response)),
         _ => None,
     },
-    refused: Err,
+    on_error: Err,
 };
 
 pub(crate) fn handle(
@@ -29,33 +29,34 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<ConsumerGroupDescribeRequest>,
 ) -> Reply {
-    let asker = Asker::of(caller, &request);
-    let (header, asked) = (request.header, request.body);
-    if let Some(refused) = super::too_many_groups(asked.group_ids.len()) {
-        return refused;
+    let requester = Requester::new(caller, &request);
+    let (header, body) = (request.header, request.body);
+    if let Some(rejection) = super::check_group_count(body.group_ids.len()) {
+        return rejection;
     }
-    let include_operations = asked.include_authorized_operations;
-    let rights = shard.rights(caller, header.key);
-    let asking = asked.group_ids.into_iter().map(|group| {
-        let asking = match rights.allow(Operation::Describe, Resource::group(&group)) {
-            true => QUESTION.ask(shard, asker.clone(), &group, group.clone()),
-            false => QUESTION.refuse(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+    let include_operations = body.include_authorized_operations;
+    let permissions = shard.permissions(caller, header.key);
+    let pending = body.group_ids.into_iter().map(|group| {
+        let pending = match permissions.allow(Operation::Describe, Resource::group(&group)) {
+            true => GROUP_CALL.send(shard, requester.clone(), &group, group.clone()),
+            false => GROUP_CALL.reject(ErrorCode::GROUP_AUTHORIZATION_FAILED),
         };
-        (group, asking)
+        (group, pending)
     });
-    let asking: Vec<_> = asking.collect();
+    let pending: Vec<_> = pending.collect();
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
-        let mut groups = Vec::with_capacity(asking.len());
-        for (group_id, described) in asking {
-            let described = described.await.and_then(named);
-            let rights = shard.rights(&caller, header.key);
+        let mut groups = Vec::with_capacity(pending.len());
+        for (group_id, described) in pending {
+            let described = described.await.and_then(check_group_id);
+            let permissions = shard.permissions(&caller, header.key);
             let mut group = described.map_or_else(
                 |error| DescribedGroup { group_id, error_code: error.0, ..DescribedGroup::default() },
-                |group| without_secrets(rights, group),
+                |group| redact_unauthorized(permissions, group),
             );
             if include_operations && group.error_code == ErrorCode::NONE.0 {
-                group.authorized_operations = rights.operations(Resource::group(&group.group_id));
+                group.authorized_operations =
+                    permissions.authorized_operations(Resource::group(&group.group_id));
             }
             groups.push(group);
         }
@@ -64,12 +65,12 @@ pub(crate) fn handle(
 }
 
 /// Kafka: the members are hidden unless the caller may describe all of the group's topics.
-fn without_secrets(rights: Rights<'_>, group: DescribedGroup) -> DescribedGroup {
+fn redact_unauthorized(permissions: Permissions<'_>, group: DescribedGroup) -> DescribedGroup {
     let assignments = group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
     let assigned = assignments.flat_map(|it| &it.topic_partitions).map(|topic| &topic.topic_name);
     let topics: BTreeSet<&String> =
         group.members.iter().flat_map(|member| &member.subscribed_topic_names).chain(assigned).collect();
-    if topics.into_iter().all(|topic| rights.allow(Operation::Describe, Resource::topic(topic))) {
+    if topics.into_iter().all(|topic| permissions.allow(Operation::Describe, Resource::topic(topic))) {
         return group;
     }
     DescribedGroup {
@@ -83,6 +84,6 @@ fn without_secrets(rights: Rights<'_>, group: DescribedGroup) -> DescribedGroup 
 }
 
 /// Kafka: the empty group id is invalid here, although offsets can be committed under it.
-fn named(group: DescribedGroup) -> Result<DescribedGroup, ErrorCode> {
+fn check_group_id(group: DescribedGroup) -> Result<DescribedGroup, ErrorCode> {
     if group.group_id.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { Ok(group) }
 }

@@ -11,37 +11,36 @@ use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
 
-const QUESTION: GroupQuestion<ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse> =
-    GroupQuestion {
-        command: Command::ConsumerGroupHeartbeat,
-        answer: |reply| match reply {
-            GroupReply::ConsumerGroupHeartbeat(answer) => Some(answer),
-            _ => None,
-        },
-        refused,
-    };
+const GROUP_CALL: GroupCall<ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse> = GroupCall {
+    command: Command::ConsumerGroupHeartbeat,
+    extract: |reply| match reply {
+        GroupReply::ConsumerGroupHeartbeat(response) => Some(response),
+        _ => None,
+    },
+    on_error: error_response,
+};
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
     caller: &Caller,
     request: Request<ConsumerGroupHeartbeatRequest>,
 ) -> Reply {
-    let rights = shard.rights(caller, request.header.key);
-    if !rights.allow(Operation::Read, Resource::group(&request.body.group_id)) {
-        return request.header.reply(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    let permissions = shard.permissions(caller, request.header.key);
+    if !permissions.allow(Operation::Read, Resource::group(&request.body.group_id)) {
+        return request.header.reply(&error_response(ErrorCode::GROUP_AUTHORIZATION_FAILED));
     }
     let mut topics = request.body.subscribed_topic_names.iter().flatten();
-    if !topics.all(|topic| rights.allow(Operation::Describe, Resource::topic(topic))) {
-        return request.header.reply(&refused(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+    if !topics.all(|topic| permissions.allow(Operation::Describe, Resource::topic(topic))) {
+        return request.header.reply(&error_response(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     }
-    let (asker, group) = (Asker::of(caller, &request), request.body.group_id.clone());
-    let asking = QUESTION.ask(shard, asker, &group, request.body);
-    Reply::Later(Box::pin(async move { request.header.reply(&asking.await) }))
+    let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
+    let pending = GROUP_CALL.send(shard, requester, &group, request.body);
+    Reply::Later(Box::pin(async move { request.header.reply(&pending.await) }))
 }
 
-fn refused(error: ErrorCode) -> ConsumerGroupHeartbeatResponse {
+fn error_response(error: ErrorCode) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse { error_code: error.0, ..ConsumerGroupHeartbeatResponse::default() }
 }

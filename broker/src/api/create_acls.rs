@@ -12,47 +12,49 @@ use protocol::messages::create_acls_response::AclCreationResult;
 use protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use protocol::primitives::DecodeError;
 
-use super::{Caller, Reason, Reply, Request, random_ids};
+use super::{Caller, CloseReason, Reply, Request, random_ids};
 use crate::shard::Shard;
-use crate::shard::access::{NO_AUTHORIZER, refusal};
+use crate::shard::access::{NO_AUTHORIZER, denial_message};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreateAclsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let mut codes = asked
+    let (header, body) = (request.header, request.body);
+    let mut codes = body
         .creations
         .iter()
         .flat_map(|it| [it.resource_type, it.resource_pattern_type, it.operation, it.permission_type]);
     // Kafka: code 0 (UNKNOWN) in any field closes the connection.
     if codes.any(|code| code == 0) {
-        return Reply::Close(Reason::Undecodable(DecodeError::Null));
+        return Reply::Close(CloseReason::Undecodable(DecodeError::Null));
     }
-    let count = asked.creations.len();
-    let refused = move |error: ErrorCode, message: Option<String>| {
+    let count = body.creations.len();
+    let error_response = move |error: ErrorCode, message: Option<String>| {
         let result = AclCreationResult { error_code: error.0, error_message: message };
         CreateAclsResponse { results: vec![result; count], ..CreateAclsResponse::default() }
     };
-    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-        return header.reply(&refused(error, refusal(error)));
+        return header.reply(&error_response(error, denial_message(error)));
     }
     if shard.config.authorizer.is_none() {
-        return header.reply(&refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
+        return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
     // Kafka: ANY and MATCH are valid only in filters.
-    let has_filter = asked.creations.iter().any(|it| {
+    let has_filter = body.creations.iter().any(|it| {
         [it.resource_type, it.operation, it.permission_type].contains(&ANY)
             || [ANY, MATCH].contains(&it.resource_pattern_type)
     });
     if has_filter {
-        return header.reply(&refused(ErrorCode::UNKNOWN_SERVER_ERROR, None));
+        return header.reply(&error_response(ErrorCode::UNKNOWN_SERVER_ERROR, None));
     }
     let ids = random_ids(count);
-    let deciding = shard.decide(Command::CreateAcls(CreateAcls { request: asked, ids }));
+    let decision = shard.decide(Command::CreateAcls(CreateAcls { request: body, ids }));
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::CreateAcls(answer)) => header.reply(&answer),
+        match decision.await {
+            Ok(Decided::CreateAcls(response)) => header.reply(&response),
             Ok(other) => unreachable!("unexpected controller reply to CreateAcls: {other:?}"),
-            Err(error) => header.reply(&refused(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string()))),
+            Err(error) => {
+                header.reply(&error_response(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())))
+            }
         }
     }))
 }

@@ -14,64 +14,66 @@ use protocol::messages::{
 use reactor::host;
 
 use super::{Caller, Reply, Request, random_ids};
-use crate::security::token::proof;
+use crate::security::token::token_hmac;
 use crate::shard::Shard;
 
 /// The first version whose response includes the token's requester.
-const NAMES_REQUESTER: i16 = 3;
+const REQUESTER_FROM: i16 = 3;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
     caller: &Caller,
     request: Request<CreateDelegationTokenRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
+    let (header, body) = (request.header, request.body);
     let requester = caller.principal();
-    let owner = match (&asked.owner_principal_type, &asked.owner_principal_name) {
+    let owner = match (&body.owner_principal_type, &body.owner_principal_name) {
         (Some(kind), Some(name)) if !name.is_empty() => {
             Principal { kind: kind.as_str().into(), name: name.as_str().into() }
         }
         _ => (*requester).clone(),
     };
-    let mut unanswered = CreateDelegationTokenResponse {
+    let mut base_response = CreateDelegationTokenResponse {
         principal_type: owner.kind.to_string(),
         principal_name: owner.name.to_string(),
         ..Default::default()
     };
-    if header.version >= NAMES_REQUESTER {
-        unanswered.token_requester_principal_type = requester.kind.to_string();
-        unanswered.token_requester_principal_name = requester.name.to_string();
+    if header.version >= REQUESTER_FROM {
+        base_response.token_requester_principal_type = requester.kind.to_string();
+        base_response.token_requester_principal_name = requester.name.to_string();
     }
-    let rules = match shard.tokens(caller) {
-        Ok(rules) => rules.clone(),
+    let token_config = match shard.delegation_token_config(caller) {
+        Ok(token_config) => token_config.clone(),
         Err(error) => {
-            return header.reply(&CreateDelegationTokenResponse { error_code: error.0, ..unanswered });
+            return header.reply(&CreateDelegationTokenResponse { error_code: error.0, ..base_response });
         }
     };
     let renewer = |it: &protocol::messages::create_delegation_token_request::CreatableRenewers| Principal {
         kind: it.principal_type.as_str().into(),
         name: it.principal_name.as_str().into(),
     };
-    let of = Resource { kind: ResourceType::User, name: &owner.to_string() };
-    if owner != *requester && !shard.rights(caller, header.key).allow(Operation::CreateTokens, of) {
+    let owner_resource = Resource { kind: ResourceType::User, name: &owner.to_string() };
+    if owner != *requester
+        && !shard.permissions(caller, header.key).allow(Operation::CreateTokens, owner_resource)
+    {
         let error_code = ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED.0;
-        return header.reply(&CreateDelegationTokenResponse { error_code, ..unanswered });
+        return header.reply(&CreateDelegationTokenResponse { error_code, ..base_response });
     }
     // Kafka: a lifetime that is not positive selects the default, which is also the maximum.
-    let asked_ms = Some(asked.max_lifetime_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX);
-    let deciding = shard.decide(Command::CreateDelegationToken(CreateDelegationToken {
+    let requested_ms = Some(body.max_lifetime_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX);
+    let decision = shard.decide(Command::CreateDelegationToken(CreateDelegationToken {
         owner,
         requester: (*requester).clone(),
-        renewers: asked.renewers.iter().map(renewer).collect(),
+        renewers: body.renewers.iter().map(renewer).collect(),
         id: random_ids(1)[0],
         now_ms: host().wall_ms(),
-        max_lifetime_ms: rules.max_lifetime_ms.min(asked_ms),
-        lifetime_ms: rules.lifetime_ms,
+        max_lifetime_ms: token_config.max_lifetime_ms.min(requested_ms),
+        lifetime_ms: token_config.lifetime_ms,
     }));
     Reply::Later(Box::pin(async move {
-        let refused =
-            |error: ErrorCode| CreateDelegationTokenResponse { error_code: error.0, ..unanswered.clone() };
-        header.reply(&match deciding.await {
+        let error_response =
+            |error: ErrorCode| CreateDelegationTokenResponse { error_code: error.0, ..base_response.clone() };
+        header.reply(&match decision.await {
             Ok(Decided::CreateDelegationToken(Ok(DelegationTokenRecord {
                 issue_timestamp,
                 max_timestamp,
@@ -82,13 +84,13 @@ pub(crate) fn handle(
                 issue_timestamp_ms: issue_timestamp,
                 expiry_timestamp_ms: expiration_timestamp,
                 max_timestamp_ms: max_timestamp,
-                hmac: proof(&rules.secret, &token_id),
+                hmac: token_hmac(&token_config.secret, &token_id),
                 token_id,
-                ..unanswered
+                ..base_response
             },
-            Ok(Decided::CreateDelegationToken(Err(error))) => refused(error.code),
+            Ok(Decided::CreateDelegationToken(Err(error))) => error_response(error.code),
             Ok(other) => unreachable!("unexpected controller reply to CreateDelegationToken: {other:?}"),
-            Err(_) => refused(ErrorCode::KAFKA_STORAGE_ERROR),
+            Err(_) => error_response(ErrorCode::KAFKA_STORAGE_ERROR),
         })
     }))
 }

@@ -15,28 +15,29 @@ use reactor::host;
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::Rights;
+use crate::shard::access::Permissions;
 
 /// The first version in which a request over the controller mutation quota is rejected (KIP-599).
-const STRICT_FROM: i16 = 3;
+const STRICT_QUOTA_FROM: i16 = 3;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreatePartitionsRequest>) -> Reply {
-    let mutator = shard.mutator(caller, &request.client_id, request.header.version >= STRICT_FROM);
-    let (header, mut asked) = (request.header, request.body);
-    let denied = forbidden(shard.rights(caller, header.key), &mut asked);
-    let names: Vec<_> = asked.topics.iter().map(|topic| topic.name.clone()).collect();
-    let command = CreatePartitions { request: asked, random: host().random() };
-    let deciding = shard.decide_within(Command::CreatePartitions(command), mutator);
+    let mutator =
+        shard.mutation_quota(caller, &request.client_id, request.header.version >= STRICT_QUOTA_FROM);
+    let (header, mut body) = (request.header, request.body);
+    let denied = remove_unauthorized(shard.permissions(caller, header.key), &mut body);
+    let names: Vec<_> = body.topics.iter().map(|topic| topic.name.clone()).collect();
+    let command = CreatePartitions { request: body, random: host().random() };
+    let decision = shard.decide_with_quota(Command::CreatePartitions(command), mutator);
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::CreatePartitions(mut answer)) => {
-                answer.results.extend(denied);
-                header.reply(&answer)
+        match decision.await {
+            Ok(Decided::CreatePartitions(mut response)) => {
+                response.results.extend(denied);
+                header.reply(&response)
             }
             Ok(other) => unreachable!("unexpected controller reply to CreatePartitions: {other:?}"),
             Err(error) => {
                 tracing::error!(%error, "failed to create partitions");
-                header.reply(&failed(names))
+                header.reply(&storage_error_response(names))
             }
         }
     }))
@@ -44,13 +45,16 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
 
 /// Removes the topics that the caller may not alter and returns their errors. Duplicate names stay; the
 /// controller rejects them.
-fn forbidden(rights: Rights<'_>, asked: &mut CreatePartitionsRequest) -> Vec<CreatePartitionsTopicResult> {
+fn remove_unauthorized(
+    permissions: Permissions<'_>,
+    request: &mut CreatePartitionsRequest,
+) -> Vec<CreatePartitionsTopicResult> {
     let mut counts: HashMap<String, usize> = HashMap::new();
-    asked.topics.iter().for_each(|topic| *counts.entry(topic.name.clone()).or_default() += 1);
+    request.topics.iter().for_each(|topic| *counts.entry(topic.name.clone()).or_default() += 1);
     let is_denied = |topic: &mut CreatePartitionsTopic| {
-        counts[&topic.name] == 1 && !rights.allow(Operation::Alter, Resource::topic(&topic.name))
+        counts[&topic.name] == 1 && !permissions.allow(Operation::Alter, Resource::topic(&topic.name))
     };
-    let denied = asked.topics.extract_if(.., is_denied).map(|topic| CreatePartitionsTopicResult {
+    let denied = request.topics.extract_if(.., is_denied).map(|topic| CreatePartitionsTopicResult {
         name: topic.name,
         error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
         ..CreatePartitionsTopicResult::default()
@@ -58,7 +62,7 @@ fn forbidden(rights: Rights<'_>, asked: &mut CreatePartitionsRequest) -> Vec<Cre
     denied.collect()
 }
 
-fn failed(names: Vec<String>) -> CreatePartitionsResponse {
+fn storage_error_response(names: Vec<String>) -> CreatePartitionsResponse {
     let error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
     let topic = |name| CreatePartitionsTopicResult { name, error_code, ..Default::default() };
     CreatePartitionsResponse { results: names.into_iter().map(topic).collect(), ..Default::default() }

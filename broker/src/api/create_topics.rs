@@ -18,32 +18,33 @@ use reactor::host;
 use super::{Caller, Reply, Request, random_ids};
 use crate::controller::METADATA_NAME;
 use crate::shard::Shard;
-use crate::shard::access::Rights;
+use crate::shard::access::Permissions;
 
 /// The first version in which a request over the controller mutation quota is rejected (KIP-599).
-const STRICT_FROM: i16 = 6;
+const STRICT_QUOTA_FROM: i16 = 6;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreateTopicsRequest>) -> Reply {
-    let mutator = shard.mutator(caller, &request.client_id, request.header.version >= STRICT_FROM);
-    let (header, mut asked) = (request.header, request.body);
-    let rights = shard.rights(caller, header.key);
-    let denied = forbidden(rights, &mut asked);
-    let names: Vec<_> = asked.topics.iter().map(|topic| topic.name.clone()).collect();
+    let mutator =
+        shard.mutation_quota(caller, &request.client_id, request.header.version >= STRICT_QUOTA_FROM);
+    let (header, mut body) = (request.header, request.body);
+    let permissions = shard.permissions(caller, header.key);
+    let denied = remove_unauthorized(permissions, &mut body);
+    let names: Vec<_> = body.topics.iter().map(|topic| topic.name.clone()).collect();
     let topic_ids = random_ids(names.len());
-    let command = CreateTopics { request: asked, topic_ids, random: host().random() };
-    let deciding = shard.decide_within(Command::CreateTopics(command), mutator);
+    let command = CreateTopics { request: body, topic_ids, random: host().random() };
+    let decision = shard.decide_with_quota(Command::CreateTopics(command), mutator);
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::CreateTopics(mut answer)) => {
-                hide_settings(shard.rights(&caller, header.key), &mut answer);
-                answer.topics.extend(denied);
-                header.reply(&answer)
+        match decision.await {
+            Ok(Decided::CreateTopics(mut response)) => {
+                redact_configs(shard.permissions(&caller, header.key), &mut response);
+                response.topics.extend(denied);
+                header.reply(&response)
             }
             Ok(other) => unreachable!("unexpected controller reply to CreateTopics: {other:?}"),
             Err(error) => {
                 tracing::error!(%error, "failed to create topics");
-                header.reply(&failed(names))
+                header.reply(&storage_error_response(names))
             }
         }
     }))
@@ -51,17 +52,20 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
 
 /// Removes the topics that the caller may not create and returns their errors. Duplicate names stay; the
 /// controller rejects them.
-fn forbidden(rights: Rights<'_>, asked: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
-    if rights.show(Operation::Create, Resource::CLUSTER) {
+fn remove_unauthorized(
+    permissions: Permissions<'_>,
+    request: &mut CreateTopicsRequest,
+) -> Vec<CreatableTopicResult> {
+    if permissions.is_visible(Operation::Create, Resource::CLUSTER) {
         return Vec::new();
     }
     let mut counts: HashMap<String, usize> = HashMap::new();
-    asked.topics.iter().for_each(|topic| *counts.entry(topic.name.clone()).or_default() += 1);
+    request.topics.iter().for_each(|topic| *counts.entry(topic.name.clone()).or_default() += 1);
     let is_denied = |topic: &mut CreatableTopic| {
-        let is_judged = counts[&topic.name] == 1 && topic.name != METADATA_NAME;
-        is_judged && !rights.allow(Operation::Create, Resource::topic(&topic.name))
+        let needs_check = counts[&topic.name] == 1 && topic.name != METADATA_NAME;
+        needs_check && !permissions.allow(Operation::Create, Resource::topic(&topic.name))
     };
-    let denied = asked.topics.extract_if(.., is_denied).map(|topic| CreatableTopicResult {
+    let denied = request.topics.extract_if(.., is_denied).map(|topic| CreatableTopicResult {
         name: topic.name,
         error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
         error_message: Some("Authorization failed.".to_owned()),
@@ -71,11 +75,12 @@ fn forbidden(rights: Rights<'_>, asked: &mut CreateTopicsRequest) -> Vec<Creatab
 }
 
 /// Kafka: a new topic's configs are returned only to a caller with DescribeConfigs on the topic.
-fn hide_settings(rights: Rights<'_>, answer: &mut CreateTopicsResponse) {
+fn redact_configs(permissions: Permissions<'_>, response: &mut CreateTopicsResponse) {
     let is_hidden = |topic: &&mut CreatableTopicResult| {
-        topic.error_code == 0 && !rights.show(Operation::DescribeConfigs, Resource::topic(&topic.name))
+        topic.error_code == 0
+            && !permissions.is_visible(Operation::DescribeConfigs, Resource::topic(&topic.name))
     };
-    for topic in answer.topics.iter_mut().filter(is_hidden) {
+    for topic in response.topics.iter_mut().filter(is_hidden) {
         *topic = CreatableTopicResult {
             name: std::mem::take(&mut topic.name),
             topic_id: topic.topic_id,
@@ -86,7 +91,7 @@ fn hide_settings(rights: Rights<'_>, answer: &mut CreateTopicsResponse) {
     }
 }
 
-fn failed(names: Vec<String>) -> CreateTopicsResponse {
+fn storage_error_response(names: Vec<String>) -> CreateTopicsResponse {
     let error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
     let topic = |name| CreatableTopicResult { name, error_code, ..CreatableTopicResult::default() };
     CreateTopicsResponse { topics: names.into_iter().map(topic).collect(), ..CreateTopicsResponse::default() }

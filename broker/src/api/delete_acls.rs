@@ -13,39 +13,41 @@ use protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use protocol::primitives::DecodeError;
 
-use super::{Caller, Reason, Reply, Request};
+use super::{Caller, CloseReason, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::{NO_AUTHORIZER, refusal};
+use crate::shard::access::{NO_AUTHORIZER, denial_message};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteAclsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let mut codes = asked
+    let (header, body) = (request.header, request.body);
+    let mut codes = body
         .filters
         .iter()
         .flat_map(|it| [it.resource_type_filter, it.pattern_type_filter, it.operation, it.permission_type]);
     // Kafka: code 0 (UNKNOWN) in any field closes the connection.
     if codes.any(|code| code == 0) {
-        return Reply::Close(Reason::Undecodable(DecodeError::Null));
+        return Reply::Close(CloseReason::Undecodable(DecodeError::Null));
     }
-    let count = asked.filters.len();
-    let refused = move |error: ErrorCode, message: Option<String>| {
+    let count = body.filters.len();
+    let error_response = move |error: ErrorCode, message: Option<String>| {
         let result =
             DeleteAclsFilterResult { error_code: error.0, error_message: message, matching_acls: Vec::new() };
         DeleteAclsResponse { filter_results: vec![result; count], ..DeleteAclsResponse::default() }
     };
-    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-        return header.reply(&refused(error, refusal(error)));
+        return header.reply(&error_response(error, denial_message(error)));
     }
     if shard.config.authorizer.is_none() {
-        return header.reply(&refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
+        return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
-    let deciding = shard.decide(Command::DeleteAcls(asked));
+    let decision = shard.decide(Command::DeleteAcls(body));
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::DeleteAcls(answer)) => header.reply(&answer),
+        match decision.await {
+            Ok(Decided::DeleteAcls(response)) => header.reply(&response),
             Ok(other) => unreachable!("unexpected controller reply to DeleteAcls: {other:?}"),
-            Err(error) => header.reply(&refused(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string()))),
+            Err(error) => {
+                header.reply(&error_response(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())))
+            }
         }
     }))
 }

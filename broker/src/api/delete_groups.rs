@@ -11,47 +11,47 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
 
-const QUESTION: GroupQuestion<String, ErrorCode> = GroupQuestion {
+const GROUP_CALL: GroupCall<String, ErrorCode> = GroupCall {
     command: Command::DeleteGroup,
-    answer: |reply| match reply {
+    extract: |reply| match reply {
         GroupReply::DeleteGroup(error) => Some(error),
         _ => None,
     },
-    refused: |error| error,
+    on_error: |error| error,
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteGroupsRequest>) -> Reply {
-    let asker = Asker::of(caller, &request);
-    let (header, asked) = (request.header, request.body);
-    if let Some(refused) = super::too_many_groups(asked.groups_names.len()) {
-        return refused;
+    let requester = Requester::new(caller, &request);
+    let (header, body) = (request.header, request.body);
+    if let Some(rejection) = super::check_group_count(body.groups_names.len()) {
+        return rejection;
     }
     let mut seen = HashSet::new();
-    let once = asked.groups_names.into_iter().filter(|group| seen.insert(group.clone()));
-    let rights = shard.rights(caller, header.key);
-    let asking = once.map(|group| {
-        let asking = match rights.allow(Operation::Delete, Resource::group(&group)) {
-            true => QUESTION.ask(shard, asker.clone(), &group, group.clone()),
-            false => QUESTION.refuse(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+    let unique = body.groups_names.into_iter().filter(|group| seen.insert(group.clone()));
+    let permissions = shard.permissions(caller, header.key);
+    let pending = unique.map(|group| {
+        let pending = match permissions.allow(Operation::Delete, Resource::group(&group)) {
+            true => GROUP_CALL.send(shard, requester.clone(), &group, group.clone()),
+            false => GROUP_CALL.reject(ErrorCode::GROUP_AUTHORIZATION_FAILED),
         };
-        (group, asking)
+        (group, pending)
     });
-    let asking: Vec<_> = asking.collect();
+    let pending: Vec<_> = pending.collect();
     Reply::Later(Box::pin(async move {
-        let mut results = Vec::with_capacity(asking.len());
-        for (group_id, deleted) in asking {
+        let mut results = Vec::with_capacity(pending.len());
+        for (group_id, deleted) in pending {
             let error = deleted.await;
-            let error_message = error.is_err().then(|| said(error).to_owned());
+            let error_message = error.is_err().then(|| error_text(error).to_owned());
             results.push(DeletableGroupResult { group_id, error_code: error.0, error_message });
         }
         header.reply(&DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() })
     }))
 }
 
-fn said(error: ErrorCode) -> &'static str {
+fn error_text(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::NON_EMPTY_GROUP => "The group is not empty.",
         ErrorCode::GROUP_ID_NOT_FOUND => "The group id does not exist.",

@@ -25,61 +25,63 @@ use crate::shard::{PartitionId, Shard};
 const TO_HIGH_WATERMARK: i64 = -1;
 /// How often the low watermark is polled. A follower reports its new log start offset in its second fetch
 /// after the change.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteRecordsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if let Some(refused) = super::too_many(asked.topics.iter().map(|topic| topic.partitions.len())) {
-        return refused;
+    let (header, body) = (request.header, request.body);
+    if let Some(error_response) =
+        super::check_partition_count(body.topics.iter().map(|topic| topic.partitions.len()))
+    {
+        return error_response;
     }
-    let rights = shard.rights(caller, header.key);
-    let deadline_ns = host().now_ns() + u64::try_from(asked.timeout_ms).unwrap_or(0) * 1_000_000;
-    let mut answer = DeleteRecordsResponse::default();
-    let (mut works, mut places) = (Vec::new(), Vec::new());
-    for (topic_at, (name, topic)) in last_of_each(asked).into_iter().enumerate() {
+    let permissions = shard.permissions(caller, header.key);
+    let deadline_ns = host().now_ns() + u64::try_from(body.timeout_ms).unwrap_or(0) * 1_000_000;
+    let mut response = DeleteRecordsResponse::default();
+    let (mut work_items, mut positions) = (Vec::new(), Vec::new());
+    for (topic_index, (name, topic)) in deduplicate(body).into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.len());
-        let may_delete = rights.allow(Operation::Delete, Resource::topic(&name));
+        let may_delete = permissions.allow(Operation::Delete, Resource::topic(&name));
         for (at, partition) in topic.into_values().enumerate() {
-            let mut result = refused(partition.partition_index, ErrorCode::NONE);
+            let mut result = error_response(partition.partition_index, ErrorCode::NONE);
             match shard.partition_id(&name, partition.partition_index) {
                 _ if !may_delete => result.error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
                 Ok(_) if is_internal_topic(&name) => {
                     result.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
                 }
                 Ok(id) => {
-                    works.push((id, partition.offset));
-                    places.push((topic_at, at));
+                    work_items.push((id, partition.offset));
+                    positions.push((topic_index, at));
                 }
                 Err(error) => result.error_code = error.0,
             }
             partitions.push(result);
         }
-        answer.topics.push(DeleteRecordsTopicResult { name, partitions });
+        response.topics.push(DeleteRecordsTopicResult { name, partitions });
     }
-    let ids: Vec<PartitionId> = works.iter().map(|(id, _)| *id).collect();
-    let deleting = shard.scatter(works, delete);
+    let ids: Vec<PartitionId> = work_items.iter().map(|(id, _)| *id).collect();
+    let deleting = shard.scatter(work_items, delete);
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
         let deleted = ids.into_iter().zip(deleting.await).map(|(id, offset)| (id, (offset, deadline_ns)));
         let results = shard.scatter(deleted.collect(), wait_for_replicas).await;
-        for ((topic, at), result) in places.into_iter().zip(results) {
-            answer.topics[topic].partitions[at] = result;
+        for ((topic, at), result) in positions.into_iter().zip(results) {
+            response.topics[topic].partitions[at] = result;
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
 /// Kafka: a topic listed twice appears once in the response, and the last entry for a partition wins.
-fn last_of_each(asked: DeleteRecordsRequest) -> BTreeMap<String, BTreeMap<i32, DeleteRecordsPartition>> {
+fn deduplicate(request: DeleteRecordsRequest) -> BTreeMap<String, BTreeMap<i32, DeleteRecordsPartition>> {
     let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for topic in asked.topics {
+    for topic in request.topics {
         let partitions = topic.partitions.into_iter().map(|partition| (partition.partition_index, partition));
         topics.entry(topic.name).or_default().extend(partitions);
     }
     topics
 }
 
-fn refused(partition_index: i32, error: ErrorCode) -> DeleteRecordsPartitionResult {
+fn error_response(partition_index: i32, error: ErrorCode) -> DeleteRecordsPartitionResult {
     DeleteRecordsPartitionResult { partition_index, low_watermark: -1, error_code: error.0 }
 }
 
@@ -99,22 +101,22 @@ fn wait_for_replicas(
         loop {
             let (offset, partition) = (offset?, shard.partition(id)?);
             let log = partition.opened().await.map_err(|error| error_code(&error))?;
-            partition.check_led()?;
+            partition.check_leader()?;
             let low_watermark = partition.low_watermark(&log);
             if low_watermark >= offset || host().now_ns() >= deadline_ns || shard.is_closing() {
                 let error =
                     if low_watermark >= offset { ErrorCode::NONE } else { ErrorCode::REQUEST_TIMED_OUT };
-                return Ok(DeleteRecordsPartitionResult { low_watermark, ..refused(id.index, error) });
+                return Ok(DeleteRecordsPartitionResult { low_watermark, ..error_response(id.index, error) });
             }
-            host().sleep(LOOK_EVERY).await;
+            host().sleep(POLL_INTERVAL).await;
         }
     };
-    Box::pin(async move { waiting.await.unwrap_or_else(|error| refused(id.index, error)) })
+    Box::pin(async move { waiting.await.unwrap_or_else(|error| error_response(id.index, error)) })
 }
 
 /// Deletes the records before `offset`. Returns that offset, with -1 resolved to the high watermark.
 async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, ErrorCode> {
-    partition.check_led()?;
+    partition.check_leader()?;
     if !partition.settings.borrow().config.cleanup_delete {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
@@ -137,6 +139,6 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
         }),
     );
     saved.await;
-    partition.upkeep(&log);
+    partition.maintain(&log);
     Ok(offset)
 }

@@ -15,32 +15,33 @@ use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::{Rights, refusal};
+use crate::shard::access::{Permissions, denial_message};
 
 /// The first version in which a request over the controller mutation quota is rejected (KIP-599).
-const STRICT_FROM: i16 = 5;
+const STRICT_QUOTA_FROM: i16 = 5;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteTopicsRequest>) -> Reply {
-    let mutator = shard.mutator(caller, &request.client_id, request.header.version >= STRICT_FROM);
-    let (header, mut asked) = (request.header, request.body);
+    let mutator =
+        shard.mutation_quota(caller, &request.client_id, request.header.version >= STRICT_QUOTA_FROM);
+    let (header, mut body) = (request.header, request.body);
     // Kafka: if topic deletion is disabled, every caller gets that error and authorization is skipped.
     let denied = match shard.config.delete_topic_enable {
-        true => forbidden(shard, shard.rights(caller, header.key), &mut asked),
+        true => remove_unauthorized(shard, shard.permissions(caller, header.key), &mut body),
         false => Vec::new(),
     };
-    let refused = failed(&asked, header.version);
-    let command = DeleteTopics { request: asked, version: header.version };
-    let deciding = shard.decide_within(Command::DeleteTopics(command), mutator);
+    let error_response = storage_error_response(&body, header.version);
+    let command = DeleteTopics { request: body, version: header.version };
+    let decision = shard.decide_with_quota(Command::DeleteTopics(command), mutator);
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::DeleteTopics(mut answer)) => {
-                answer.responses.extend(denied);
-                header.reply(&answer)
+        match decision.await {
+            Ok(Decided::DeleteTopics(mut response)) => {
+                response.responses.extend(denied);
+                header.reply(&response)
             }
             Ok(other) => unreachable!("unexpected controller reply to DeleteTopics: {other:?}"),
             Err(error) => {
                 tracing::error!(%error, "failed to delete topics");
-                header.reply(&refused)
+                header.reply(&error_response)
             }
         }
     }))
@@ -49,18 +50,18 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
 /// Removes the topics that the caller may not delete or that cannot be authorized, and returns their errors.
 /// The controller's image may be newer than this core's, so a topic is never passed on merely because it
 /// seems absent here.
-fn forbidden(
+fn remove_unauthorized(
     shard: &Shard,
-    rights: Rights<'_>,
-    asked: &mut DeleteTopicsRequest,
+    permissions: Permissions<'_>,
+    request: &mut DeleteTopicsRequest,
 ) -> Vec<DeletableTopicResult> {
-    if rights.show(Operation::Delete, Resource::CLUSTER) {
+    if permissions.is_visible(Operation::Delete, Resource::CLUSTER) {
         return Vec::new();
     }
     let mut counts: HashMap<(Option<String>, Uuid), usize> = HashMap::new();
     let mut count = |name, id| *counts.entry((name, id)).or_default() += 1;
-    asked.topic_names.iter().for_each(|name| count(Some(name.clone()), Uuid::ZERO));
-    asked.topics.iter().for_each(|topic| count(topic.name.clone(), topic.topic_id));
+    request.topic_names.iter().for_each(|name| count(Some(name.clone()), Uuid::ZERO));
+    request.topics.iter().for_each(|topic| count(topic.name.clone(), topic.topic_id));
     let image = shard.image.borrow();
     let mut denied = Vec::new();
     let mut is_passed_on = |name: &Option<String>, id: Uuid| {
@@ -69,13 +70,13 @@ fn forbidden(
         if counts[&(name.clone(), id)] > 1 || name.is_some() != id.is_zero() {
             return true;
         }
-        let refused = authorize(&image, rights, name.as_deref(), id).err();
-        let is_allowed = refused.is_none();
-        denied.extend(refused);
+        let error_response = authorize(&image, permissions, name.as_deref(), id).err();
+        let is_allowed = error_response.is_none();
+        denied.extend(error_response);
         is_allowed
     };
-    asked.topic_names.retain(|name| is_passed_on(&Some(name.clone()), Uuid::ZERO));
-    asked.topics.retain(|topic| is_passed_on(&topic.name, topic.topic_id));
+    request.topic_names.retain(|name| is_passed_on(&Some(name.clone()), Uuid::ZERO));
+    request.topics.retain(|topic| is_passed_on(&topic.name, topic.topic_id));
     denied
 }
 
@@ -83,11 +84,11 @@ fn forbidden(
 /// holds for any later image.
 fn authorize(
     image: &Image,
-    rights: Rights<'_>,
+    permissions: Permissions<'_>,
     name: Option<&str>,
     topic_id: Uuid,
 ) -> Result<(), DeletableTopicResult> {
-    let refused = |name: Option<&str>, error: ErrorCode, error_message| DeletableTopicResult {
+    let error_response = |name: Option<&str>, error: ErrorCode, error_message| DeletableTopicResult {
         name: name.map(str::to_owned),
         topic_id,
         error_code: error.0,
@@ -95,26 +96,26 @@ fn authorize(
     };
     let Some(topic) = name.or_else(|| image.topics.by_id(topic_id).map(|it| &*it.name)) else {
         let message = "This server does not host this topic ID.";
-        return Err(refused(None, ErrorCode::UNKNOWN_TOPIC_ID, Some(message.to_owned())));
+        return Err(error_response(None, ErrorCode::UNKNOWN_TOPIC_ID, Some(message.to_owned())));
     };
-    let may_see = rights.show(Operation::Describe, Resource::topic(topic));
-    if rights.allow(Operation::Delete, Resource::topic(topic)) && may_see {
+    let may_describe = permissions.is_visible(Operation::Describe, Resource::topic(topic));
+    if permissions.allow(Operation::Delete, Resource::topic(topic)) && may_describe {
         return Ok(());
     }
-    if may_see && image.topics.by_name(topic).is_none() {
+    if may_describe && image.topics.by_name(topic).is_none() {
         let message = "This server does not host this topic-partition.";
-        return Err(refused(name, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(message.to_owned())));
+        return Err(error_response(name, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(message.to_owned())));
     }
     let error = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     // Kafka: a topic id is not secret, but its name is revealed only to callers that may describe the topic.
-    Err(refused(may_see.then_some(topic).or(name), error, refusal(error)))
+    Err(error_response(may_describe.then_some(topic).or(name), error, denial_message(error)))
 }
 
 /// Fails every requested topic; used if the controller cannot make its decision durable.
-fn failed(asked: &DeleteTopicsRequest, version: i16) -> DeleteTopicsResponse {
+fn storage_error_response(request: &DeleteTopicsRequest, version: i16) -> DeleteTopicsResponse {
     let error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
-    let by_name = asked.topic_names.iter().map(|name| (Some(name.clone()), Default::default()));
-    let by_id = asked.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
+    let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Default::default()));
+    let by_id = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
     let all: Vec<_> = if version >= 6 { by_id.collect() } else { by_name.collect() };
     let topic = |(name, topic_id)| DeletableTopicResult { name, topic_id, error_code, ..Default::default() };
     DeleteTopicsResponse {

@@ -12,34 +12,34 @@ use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsRes
 use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use protocol::primitives::DecodeError;
 
-use super::{Caller, Reason, Reply, Request};
+use super::{Caller, CloseReason, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::{NO_AUTHORIZER, refusal};
+use crate::shard::access::{NO_AUTHORIZER, denial_message};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeAclsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
+    let (header, body) = (request.header, request.body);
     // Kafka: code 0 (UNKNOWN) in any field closes the connection.
-    if [asked.resource_type_filter, asked.pattern_type_filter, asked.operation, asked.permission_type]
+    if [body.resource_type_filter, body.pattern_type_filter, body.operation, body.permission_type]
         .contains(&0)
     {
-        return Reply::Close(Reason::Undecodable(DecodeError::Null));
+        return Reply::Close(CloseReason::Undecodable(DecodeError::Null));
     }
-    let refused = |error: ErrorCode, message| DescribeAclsResponse {
+    let error_response = |error: ErrorCode, message| DescribeAclsResponse {
         error_code: error.0,
         error_message: message,
         ..DescribeAclsResponse::default()
     };
-    if !shard.rights(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+    if !shard.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-        return header.reply(&refused(error, refusal(error)));
+        return header.reply(&error_response(error, denial_message(error)));
     }
     if shard.config.authorizer.is_none() {
-        return header.reply(&refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
+        return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
-    let filter = AclFilter::from(asked);
+    let filter = AclFilter::from(body);
     let image = shard.image.borrow();
     let mut resources: BTreeMap<(i8, &str, i8), Vec<AclDescription>> = BTreeMap::new();
-    for acl in image.security.acls.iter().filter(|acl| filter.takes(acl)) {
+    for acl in image.security.acls.iter().filter(|acl| filter.matches(acl)) {
         let pattern = (acl.resource_type, acl.resource_name.as_str(), acl.pattern_type);
         resources.entry(pattern).or_default().push(AclDescription {
             principal: acl.principal.clone(),

@@ -14,7 +14,7 @@ use protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasRespon
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 /// The condition on one component of a quota entity.
 #[derive(Debug, PartialEq)]
@@ -31,13 +31,14 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<DescribeClientQuotasRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let may_see = shard.rights(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER);
+    let (header, body) = (request.header, request.body);
+    let may_describe =
+        shard.permissions(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER);
     let denied = || {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-        Err((error, refusal(error).unwrap_or_default()))
+        Err((error, denial_message(error).unwrap_or_default()))
     };
-    let filter = match if may_see { filter(&asked.components) } else { denied() } {
+    let filter = match if may_describe { filter(&body.components) } else { denied() } {
         Ok(filter) => filter,
         Err((error, message)) => {
             return header.reply(&DescribeClientQuotasResponse {
@@ -49,7 +50,8 @@ pub(crate) fn handle(
         }
     };
     let image = shard.image.borrow();
-    let wanted = image.security.quotas.iter().filter(|(entity, _)| is_wanted(entity, &filter, asked.strict));
+    let wanted =
+        image.security.quotas.iter().filter(|(entity, _)| matches_filter(entity, &filter, body.strict));
     let entries = wanted.map(|(entity, limits)| EntryData {
         entity: entity
             .iter()
@@ -103,14 +105,14 @@ fn filter(components: &[ComponentData]) -> Result<Filter<'_>, (ErrorCode, String
     Ok(filter)
 }
 
-fn is_wanted(entity: &QuotaEntity, filter: &Filter<'_>, is_strict: bool) -> bool {
+fn matches_filter(entity: &QuotaEntity, filter: &Filter<'_>, is_strict: bool) -> bool {
     let name_of = |kind: &str| entity.iter().find(|(of, _)| of == kind).map(|(_, name)| name.as_deref());
-    let fits = filter.iter().all(|(kind, wanted)| match (name_of(kind), wanted) {
+    let is_match = filter.iter().all(|(kind, wanted)| match (name_of(kind), wanted) {
         (Some(name), Match::Exact(wanted)) => name == *wanted,
         (Some(_), Match::Any) => true,
         (None, _) => false,
     });
-    fits && (!is_strict || (entity.len() == filter.len() && !filter.is_empty()))
+    is_match && (!is_strict || (entity.len() == filter.len() && !filter.is_empty()))
 }
 
 #[cfg(test)]
@@ -122,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_choose_what_kafkas_choose() {
+    fn filters_match_as_in_kafka() {
         let entity = |pairs: &[(&str, Option<&str>)]| -> QuotaEntity {
             pairs.iter().map(|(kind, name)| ((*kind).to_owned(), name.map(str::to_owned))).collect()
         };
@@ -134,8 +136,8 @@ mod tests {
         ];
         let chosen = |components: &[ComponentData], is_strict| {
             let filter = filter(components).unwrap();
-            let fits = |at: &usize| is_wanted(&entities[*at], &filter, is_strict);
-            (0..entities.len()).filter(fits).collect::<Vec<_>>()
+            let is_match = |at: &usize| matches_filter(&entities[*at], &filter, is_strict);
+            (0..entities.len()).filter(is_match).collect::<Vec<_>>()
         };
         assert_eq!(chosen(&[], false), [0, 1, 2, 3]);
         assert_eq!(chosen(&[], true), Vec::<usize>::new());

@@ -16,12 +16,12 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeClusterRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if asked.endpoint_type != BROKERS {
-        return header.reply(&wrong_endpoint(asked.endpoint_type));
+    let (header, body) = (request.header, request.body);
+    if body.endpoint_type != BROKERS {
+        return header.reply(&wrong_endpoint(body.endpoint_type));
     }
     let image = shard.image.borrow();
-    let listed = image.brokers.values().filter(|broker| asked.include_fenced_brokers || !broker.is_fenced);
+    let listed = image.brokers.values().filter(|broker| body.include_fenced_brokers || !broker.is_fenced);
     let brokers = listed.filter_map(|broker| {
         let endpoint = broker.endpoint(&caller.listener)?;
         Some(DescribeClusterBroker {
@@ -32,28 +32,28 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
             is_fenced: broker.is_fenced,
         })
     });
-    let mut answer = DescribeClusterResponse {
+    let mut response = DescribeClusterResponse {
         cluster_id: image.cluster_id.clone(),
-        controller_id: shard.told_controller(),
+        controller_id: shard.advertised_controller_id(),
         brokers: brokers.collect(),
         error_message: None,
         ..DescribeClusterResponse::default()
     };
     if let Some(cores) = shard.core_nodes(caller) {
-        let here = answer.brokers.iter().position(|broker| broker.broker_id == shard.config.node_id);
-        let here = here.map(|at| answer.brokers.remove(at)).unwrap_or_default();
-        answer.brokers.extend(cores.endpoints(&image).map(|(broker_id, endpoint)| DescribeClusterBroker {
+        let this_broker = response.brokers.iter().position(|broker| broker.broker_id == shard.config.node_id);
+        let this_broker = this_broker.map(|at| response.brokers.remove(at)).unwrap_or_default();
+        response.brokers.extend(cores.endpoints(&image).map(|(broker_id, endpoint)| DescribeClusterBroker {
             broker_id,
             host: endpoint.host.clone(),
             port: i32::from(endpoint.port),
-            ..here.clone()
+            ..this_broker.clone()
         }));
-        answer.controller_id = cores.id(0);
+        response.controller_id = cores.id(0);
     }
-    if asked.include_cluster_authorized_operations {
-        answer.cluster_authorized_operations = shard.rights(caller, header.key).cluster_operations();
+    if body.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = shard.permissions(caller, header.key).cluster_operations();
     }
-    header.reply(&answer)
+    header.reply(&response)
 }
 
 fn wrong_endpoint(endpoint_type: i8) -> DescribeClusterResponse {

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use cluster::access::Operation;
 use cluster::controller::invalid_topic_name;
-use cluster::metadata::{Described, Layers, ResourceKind, Source};
+use cluster::metadata::{DescribedConfig, Layers, ResourceKind, Source};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
@@ -21,36 +21,37 @@ use super::{Caller, Reply, Request};
 use crate::config::describe;
 use crate::loggers;
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeConfigsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
+    let (header, body) = (request.header, request.body);
     // Unlike Kafka, describe a repeated resource only once, so that a small request cannot cause a huge
     // response.
-    let rights = shard.rights(caller, header.key);
+    let permissions = shard.permissions(caller, header.key);
     let mut seen = HashSet::new();
-    let first = asked.resources.iter().filter(|resource| seen.insert(identity(resource)));
-    let may_see = |it: &DescribeConfigsResource| {
-        let refused =
-            rights.allow_configs(Operation::DescribeConfigs, it.resource_type, &it.resource_name).err();
-        refused.map_or(Ok(()), |error| Err((error, refusal(error).unwrap_or_default())))
+    let unique = body.resources.iter().filter(|resource| seen.insert(dedup_key(resource)));
+    let may_describe = |it: &DescribeConfigsResource| {
+        let denial =
+            permissions.allow_configs(Operation::DescribeConfigs, it.resource_type, &it.resource_name).err();
+        denial.map_or(Ok(()), |error| Err((error, denial_message(error).unwrap_or_default())))
     };
-    let results = first.map(|resource| match may_see(resource).and_then(|()| describe(shard, resource)) {
-        Ok(lines) => answer(&asked, resource, lines),
-        Err((error, message)) => DescribeConfigsResult {
-            error_code: error.0,
-            error_message: Some(message),
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            configs: Vec::new(),
-        },
-    });
+    let results =
+        unique.map(|resource| match may_describe(resource).and_then(|()| describe(shard, resource)) {
+            Ok(entries) => resource_result(&body, resource, entries),
+            Err((error, message)) => DescribeConfigsResult {
+                error_code: error.0,
+                error_message: Some(message),
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.clone(),
+                configs: Vec::new(),
+            },
+        });
     header
         .reply(&DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() })
 }
 
 /// The key by which resources are deduplicated. A broker id is parsed, because one number has many spellings.
-fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, &str>) {
+fn dedup_key(resource: &DescribeConfigsResource) -> (i8, Result<i32, &str>) {
     let name = resource.resource_name.as_str();
     let is_broker = ResourceKind::from_code(resource.resource_type) == Some(ResourceKind::Broker);
     (resource.resource_type, if is_broker { name.parse().map_err(|_| name) } else { Err(name) })
@@ -59,7 +60,7 @@ fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, &str>) {
 fn describe(
     shard: &Shard,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<Described>, (ErrorCode, String)> {
+) -> Result<Vec<DescribedConfig>, (ErrorCode, String)> {
     let image = shard.image.borrow();
     let (config, name) = (&shard.config, resource.resource_name.as_str());
     match ResourceKind::from_code(resource.resource_type) {
@@ -116,8 +117,8 @@ fn check_broker(name: &str, node_id: i32) -> Result<(), (ErrorCode, String)> {
     Err((ErrorCode::INVALID_REQUEST, text))
 }
 
-fn logger((name, level): (String, String)) -> Described {
-    Described {
+fn logger((name, level): (String, String)) -> DescribedConfig {
+    DescribedConfig {
         name,
         value: Some(level),
         source: Source::BrokerLogger,
@@ -129,41 +130,41 @@ fn logger((name, level): (String, String)) -> Described {
     }
 }
 
-fn answer(
-    asked: &DescribeConfigsRequest,
+fn resource_result(
+    request: &DescribeConfigsRequest,
     resource: &DescribeConfigsResource,
-    lines: Vec<Described>,
+    entries: Vec<DescribedConfig>,
 ) -> DescribeConfigsResult {
     // Kafka: an empty key list selects all configs.
     let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-    let wanted = |line: &Described| keys.is_empty() || keys.contains(&line.name);
+    let wanted = |entry: &DescribedConfig| keys.is_empty() || keys.contains(&entry.name);
     DescribeConfigsResult {
         error_code: ErrorCode::NONE.0,
         // Kafka: on success the message is empty, not null.
         error_message: Some(String::new()),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name.clone(),
-        configs: lines.into_iter().filter(wanted).map(|line| said(asked, line)).collect(),
+        configs: entries.into_iter().filter(wanted).map(|entry| config_result(request, entry)).collect(),
     }
 }
 
-fn said(asked: &DescribeConfigsRequest, line: Described) -> DescribeConfigsResourceResult {
+fn config_result(request: &DescribeConfigsRequest, entry: DescribedConfig) -> DescribeConfigsResourceResult {
     let synonym = |it: cluster::metadata::configs::DescribedSynonym| DescribeConfigsSynonym {
         name: it.name,
         value: it.value,
         source: it.source.code(),
     };
-    let synonyms = line.synonyms.into_iter().filter(|_| asked.include_synonyms);
+    let synonyms = entry.synonyms.into_iter().filter(|_| request.include_synonyms);
     DescribeConfigsResourceResult {
-        name: line.name,
-        value: line.value,
-        read_only: line.is_read_only,
-        config_source: line.source.code(),
-        is_sensitive: line.is_sensitive,
+        name: entry.name,
+        value: entry.value,
+        read_only: entry.is_read_only,
+        config_source: entry.source.code(),
+        is_sensitive: entry.is_sensitive,
         synonyms: synonyms.map(synonym).collect(),
-        config_type: line.kind.map_or(0, cluster::setting::Kind::code),
+        config_type: entry.kind.map_or(0, cluster::setting::Kind::code),
         // Kafka: loggers always have an empty documentation string, even if none was requested.
-        documentation: Some(line.doc.to_owned())
-            .filter(|_| asked.include_documentation || line.source == Source::BrokerLogger),
+        documentation: Some(entry.doc.to_owned())
+            .filter(|_| request.include_documentation || entry.source == Source::BrokerLogger),
     }
 }

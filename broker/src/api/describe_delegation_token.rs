@@ -15,11 +15,11 @@ use protocol::messages::{
 
 use super::{Caller, Reply, Request};
 use crate::config::sasl::DelegationTokens;
-use crate::security::token::proof;
+use crate::security::token::token_hmac;
 use crate::shard::Shard;
 
 /// The first version whose response includes the token's requester.
-const NAMES_REQUESTER: i16 = 3;
+const REQUESTER_FROM: i16 = 3;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -27,8 +27,8 @@ pub(crate) fn handle(
     request: Request<DescribeDelegationTokenRequest>,
 ) -> Reply {
     let header = &request.header;
-    let rules = match shard.tokens(caller) {
-        Ok(rules) => rules,
+    let token_config = match shard.delegation_token_config(caller) {
+        Ok(token_config) => token_config,
         Err(error) => {
             let error_code = error.0;
             return header.reply(&DescribeDelegationTokenResponse { error_code, ..Default::default() });
@@ -41,40 +41,40 @@ pub(crate) fn handle(
             };
         owners.iter().map(name).collect::<Vec<_>>()
     });
-    let asker = caller.principal().to_string();
-    let rights = shard.rights(caller, header.key);
+    let principal = caller.principal().to_string();
+    let permissions = shard.permissions(caller, header.key);
     // A token is as sensitive as a password, so other users' tokens need an ACL.
-    let may_see = |it: &DelegationTokenRecord| {
+    let may_describe = |it: &DelegationTokenRecord| {
         let (token, owner) = (ResourceType::DelegationToken, ResourceType::User);
-        is_of(it, &asker)
-            || rights.show(Operation::Describe, Resource { kind: token, name: &it.token_id })
-            || rights.show(Operation::DescribeTokens, Resource { kind: owner, name: &it.owner })
+        involves(it, &principal)
+            || permissions.is_visible(Operation::Describe, Resource { kind: token, name: &it.token_id })
+            || permissions.is_visible(Operation::DescribeTokens, Resource { kind: owner, name: &it.owner })
     };
     // A null owner list selects all owners.
-    let is_asked_for = |it: &&DelegationTokenRecord| {
-        owners.as_ref().is_none_or(|owners| owners.iter().any(|one| is_of(it, one))) && may_see(it)
+    let is_selected = |it: &&DelegationTokenRecord| {
+        owners.as_ref().is_none_or(|owners| owners.iter().any(|one| involves(it, one))) && may_describe(it)
     };
     let image = shard.image.borrow();
     let tokens = image
         .security
         .tokens
         .values()
-        .filter(is_asked_for)
-        .map(|it| described(it, rules, header.version))
+        .filter(is_selected)
+        .map(|it| describe_token(it, token_config, header.version))
         .collect();
     header.reply(&DescribeDelegationTokenResponse { tokens, ..Default::default() })
 }
 
 /// Whether `principal` is the token's owner, its requester or one of its renewers.
-fn is_of(token: &DelegationTokenRecord, principal: &str) -> bool {
+fn involves(token: &DelegationTokenRecord, principal: &str) -> bool {
     token.owner == principal
         || token.requester == principal
         || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
-fn described(
+fn describe_token(
     token: &DelegationTokenRecord,
-    rules: &DelegationTokens,
+    token_config: &DelegationTokens,
     version: i16,
 ) -> DescribedDelegationToken {
     let parts = |text: &str| match text.parse::<Principal>() {
@@ -82,7 +82,7 @@ fn described(
         Err(_) => (String::new(), text.to_owned()),
     };
     let (principal_type, principal_name) = parts(&token.owner);
-    let requester = if version >= NAMES_REQUESTER { parts(&token.requester) } else { Default::default() };
+    let requester = if version >= REQUESTER_FROM { parts(&token.requester) } else { Default::default() };
     let renewer = |text: &String| {
         let (principal_type, principal_name) = parts(text);
         DescribedDelegationTokenRenewer { principal_type, principal_name }
@@ -96,7 +96,7 @@ fn described(
         expiry_timestamp: token.expiration_timestamp,
         max_timestamp: token.max_timestamp,
         token_id: token.token_id.clone(),
-        hmac: proof(&rules.secret, &token.token_id),
+        hmac: token_hmac(&token_config.secret, &token.token_id),
         renewers: token.renewers.iter().map(renewer).collect(),
     }
 }

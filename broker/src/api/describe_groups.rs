@@ -11,46 +11,47 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
 
-const QUESTION: GroupQuestion<String, Result<DescribedGroup, ErrorCode>> = GroupQuestion {
+const GROUP_CALL: GroupCall<String, Result<DescribedGroup, ErrorCode>> = GroupCall {
     command: Command::DescribeGroup,
-    answer: |reply| match reply {
-        GroupReply::DescribeGroup(answer) => Some(Ok(answer)),
+    extract: |reply| match reply {
+        GroupReply::DescribeGroup(response) => Some(Ok(response)),
         _ => None,
     },
-    refused: Err,
+    on_error: Err,
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeGroupsRequest>) -> Reply {
-    let asker = Asker::of(caller, &request);
-    let (header, asked) = (request.header, request.body);
-    if let Some(refused) = super::too_many_groups(asked.groups.len()) {
-        return refused;
+    let requester = Requester::new(caller, &request);
+    let (header, body) = (request.header, request.body);
+    if let Some(rejection) = super::check_group_count(body.groups.len()) {
+        return rejection;
     }
-    let include_operations = asked.include_authorized_operations;
-    let rights = shard.rights(caller, header.key);
-    let asking = asked.groups.into_iter().map(|group| {
-        let asking = match rights.allow(Operation::Describe, Resource::group(&group)) {
-            true => QUESTION.ask(shard, asker.clone(), &group, group.clone()),
-            false => QUESTION.refuse(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+    let include_operations = body.include_authorized_operations;
+    let permissions = shard.permissions(caller, header.key);
+    let pending = body.groups.into_iter().map(|group| {
+        let pending = match permissions.allow(Operation::Describe, Resource::group(&group)) {
+            true => GROUP_CALL.send(shard, requester.clone(), &group, group.clone()),
+            false => GROUP_CALL.reject(ErrorCode::GROUP_AUTHORIZATION_FAILED),
         };
-        (group, asking)
+        (group, pending)
     });
-    let asking: Vec<_> = asking.collect();
+    let pending: Vec<_> = pending.collect();
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
-        let mut groups = Vec::with_capacity(asking.len());
-        for (group_id, described) in asking {
+        let mut groups = Vec::with_capacity(pending.len());
+        for (group_id, described) in pending {
             let mut group = described.await.unwrap_or_else(|error| DescribedGroup {
                 group_id,
                 error_code: error.0,
                 ..DescribedGroup::default()
             });
             if include_operations && group.error_code == ErrorCode::NONE.0 {
-                let rights = shard.rights(&caller, header.key);
-                group.authorized_operations = rights.operations(Resource::group(&group.group_id));
+                let permissions = shard.permissions(&caller, header.key);
+                group.authorized_operations =
+                    permissions.authorized_operations(Resource::group(&group.group_id));
             }
             groups.push(group);
         }

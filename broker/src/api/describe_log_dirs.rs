@@ -18,41 +18,49 @@ use protocol::messages::describe_log_dirs_response::{
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use super::{Caller, Reply, Request};
-use crate::partition::home::Home;
+use crate::partition::log_dir::LogDir;
 use crate::shard::Shard;
-use crate::shard::log_dirs::Wanted;
+use crate::shard::log_dirs::PartitionFilter;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeLogDirsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if !shard.rights(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+    let (header, body) = (request.header, request.body);
+    if !shard.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
         return header.reply(&DescribeLogDirsResponse { error_code, ..DescribeLogDirsResponse::default() });
     }
-    let wanted = wanted(asked);
+    let wanted = wanted(body);
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
         let stored = shard
             .on_every_core(move |shard| {
                 let (shard, wanted) = (shard.clone(), wanted.clone());
-                Box::pin(async move { shard.stored(wanted).await })
+                Box::pin(async move { shard.stored_replicas(wanted).await })
             })
             .await;
         let mut by_directory: HashMap<Uuid, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
             HashMap::new();
-        for one in stored.into_iter().flatten() {
+        for replica in stored.into_iter().flatten() {
             let partition = DescribeLogDirsPartition {
-                partition_index: one.index,
-                partition_size: i64::try_from(one.bytes).unwrap_or(i64::MAX),
-                offset_lag: one.copy_lag.unwrap_or(0),
-                is_future_key: one.copy_lag.is_some(),
+                partition_index: replica.index,
+                partition_size: i64::try_from(replica.bytes).unwrap_or(i64::MAX),
+                offset_lag: replica.future_lag.unwrap_or(0),
+                is_future_key: replica.future_lag.is_some(),
             };
-            by_directory.entry(one.directory).or_default().entry(one.topic).or_default().push(partition);
+            by_directory
+                .entry(replica.directory)
+                .or_default()
+                .entry(replica.topic)
+                .or_default()
+                .push(partition);
         }
         let results = shard.config.log_dirs.iter().map(|path| {
-            let home = shard.homes.iter().find(|home| home.place.is_log_dir && home.place.path == *path);
-            let Some(home) = home else { return offline(path) };
-            let topics = by_directory.remove(&home.directory_id.get()).unwrap_or_default();
-            described(&shard, home, topics)
+            let log_dir = shard
+                .log_dirs
+                .iter()
+                .find(|log_dir| log_dir.location.is_log_dir && log_dir.location.path == *path);
+            let Some(log_dir) = log_dir else { return offline_result(path) };
+            let topics = by_directory.remove(&log_dir.directory_id.get()).unwrap_or_default();
+            describe_log_dir(&shard, log_dir, topics)
         });
         let results = results.collect();
         header.reply(&DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() })
@@ -60,21 +68,21 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
 }
 
 /// The requested partitions by topic, with repeated topics merged; `None` selects all.
-fn wanted(asked: DescribeLogDirsRequest) -> Wanted {
+fn wanted(request: DescribeLogDirsRequest) -> PartitionFilter {
     let mut wanted = BTreeMap::<String, Vec<i32>>::new();
-    for topic in asked.topics? {
+    for topic in request.topics? {
         wanted.entry(topic.topic).or_default().extend(topic.partitions);
     }
     wanted.values_mut().for_each(|partitions| partitions.sort_unstable());
     Some(Arc::new(wanted))
 }
 
-fn described(
+fn describe_log_dir(
     shard: &Shard,
-    home: &Home,
+    log_dir: &LogDir,
     topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>,
 ) -> DescribeLogDirsResult {
-    let Ok(space) = home.disk.space() else { return offline(&home.place.path) };
+    let Ok(space) = log_dir.disk.space() else { return offline_result(&log_dir.location.path) };
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let topics = topics.into_iter().map(|(name, mut partitions)| {
         partitions.sort_unstable_by_key(|partition| partition.partition_index);
@@ -83,16 +91,16 @@ fn described(
     let image = shard.image.borrow();
     let cordoned = image.brokers.get(&shard.config.node_id).and_then(|it| it.cordoned_log_dirs.as_ref());
     DescribeLogDirsResult {
-        log_dir: absolute(&home.place.path),
+        log_dir: absolute(&log_dir.location.path),
         topics: topics.collect(),
         total_bytes: bytes(space.total_bytes),
         usable_bytes: bytes(space.free_bytes),
-        is_cordoned: cordoned.is_some_and(|cordoned| cordoned.contains(&home.directory_id.get())),
+        is_cordoned: cordoned.is_some_and(|cordoned| cordoned.contains(&log_dir.directory_id.get())),
         ..DescribeLogDirsResult::default()
     }
 }
 
-fn offline(path: &Path) -> DescribeLogDirsResult {
+fn offline_result(path: &Path) -> DescribeLogDirsResult {
     DescribeLogDirsResult {
         error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
         log_dir: absolute(path),

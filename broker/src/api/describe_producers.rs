@@ -16,7 +16,7 @@ use storage::producers::Producer;
 
 use super::{Caller, Reply, Request};
 use crate::partition::error_code;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(
@@ -24,64 +24,72 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<DescribeProducersRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if let Some(refused) = super::too_many(asked.topics.iter().map(|topic| topic.partition_indexes.len())) {
-        return refused;
+    let (header, body) = (request.header, request.body);
+    if let Some(error_response) =
+        super::check_partition_count(body.topics.iter().map(|topic| topic.partition_indexes.len()))
+    {
+        return error_response;
     }
-    let rights = shard.rights(caller, header.key);
-    let mut answer = DescribeProducersResponse::default();
-    let (mut works, mut places) = (Vec::new(), Vec::new());
-    for (topic_at, topic) in asked.topics.into_iter().enumerate() {
+    let permissions = shard.permissions(caller, header.key);
+    let mut response = DescribeProducersResponse::default();
+    let (mut work_items, mut positions) = (Vec::new(), Vec::new());
+    for (topic_index, topic) in body.topics.into_iter().enumerate() {
         let denied = || {
             let error = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-            let may_see = rights.allow(Operation::Read, Resource::topic(&topic.name));
-            (!may_see).then(|| (error, refusal(error)))
+            let may_read = permissions.allow(Operation::Read, Resource::topic(&topic.name));
+            (!may_read).then(|| (error, denial_message(error)))
         };
         let invalid = invalid_topic_name(&topic.name)
             .map(|reason| (ErrorCode::INVALID_TOPIC_EXCEPTION, Some(reason)))
             .or_else(denied);
         // Skip duplicates, so that a small request cannot cause a huge response.
         let mut seen = HashSet::new();
-        let once = topic.partition_indexes.into_iter().filter(|index| seen.insert(*index));
+        let unique = topic.partition_indexes.into_iter().filter(|index| seen.insert(*index));
         let partitions =
-            once.enumerate().map(|(at, index)| match (&invalid, shard.partition_id(&topic.name, index)) {
-                (Some((error, reason)), _) => refused(index, *error, reason.clone()),
+            unique.enumerate().map(|(at, index)| match (&invalid, shard.partition_id(&topic.name, index)) {
+                (Some((error, reason)), _) => error_response(index, *error, reason.clone()),
                 (None, Ok(id)) => {
-                    works.push((id, ()));
-                    places.push((topic_at, at));
-                    refused(index, ErrorCode::NONE, None)
+                    work_items.push((id, ()));
+                    positions.push((topic_index, at));
+                    error_response(index, ErrorCode::NONE, None)
                 }
-                (None, Err(error)) => {
-                    refused(index, error, Some("This server does not host this topic-partition.".to_owned()))
-                }
+                (None, Err(error)) => error_response(
+                    index,
+                    error,
+                    Some("This server does not host this topic-partition.".to_owned()),
+                ),
             });
         let partitions = partitions.collect();
-        answer.topics.push(TopicResponse { name: topic.name, partitions });
+        response.topics.push(TopicResponse { name: topic.name, partitions });
     }
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
         let mut left = PRODUCERS_MAX;
-        for (works, places) in works.chunks(AT_ONCE).zip(places.chunks(AT_ONCE)) {
-            let found = shard.scatter(works.to_vec(), describe).await;
-            for (&(topic, at), found) in places.iter().zip(found) {
-                let place = &mut answer.topics[topic].partitions[at];
-                *place = PartitionResponse { partition_index: place.partition_index, ..found };
-                left = left.saturating_sub(place.active_producers.len());
+        for (work_items, positions) in
+            work_items.chunks(CHUNK_PARTITIONS).zip(positions.chunks(CHUNK_PARTITIONS))
+        {
+            let found = shard.scatter(work_items.to_vec(), describe).await;
+            for (&(topic, at), found) in positions.iter().zip(found) {
+                let slot = &mut response.topics[topic].partitions[at];
+                *slot = PartitionResponse { partition_index: slot.partition_index, ..found };
+                left = left.saturating_sub(slot.active_producers.len());
             }
             if left == 0 {
-                return Reply::Close(super::Reason::Undecodable(protocol::primitives::DecodeError::TooHeavy));
+                return Reply::Close(super::CloseReason::Undecodable(
+                    protocol::primitives::DecodeError::TooHeavy,
+                ));
             }
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
 /// Partitions described between checks of the response size.
-const AT_ONCE: usize = 100;
+const CHUNK_PARTITIONS: usize = 100;
 /// Most producers in one response, at 34 bytes each.
 const PRODUCERS_MAX: usize = 5_000_000;
 
-fn refused(partition_index: i32, error: ErrorCode, message: Option<String>) -> PartitionResponse {
+fn error_response(partition_index: i32, error: ErrorCode, message: Option<String>) -> PartitionResponse {
     PartitionResponse {
         partition_index,
         error_code: error.0,
@@ -99,15 +107,15 @@ fn describe(shard: &Rc<Shard>, id: PartitionId, (): ()) -> LocalFuture<'static, 
         };
         match opened {
             Ok(log) => {
-                let active_producers = log.producers().iter().map(state).collect();
+                let active_producers = log.producers().iter().map(producer_state).collect();
                 PartitionResponse { active_producers, ..PartitionResponse::default() }
             }
-            Err(error) => refused(id.index, error, None),
+            Err(error) => error_response(id.index, error, None),
         }
     })
 }
 
-fn state((producer_id, it): (i64, &Producer)) -> ProducerState {
+fn producer_state((producer_id, it): (i64, &Producer)) -> ProducerState {
     ProducerState {
         producer_id,
         producer_epoch: i32::from(it.epoch),

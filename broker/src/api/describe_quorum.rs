@@ -14,34 +14,34 @@ use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, describe
 use reactor::host;
 
 use super::{Caller, Reply, Request};
-use crate::controller::{METADATA_NAME, Quorum};
+use crate::controller::{METADATA_NAME, QuorumStatus};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 const DIRECTORIES_FROM: i16 = 2;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeQuorumRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if !shard.rights(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+    let (header, body) = (request.header, request.body);
+    if !shard.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&DescribeQuorumResponse {
             error_code: error.0,
-            error_message: refusal(error),
+            error_message: denial_message(error),
             ..DescribeQuorumResponse::default()
         });
     }
-    if !is_metadata_log(&asked.topics) {
-        return header.reply(&unknown(asked.topics));
+    if !is_metadata_log(&body.topics) {
+        return header.reply(&unknown_partition_response(body.topics));
     }
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
-        match shard.quorum().await {
+        match shard.quorum_status().await {
             Ok(quorum) => {
-                let answer = answer(&shard, &quorum);
+                let response = build_response(&shard, &quorum);
                 header.reply(&if header.version < DIRECTORIES_FROM {
-                    without_directories(answer)
+                    without_directories(response)
                 } else {
-                    answer
+                    response
                 })
             }
             Err(error) => header.reply(&DescribeQuorumResponse {
@@ -53,14 +53,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     }))
 }
 
-fn without_directories(mut answer: DescribeQuorumResponse) -> DescribeQuorumResponse {
-    answer.nodes.clear();
+fn without_directories(mut response: DescribeQuorumResponse) -> DescribeQuorumResponse {
+    response.nodes.clear();
     for voter in
-        answer.topics.iter_mut().flat_map(|it| &mut it.partitions).flat_map(|it| &mut it.current_voters)
+        response.topics.iter_mut().flat_map(|it| &mut it.partitions).flat_map(|it| &mut it.current_voters)
     {
         voter.replica_directory_id = Uuid::ZERO;
     }
-    answer
+    response
 }
 
 /// Kafka: the request must name exactly the metadata partition, once.
@@ -69,7 +69,7 @@ fn is_metadata_log(topics: &[describe_quorum_request::TopicData]) -> bool {
         && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0))
 }
 
-fn answer(shard: &Shard, quorum: &Quorum) -> DescribeQuorumResponse {
+fn build_response(shard: &Shard, quorum: &QuorumStatus) -> DescribeQuorumResponse {
     let (node_id, now_ms) = (shard.config.node_id, host().wall_ms());
     let voter = ReplicaState {
         replica_id: node_id,
@@ -99,7 +99,7 @@ fn answer(shard: &Shard, quorum: &Quorum) -> DescribeQuorumResponse {
     }
 }
 
-fn unknown(topics: Vec<describe_quorum_request::TopicData>) -> DescribeQuorumResponse {
+fn unknown_partition_response(topics: Vec<describe_quorum_request::TopicData>) -> DescribeQuorumResponse {
     let partition = |it: describe_quorum_request::PartitionData| PartitionData {
         partition_index: it.partition_index,
         error_code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0,

@@ -16,7 +16,7 @@ use protocol::messages::describe_topic_partitions_response::{
 use protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
 use super::{Caller, Reply, Request};
-use crate::shard::access::Rights;
+use crate::shard::access::Permissions;
 use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(
@@ -24,57 +24,57 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<DescribeTopicPartitionsRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let limit = asked.response_partition_limit.min(shard.config.max_request_partition_size_limit).max(1);
+    let (header, body) = (request.header, request.body);
+    let limit = body.response_partition_limit.min(shard.config.max_request_partition_size_limit).max(1);
     let from =
-        asked.cursor.as_ref().map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
+        body.cursor.as_ref().map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
     let image = shard.image.borrow();
     // Kafka: if the request lists topics, the cursor's topic must be one of them.
-    let is_asked = asked.topics.is_empty() || asked.topics.iter().any(|topic| topic.name == from.0);
-    if asked.cursor.is_some() && (from.1 < 0 || !is_asked) {
-        return header.reply(&refused(&asked, ErrorCode::INVALID_REQUEST));
+    let is_cursor_listed = body.topics.is_empty() || body.topics.iter().any(|topic| topic.name == from.0);
+    if body.cursor.is_some() && (from.1 < 0 || !is_cursor_listed) {
+        return header.reply(&error_response(&body, ErrorCode::INVALID_REQUEST));
     }
-    let rights = shard.rights(caller, header.key);
-    if asked.topics.is_empty() {
-        let may_see = |name: &String| rights.show(Operation::Describe, Resource::topic(name));
-        let names = image.topics.from(from.0).map(|topic| topic.name.to_string()).filter(may_see);
+    let permissions = shard.permissions(caller, header.key);
+    if body.topics.is_empty() {
+        let may_describe = |name: &String| permissions.is_visible(Operation::Describe, Resource::topic(name));
+        let names = image.topics.from(from.0).map(|topic| topic.name.to_string()).filter(may_describe);
         let page = page(&image, caller, names, from, limit as usize);
-        return header.reply(&by_core(shard, caller, with_operations(rights, page)));
+        return header.reply(&with_core_nodes(shard, caller, with_operations(permissions, page)));
     }
-    let names: BTreeSet<_> = asked.topics.iter().map(|topic| topic.name.clone()).collect();
+    let names: BTreeSet<_> = body.topics.iter().map(|topic| topic.name.clone()).collect();
     let names = names.into_iter().filter(|name| name.as_str() >= from.0);
-    let may_see = |name: &String| rights.allow(Operation::Describe, Resource::topic(name));
-    let (names, denied): (Vec<_>, Vec<_>) = names.partition(may_see);
+    let may_describe = |name: &String| permissions.allow(Operation::Describe, Resource::topic(name));
+    let (names, denied): (Vec<_>, Vec<_>) = names.partition(may_describe);
     let page = page(&image, caller, names.into_iter(), from, limit as usize);
-    let mut answer = with_operations(rights, page);
-    answer.topics.extend(denied.into_iter().map(|name| DescribeTopicPartitionsResponseTopic {
+    let mut response = with_operations(permissions, page);
+    response.topics.extend(denied.into_iter().map(|name| DescribeTopicPartitionsResponseTopic {
         error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
         name: Some(name),
         ..DescribeTopicPartitionsResponseTopic::default()
     }));
-    header.reply(&by_core(shard, caller, answer))
+    header.reply(&with_core_nodes(shard, caller, response))
 }
 
 /// Fills in the caller's authorized operations for each topic.
 fn with_operations(
-    rights: Rights<'_>,
-    mut answer: DescribeTopicPartitionsResponse,
+    permissions: Permissions<'_>,
+    mut response: DescribeTopicPartitionsResponse,
 ) -> DescribeTopicPartitionsResponse {
-    for topic in &mut answer.topics {
+    for topic in &mut response.topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        topic.topic_authorized_operations = rights.operations(Resource::topic(name));
+        topic.topic_authorized_operations = permissions.authorized_operations(Resource::topic(name));
     }
-    answer
+    response
 }
 
 /// Replaces this broker with the owning core's node id, if cores are advertised as nodes to this caller.
-fn by_core(
+fn with_core_nodes(
     shard: &Shard,
     caller: &Caller,
-    mut answer: DescribeTopicPartitionsResponse,
+    mut response: DescribeTopicPartitionsResponse,
 ) -> DescribeTopicPartitionsResponse {
-    let Some(cores) = shard.core_nodes(caller) else { return answer };
-    for topic in &mut answer.topics {
+    let Some(cores) = shard.core_nodes(caller) else { return response };
+    for topic in &mut response.topics {
         for partition in &mut topic.partitions {
             let id = PartitionId { topic: topic.topic_id, index: partition.partition_index };
             let former = partition.eligible_leader_replicas.iter_mut().chain(&mut partition.last_known_elr);
@@ -83,11 +83,14 @@ fn by_core(
             cores.replace(id, replicas.chain([&mut partition.leader_id]));
         }
     }
-    answer
+    response
 }
 
-fn refused(asked: &DescribeTopicPartitionsRequest, error: ErrorCode) -> DescribeTopicPartitionsResponse {
-    let topics = asked.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
+fn error_response(
+    request: &DescribeTopicPartitionsRequest,
+    error: ErrorCode,
+) -> DescribeTopicPartitionsResponse {
+    let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
         error_code: error.0,
         name: Some(topic.name.clone()),
         ..DescribeTopicPartitionsResponseTopic::default()
@@ -102,32 +105,33 @@ fn page(
     from: (&str, i32),
     limit: usize,
 ) -> DescribeTopicPartitionsResponse {
-    let mut answer = DescribeTopicPartitionsResponse { next_cursor: None, ..Default::default() };
+    let mut response = DescribeTopicPartitionsResponse { next_cursor: None, ..Default::default() };
     let mut left = limit;
     for name in names {
         let first = if name == from.0 { from.1 as usize } else { 0 };
         if left == 0 {
-            answer.next_cursor = Some(Cursor { topic_name: name, partition_index: first as i32 });
+            response.next_cursor = Some(Cursor { topic_name: name, partition_index: first as i32 });
             break;
         }
         let Some(topic) = image.topics.by_name(&name) else {
-            answer.topics.push(unknown(name));
+            response.topics.push(unknown_topic(name));
             continue;
         };
         let partitions = topic.partitions().iter().skip(first).take(left);
-        let partitions: Vec<_> = partitions.map(|partition| described(image, caller, partition)).collect();
+        let partitions: Vec<_> =
+            partitions.map(|partition| describe_partition(image, caller, partition)).collect();
         left -= partitions.len();
         let next = first + partitions.len();
-        answer.topics.push(known(topic, partitions));
+        response.topics.push(known_topic(topic, partitions));
         if next < topic.partitions().len() {
-            answer.next_cursor = Some(Cursor { topic_name: name, partition_index: next as i32 });
+            response.next_cursor = Some(Cursor { topic_name: name, partition_index: next as i32 });
             break;
         }
     }
-    answer
+    response
 }
 
-fn unknown(name: String) -> DescribeTopicPartitionsResponseTopic {
+fn unknown_topic(name: String) -> DescribeTopicPartitionsResponseTopic {
     let error = match invalid_topic_name(&name) {
         Some(_) => ErrorCode::INVALID_TOPIC_EXCEPTION,
         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -140,7 +144,7 @@ fn unknown(name: String) -> DescribeTopicPartitionsResponseTopic {
     }
 }
 
-fn known(
+fn known_topic(
     topic: &Topic,
     partitions: Vec<DescribeTopicPartitionsResponsePartition>,
 ) -> DescribeTopicPartitionsResponseTopic {
@@ -154,7 +158,7 @@ fn known(
     }
 }
 
-fn described(
+fn describe_partition(
     image: &Image,
     caller: &Caller,
     partition: &Partition,

@@ -15,15 +15,15 @@ use protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramC
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
     caller: &Caller,
     request: Request<DescribeUserScramCredentialsRequest>,
 ) -> Reply {
-    if !shard.rights(caller, request.header.key).allow(Operation::Describe, Resource::CLUSTER) {
-        return request.header.reply(&denied(request.body));
+    if !shard.permissions(caller, request.header.key).allow(Operation::Describe, Resource::CLUSTER) {
+        return request.header.reply(&unauthorized_response(request.body));
     }
     let image = shard.image.borrow();
     // How often each user is listed. An empty list selects all users.
@@ -34,28 +34,31 @@ pub(crate) fn handle(
     if users.is_empty() {
         users.extend(image.security.scram.keys().map(|(user, _)| (user.as_str(), 1)));
     }
-    let results = users.into_iter().map(|(user, times)| described(&image.security, user, times)).collect();
+    let results =
+        users.into_iter().map(|(user, times)| describe_user(&image.security, user, times)).collect();
     request.header.reply(&DescribeUserScramCredentialsResponse { results, ..Default::default() })
 }
 
 /// The response for an unauthorized caller. Kafka: sends no response at all if the request is for all users.
-fn denied(asked: DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse {
+fn unauthorized_response(
+    request: DescribeUserScramCredentialsRequest,
+) -> DescribeUserScramCredentialsResponse {
     let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-    let users = asked.users.into_iter().flatten().map(|_| DescribeUserScramCredentialsResult {
+    let users = request.users.into_iter().flatten().map(|_| DescribeUserScramCredentialsResult {
         error_code: error.0,
-        error_message: refusal(error),
+        error_message: denial_message(error),
         ..DescribeUserScramCredentialsResult::default()
     });
     DescribeUserScramCredentialsResponse {
         error_code: error.0,
-        error_message: refusal(error),
+        error_message: denial_message(error),
         results: users.collect(),
         ..DescribeUserScramCredentialsResponse::default()
     }
 }
 
-fn described(security: &Security, user: &str, times: usize) -> DescribeUserScramCredentialsResult {
-    let refused = |error: ErrorCode, message: &str| DescribeUserScramCredentialsResult {
+fn describe_user(security: &Security, user: &str, times: usize) -> DescribeUserScramCredentialsResult {
+    let error_response = |error: ErrorCode, message: &str| DescribeUserScramCredentialsResult {
         user: user.to_owned(),
         error_code: error.0,
         error_message: Some(format!("{message}{user}")),
@@ -63,7 +66,7 @@ fn described(security: &Security, user: &str, times: usize) -> DescribeUserScram
     };
     if times > 1 {
         let message = "Cannot describe SCRAM credentials for the same user twice in a single request: ";
-        return refused(ErrorCode::DUPLICATE_RESOURCE, message);
+        return error_response(ErrorCode::DUPLICATE_RESOURCE, message);
     }
     let own = security.scram.range((user.to_owned(), i8::MIN)..=(user.to_owned(), i8::MAX));
     let infos: Vec<CredentialInfo> = own
@@ -71,7 +74,7 @@ fn described(security: &Security, user: &str, times: usize) -> DescribeUserScram
         .collect();
     if infos.is_empty() {
         let message = "Attempt to describe a user credential that does not exist: ";
-        return refused(ErrorCode::RESOURCE_NOT_FOUND, message);
+        return error_response(ErrorCode::RESOURCE_NOT_FOUND, message);
     }
     DescribeUserScramCredentialsResult {
         user: user.to_owned(),

@@ -12,21 +12,21 @@ use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ElectLeadersRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let partitions = asked.topic_partitions.iter().flatten().map(|topic| topic.partitions.len());
-    if let Some(refused) = super::too_many(partitions) {
-        return refused;
+    let (header, body) = (request.header, request.body);
+    let partitions = body.topic_partitions.iter().flatten().map(|topic| topic.partitions.len());
+    if let Some(rejection) = super::check_partition_count(partitions) {
+        return rejection;
     }
-    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
-        return header.reply(&denied(asked, header.version));
+    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+        return header.reply(&unauthorized_response(body, header.version));
     }
-    let deciding = shard.decide(Command::ElectLeaders(asked));
+    let decision = shard.decide(Command::ElectLeaders(body));
     Reply::Later(Box::pin(async move {
-        match deciding.await {
-            Ok(Decided::ElectLeaders(answer)) => header.reply(&answer),
+        match decision.await {
+            Ok(Decided::ElectLeaders(response)) => header.reply(&response),
             Ok(other) => unreachable!("unexpected controller reply to ElectLeaders: {other:?}"),
             Err(_) => header.reply(&ElectLeadersResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
@@ -36,11 +36,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ElectL
     }))
 }
 
-fn denied(asked: ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
+fn unauthorized_response(request: ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
     let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-    let partition =
-        |partition_id| PartitionResult { partition_id, error_code: error.0, error_message: refusal(error) };
-    let topics = asked.topic_partitions.unwrap_or_default().into_iter().map(|it| ReplicaElectionResult {
+    let partition = |partition_id| PartitionResult {
+        partition_id,
+        error_code: error.0,
+        error_message: denial_message(error),
+    };
+    let topics = request.topic_partitions.unwrap_or_default().into_iter().map(|it| ReplicaElectionResult {
         topic: it.topic,
         partition_result: it.partitions.into_iter().map(partition).collect(),
     });

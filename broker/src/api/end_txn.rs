@@ -12,27 +12,28 @@ use cluster::transactions::{ClientVersion, EndTxn};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
 
-use super::{Caller, Reply, Request, fenced};
+use super::{Caller, Reply, Request, map_fenced_error};
 use crate::shard::Shard;
 
 const FENCED_FROM: i16 = 2;
 const RAISES_EPOCH_FROM: i16 = 5;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<EndTxnRequest>) -> Reply {
-    let (header, asked, shard) = (request.header, request.body, shard.clone());
-    let refused = |error: ErrorCode| EndTxnResponse { error_code: error.0, ..EndTxnResponse::default() };
-    let rights = shard.rights(caller, header.key);
-    if !rights.allow(Operation::Write, Resource::transactional_id(&asked.transactional_id)) {
-        return header.reply(&refused(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
+    let (header, body, shard) = (request.header, request.body, shard.clone());
+    let error_response =
+        |error: ErrorCode| EndTxnResponse { error_code: error.0, ..EndTxnResponse::default() };
+    let permissions = shard.permissions(caller, header.key);
+    if !permissions.allow(Operation::Write, Resource::transactional_id(&body.transactional_id)) {
+        return header.reply(&error_response(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
     }
-    if asked.transactional_id.is_empty() {
-        return header.reply(&refused(ErrorCode::INVALID_REQUEST));
+    if body.transactional_id.is_empty() {
+        return header.reply(&error_response(ErrorCode::INVALID_REQUEST));
     }
     Reply::Later(Box::pin(async move {
         let request = EndTxn {
-            id: asked.transactional_id,
-            producer: ProducerEpoch { producer_id: asked.producer_id, epoch: asked.producer_epoch },
-            is_commit: asked.committed,
+            id: body.transactional_id,
+            producer: ProducerEpoch { producer_id: body.producer_id, epoch: body.producer_epoch },
+            is_commit: body.committed,
             client_version: match header.version {
                 RAISES_EPOCH_FROM.. => ClientVersion::RaisesEpoch,
                 _ => ClientVersion::KeepsEpoch,
@@ -45,7 +46,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<EndTxn
                 producer_epoch: next.epoch,
                 ..EndTxnResponse::default()
             },
-            Err(error) => refused(fenced(error, header.version >= FENCED_FROM)),
+            Err(error) => error_response(map_fenced_error(error, header.version >= FENCED_FROM)),
         })
     }))
 }

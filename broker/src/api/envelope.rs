@@ -13,7 +13,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::{self as m, Message};
 use protocol::primitives::{DecodeError, Reader};
 
-use super::{Caller, Reason, Reply, Request};
+use super::{Caller, CloseReason, Reply, Request};
 use crate::shard::Shard;
 use crate::shard::member::forward::FORWARD_TIMEOUT_MAX;
 
@@ -41,7 +41,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
                 Reply::Now(super::Response { parts })
             }
             // Kafka: close the connection, so that the client reconnects and renegotiates versions.
-            Err(ErrorCode::UNSUPPORTED_VERSION) => Reply::Close(Reason::UnsupportedVersion),
+            Err(ErrorCode::UNSUPPORTED_VERSION) => Reply::Close(CloseReason::UnsupportedVersion),
             Err(error) => forwarded.fail(error),
         }
     }))
@@ -81,7 +81,7 @@ impl Forwarded {
     /// Builds a response in which every requested item fails with `error`.
     fn fail(&self, error: ErrorCode) -> Reply {
         let (header, error_code) = (&self.request.header, error.0);
-        macro_rules! whole {
+        macro_rules! top_level_error {
             ($response:ident) => {
                 header.reply(&m::$response { error_code, ..Default::default() })
             };
@@ -99,25 +99,25 @@ impl Forwarded {
             ApiKey::AlterUserScramCredentials => self.fail_each(error, alter_user_scram_credentials),
             ApiKey::CreateAcls => self.fail_each(error, create_acls),
             ApiKey::DeleteAcls => self.fail_each(error, delete_acls),
-            ApiKey::AlterPartitionReassignments => whole!(AlterPartitionReassignmentsResponse),
-            ApiKey::ListPartitionReassignments => whole!(ListPartitionReassignmentsResponse),
-            ApiKey::CreateDelegationToken => whole!(CreateDelegationTokenResponse),
-            ApiKey::RenewDelegationToken => whole!(RenewDelegationTokenResponse),
-            ApiKey::ExpireDelegationToken => whole!(ExpireDelegationTokenResponse),
-            ApiKey::UpdateFeatures => whole!(UpdateFeaturesResponse),
-            ApiKey::UnregisterBroker => whole!(UnregisterBrokerResponse),
-            ApiKey::UnregisterController => whole!(UnregisterControllerResponse),
-            ApiKey::DescribeQuorum => whole!(DescribeQuorumResponse),
-            ApiKey::AddRaftVoter => whole!(AddRaftVoterResponse),
-            ApiKey::RemoveRaftVoter => whole!(RemoveRaftVoterResponse),
-            _ => Reply::Close(Reason::UnknownApi),
+            ApiKey::AlterPartitionReassignments => top_level_error!(AlterPartitionReassignmentsResponse),
+            ApiKey::ListPartitionReassignments => top_level_error!(ListPartitionReassignmentsResponse),
+            ApiKey::CreateDelegationToken => top_level_error!(CreateDelegationTokenResponse),
+            ApiKey::RenewDelegationToken => top_level_error!(RenewDelegationTokenResponse),
+            ApiKey::ExpireDelegationToken => top_level_error!(ExpireDelegationTokenResponse),
+            ApiKey::UpdateFeatures => top_level_error!(UpdateFeaturesResponse),
+            ApiKey::UnregisterBroker => top_level_error!(UnregisterBrokerResponse),
+            ApiKey::UnregisterController => top_level_error!(UnregisterControllerResponse),
+            ApiKey::DescribeQuorum => top_level_error!(DescribeQuorumResponse),
+            ApiKey::AddRaftVoter => top_level_error!(AddRaftVoterResponse),
+            ApiKey::RemoveRaftVoter => top_level_error!(RemoveRaftVoterResponse),
+            _ => Reply::Close(CloseReason::UnknownApi),
         }
     }
 
     fn fail_each<Q: Message, A: Message>(&self, error: ErrorCode, response: fn(Q, i16) -> A) -> Reply {
         match self.decode() {
             Ok(request) => self.request.header.reply(&response(request, error.0)),
-            Err(error) => Reply::Close(Reason::Undecodable(error)),
+            Err(error) => Reply::Close(CloseReason::Undecodable(error)),
         }
     }
 }
@@ -213,7 +213,7 @@ fn delete_acls(request: m::DeleteAclsRequest, error_code: i16) -> m::DeleteAclsR
 mod tests {
     use super::*;
     use crate::api::Header;
-    use crate::shard::member::forward::is_for_controller;
+    use crate::shard::member::forward::is_forwarded;
 
     /// An empty request, for the APIs whose error response depends on the request.
     fn empty_body(key: ApiKey, version: i16) -> Bytes {
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn every_forwarded_api_has_an_error_response_in_every_version() {
-        for key in ApiKey::all().filter(|key| is_for_controller(*key)) {
+        for key in ApiKey::all().filter(|key| is_forwarded(*key)) {
             for version in key.versions().0..=key.versions().1 {
                 let header = Header { key, version, correlation_id: 1 };
                 let request = Request { header, client_id: Bytes::new(), body: empty_body(key, version) };

@@ -17,28 +17,28 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<ExpireDelegationTokenRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let refused =
+    let (header, body) = (request.header, request.body);
+    let error_response =
         |error: ErrorCode| ExpireDelegationTokenResponse { error_code: error.0, ..Default::default() };
-    let rules = match shard.tokens(caller) {
-        Ok(rules) => rules,
-        Err(error) => return header.reply(&refused(error)),
+    let token_config = match shard.delegation_token_config(caller) {
+        Ok(token_config) => token_config,
+        Err(error) => return header.reply(&error_response(error)),
     };
-    let Some(id) = shard.proved_token(rules, &asked.hmac) else {
-        return header.reply(&refused(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
+    let Some(id) = shard.find_token_by_hmac(token_config, &body.hmac) else {
+        return header.reply(&error_response(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
     };
-    let lifetime_ms = asked.expiry_time_period_ms;
+    let lifetime_ms = body.expiry_time_period_ms;
     let by = (*caller.principal()).clone();
     let command = RenewDelegationToken { id, by, now_ms: host().wall_ms(), lifetime_ms };
-    let deciding = shard.decide(Command::RenewDelegationToken(command));
+    let decision = shard.decide(Command::RenewDelegationToken(command));
     Reply::Later(Box::pin(async move {
-        header.reply(&match deciding.await {
+        header.reply(&match decision.await {
             Ok(Decided::RenewDelegationToken(Ok(expiry_timestamp_ms))) => {
                 ExpireDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }
             }
-            Ok(Decided::RenewDelegationToken(Err(error))) => refused(error.code),
+            Ok(Decided::RenewDelegationToken(Err(error))) => error_response(error.code),
             Ok(other) => unreachable!("unexpected controller reply to ExpireDelegationToken: {other:?}"),
-            Err(_) => refused(ErrorCode::KAFKA_STORAGE_ERROR),
+            Err(_) => error_response(ErrorCode::KAFKA_STORAGE_ERROR),
         })
     }))
 }

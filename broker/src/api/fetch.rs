@@ -16,34 +16,38 @@ use protocol::fetch::FetchRequestView;
 use reactor::host;
 use storage::disk::LocalFuture;
 
-use super::{Caller, Header, Reason, Reply, Request};
-use crate::shard::access::Rights;
-use crate::shard::fetch_sessions::{self, FINAL_EPOCH, INITIAL_EPOCH, Opening};
-use crate::shard::reads::fetcher::{Fetcher, Goal, Terms};
-use crate::shard::reads::members::{Key, Members, Mode, Refusal, Route, TopicRef};
-use crate::shard::reads::{Lease, release};
-use crate::shard::throttles::Side;
-use crate::shard::{PartitionId, Shard, here};
+use super::{Caller, CloseReason, Header, Reply, Request};
+use crate::shard::access::Permissions;
+use crate::shard::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
+use crate::shard::fetch::partitions::{
+    CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef,
+};
+use crate::shard::fetch::{FetcherLease, release};
+use crate::shard::fetch_sessions::{self, FINAL_EPOCH, INITIAL_EPOCH, NewSession};
+use crate::shard::throttles::ThrottleSide;
+use crate::shard::{PartitionId, Shard, current_shard};
 
 mod response;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let (header, client_id, body) = (request.header, request.client_id, request.body);
-    let asked = match FetchRequestView::parse(&body, header.version) {
-        Ok(asked) => asked,
-        Err(error) => return Reply::Close(Reason::Undecodable(error)),
+    let parsed = match FetchRequestView::parse(&body, header.version) {
+        Ok(parsed) => parsed,
+        Err(error) => return Reply::Close(CloseReason::Undecodable(error)),
     };
-    let admission = admit(shard, &asked, header.version);
+    let admission = admit(shard, &parsed, header.version);
     let (shard, caller) = (shard.clone(), caller.clone());
     // The connection runs the waiting parts in order, so each fetch sees the session as the previous one left
     // it.
     Reply::Later(Box::pin(async move {
         let admitted = match admission {
-            Admission::Here(admitted) => admitted,
-            Admission::Elsewhere(admitted) => admitted.await,
+            Admission::Local(admitted) => admitted,
+            Admission::Remote(admitted) => admitted.await,
         };
-        let asked = FetchRequestView::parse(&body, header.version).expect("the request was parsed successfully before");
-        let fetch = Fetch { shard: &shard, caller: &caller, header: &header, client_id: &client_id, asked };
+        let parsed = FetchRequestView::parse(&body, header.version)
+            .expect("the request was parsed successfully before");
+        let fetch =
+            Fetch { shard: &shard, caller: &caller, header: &header, client_id: &client_id, request: parsed };
         let leased = match admitted {
             Ok(()) => fetch.lease().await,
             Err(error) => Err(error),
@@ -56,33 +60,40 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
 }
 
 enum Admission {
-    Here(Result<(), ErrorCode>),
+    Local(Result<(), ErrorCode>),
     /// The session is on another core. Calls to that core eventually move the connection there.
-    Elsewhere(LocalFuture<'static, Result<(), ErrorCode>>),
+    Remote(LocalFuture<'static, Result<(), ErrorCode>>),
 }
 
 /// Checks an incremental request against its session.
-fn admit(shard: &Rc<Shard>, asked: &FetchRequestView<'_>, version: i16) -> Admission {
-    let (id, epoch) = (asked.session_id, asked.session_epoch);
+fn admit(shard: &Rc<Shard>, request: &FetchRequestView<'_>, version: i16) -> Admission {
+    let (id, epoch) = (request.session_id, request.session_epoch);
     if matches!(epoch, FINAL_EPOCH | INITIAL_EPOCH) {
-        return Admission::Here(Ok(()));
+        return Admission::Local(Ok(()));
     }
-    let advance = move |home: &Shard| {
-        home.sessions.borrow_mut().advance(id, epoch, version >= IDS_FROM, host().wall_ms())
+    let advance = move |session_core: &Shard| {
+        session_core.fetch_sessions.borrow_mut().advance(
+            id,
+            epoch,
+            version >= TOPIC_IDS_FROM,
+            host().wall_ms(),
+        )
     };
-    match fetch_sessions::home(id, shard.cores) {
-        home if home == shard.core => Admission::Here(advance(shard)),
-        home => Admission::Elsewhere(shard.on(home, move |home| Box::pin(std::future::ready(advance(home))))),
+    match fetch_sessions::session_core(id, shard.cores) {
+        session_core if session_core == shard.core => Admission::Local(advance(shard)),
+        session_core => Admission::Remote(
+            shard.on(session_core, move |session_core| Box::pin(std::future::ready(advance(session_core)))),
+        ),
     }
 }
 
 /// The first version that names topics by id.
-const IDS_FROM: i16 = 13;
+const TOPIC_IDS_FROM: i16 = 13;
 /// Kafka: clients before this version cannot fetch from a follower.
 const FOLLOWER_READS_FROM: i16 = 11;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum FetchKind {
     /// A full fetch that neither uses nor creates a session.
     Sessionless,
     /// A full fetch that may create a session.
@@ -95,18 +106,19 @@ struct Fetch<'a> {
     caller: &'a Caller,
     header: &'a Header,
     client_id: &'a [u8],
-    asked: FetchRequestView<'a>,
+    request: FetchRequestView<'a>,
 }
 
 impl Fetch<'_> {
     /// Leases the session's fetcher, or else the connection's, and applies the request's partitions to it.
-    async fn lease(&self) -> Result<(Lease, Kind), ErrorCode> {
-        let (shard, id, epoch) = (self.shard, self.asked.session_id, self.asked.session_epoch);
+    async fn lease(&self) -> Result<(FetcherLease, FetchKind), ErrorCode> {
+        let (shard, id, epoch) = (self.shard, self.request.session_id, self.request.session_epoch);
         if !matches!(epoch, FINAL_EPOCH | INITIAL_EPOCH) {
-            let mut lease = Lease::take(shard, fetch_sessions::home(id, shard.cores), id).await?;
-            lease.fetcher().members.update(&self.asked);
-            if !lease.fetcher().members.is_empty() {
-                return Ok((lease, Kind::Incremental));
+            let mut lease =
+                FetcherLease::take(shard, fetch_sessions::session_core(id, shard.cores), id).await?;
+            lease.fetcher().partitions.update(&self.request);
+            if !lease.fetcher().partitions.is_empty() {
+                return Ok((lease, FetchKind::Incremental));
             }
             // Kafka: the session is now empty. Serve the request as a full, sessionless fetch, including
             // partitions that it also lists as forgotten.
@@ -114,43 +126,43 @@ impl Fetch<'_> {
         if id != 0 {
             close_session(shard, id);
         }
-        let mut lease = self.caller.left_waiting.lease(shard);
-        lease.fetcher().members.replace_all(&self.asked);
-        Ok((lease, if epoch == INITIAL_EPOCH { Kind::Opening } else { Kind::Sessionless }))
+        let mut lease = self.caller.fetch_state.lease(shard);
+        lease.fetcher().partitions.replace_all(&self.request);
+        Ok((lease, if epoch == INITIAL_EPOCH { FetchKind::Opening } else { FetchKind::Sessionless }))
     }
 
-    async fn serve(&self, mut lease: Lease, kind: Kind) -> Reply {
+    async fn serve(&self, mut lease: FetcherLease, kind: FetchKind) -> Reply {
         let Self { shard, caller, header, .. } = *self;
-        let mut session_id = if kind == Kind::Incremental { self.asked.session_id } else { 0 };
+        let mut session_id = if kind == FetchKind::Incremental { self.request.session_id } else { 0 };
         let is_valid = self.read(lease.fetcher()).await;
-        let members = &mut lease.fetcher().members;
-        let wait_ms = if is_valid { self.throttle_time_ms(members) } else { 0 };
+        let members = &mut lease.fetcher().partitions;
+        let throttle_ms = if is_valid { self.throttle_time_ms(members) } else { 0 };
         let reply = if !is_valid {
-            response::refused_whole(shard, header, &self.asked)
-        } else if wait_ms > 0 {
+            response::invalid_request(shard, header, &self.request)
+        } else if throttle_ms > 0 {
             // Kafka: a throttled fetch gets an empty response, and the session continues as if the fetch had
             // not happened.
-            response::empty(shard, header, ErrorCode::NONE, session_id, wait_ms)
+            response::empty(shard, header, ErrorCode::NONE, session_id, throttle_ms)
         } else {
             match kind {
-                Kind::Sessionless => {}
-                Kind::Opening if members.is_oversized() => {}
-                Kind::Opening => session_id = self.open_session(members).await,
-                Kind::Incremental => members.select_news(),
+                FetchKind::Sessionless => {}
+                FetchKind::Opening if members.is_oversized() => {}
+                FetchKind::Opening => session_id = self.open_session(members).await,
+                FetchKind::Incremental => members.select_incremental(),
             }
             // Omit leader endpoints for followers, and for clients that see cores as nodes; those must send
             // Metadata.
             let caller = Some(caller).filter(|it| !self.is_follower() && shard.core_nodes(it).is_none());
             response::partitions(shard, caller, header, session_id, members)
         };
-        members.end_fetch(is_valid && wait_ms <= 0);
+        members.end_fetch(is_valid && throttle_ms <= 0);
         let is_oversized = members.is_oversized();
         match session_id {
             0 if is_oversized => drop(lease),
             // As after an eviction, the client continues with a full fetch.
             id if is_oversized => close_session(shard, id),
-            0 => caller.left_waiting.keep(lease),
-            id => lease.put_back(fetch_sessions::home(id, shard.cores), id).await,
+            0 => caller.fetch_state.keep(lease),
+            id => lease.put_back(fetch_sessions::session_core(id, shard.cores), id).await,
         }
         reply
     }
@@ -158,62 +170,68 @@ impl Fetch<'_> {
     /// Reads until `min_bytes` are available or `max_wait_ms` elapses. Returns false if the entire request is
     /// rejected.
     async fn read(&self, fetcher: &mut Fetcher) -> bool {
-        let Self { shard, caller, asked, .. } = self;
-        let bytes_max = asked.max_bytes.min(self.bytes_max());
-        let isolation_is_known = matches!(asked.isolation_level, 0 | 1);
-        let metadata_version = shard.reads.metadata_version();
+        let Self { shard, caller, request, .. } = self;
+        let bytes_max = request.max_bytes.min(self.bytes_max());
+        let isolation_is_known = matches!(request.isolation_level, 0 | 1);
+        let metadata_version = shard.fetches.metadata_version();
         // Kafka: an unknown isolation level is rejected, unless no partition is readable anyway.
-        let is_refused = self.route(fetcher, bytes_max < 0, !isolation_is_known) && !isolation_is_known;
-        let wait = Duration::from_millis(u64::try_from(asked.max_wait_ms).unwrap_or(0));
-        let goal = Goal {
-            bytes_min: usize::try_from(asked.min_bytes.min(bytes_max)).unwrap_or(0),
+        let is_rejected = self.route(fetcher, bytes_max < 0, !isolation_is_known) && !isolation_is_known;
+        let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+        let goal = FetchLimits {
+            bytes_min: usize::try_from(request.min_bytes.min(bytes_max)).unwrap_or(0),
             bytes_max: usize::try_from(bytes_max).unwrap_or(0),
-            deadline_ns: if is_refused { 0 } else { host().now_ns() + wait.as_nanos() as u64 },
+            deadline_ns: if is_rejected { 0 } else { host().now_ns() + wait.as_nanos() as u64 },
         };
-        caller.account.spend(fetcher.read(shard, goal, &caller.left_waiting, &caller.timer).await);
-        if shard.reads.metadata_version() != metadata_version {
-            fetcher.members.withhold_revoked(may_read(self.rights(), self.is_follower()));
+        caller.quota_state.add_cpu_time(fetcher.read(shard, goal, &caller.fetch_state, &caller.timer).await);
+        if shard.fetches.metadata_version() != metadata_version {
+            fetcher.partitions.withhold_revoked(may_read(self.permissions(), self.is_follower()));
         }
         if self.is_follower() {
-            for (id, bytes) in fetcher.members.bytes_by_partition() {
-                shard.count_throttled(Side::Leader, id, asked.replica_id, bytes);
+            for (id, bytes) in fetcher.partitions.bytes_by_partition() {
+                shard.count_throttled(ThrottleSide::Leader, id, request.replica_id, bytes);
             }
         }
-        !is_refused
+        !is_rejected
     }
 
     /// Authorizes and looks up the partitions that need it. Returns whether any of those is readable.
-    fn route(&self, fetcher: &mut Fetcher, refuses_first: bool, resolves_all: bool) -> bool {
-        let Self { shard, caller, asked, .. } = self;
-        let follower = self.is_follower().then_some((asked.replica_id, asked.replica_epoch));
+    fn route(&self, fetcher: &mut Fetcher, rejects_first: bool, resolves_all: bool) -> bool {
+        let Self { shard, caller, request, .. } = self;
+        let follower = self.is_follower().then_some((request.replica_id, request.replica_epoch));
         let needs_leader = self.header.version < FOLLOWER_READS_FROM;
         // Kafka: a consumer without a rack is served by the leader.
         let rack =
-            Some(asked.rack_id).filter(|rack| !rack.is_empty() && shard.config.replication.serves_near);
+            Some(request.rack_id).filter(|rack| !rack.is_empty() && shard.config.replication.is_rack_aware);
         let rack = rack.map(String::from_utf8_lossy);
-        let terms = Terms {
-            mode: Mode { committed: asked.isolation_level == 1, follower, refuses_first },
+        let terms = RoutingContext {
+            mode: FetchMode { read_committed: request.isolation_level == 1, follower, rejects_first },
             needs_leader,
             rack: rack.as_deref().map(str::to_owned),
             principal: caller.principal(),
             address: caller.peer.ip(),
             core: shard.core,
-            metadata_version: shard.reads.metadata_version(),
+            metadata_version: shard.fetches.metadata_version(),
         };
-        let mut may_read = may_read(self.rights(), self.is_follower());
-        let resolve = |key: &Key| {
+        let mut may_read = may_read(self.permissions(), self.is_follower());
+        let resolve = |key: &PartitionKey| {
             // Order: authorize first, so that an unauthorized caller cannot learn whether a partition exists.
             if !may_read(&key.topic) {
-                return Err(Refusal::Hidden(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+                return Err(Rejection::Hidden(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
             }
-            let id = shard.find(key.topic.key(), key.partition).map_err(Refusal::Hidden)?;
-            if needs_leader && shard.led_elsewhere(id).is_some() {
-                return Err(Refusal::NotLeader);
+            let id = shard.find_partition(key.topic.key(), key.partition).map_err(Rejection::Hidden)?;
+            if needs_leader && shard.remote_leader(id).is_some() {
+                return Err(Rejection::NotLeader);
             }
-            Ok(Route { id, near: rack.as_deref().and_then(|rack| shard.nearer(id, rack)).unwrap_or(-1) })
+            Ok(Route {
+                id,
+                preferred_replica: rack
+                    .as_deref()
+                    .and_then(|rack| shard.preferred_read_replica(id, rack))
+                    .unwrap_or(-1),
+            })
         };
         // If allowed operations are audited, every fetch must be authorized again so that it is logged.
-        let is_audited = !self.rights().are_all() && shard.config.audit_log.takes(true, true);
+        let is_audited = !self.permissions().is_unrestricted() && shard.config.audit_log.logs(true, true);
         fetcher.route(terms, resolves_all || is_audited, resolve)
     }
 
@@ -230,41 +248,44 @@ impl Fetch<'_> {
 
     /// How long the client is throttled instead of receiving the records. Followers are exempt from client
     /// quotas.
-    fn throttle_time_ms(&self, members: &Members) -> i32 {
+    fn throttle_time_ms(&self, members: &CachedPartitions) -> i32 {
         if self.is_follower() {
-            self.caller.account.forgive();
+            self.caller.quota_state.discard_cpu_time();
         }
         if self.is_follower() || !self.shard.quotas.are_set() {
             return 0;
         }
-        self.shard.take_fetched(self.caller, self.client_id, members.bytes())
+        self.shard.record_fetch_usage(self.caller, self.client_id, members.bytes())
     }
 
     /// Creates a fetch session for these partitions. Returns its id, or 0 if the session cache is full.
-    async fn open_session(&self, members: &mut Members) -> i32 {
+    async fn open_session(&self, members: &mut CachedPartitions) -> i32 {
         let is_follower =
-            self.is_follower() && self.rights().allow(Operation::ClusterAction, Resource::CLUSTER);
-        let opening =
-            Opening { uses_ids: self.header.version >= IDS_FROM, is_follower, partitions: members.len() };
-        let opened = self.shard.on(self.session_home(members), move |home| {
+            self.is_follower() && self.permissions().allow(Operation::ClusterAction, Resource::CLUSTER);
+        let opening = NewSession {
+            uses_ids: self.header.version >= TOPIC_IDS_FROM,
+            is_follower,
+            partitions: members.len(),
+        };
+        let opened = self.shard.on(self.choose_session_core(members), move |session_core| {
             let new_id = || (host().random() >> 33) as i32;
-            let opened = home.sessions.borrow_mut().open(opening, new_id, host().wall_ms());
+            let opened = session_core.fetch_sessions.borrow_mut().open(opening, new_id, host().wall_ms());
             let (id, evicted) = opened.unwrap_or_default();
-            release(home, evicted);
+            release(session_core, evicted);
             Box::pin(std::future::ready(id))
         });
         let id = opened.await;
         if id != 0 {
-            members.begin_session();
+            members.start_session();
         }
         id
     }
 
     /// Chooses the core for a new session. Each core of a Millstream follower fetches the partitions of one
     /// core here, so the session is created on that core and the connection later moves there.
-    fn session_home(&self, members: &Members) -> usize {
+    fn choose_session_core(&self, members: &CachedPartitions) -> usize {
         let shard = self.shard;
-        let owner = |key: &Key| match key.topic {
+        let owner = |key: &PartitionKey| match key.topic {
             // The topic may not be in this core's image yet.
             TopicRef::Id(topic) if self.is_follower() => {
                 shard.owner(PartitionId { topic, index: key.partition })
@@ -276,34 +297,34 @@ impl Fetch<'_> {
     }
 
     fn is_follower(&self) -> bool {
-        self.asked.replica_id >= 0
+        self.request.replica_id >= 0
     }
 
-    fn rights(&self) -> Rights<'_> {
-        self.shard.rights(self.caller, ApiKey::Fetch)
+    fn permissions(&self) -> Permissions<'_> {
+        self.shard.permissions(self.caller, ApiKey::Fetch)
     }
 }
 
 fn close_session(shard: &Rc<Shard>, id: i32) {
-    let close = move |home: &Rc<Shard>| {
-        let closed = home.sessions.borrow_mut().close(id);
-        release(home, closed);
+    let close = move |session_core: &Rc<Shard>| {
+        let closed = session_core.fetch_sessions.borrow_mut().close(id);
+        release(session_core, closed);
     };
-    match fetch_sessions::home(id, shard.cores) {
-        home if home == shard.core => close(shard),
-        home => _ = host().send(home, Box::new(move || close(&here()))),
+    match fetch_sessions::session_core(id, shard.cores) {
+        session_core if session_core == shard.core => close(shard),
+        session_core => _ = host().send(session_core, Box::new(move || close(&current_shard()))),
     }
 }
 
 /// Kafka: followers need ClusterAction on the cluster and no topic permissions. A topic's partitions are
 /// adjacent, so each topic is checked once.
-fn may_read(rights: Rights<'_>, is_follower: bool) -> impl FnMut(&TopicRef) -> bool {
-    let are_all =
-        rights.are_all() || (is_follower && rights.allow(Operation::ClusterAction, Resource::CLUSTER));
+fn may_read(permissions: Permissions<'_>, is_follower: bool) -> impl FnMut(&TopicRef) -> bool {
+    let allows_all = permissions.is_unrestricted()
+        || (is_follower && permissions.allow(Operation::ClusterAction, Resource::CLUSTER));
     let mut last: Option<(TopicRef, bool)> = None;
     move |topic| match &last {
-        _ if are_all || is_follower => are_all,
+        _ if allows_all || is_follower => allows_all,
         Some((checked, may_read)) if checked == topic => *may_read,
-        _ => last.insert((topic.clone(), rights.allow_topic(Operation::Read, topic.key()))).1,
+        _ => last.insert((topic.clone(), permissions.allow_topic(Operation::Read, topic.key()))).1,
     }
 }

@@ -16,7 +16,7 @@ use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::{Caller, Header, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 use crate::shard::coordinators::Coordinated;
 
 const GROUP: i8 = 0;
@@ -26,17 +26,18 @@ const SHARE: i8 = 2;
 const SEVERAL_KEYS_FROM: i16 = 4;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCoordinatorRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if let Some(refused) = super::too_many_groups(asked.coordinator_keys.len()) {
-        return refused;
+    let (header, body) = (request.header, request.body);
+    if let Some(rejection) = super::check_group_count(body.coordinator_keys.len()) {
+        return rejection;
     }
-    let keys = if header.version < SEVERAL_KEYS_FROM { vec![asked.key] } else { asked.coordinator_keys };
-    let rights = shard.rights(caller, header.key);
+    let keys = if header.version < SEVERAL_KEYS_FROM { vec![body.key] } else { body.coordinator_keys };
+    let permissions = shard.permissions(caller, header.key);
     let denied = |kind, error| {
-        let denied = keys.iter().filter(|name| !rights.allow(Operation::Describe, Resource { kind, name }));
+        let denied =
+            keys.iter().filter(|name| !permissions.allow(Operation::Describe, Resource { kind, name }));
         Denied { keys: denied.cloned().collect(), error }
     };
-    let message = match asked.key_type {
+    let message = match body.key_type {
         GROUP => {
             let denied = denied(ResourceType::Group, ErrorCode::GROUP_AUTHORIZATION_FAILED);
             return find::<Groups>(shard, caller, header, keys, denied);
@@ -49,9 +50,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCo
         SHARE => "Coordinators of share groups are not supported yet.",
         _ => "Unknown coordinator type.",
     };
-    answer(&header, keys, |_| Coordinator {
+    respond(&header, keys, |_| Coordinator {
         error_message: Some(message.to_owned()),
-        ..refused(ErrorCode::INVALID_REQUEST)
+        ..error_response(ErrorCode::INVALID_REQUEST)
     })
 }
 
@@ -62,8 +63,8 @@ struct Denied {
 }
 
 impl Denied {
-    fn or(&self, key: &str, find: impl FnOnce(&str) -> Coordinator) -> Coordinator {
-        if self.keys.contains(key) { refused(self.error) } else { find(key) }
+    fn or_else(&self, key: &str, find: impl FnOnce(&str) -> Coordinator) -> Coordinator {
+        if self.keys.contains(key) { error_response(self.error) } else { find(key) }
     }
 }
 
@@ -74,15 +75,15 @@ fn find<M: Coordinated>(
     keys: Vec<String>,
     denied: Denied,
 ) -> Reply {
-    let is_there = shard.image.borrow().topics.by_name(&M::topic(&shard.config).name).is_some();
-    if is_there || keys.iter().all(|key| denied.keys.contains(key)) {
-        return answer(&header, keys, |key| denied.or(key, |key| coordinator::<M>(shard, caller, key)));
+    let topic_exists = shard.image.borrow().topics.by_name(&M::topic(&shard.config).name).is_some();
+    if topic_exists || keys.iter().all(|key| denied.keys.contains(key)) {
+        return respond(&header, keys, |key| denied.or_else(key, |key| coordinator::<M>(shard, caller, key)));
     }
-    let creating = shard.create_topic_of::<M>();
+    let creating = shard.create_coordinator_topic::<M>();
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         creating.await;
-        answer(&header, keys, |key| denied.or(key, |key| coordinator::<M>(&shard, &caller, key)))
+        respond(&header, keys, |key| denied.or_else(key, |key| coordinator::<M>(&shard, &caller, key)))
     }))
 }
 
@@ -90,8 +91,8 @@ fn find<M: Coordinated>(
 /// COORDINATOR_NOT_AVAILABLE if the partition is offline.
 fn coordinator<M: Coordinated>(shard: &Shard, caller: &Caller, key: &str) -> Coordinator {
     let image = shard.image.borrow();
-    let partition = shard.partition_of::<M>(key).filter(|id| shard.home(*id).is_some());
-    let leader = shard.partition_of::<M>(key).and_then(|id| shard.led_elsewhere(id));
+    let partition = shard.coordinator_partition::<M>(key).filter(|id| shard.log_dir(*id).is_some());
+    let leader = shard.coordinator_partition::<M>(key).and_then(|id| shard.remote_leader(id));
     let found = match (shard.core_nodes(caller), partition) {
         _ if leader.is_some() => {
             let broker = leader.and_then(|id| image.brokers.get(&id)).filter(|broker| !broker.is_fenced);
@@ -115,16 +116,16 @@ fn coordinator<M: Coordinated>(shard: &Shard, caller: &Caller, key: &str) -> Coo
             port: i32::from(endpoint.port),
             ..Coordinator::default()
         },
-        None => refused(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+        None => error_response(ErrorCode::COORDINATOR_NOT_AVAILABLE),
     }
 }
 
-fn refused(error: ErrorCode) -> Coordinator {
+fn error_response(error: ErrorCode) -> Coordinator {
     Coordinator { node_id: -1, port: -1, error_code: error.0, ..Coordinator::default() }
 }
 
 /// Replies with the result of `find` for each key.
-fn answer(header: &Header, keys: Vec<String>, find: impl Fn(&str) -> Coordinator) -> Reply {
+fn respond(header: &Header, keys: Vec<String>, find: impl Fn(&str) -> Coordinator) -> Reply {
     if header.version < SEVERAL_KEYS_FROM {
         let found = find(&keys[0]);
         return header.reply(&FindCoordinatorResponse {
@@ -133,7 +134,7 @@ fn answer(header: &Header, keys: Vec<String>, find: impl Fn(&str) -> Coordinator
             error_message: match ErrorCode(found.error_code) {
                 ErrorCode::NONE => Some("NONE".to_owned()),
                 ErrorCode::COORDINATOR_NOT_AVAILABLE => Some("The coordinator is not available.".to_owned()),
-                error => found.error_message.or_else(|| refusal(error)),
+                error => found.error_message.or_else(|| denial_message(error)),
             },
             node_id: found.node_id,
             host: found.host,

@@ -16,25 +16,25 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<GetTelemetrySubscriptionsRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body.client_instance_id);
-    let client_instance_id = if asked.is_zero() { random_ids(1)[0] } else { asked };
+    let (header, requested_id) = (request.header, request.body.client_instance_id);
+    let client_instance_id = if requested_id.is_zero() { random_ids(1)[0] } else { requested_id };
     let telemetry_max_bytes = shard.config.telemetry_max_bytes as i32;
-    let asking = shard.ask_for_metrics(caller, &request.client_id, client_instance_id);
+    let pending = shard.telemetry_subscription(caller, &request.client_id, client_instance_id);
     Reply::Later(Box::pin(async move {
-        let answer = match asking.await {
-            Ok(wanted) => GetTelemetrySubscriptionsResponse {
+        let response = match pending.await {
+            Ok(subscription) => GetTelemetrySubscriptionsResponse {
                 client_instance_id,
-                subscription_id: wanted.subscription_id,
+                subscription_id: subscription.subscription_id,
                 accepted_compression_types: CODECS.map(|codec| codec as i8).to_vec(),
-                push_interval_ms: wanted.interval_ms,
+                push_interval_ms: subscription.interval_ms,
                 telemetry_max_bytes,
                 // Request cumulative values, as `/metrics` exposes them, so that a lost push loses no counts.
                 delta_temporality: false,
-                requested_metrics: wanted.metrics,
+                requested_metrics: subscription.metrics,
                 ..GetTelemetrySubscriptionsResponse::default()
             },
-            Err(refused) => GetTelemetrySubscriptionsResponse { error_code: refused.0, ..Default::default() },
+            Err(error) => GetTelemetrySubscriptionsResponse { error_code: error.0, ..Default::default() },
         };
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }

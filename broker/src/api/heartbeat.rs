@@ -10,31 +10,31 @@ use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
 
-const QUESTION: GroupQuestion<HeartbeatRequest, HeartbeatResponse> = GroupQuestion {
+const GROUP_CALL: GroupCall<HeartbeatRequest, HeartbeatResponse> = GroupCall {
     command: Command::Heartbeat,
-    answer: |reply| match reply {
-        GroupReply::Heartbeat(answer) => Some(answer),
+    extract: |reply| match reply {
+        GroupReply::Heartbeat(response) => Some(response),
         _ => None,
     },
-    refused,
+    on_error: error_response,
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<HeartbeatRequest>) -> Reply {
-    let rights = shard.rights(caller, request.header.key);
-    if !rights.allow(Operation::Read, Resource::group(&request.body.group_id)) {
-        return request.header.reply(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    let permissions = shard.permissions(caller, request.header.key);
+    if !permissions.allow(Operation::Read, Resource::group(&request.body.group_id)) {
+        return request.header.reply(&error_response(ErrorCode::GROUP_AUTHORIZATION_FAILED));
     }
     if request.body.group_id.is_empty() {
-        return request.header.reply(&refused(ErrorCode::INVALID_GROUP_ID));
+        return request.header.reply(&error_response(ErrorCode::INVALID_GROUP_ID));
     }
-    let (asker, group) = (Asker::of(caller, &request), request.body.group_id.clone());
-    let asking = QUESTION.ask(shard, asker, &group, request.body);
-    Reply::Later(Box::pin(async move { request.header.reply(&asking.await) }))
+    let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
+    let pending = GROUP_CALL.send(shard, requester, &group, request.body);
+    Reply::Later(Box::pin(async move { request.header.reply(&pending.await) }))
 }
 
-fn refused(error: ErrorCode) -> HeartbeatResponse {
+fn error_response(error: ErrorCode) -> HeartbeatResponse {
     HeartbeatResponse { error_code: error.0, ..HeartbeatResponse::default() }
 }

@@ -11,17 +11,17 @@ use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigs
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::configs::Altered;
+use crate::shard::configs::AlterConfigResult;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
     caller: &Caller,
     request: Request<IncrementalAlterConfigsRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let altering = shard.alter_configs(caller, shard.rights(caller, header.key), asked.into());
+    let (header, body) = (request.header, request.body);
+    let altering = shard.alter_configs(caller, shard.permissions(caller, header.key), body.into());
     Reply::Later(Box::pin(async move {
-        let responses = altering.await.into_iter().map(said).collect();
+        let responses = altering.await.into_iter().map(resource_response).collect();
         header.reply(&IncrementalAlterConfigsResponse {
             responses,
             ..IncrementalAlterConfigsResponse::default()
@@ -29,7 +29,7 @@ pub(crate) fn handle(
     }))
 }
 
-fn said(altered: Altered) -> AlterConfigsResourceResponse {
+fn resource_response(altered: AlterConfigResult) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {
         error_code: altered.error.0,
         error_message: altered.message,

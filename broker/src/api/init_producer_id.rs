@@ -12,70 +12,70 @@ use cluster::transactions::InitProducerId;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
-use super::{Caller, Reply, Request, fenced};
+use super::{Caller, Reply, Request, map_fenced_error};
 use crate::shard::Shard;
 
 const FENCED_FROM: i16 = 4;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitProducerIdRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let refused = |error: ErrorCode| InitProducerIdResponse {
+    let (header, body) = (request.header, request.body);
+    let error_response = |error: ErrorCode| InitProducerIdResponse {
         error_code: error.0,
         producer_id: -1,
         producer_epoch: -1,
         ..InitProducerIdResponse::default()
     };
-    let rights = shard.rights(caller, header.key);
+    let permissions = shard.permissions(caller, header.key);
     // Kafka: Write on any topic also permits idempotent writes.
-    let (may_have_one, error) = match &asked.transactional_id {
+    let (is_authorized, error) = match &body.transactional_id {
         Some(id) => (
-            rights.allow(Operation::Write, Resource::transactional_id(id)),
+            permissions.allow(Operation::Write, Resource::transactional_id(id)),
             ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         ),
         None => (
-            rights.show(Operation::IdempotentWrite, Resource::CLUSTER)
-                || rights.allow_any(Operation::Write, ResourceType::Topic),
+            permissions.is_visible(Operation::IdempotentWrite, Resource::CLUSTER)
+                || permissions.allow_any(Operation::Write, ResourceType::Topic),
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         ),
     };
-    if !may_have_one {
-        return header.reply(&refused(error));
+    if !is_authorized {
+        return header.reply(&error_response(error));
     }
-    if (asked.producer_id == -1) != (asked.producer_epoch == -1) {
-        return header.reply(&refused(ErrorCode::INVALID_REQUEST));
+    if (body.producer_id == -1) != (body.producer_epoch == -1) {
+        return header.reply(&error_response(ErrorCode::INVALID_REQUEST));
     }
     let shard = shard.clone();
-    match asked.transactional_id {
+    match body.transactional_id {
         None => {}
-        Some(id) if id.is_empty() => return header.reply(&refused(ErrorCode::INVALID_REQUEST)),
+        Some(id) if id.is_empty() => return header.reply(&error_response(ErrorCode::INVALID_REQUEST)),
         Some(id) => {
-            let known = ProducerEpoch { producer_id: asked.producer_id, epoch: asked.producer_epoch };
+            let previous = ProducerEpoch { producer_id: body.producer_id, epoch: body.producer_epoch };
             let request = InitProducerId {
                 id,
-                timeout_ms: asked.transaction_timeout_ms,
-                expected: Some(known).filter(|known| known.producer_id != -1),
+                timeout_ms: body.transaction_timeout_ms,
+                expected: Some(previous).filter(|previous| previous.producer_id != -1),
                 fresh_producer_id: None,
             };
             return Reply::Later(Box::pin(async move {
-                header.reply(&match shard.introduce(request).await {
+                header.reply(&match shard.init_transactional_producer(request).await {
                     Ok(producer) => InitProducerIdResponse {
                         producer_id: producer.producer_id,
                         producer_epoch: producer.epoch,
                         ..InitProducerIdResponse::default()
                     },
-                    Err(error) => refused(fenced(error, header.version >= FENCED_FROM)),
+                    Err(error) => error_response(map_fenced_error(error, header.version >= FENCED_FROM)),
                 })
             }));
         }
     }
     Reply::Later(Box::pin(async move {
-        let answer = match shard.next_producer_id().await {
+        let response = match shard.next_producer_id().await {
             Ok(producer_id) => InitProducerIdResponse { producer_id, ..InitProducerIdResponse::default() },
             Err(error) => {
                 tracing::debug!(%error, "failed to allocate a producer id");
-                refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+                error_response(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
             }
         };
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }

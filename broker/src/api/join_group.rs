@@ -12,40 +12,40 @@ use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use super::{Asker, Caller, GroupQuestion, Header, Reply, Request};
+use super::{Caller, GroupCall, Header, Reply, Request, Requester};
 use crate::shard::Shard;
 
-const QUESTION: GroupQuestion<JoinGroupRequest, JoinGroupResponse> = GroupQuestion {
+const GROUP_CALL: GroupCall<JoinGroupRequest, JoinGroupResponse> = GroupCall {
     command: Command::JoinGroup,
-    answer: |reply| match reply {
-        GroupReply::JoinGroup(answer) => Some(answer),
+    extract: |reply| match reply {
+        GroupReply::JoinGroup(response) => Some(response),
         _ => None,
     },
-    refused,
+    on_error: error_response,
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<JoinGroupRequest>) -> Reply {
-    let rights = shard.rights(caller, request.header.key);
-    if !rights.allow(Operation::Read, Resource::group(&request.body.group_id)) {
-        return refuse(&request.header, ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    let permissions = shard.permissions(caller, request.header.key);
+    if !permissions.allow(Operation::Read, Resource::group(&request.body.group_id)) {
+        return reject(&request.header, ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
     if request.body.group_id.is_empty() {
-        return refuse(&request.header, ErrorCode::INVALID_GROUP_ID);
+        return reject(&request.header, ErrorCode::INVALID_GROUP_ID);
     }
-    let (asker, group) = (Asker::of(caller, &request), request.body.group_id.clone());
-    let asking = QUESTION.ask(shard, asker, &group, request.body);
+    let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
+    let pending = GROUP_CALL.send(shard, requester, &group, request.body);
     Reply::Later(Box::pin(async move {
-        let mut answer = asking.await;
-        if answer.error_code != ErrorCode::NONE.0 {
-            answer.protocol_name = no_protocol(request.header.version);
+        let mut response = pending.await;
+        if response.error_code != ErrorCode::NONE.0 {
+            response.protocol_name = no_protocol(request.header.version);
         }
-        request.header.reply(&answer)
+        request.header.reply(&response)
     }))
 }
 
-fn refuse(header: &Header, error: ErrorCode) -> Reply {
+fn reject(header: &Header, error: ErrorCode) -> Reply {
     let protocol_name = no_protocol(header.version);
-    header.reply(&JoinGroupResponse { protocol_name, ..refused(error) })
+    header.reply(&JoinGroupResponse { protocol_name, ..error_response(error) })
 }
 
 /// The protocol name of an error response: null from version 7, empty before.
@@ -53,6 +53,6 @@ fn no_protocol(version: i16) -> Option<String> {
     (version < 7).then(String::new)
 }
 
-fn refused(error: ErrorCode) -> JoinGroupResponse {
+fn error_response(error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse { error_code: error.0, generation_id: -1, ..JoinGroupResponse::default() }
 }

@@ -20,12 +20,12 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<ListConfigResourcesRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if !shard.rights(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER) {
+    let (header, body) = (request.header, request.body);
+    if !shard.permissions(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
         return header.reply(&ListConfigResourcesResponse { error_code, ..Default::default() });
     }
-    let Some(kinds) = kinds(header.version, &asked.resource_types) else {
+    let Some(kinds) = kinds(header.version, &body.resource_types) else {
         let error_code = ErrorCode::UNSUPPORTED_VERSION.0;
         return header.reply(&ListConfigResourcesResponse { error_code, ..Default::default() });
     };
@@ -35,15 +35,15 @@ pub(crate) fn handle(
 }
 
 /// The requested resource types without duplicates; `None` if one is unknown.
-fn kinds(version: i16, asked: &[i8]) -> Option<Vec<ResourceKind>> {
+fn kinds(version: i16, codes: &[i8]) -> Option<Vec<ResourceKind>> {
     if version == 0 {
         return Some(vec![ResourceKind::ClientMetrics]);
     }
-    if asked.is_empty() {
+    if codes.is_empty() {
         return Some(ResourceKind::ALL.to_vec());
     }
     let mut kinds = Vec::new();
-    for code in asked {
+    for code in codes {
         let kind = ResourceKind::from_code(*code)?;
         if !kinds.contains(&kind) {
             kinds.push(kind);

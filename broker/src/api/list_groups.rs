@@ -5,48 +5,50 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Asked, Command, Groups, Reply as GroupReply};
+use cluster::groups::{Command, Groups, IncomingRequest, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
-use super::{Asker, Caller, Reply, Request};
-use crate::coordinator::{Answered, Question};
+use super::{Caller, Reply, Request, Requester};
+use crate::coordinator::{CommandBuilder, CoordinatorResult};
 use crate::shard::Shard;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListGroupsRequest>) -> Reply {
-    let Asker { version, client } = Asker::of(caller, &request);
+    let Requester { version, client } = Requester::new(caller, &request);
     let (header, request) = (request.header, request.body);
-    let question = move || -> Question<Groups> {
+    let command = move || -> CommandBuilder<Groups> {
         let (client, request) = (client.clone(), request.clone());
         Box::new(move |ticket| {
-            Command::ListGroups(Asked { ticket, version, client, fresh_id: Uuid::ZERO, request })
+            Command::ListGroups(IncomingRequest { ticket, version, client, fresh_id: Uuid::ZERO, request })
         })
     };
-    let asking = shard.ask_all::<Groups>(question);
-    let sees_all = shard.rights(caller, header.key).show(Operation::Describe, Resource::CLUSTER);
+    let pending = shard.submit_to_all_coordinators::<Groups>(command);
+    let sees_all = shard.permissions(caller, header.key).is_visible(Operation::Describe, Resource::CLUSTER);
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
-        let mut answer = answer(asking.await);
+        let mut response = response(pending.await);
         if !sees_all {
-            let rights = shard.rights(&caller, header.key);
-            answer.groups.retain(|it| rights.show(Operation::Describe, Resource::group(&it.group_id)));
+            let permissions = shard.permissions(&caller, header.key);
+            response
+                .groups
+                .retain(|it| permissions.is_visible(Operation::Describe, Resource::group(&it.group_id)));
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
 /// Kafka: returns the groups of the coordinator partitions that responded, and the first error of the others.
-fn answer(asked: Vec<Answered<Groups>>) -> ListGroupsResponse {
-    let mut answer = ListGroupsResponse::default();
-    for listed in asked {
+fn response(replies: Vec<CoordinatorResult<Groups>>) -> ListGroupsResponse {
+    let mut response = ListGroupsResponse::default();
+    for listed in replies {
         match listed {
-            Ok(GroupReply::ListGroups(groups)) => answer.groups.extend::<Vec<ListedGroup>>(groups),
+            Ok(GroupReply::ListGroups(groups)) => response.groups.extend::<Vec<ListedGroup>>(groups),
             Ok(other) => unreachable!("unexpected coordinator reply to ListGroups: {other:?}"),
-            Err(error) if answer.error_code == ErrorCode::NONE.0 => answer.error_code = error.0,
+            Err(error) if response.error_code == ErrorCode::NONE.0 => response.error_code = error.0,
             Err(_) => {}
         }
     }
-    answer
+    response
 }

@@ -38,82 +38,82 @@ const LEADER_EPOCHS_FROM: i16 = 4;
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
 /// The lookup that is sent to a partition's owning core.
-struct Ask {
+struct OffsetLookup {
     partition: ListOffsetsPartition,
     reader: Reader,
     needs_leader: bool,
 }
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOffsetsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
+    let (header, body) = (request.header, request.body);
     let version = header.version;
-    if asked.replica_id == CONSUMER && !matches!(asked.isolation_level, 0 | 1) {
-        return header.reply(&refused_whole(&asked));
+    if body.replica_id == CONSUMER && !matches!(body.isolation_level, 0 | 1) {
+        return header.reply(&invalid_isolation_response(&body));
     }
-    let reader = match asked.replica_id {
-        CONSUMER => Reader::Consumer { committed: asked.isolation_level == 1 },
+    let reader = match body.replica_id {
+        CONSUMER => Reader::Consumer { committed: body.isolation_level == 1 },
         _ => Reader::Follower,
     };
-    let needs_leader = asked.replica_id != DEBUGGER;
-    let rights = shard.rights(caller, header.key);
-    let mut answer = ListOffsetsResponse::default();
-    let (mut works, mut places) = (Vec::new(), Vec::new());
-    for (topic_at, (name, topic)) in one_of_each(asked).into_iter().enumerate() {
+    let needs_leader = body.replica_id != DEBUGGER;
+    let permissions = shard.permissions(caller, header.key);
+    let mut response = ListOffsetsResponse::default();
+    let (mut work_items, mut positions) = (Vec::new(), Vec::new());
+    for (topic_index, (name, topic)) in deduplicate(body).into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.len());
-        let may_see = rights.allow(Operation::Describe, Resource::topic(&name));
+        let may_describe = permissions.allow(Operation::Describe, Resource::topic(&name));
         for (at, (index, partition)) in topic.into_iter().enumerate() {
             let found = match partition {
-                _ if !may_see => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+                _ if !may_describe => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
                 None => Err(ErrorCode::INVALID_REQUEST),
-                Some(partition) if !is_known(partition.timestamp, version) => {
+                Some(partition) if !is_supported_timestamp(partition.timestamp, version) => {
                     Err(ErrorCode::UNSUPPORTED_VERSION)
                 }
-                Some(partition) => {
-                    shard.partition_id(&name, index).map(|id| (id, Ask { partition, reader, needs_leader }))
-                }
+                Some(partition) => shard
+                    .partition_id(&name, index)
+                    .map(|id| (id, OffsetLookup { partition, reader, needs_leader })),
             };
             let error = found.map(|work| {
-                works.push(work);
-                places.push((topic_at, at));
+                work_items.push(work);
+                positions.push((topic_index, at));
             });
-            partitions.push(refused(index, error.err().unwrap_or(ErrorCode::NONE)));
+            partitions.push(error_response(index, error.err().unwrap_or(ErrorCode::NONE)));
         }
-        answer.topics.push(ListOffsetsTopicResponse { name, partitions });
+        response.topics.push(ListOffsetsTopicResponse { name, partitions });
     }
-    let looking = shard.scatter(works, look_up);
+    let lookups = shard.scatter(work_items, look_up);
     let has_epochs = version >= LEADER_EPOCHS_FROM;
     Reply::Later(Box::pin(async move {
-        for ((topic, at), found) in places.into_iter().zip(looking.await) {
+        for ((topic, at), found) in positions.into_iter().zip(lookups.await) {
             let leader_epoch = if has_epochs { found.leader_epoch } else { -1 };
             let is_too_new =
                 found.error_code == ErrorCode::OFFSET_NOT_AVAILABLE.0 && version < OFFSET_NOT_AVAILABLE_FROM;
             let error_code = if is_too_new { ErrorCode::LEADER_NOT_AVAILABLE.0 } else { found.error_code };
-            answer.topics[topic].partitions[at] =
+            response.topics[topic].partitions[at] =
                 ListOffsetsPartitionResponse { error_code, leader_epoch, ..found };
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
 /// Kafka: an invalid isolation level fails each requested partition.
-fn refused_whole(asked: &ListOffsetsRequest) -> ListOffsetsResponse {
-    let topics = asked.topics.iter().map(|topic| ListOffsetsTopicResponse {
+fn invalid_isolation_response(request: &ListOffsetsRequest) -> ListOffsetsResponse {
+    let topics = request.topics.iter().map(|topic| ListOffsetsTopicResponse {
         name: topic.name.clone(),
         partitions: topic
             .partitions
             .iter()
-            .map(|partition| refused(partition.partition_index, ErrorCode::UNKNOWN_SERVER_ERROR))
+            .map(|partition| error_response(partition.partition_index, ErrorCode::UNKNOWN_SERVER_ERROR))
             .collect(),
     });
     ListOffsetsResponse { topics: topics.collect(), ..ListOffsetsResponse::default() }
 }
 
 /// The requested partitions by topic; `None` for a partition that is listed twice.
-type Once = BTreeMap<String, BTreeMap<i32, Option<ListOffsetsPartition>>>;
+type UniquePartitions = BTreeMap<String, BTreeMap<i32, Option<ListOffsetsPartition>>>;
 
-fn one_of_each(asked: ListOffsetsRequest) -> Once {
-    let mut topics = Once::new();
-    for topic in asked.topics {
+fn deduplicate(request: ListOffsetsRequest) -> UniquePartitions {
+    let mut topics = UniquePartitions::new();
+    for topic in request.topics {
         let seen = topics.entry(topic.name).or_default();
         for partition in topic.partitions {
             let index = partition.partition_index;
@@ -123,7 +123,7 @@ fn one_of_each(asked: ListOffsetsRequest) -> Once {
     topics
 }
 
-fn is_known(timestamp: i64, version: i16) -> bool {
+fn is_supported_timestamp(timestamp: i64, version: i16) -> bool {
     match timestamp {
         EARLIEST_PENDING_UPLOAD => version >= 11,
         LATEST_TIERED => version >= 9,
@@ -133,40 +133,43 @@ fn is_known(timestamp: i64, version: i16) -> bool {
     }
 }
 
-fn refused(partition_index: i32, error: ErrorCode) -> ListOffsetsPartitionResponse {
+fn error_response(partition_index: i32, error: ErrorCode) -> ListOffsetsPartitionResponse {
     ListOffsetsPartitionResponse { partition_index, error_code: error.0, ..Default::default() }
 }
 
 fn look_up(
     shard: &Rc<Shard>,
     id: PartitionId,
-    asked: Ask,
+    lookup: OffsetLookup,
 ) -> LocalFuture<'static, ListOffsetsPartitionResponse> {
     let partition = shard.partition(id);
     Box::pin(async move {
         let found = match partition {
-            Ok(partition) => find(&partition, &asked).await,
+            Ok(partition) => find(&partition, &lookup).await,
             Err(error) => Err(error),
         };
-        found.unwrap_or_else(|error| refused(asked.partition.partition_index, error))
+        found.unwrap_or_else(|error| error_response(lookup.partition.partition_index, error))
     })
 }
 
-async fn find(partition: &Rc<Partition>, whole: &Ask) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
+async fn find(
+    partition: &Rc<Partition>,
+    lookup: &OffsetLookup,
+) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
-    let asked = &whole.partition;
-    partition.check_leader_epoch(asked.current_leader_epoch)?;
-    if whole.needs_leader {
-        partition.check_led()?;
+    let request = &lookup.partition;
+    partition.check_leader_epoch(request.current_leader_epoch)?;
+    if lookup.needs_leader {
+        partition.check_leader()?;
     }
-    let end = partition.readable_end(&log, whole.reader);
+    let end = partition.readable_end(&log, lookup.reader);
     // A new leader's high watermark may be below the one that the previous leader exposed.
-    let may_be_more = whole.reader != Reader::Follower && !partition.knows_its_end(&log);
-    if asked.timestamp == LATEST && may_be_more {
+    let may_be_stale = lookup.reader != Reader::Follower && !partition.is_high_watermark_current(&log);
+    if request.timestamp == LATEST && may_be_stale {
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
     }
     let latest_epoch = log.latest_epoch().unwrap_or(partition.leader_epoch.get());
-    let (timestamp, offset, leader_epoch) = match asked.timestamp {
+    let (timestamp, offset, leader_epoch) = match request.timestamp {
         LATEST => (-1, end, latest_epoch),
         EARLIEST | EARLIEST_LOCAL => earliest(&log, latest_epoch),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => (-1, -1, -1),
@@ -175,25 +178,25 @@ async fn find(partition: &Rc<Partition>, whole: &Ask) -> Result<ListOffsetsParti
                 MAX_TIMESTAMP => log.max_timestamp().await,
                 _ => log.offset_for_timestamp(timestamp).await,
             };
-            if found.is_err() && partition.has_left(&log) {
-                return Box::pin(find(partition, whole)).await;
+            if found.is_err() && partition.is_log_replaced(&log) {
+                return Box::pin(find(partition, lookup)).await;
             }
             let found = match found {
                 Ok(found) => found,
-                Err(error) => return Err(partition.unreadable(&log, &error).await),
+                Err(error) => return Err(partition.handle_read_error(&log, &error).await),
             };
             match found {
                 // Kafka: if no record has a timestamp, the first record counts as having the greatest.
-                None if asked.timestamp == MAX_TIMESTAMP && log.start_offset() < end => {
+                None if request.timestamp == MAX_TIMESTAMP && log.start_offset() < end => {
                     earliest(&log, latest_epoch)
                 }
                 Some(found) if found.offset < end => (found.timestamp, found.offset, found.leader_epoch),
-                _ if may_be_more => return Err(ErrorCode::OFFSET_NOT_AVAILABLE),
+                _ if may_be_stale => return Err(ErrorCode::OFFSET_NOT_AVAILABLE),
                 _ => (-1, -1, -1),
             }
         }
     };
-    let partition_index = asked.partition_index;
+    let partition_index = request.partition_index;
     Ok(ListOffsetsPartitionResponse { partition_index, error_code: 0, timestamp, offset, leader_epoch })
 }
 

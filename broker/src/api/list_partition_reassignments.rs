@@ -11,7 +11,7 @@ use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassig
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -19,11 +19,11 @@ pub(crate) fn handle(
     request: Request<ListPartitionReassignmentsRequest>,
 ) -> Reply {
     let header = request.header;
-    let may_see = shard.rights(caller, header.key).allow(Operation::Describe, Resource::CLUSTER);
-    let error = if may_see { ErrorCode::NONE } else { ErrorCode::CLUSTER_AUTHORIZATION_FAILED };
+    let may_describe = shard.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER);
+    let error = if may_describe { ErrorCode::NONE } else { ErrorCode::CLUSTER_AUTHORIZATION_FAILED };
     header.reply(&ListPartitionReassignmentsResponse {
         error_code: error.0,
-        error_message: refusal(error),
+        error_message: denial_message(error),
         ..ListPartitionReassignmentsResponse::default()
     })
 }

@@ -12,12 +12,12 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, list_transactions_response};
 
 use super::{Caller, Reply, Request};
-use crate::coordinator::{Answered, Question};
+use crate::coordinator::{CommandBuilder, CoordinatorResult};
 use crate::shard::Shard;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTransactionsRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let pattern = match asked.transactional_id_pattern.as_deref().filter(|text| !text.is_empty()) {
+    let (header, body) = (request.header, request.body);
+    let pattern = match body.transactional_id_pattern.as_deref().filter(|text| !text.is_empty()) {
         None => None,
         Some(text) => match TopicPattern::parse(text) {
             Ok(pattern) => Some(pattern),
@@ -28,49 +28,51 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTr
         },
     };
     let (states, unknown_state_filters): (Vec<_>, Vec<_>) =
-        asked.state_filters.into_iter().partition(|name| TransactionState::is_name(name));
+        body.state_filters.into_iter().partition(|name| TransactionState::is_name(name));
     let filter = ListFilter {
         states,
         is_of_unknown_states: !unknown_state_filters.is_empty(),
-        producer_ids: asked.producer_id_filters,
-        duration_ms: asked.duration_filter,
+        producer_ids: body.producer_id_filters,
+        duration_ms: body.duration_filter,
     };
-    let question = move || -> Question<Transactions> {
+    let command = move || -> CommandBuilder<Transactions> {
         let filter = filter.clone();
         Box::new(move |ticket| Command::List(ticket, filter))
     };
-    let asking = shard.ask_all::<Transactions>(question);
+    let pending = shard.submit_to_all_coordinators::<Transactions>(command);
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
-        let mut answer = answer(asking.await);
-        answer.unknown_state_filters = unknown_state_filters;
-        let rights = shard.rights(&caller, header.key);
-        let may_see = |id: &str| rights.show(Operation::Describe, Resource::transactional_id(id));
-        answer.transaction_states.retain(|it| may_see(&it.transactional_id));
+        let mut response = response(pending.await);
+        response.unknown_state_filters = unknown_state_filters;
+        let permissions = shard.permissions(&caller, header.key);
+        let may_describe =
+            |id: &str| permissions.is_visible(Operation::Describe, Resource::transactional_id(id));
+        response.transaction_states.retain(|it| may_describe(&it.transactional_id));
         if let Some(pattern) = pattern {
-            answer.transaction_states.retain(|it| pattern.matches(&it.transactional_id));
+            response.transaction_states.retain(|it| pattern.matches(&it.transactional_id));
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
 /// Kafka: the response has an error while any coordinator partition is still loading.
-fn answer(asked: Vec<Answered<Transactions>>) -> ListTransactionsResponse {
-    let mut answer = ListTransactionsResponse::default();
-    for listed in asked {
+fn response(replies: Vec<CoordinatorResult<Transactions>>) -> ListTransactionsResponse {
+    let mut response = ListTransactionsResponse::default();
+    for listed in replies {
         match listed {
             Ok(Decided::List(ids)) => {
-                let state =
-                    |it: cluster::transactions::Listed| list_transactions_response::TransactionState {
+                let state = |it: cluster::transactions::ListedTransaction| {
+                    list_transactions_response::TransactionState {
                         transactional_id: it.id,
                         producer_id: it.producer_id,
                         transaction_state: it.state.to_owned(),
-                    };
-                answer.transaction_states.extend(ids.into_iter().map(state));
+                    }
+                };
+                response.transaction_states.extend(ids.into_iter().map(state));
             }
             Ok(other) => unreachable!("unexpected coordinator reply to ListTransactions: {other:?}"),
-            Err(error) => answer.error_code = error.0,
+            Err(error) => response.error_code = error.0,
         }
     }
-    answer
+    response
 }

@@ -29,86 +29,89 @@ use protocol::primitives::EncodeError;
 use super::{Caller, Header, Reply, Request};
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
-use crate::shard::access::Rights;
+use crate::shard::access::Permissions;
+use crate::shard::auto_creation::{Creator, default_topic};
 use crate::shard::coordinators::Coordinated;
 use crate::shard::core_nodes::CoreNodes;
-use crate::shard::creation::{Creator, default_topic};
-use crate::shard::whole_metadata::Asked;
+use crate::shard::metadata_cache::MetadataCacheKey;
 use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<MetadataRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if let Some(error) = nonsense(&asked, header.version) {
-        return header.reply(&refused(&asked, error));
+    let (header, body) = (request.header, request.body);
+    if let Some(error) = validation_error(&body, header.version) {
+        return header.reply(&error_response(&body, error));
     }
-    let (image, rights) = (shard.image.borrow(), shard.rights(caller, header.key));
-    let operations = operations(&header, &asked);
-    let topics = match &asked.topics {
+    let (image, permissions) = (shard.image.borrow(), shard.permissions(caller, header.key));
+    let operations = operations(&header, &body);
+    let topics = match &body.topics {
         // Version 0 has no null list, so an empty list selects all topics.
         Some(topics) if !topics.is_empty() || header.version > 0 => topics,
-        _ if rights.are_all() => {
-            return header.reply_shared(whole(shard, caller, &image, &header, operations));
+        _ if permissions.is_unrestricted() => {
+            return header.reply_shared(encode_all_topics(shard, caller, &image, &header, operations));
         }
         _ => {
-            let seen =
-                image.topics.iter().filter(|it| rights.show(Operation::Describe, Resource::topic(&it.name)));
-            let topics = seen.map(|topic| known(&image, caller, topic)).collect();
-            return header.reply(&answer(shard, caller, &image, topics, operations, header.version));
+            let seen = image
+                .topics
+                .iter()
+                .filter(|it| permissions.is_visible(Operation::Describe, Resource::topic(&it.name)));
+            let topics = seen.map(|topic| describe_topic(&image, caller, topic)).collect();
+            return header.reply(&response(shard, caller, &image, topics, operations, header.version));
         }
     };
-    let creates = shard.config.auto_create_topics_enable && asked.allow_auto_topic_creation;
+    let creates = shard.config.auto_create_topics_enable && body.allow_auto_topic_creation;
     let mut missing = Vec::new();
-    let topics =
-        one_of_each(topics).into_iter().map(|topic| one(&image, caller, rights, topic, &mut missing));
-    let mut answer = answer(shard, caller, &image, topics.collect(), operations, header.version);
+    let topics = deduplicate(topics)
+        .into_iter()
+        .map(|topic| look_up_topic(&image, caller, permissions, topic, &mut missing));
+    let mut response = response(shard, caller, &image, topics.collect(), operations, header.version);
     drop(image);
     if creates {
-        let create = creatable(rights, missing, &mut answer.topics);
+        let create = creatable(permissions, missing, &mut response.topics);
         auto_create(shard, caller, &request.client_id, create);
     }
-    header.reply(&answer)
+    header.reply(&response)
 }
 
 /// The encoded response body for all topics, cached per metadata offset.
-fn whole(
+fn encode_all_topics(
     shard: &Shard,
     caller: &Caller,
     image: &Image,
     header: &Header,
-    operations: Operations,
+    operations: IncludedOperations,
 ) -> Result<Bytes, EncodeError> {
-    let wanted = Asked {
+    let cache_key = MetadataCacheKey {
         version: header.version,
         listener: caller.listener.clone(),
-        tells_topic_operations: operations.of_topics,
-        tells_cluster_operations: operations.of_cluster,
+        includes_topic_operations: operations.of_topics,
+        includes_cluster_operations: operations.of_cluster,
     };
-    shard.whole_metadata.answer(image.offset, wanted, || {
-        let topics = image.topics.iter().map(|topic| known(image, caller, topic)).collect();
-        answer(shard, caller, image, topics, operations, header.version).to_bytes(header.version)
+    shard.metadata_cache.cached_response(image.offset, cache_key, || {
+        let topics = image.topics.iter().map(|topic| describe_topic(image, caller, topic)).collect();
+        response(shard, caller, image, topics, operations, header.version).to_bytes(header.version)
     })
 }
 
 /// Which authorized operations the request wants included.
 #[derive(Clone, Copy)]
-struct Operations {
+struct IncludedOperations {
     of_topics: bool,
     of_cluster: bool,
 }
 
-fn operations(header: &Header, asked: &MetadataRequest) -> Operations {
-    Operations {
-        of_topics: header.version >= 8 && asked.include_topic_authorized_operations,
-        of_cluster: (8..=10).contains(&header.version) && asked.include_cluster_authorized_operations,
+fn operations(header: &Header, request: &MetadataRequest) -> IncludedOperations {
+    IncludedOperations {
+        of_topics: header.version >= 8 && request.include_topic_authorized_operations,
+        of_cluster: (8..=10).contains(&header.version) && request.include_cluster_authorized_operations,
     }
 }
 
-fn answer(
+fn response(
     shard: &Shard,
     caller: &Caller,
     image: &Image,
     topics: Vec<MetadataResponseTopic>,
-    operations: Operations,
+    operations: IncludedOperations,
     version: i16,
 ) -> MetadataResponse {
     let brokers = image.brokers.values().filter(|broker| !broker.is_fenced);
@@ -121,45 +124,46 @@ fn answer(
             rack: broker.rack.clone(),
         })
     });
-    let mut answer = MetadataResponse {
+    let mut response = MetadataResponse {
         brokers: brokers.collect(),
         cluster_id: Some(image.cluster_id.clone()),
-        controller_id: shard.told_controller(),
+        controller_id: shard.advertised_controller_id(),
         topics,
         ..MetadataResponse::default()
     };
     if version == 0 {
-        leave_out_absent(&mut answer);
+        omit_unlisted_replicas(&mut response);
     }
     if let Some(cores) = shard.core_nodes(caller) {
-        tell_of_cores(&cores, image, shard.config.node_id, &mut answer);
+        advertise_cores(&cores, image, shard.config.node_id, &mut response);
     }
-    let rights = shard.rights(caller, ApiKey::Metadata);
+    let permissions = shard.permissions(caller, ApiKey::Metadata);
     if operations.of_topics {
-        for topic in answer.topics.iter_mut().filter(|topic| topic.error_code != DENIED.0) {
+        for topic in response.topics.iter_mut().filter(|topic| topic.error_code != DENIED.0) {
             if let Some(name) = &topic.name {
-                topic.topic_authorized_operations = rights.operations(Resource::topic(name));
+                topic.topic_authorized_operations = permissions.authorized_operations(Resource::topic(name));
             }
         }
     }
     if operations.of_cluster {
-        answer.cluster_authorized_operations = rights.cluster_operations();
+        response.cluster_authorized_operations = permissions.cluster_operations();
     }
-    answer
+    response
 }
 
 /// Replaces this broker with one node per core.
-fn tell_of_cores(cores: &CoreNodes<'_>, image: &Image, here: i32, answer: &mut MetadataResponse) {
-    let rack = answer.brokers.iter().find(|broker| broker.node_id == here).and_then(|it| it.rack.clone());
-    answer.brokers.retain(|broker| broker.node_id != here);
-    answer.brokers.extend(cores.endpoints(image).map(|(node_id, endpoint)| MetadataResponseBroker {
+fn advertise_cores(cores: &CoreNodes<'_>, image: &Image, broker_id: i32, response: &mut MetadataResponse) {
+    let rack =
+        response.brokers.iter().find(|broker| broker.node_id == broker_id).and_then(|it| it.rack.clone());
+    response.brokers.retain(|broker| broker.node_id != broker_id);
+    response.brokers.extend(cores.endpoints(image).map(|(node_id, endpoint)| MetadataResponseBroker {
         node_id,
         host: endpoint.host.clone(),
         port: i32::from(endpoint.port),
         rack: rack.clone(),
     }));
-    answer.controller_id = cores.id(0);
-    for topic in &mut answer.topics {
+    response.controller_id = cores.id(0);
+    for topic in &mut response.topics {
         for partition in &mut topic.partitions {
             let id = PartitionId { topic: topic.topic_id, index: partition.partition_index };
             let replicas = partition.replica_nodes.iter_mut().chain(&mut partition.isr_nodes);
@@ -172,9 +176,9 @@ fn tell_of_cores(cores: &CoreNodes<'_>, image: &Image, here: i32, answer: &mut M
 }
 
 /// Kafka: version 0 clients fail on a replica that is not in the broker list, so such replicas are omitted.
-fn leave_out_absent(answer: &mut MetadataResponse) {
-    let is_listed = |id: &i32| answer.brokers.iter().any(|broker| broker.node_id == *id);
-    for partition in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+fn omit_unlisted_replicas(response: &mut MetadataResponse) {
+    let is_listed = |id: &i32| response.brokers.iter().any(|broker| broker.node_id == *id);
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if partition.error_code == 0 && !partition.replica_nodes.iter().all(is_listed) {
             partition.error_code = ErrorCode::REPLICA_NOT_AVAILABLE.0;
         }
@@ -185,8 +189,8 @@ fn leave_out_absent(answer: &mut MetadataResponse) {
 
 /// Returns the error for an invalid request: one with topic ids before version 12, or with neither an id nor
 /// a name.
-fn nonsense(asked: &MetadataRequest, version: i16) -> Option<ErrorCode> {
-    let topics = asked.topics.as_deref().unwrap_or_default();
+fn validation_error(request: &MetadataRequest, version: i16) -> Option<ErrorCode> {
+    let topics = request.topics.as_deref().unwrap_or_default();
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
     let is_nameless = topics.iter().any(|topic| topic.name.is_none());
     match version {
@@ -195,8 +199,8 @@ fn nonsense(asked: &MetadataRequest, version: i16) -> Option<ErrorCode> {
     }
 }
 
-fn refused(asked: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
-    let topics = asked.topics.iter().flatten().map(|topic| MetadataResponseTopic {
+fn error_response(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
+    let topics = request.topics.iter().flatten().map(|topic| MetadataResponseTopic {
         error_code: error.0,
         name: Some(topic.name.clone().unwrap_or_default()),
         topic_id: topic.topic_id,
@@ -206,46 +210,46 @@ fn refused(asked: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
 }
 
 /// Removes duplicates, so that a small request cannot cause a huge response.
-fn one_of_each(topics: &[MetadataRequestTopic]) -> Vec<&MetadataRequestTopic> {
+fn deduplicate(topics: &[MetadataRequestTopic]) -> Vec<&MetadataRequestTopic> {
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
     let mut seen = HashSet::with_capacity(topics.len());
-    let called = |topic: &MetadataRequestTopic| match by_id {
+    let dedup_key = |topic: &MetadataRequestTopic| match by_id {
         true => (topic.topic_id, None),
         false => (Uuid::default(), topic.name.clone()),
     };
     let topics = topics.iter().filter(|topic| !by_id || !topic.topic_id.is_zero());
-    topics.filter(|topic| seen.insert(called(topic))).collect()
+    topics.filter(|topic| seen.insert(dedup_key(topic))).collect()
 }
 
 /// Describes one topic, requested by name or id. An unauthorized caller cannot learn whether a topic name
 /// exists, but can learn whether an id does.
-fn one(
+fn look_up_topic(
     image: &Image,
     caller: &Caller,
-    rights: Rights<'_>,
-    asked: &MetadataRequestTopic,
+    permissions: Permissions<'_>,
+    request: &MetadataRequestTopic,
     absent: &mut Vec<String>,
 ) -> MetadataResponseTopic {
-    let may_see = |name: &str| rights.allow(Operation::Describe, Resource::topic(name));
+    let may_describe = |name: &str| permissions.allow(Operation::Describe, Resource::topic(name));
     let unknown = |error: ErrorCode, name: Option<String>| MetadataResponseTopic {
         error_code: error.0,
         name,
-        topic_id: asked.topic_id,
+        topic_id: request.topic_id,
         ..MetadataResponseTopic::default()
     };
     // For a topic requested by id, the Java client sends an empty name instead of null.
-    let Some(name) = asked.name.as_ref().filter(|_| asked.topic_id.is_zero()) else {
-        return match image.topics.by_id(asked.topic_id) {
-            Some(topic) if may_see(&topic.name) => known(image, caller, topic),
+    let Some(name) = request.name.as_ref().filter(|_| request.topic_id.is_zero()) else {
+        return match image.topics.by_id(request.topic_id) {
+            Some(topic) if may_describe(&topic.name) => describe_topic(image, caller, topic),
             Some(_) => unknown(DENIED, None),
             None => unknown(ErrorCode::UNKNOWN_TOPIC_ID, None),
         };
     };
-    if !may_see(name) {
+    if !may_describe(name) {
         return unknown(DENIED, Some(name.clone()));
     }
     if let Some(topic) = image.topics.by_name(name) {
-        return known(image, caller, topic);
+        return describe_topic(image, caller, topic);
     }
     let mut missing = unknown(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(name.clone()));
     absent.push(name.clone());
@@ -260,17 +264,17 @@ const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 /// Returns the missing topics that the caller may auto-create. Those that it may not create get
 /// TOPIC_AUTHORIZATION_FAILED in `results`.
 fn creatable(
-    rights: Rights<'_>,
+    permissions: Permissions<'_>,
     mut absent: Vec<String>,
-    answered: &mut [MetadataResponseTopic],
+    results: &mut [MetadataResponseTopic],
 ) -> Vec<String> {
-    if !absent.is_empty() && !rights.show(Operation::Create, Resource::CLUSTER) {
-        let is_denied = |name: &mut String| !rights.allow(Operation::Create, Resource::topic(name));
+    if !absent.is_empty() && !permissions.is_visible(Operation::Create, Resource::CLUSTER) {
+        let is_denied = |name: &mut String| !permissions.allow(Operation::Create, Resource::topic(name));
         let denied: HashSet<String> = absent.extract_if(.., is_denied).collect();
         let is_denied = |topic: &&mut MetadataResponseTopic| {
             topic.name.as_ref().is_some_and(|name| denied.contains(name))
         };
-        for topic in answered.iter_mut().filter(is_denied) {
+        for topic in results.iter_mut().filter(is_denied) {
             *topic = MetadataResponseTopic {
                 error_code: DENIED.0,
                 is_internal: topic.name.as_deref().is_some_and(is_internal_topic),
@@ -283,18 +287,22 @@ fn creatable(
     absent
 }
 
-fn known(image: &Image, caller: &Caller, topic: &Topic) -> MetadataResponseTopic {
+fn describe_topic(image: &Image, caller: &Caller, topic: &Topic) -> MetadataResponseTopic {
     MetadataResponseTopic {
         error_code: ErrorCode::NONE.0,
         name: Some(topic.name.to_string()),
         topic_id: topic.id,
         is_internal: is_internal_topic(&topic.name),
-        partitions: topic.partitions().iter().map(|partition| described(image, caller, partition)).collect(),
+        partitions: topic
+            .partitions()
+            .iter()
+            .map(|partition| describe_partition(image, caller, partition))
+            .collect(),
         ..MetadataResponseTopic::default()
     }
 }
 
-fn described(image: &Image, caller: &Caller, partition: &Partition) -> MetadataResponsePartition {
+fn describe_partition(image: &Image, caller: &Caller, partition: &Partition) -> MetadataResponsePartition {
     let leader = image.brokers.get(&partition.leader).filter(|broker| !broker.is_fenced);
     let error = match leader {
         None => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -324,18 +332,21 @@ fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: 
             OFFSETS_TOPIC => Groups::topic(config),
             TRANSACTIONS_TOPIC => Transactions::topic(config),
             _ => {
-                shard.tell_uncreated(&internal, "the feature that uses this internal topic is not supported yet");
+                shard.log_creation_failure(
+                    &internal,
+                    "the feature that uses this internal topic is not supported yet",
+                );
                 continue;
             }
         };
-        shard.create_for_client(vec![topic.clone()], Creator { caller, client_id, mutator: None });
+        shard.auto_create_topics(vec![topic.clone()], Creator { caller, client_id, mutation_quota: None });
     }
     if names.is_empty() {
         return;
     }
     let topics = names.into_iter().map(|name| default_topic(config, name)).collect();
-    let mutator = shard.mutator(caller, client_id, true);
-    shard.create_for_client(topics, Creator { caller, client_id, mutator });
+    let mutator = shard.mutation_quota(caller, client_id, true);
+    shard.auto_create_topics(topics, Creator { caller, client_id, mutation_quota: mutator });
 }
 
 /// Most partitions that one request may auto-create.
@@ -349,30 +360,30 @@ mod tests {
         MetadataRequestTopic { topic_id: Uuid([id; 16]), name: name.map(str::to_owned) }
     }
 
-    fn asked(topics: &[MetadataRequestTopic]) -> MetadataRequest {
+    fn request_for(topics: &[MetadataRequestTopic]) -> MetadataRequest {
         MetadataRequest { topics: Some(topics.to_vec()), ..MetadataRequest::default() }
     }
 
     #[test]
-    fn each_topic_is_answered_once() {
+    fn duplicate_topics_are_removed() {
         let names = [topic(0, Some("a")), topic(0, Some("b")), topic(0, Some("a"))];
-        assert_eq!(one_of_each(&names), [&names[0], &names[1]]);
+        assert_eq!(deduplicate(&names), [&names[0], &names[1]]);
         let mixed = [topic(1, None), topic(0, Some("a")), topic(2, Some("")), topic(1, Some("b"))];
-        assert_eq!(one_of_each(&mixed), [&mixed[0], &mixed[2]], "names are ignored if any topic has an id");
+        assert_eq!(deduplicate(&mixed), [&mixed[0], &mixed[2]], "names are ignored if any topic has an id");
     }
 
     #[test]
-    fn requests_that_name_topics_wrongly_are_refused_whole() {
-        let by_id = asked(&[topic(1, None)]);
-        let nameless = asked(&[topic(0, Some("a")), topic(0, None)]);
+    fn invalid_topic_references_fail_the_request() {
+        let by_id = request_for(&[topic(1, None)]);
+        let nameless = request_for(&[topic(0, Some("a")), topic(0, None)]);
         for version in [10, 11] {
-            assert_eq!(nonsense(&by_id, version), Some(ErrorCode::INVALID_REQUEST));
-            assert_eq!(nonsense(&nameless, version), Some(ErrorCode::INVALID_REQUEST));
+            assert_eq!(validation_error(&by_id, version), Some(ErrorCode::INVALID_REQUEST));
+            assert_eq!(validation_error(&nameless, version), Some(ErrorCode::INVALID_REQUEST));
         }
-        assert_eq!(nonsense(&by_id, 12), None);
-        assert_eq!(nonsense(&nameless, 12), Some(ErrorCode::UNKNOWN_SERVER_ERROR));
-        assert_eq!(nonsense(&asked(&[topic(0, Some(""))]), 9), None);
-        let answer = refused(&nameless, ErrorCode::INVALID_REQUEST);
-        assert_eq!((answer.topics.len(), answer.brokers.len(), answer.error_code), (2, 0, 42));
+        assert_eq!(validation_error(&by_id, 12), None);
+        assert_eq!(validation_error(&nameless, 12), Some(ErrorCode::UNKNOWN_SERVER_ERROR));
+        assert_eq!(validation_error(&request_for(&[topic(0, Some(""))]), 9), None);
+        let response = error_response(&nameless, ErrorCode::INVALID_REQUEST);
+        assert_eq!((response.topics.len(), response.brokers.len(), response.error_code), (2, 0, 42));
     }
 }

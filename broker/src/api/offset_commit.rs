@@ -10,56 +10,57 @@ use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
-use crate::shard::offsets::{known, merge, refused};
+use crate::shard::offset_commit::{error_response, merge, validate_topic};
 
 const TOPIC_IDS_FROM: i16 = 10;
 
-type Asking = OffsetCommitRequest;
+type CommitRequest = OffsetCommitRequest;
 
-const QUESTION: GroupQuestion<Asking, Result<OffsetCommitResponse, ErrorCode>> = GroupQuestion {
+const GROUP_CALL: GroupCall<CommitRequest, Result<OffsetCommitResponse, ErrorCode>> = GroupCall {
     command: Command::OffsetCommit,
-    answer: |reply| match reply {
-        GroupReply::OffsetCommit(answer) => Some(Ok(answer)),
+    extract: |reply| match reply {
+        GroupReply::OffsetCommit(response) => Some(Ok(response)),
         _ => None,
     },
-    refused: Err,
+    on_error: Err,
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<OffsetCommitRequest>) -> Reply {
     let partitions = request.body.topics.iter().map(|topic| topic.partitions.len());
-    if let Some(refused) = super::too_many(partitions) {
-        return refused;
+    if let Some(rejection) = super::check_partition_count(partitions) {
+        return rejection;
     }
-    let asker = Asker::of(caller, &request);
-    let (header, mut asked) = (request.header, request.body);
+    let requester = Requester::new(caller, &request);
+    let (header, mut body) = (request.header, request.body);
     let by_id = header.version >= TOPIC_IDS_FROM;
-    let rights = shard.rights(caller, header.key);
-    let mut answer = OffsetCommitResponse::default();
-    if !rights.allow(Operation::Read, Resource::group(&asked.group_id)) {
-        let denied = |topic| refused(topic, ErrorCode::GROUP_AUTHORIZATION_FAILED);
-        answer.topics.extend(asked.topics.into_iter().map(denied));
-        return header.reply(&answer);
+    let permissions = shard.permissions(caller, header.key);
+    let mut response = OffsetCommitResponse::default();
+    if !permissions.allow(Operation::Read, Resource::group(&body.group_id)) {
+        let denied = |topic| error_response(topic, ErrorCode::GROUP_AUTHORIZATION_FAILED);
+        response.topics.extend(body.topics.into_iter().map(denied));
+        return header.reply(&response);
     }
     {
         let image = shard.image.borrow();
-        let topics = std::mem::take(&mut asked.topics);
-        let known =
-            topics.into_iter().filter_map(|topic| known(&image, rights, topic, by_id, &mut answer.topics));
-        asked.topics = known.collect();
+        let topics = std::mem::take(&mut body.topics);
+        let known = topics
+            .into_iter()
+            .filter_map(|topic| validate_topic(&image, permissions, topic, by_id, &mut response.topics));
+        body.topics = known.collect();
     }
-    if asked.topics.is_empty() {
-        return header.reply(&answer);
+    if body.topics.is_empty() {
+        return header.reply(&response);
     }
-    let (group, failed) = (asked.group_id.clone(), asked.topics.clone());
-    let asking = QUESTION.ask(shard, asker, &group, asked);
+    let (group, failed) = (body.group_id.clone(), body.topics.clone());
+    let pending = GROUP_CALL.send(shard, requester, &group, body);
     Reply::Later(Box::pin(async move {
-        let topics = match asking.await {
+        let topics = match pending.await {
             Ok(committed) => committed.topics,
-            Err(error) => failed.into_iter().map(|topic| refused(topic, error)).collect(),
+            Err(error) => failed.into_iter().map(|topic| error_response(topic, error)).collect(),
         };
-        merge(&mut answer.topics, topics);
-        header.reply(&answer)
+        merge(&mut response.topics, topics);
+        header.reply(&response)
     }))
 }

@@ -11,59 +11,59 @@ use protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
 
-const QUESTION: GroupQuestion<OffsetDeleteRequest, OffsetDeleteResponse> = GroupQuestion {
+const GROUP_CALL: GroupCall<OffsetDeleteRequest, OffsetDeleteResponse> = GroupCall {
     command: Command::OffsetDelete,
-    answer: |reply| match reply {
-        GroupReply::OffsetDelete(answer) => Some(answer),
+    extract: |reply| match reply {
+        GroupReply::OffsetDelete(response) => Some(response),
         _ => None,
     },
-    refused: |error| OffsetDeleteResponse { error_code: error.0, ..OffsetDeleteResponse::default() },
+    on_error: |error| OffsetDeleteResponse { error_code: error.0, ..OffsetDeleteResponse::default() },
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<OffsetDeleteRequest>) -> Reply {
     let partitions = request.body.topics.iter().map(|topic| topic.partitions.len());
-    if let Some(refused) = super::too_many(partitions) {
-        return refused;
+    if let Some(rejected) = super::check_partition_count(partitions) {
+        return rejected;
     }
-    let asker = Asker::of(caller, &request);
-    let (header, mut asked) = (request.header, request.body);
-    let rights = shard.rights(caller, header.key);
-    if !rights.allow(Operation::Delete, Resource::group(&asked.group_id)) {
-        return header.reply(&(QUESTION.refused)(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    let requester = Requester::new(caller, &request);
+    let (header, mut body) = (request.header, request.body);
+    let permissions = shard.permissions(caller, header.key);
+    if !permissions.allow(Operation::Delete, Resource::group(&body.group_id)) {
+        return header.reply(&(GROUP_CALL.on_error)(ErrorCode::GROUP_AUTHORIZATION_FAILED));
     }
-    if asked.group_id.is_empty() {
-        return header.reply(&(QUESTION.refused)(ErrorCode::INVALID_GROUP_ID));
+    if body.group_id.is_empty() {
+        return header.reply(&(GROUP_CALL.on_error)(ErrorCode::INVALID_GROUP_ID));
     }
-    let (mut known, mut unknown) = (Vec::new(), Vec::new());
-    for topic in std::mem::take(&mut asked.topics) {
-        if !rights.allow(Operation::Read, Resource::topic(&topic.name)) {
-            unknown.push(refused(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+    let (mut known, mut failed) = (Vec::new(), Vec::new());
+    for topic in std::mem::take(&mut body.topics) {
+        if !permissions.allow(Operation::Read, Resource::topic(&topic.name)) {
+            failed.push(error_response(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED));
             continue;
         }
-        let (there, missing) = split(shard, topic);
-        known.extend(there);
-        unknown.extend(missing.map(|topic| refused(topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)));
+        let (existing, missing) = split(shard, topic);
+        known.extend(existing);
+        failed.extend(missing.map(|topic| error_response(topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)));
     }
     if known.is_empty() {
-        return header.reply(&OffsetDeleteResponse { topics: unknown, ..OffsetDeleteResponse::default() });
+        return header.reply(&OffsetDeleteResponse { topics: failed, ..OffsetDeleteResponse::default() });
     }
-    asked.topics = known;
-    let group = asked.group_id.clone();
-    let asking = QUESTION.ask(shard, asker, &group, asked);
+    body.topics = known;
+    let group = body.group_id.clone();
+    let pending = GROUP_CALL.send(shard, requester, &group, body);
     Reply::Later(Box::pin(async move {
-        let mut answer = asking.await;
-        if answer.error_code == ErrorCode::NONE.0 {
-            for refused in unknown {
-                match answer.topics.iter_mut().find(|topic| topic.name == refused.name) {
-                    Some(topic) => topic.partitions.extend(refused.partitions),
-                    None => answer.topics.push(refused),
+        let mut response = pending.await;
+        if response.error_code == ErrorCode::NONE.0 {
+            for rejected in failed {
+                match response.topics.iter_mut().find(|topic| topic.name == rejected.name) {
+                    Some(topic) => topic.partitions.extend(rejected.partitions),
+                    None => response.topics.push(rejected),
                 }
             }
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
@@ -73,16 +73,16 @@ fn split(
     topic: OffsetDeleteRequestTopic,
 ) -> (Option<OffsetDeleteRequestTopic>, Option<OffsetDeleteRequestTopic>) {
     let name = topic.name;
-    let is_there = |index: i32| shard.partition_id(&name, index).is_ok();
-    let (there, missing): (Vec<_>, Vec<_>) =
-        topic.partitions.into_iter().partition(|partition| is_there(partition.partition_index));
+    let exists = |index: i32| shard.partition_id(&name, index).is_ok();
+    let (existing, missing): (Vec<_>, Vec<_>) =
+        topic.partitions.into_iter().partition(|partition| exists(partition.partition_index));
     let part = |partitions: Vec<_>| {
         (!partitions.is_empty()).then(|| OffsetDeleteRequestTopic { name: name.clone(), partitions })
     };
-    (part(there), part(missing))
+    (part(existing), part(missing))
 }
 
-fn refused(topic: OffsetDeleteRequestTopic, error: ErrorCode) -> OffsetDeleteResponseTopic {
+fn error_response(topic: OffsetDeleteRequestTopic, error: ErrorCode) -> OffsetDeleteResponseTopic {
     let partition = |index| OffsetDeleteResponsePartition { partition_index: index, error_code: error.0 };
     OffsetDeleteResponseTopic {
         name: topic.name,

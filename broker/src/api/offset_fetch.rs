@@ -19,69 +19,72 @@ use protocol::messages::offset_fetch_response::{
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use storage::disk::LocalFuture;
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
-use crate::shard::access::Rights;
+use crate::shard::access::Permissions;
 
-const ERRORS_OF_THE_WHOLE_FROM: i16 = 2;
+const TOP_LEVEL_ERROR_FROM: i16 = 2;
 const SEVERAL_GROUPS_FROM: i16 = 8;
 const TOPIC_IDS_FROM: i16 = 10;
 const NOTHING_COMMITTED: i64 = -1;
 
 type Fetched = Result<OffsetFetchResponseGroup, ErrorCode>;
 
-const QUESTION: GroupQuestion<FetchOffsets, Fetched> = GroupQuestion {
+const GROUP_CALL: GroupCall<FetchOffsets, Fetched> = GroupCall {
     command: Command::OffsetFetch,
-    answer: |reply| match reply {
-        GroupReply::OffsetFetch(answer) => Some(Ok(answer)),
+    extract: |reply| match reply {
+        GroupReply::OffsetFetch(response) => Some(Ok(response)),
         _ => None,
     },
-    refused: Err,
+    on_error: Err,
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<OffsetFetchRequest>) -> Reply {
-    let asker = Asker::of(caller, &request);
-    let (header, asked) = (request.header, request.body);
-    if let Some(refused) = super::too_many_groups(asked.groups.len()) {
-        return refused;
+    let requester = Requester::new(caller, &request);
+    let (header, body) = (request.header, request.body);
+    if let Some(rejection) = super::check_group_count(body.groups.len()) {
+        return rejection;
     }
     let version = header.version;
-    let require_stable = asked.require_stable;
-    let groups = if version < SEVERAL_GROUPS_FROM { vec![only_group(asked)] } else { asked.groups };
+    let require_stable = body.require_stable;
+    let groups = if version < SEVERAL_GROUPS_FROM { vec![only_group(body)] } else { body.groups };
     let topics = groups.iter().flat_map(|group| group.topics.iter().flatten());
-    if let Some(refused) = super::too_many(topics.map(|topic| topic.partition_indexes.len())) {
-        return refused;
+    if let Some(rejection) = super::check_partition_count(topics.map(|topic| topic.partition_indexes.len())) {
+        return rejection;
     }
-    let begin = {
+    let start = {
         let (shard, caller) = (shard.clone(), caller.clone());
         move || -> Vec<_> {
-            groups.into_iter().map(|it| fetch(&shard, &caller, asker.clone(), it, require_stable)).collect()
+            groups
+                .into_iter()
+                .map(|it| fetch(&shard, &caller, requester.clone(), it, require_stable))
+                .collect()
         }
     };
     // A cluster member reads offsets below the high watermark, so it would miss a commit that precedes this
     // request on the same connection. In that case start in the waiting part, which runs only after earlier
     // requests have their responses.
     let is_behind_write = caller.offset_writes.get() > 0 && shard.member().is_some();
-    let begun = if is_behind_write { Err(begin) } else { Ok(begin()) };
+    let started = if is_behind_write { Err(start) } else { Ok(start()) };
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
-        let fetching = begun.unwrap_or_else(|begin| begin());
+        let fetching = started.unwrap_or_else(|start| start());
         let mut groups = Vec::with_capacity(fetching.len());
         for fetched in fetching {
             groups.push(fetched.await);
         }
         if version >= TOPIC_IDS_FROM {
-            groups.iter_mut().for_each(|group| name_by_id(&shard.image.borrow(), group));
+            groups.iter_mut().for_each(|group| fill_topic_ids(&shard.image.borrow(), group));
         }
         if version >= SEVERAL_GROUPS_FROM {
             return header.reply(&OffsetFetchResponse { groups, ..OffsetFetchResponse::default() });
         }
-        header.reply(&flat(groups.remove(0)))
+        header.reply(&single_group_response(groups.remove(0)))
     }))
 }
 
-fn only_group(asked: OffsetFetchRequest) -> OffsetFetchRequestGroup {
-    let topics = asked.topics.map(|topics| {
+fn only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
+    let topics = request.topics.map(|topics| {
         let topic = |topic: protocol::messages::offset_fetch_request::OffsetFetchRequestTopic| {
             OffsetFetchRequestTopics {
                 name: topic.name,
@@ -91,7 +94,7 @@ fn only_group(asked: OffsetFetchRequest) -> OffsetFetchRequestGroup {
         };
         topics.into_iter().map(topic).collect()
     });
-    OffsetFetchRequestGroup { group_id: asked.group_id, topics, ..OffsetFetchRequestGroup::default() }
+    OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() }
 }
 
 /// Fetches one group's offsets. Unknown topic ids and unauthorized topics fail here, without reaching the
@@ -99,26 +102,27 @@ fn only_group(asked: OffsetFetchRequest) -> OffsetFetchRequestGroup {
 fn fetch(
     shard: &Rc<Shard>,
     caller: &Caller,
-    asker: Asker,
+    requester: Requester,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> LocalFuture<'static, OffsetFetchResponseGroup> {
-    let (version, id) = (asker.version, group.group_id.clone());
-    let rights = shard.rights(caller, ApiKey::OffsetFetch);
-    let may_see_group = rights.allow(Operation::Describe, Resource::group(&id));
-    let failed = (version < ERRORS_OF_THE_WHOLE_FROM).then(|| group.topics.clone().unwrap_or_default());
+    let (version, id) = (requester.version, group.group_id.clone());
+    let permissions = shard.permissions(caller, ApiKey::OffsetFetch);
+    let may_describe_group = permissions.allow(Operation::Describe, Resource::group(&id));
+    let failed = (version < TOP_LEVEL_ERROR_FROM).then(|| group.topics.clone().unwrap_or_default());
     let mut withheld = Vec::new();
     // If all topics are requested, they are authorized after the coordinator has returned them.
-    let named = group.topics.take().filter(|_| may_see_group);
-    let asks_for_all = named.is_none();
-    group.topics = named.map(|topics| visible(&shard.image.borrow(), rights, version, topics, &mut withheld));
-    let asking = match may_see_group {
-        true => QUESTION.ask(shard, asker, &id, FetchOffsets { group, require_stable }),
-        false => QUESTION.refuse(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+    let named = group.topics.take().filter(|_| may_describe_group);
+    let selects_all = named.is_none();
+    group.topics =
+        named.map(|topics| visible(&shard.image.borrow(), permissions, version, topics, &mut withheld));
+    let pending = match may_describe_group {
+        true => GROUP_CALL.send(shard, requester, &id, FetchOffsets { group, require_stable }),
+        false => GROUP_CALL.reject(ErrorCode::GROUP_AUTHORIZATION_FAILED),
     };
     let (shard, caller) = (shard.clone(), caller.clone());
     Box::pin(async move {
-        let mut fetched = match asking.await {
+        let mut fetched = match pending.await {
             Ok(fetched) => fetched,
             Err(error) => OffsetFetchResponseGroup {
                 group_id: id,
@@ -130,14 +134,16 @@ fn fetch(
             // Version 1 has only per-partition errors.
             Some(topics) if fetched.error_code != 0 => {
                 let error = ErrorCode(fetched.error_code);
-                fetched.topics = topics.into_iter().map(|topic| refused_topic(topic, error)).collect();
+                fetched.topics = topics.into_iter().map(|topic| topic_error(topic, error)).collect();
             }
             _ if fetched.error_code == 0 => fetched.topics.extend(withheld),
             _ => {}
         }
-        if asks_for_all {
-            let rights = shard.rights(&caller, ApiKey::OffsetFetch);
-            fetched.topics.retain(|it| rights.show(Operation::Describe, Resource::topic(&it.name)));
+        if selects_all {
+            let permissions = shard.permissions(&caller, ApiKey::OffsetFetch);
+            fetched
+                .topics
+                .retain(|it| permissions.is_visible(Operation::Describe, Resource::topic(&it.name)));
         }
         fetched
     })
@@ -146,7 +152,7 @@ fn fetch(
 /// Returns the topics to send to the coordinator. The others are added to `withheld` with their errors.
 fn visible(
     image: &Image,
-    rights: Rights<'_>,
+    permissions: Permissions<'_>,
     version: i16,
     topics: Vec<OffsetFetchRequestTopics>,
     withheld: &mut Vec<OffsetFetchResponseTopics>,
@@ -155,20 +161,20 @@ fn visible(
     for mut topic in topics {
         if version >= TOPIC_IDS_FROM {
             let Some(found) = image.topics.by_id(topic.topic_id) else {
-                withheld.push(refused_topic(topic, ErrorCode::UNKNOWN_TOPIC_ID));
+                withheld.push(topic_error(topic, ErrorCode::UNKNOWN_TOPIC_ID));
                 continue;
             };
             topic.name = found.name.to_string();
         }
-        match rights.allow(Operation::Describe, Resource::topic(&topic.name)) {
+        match permissions.allow(Operation::Describe, Resource::topic(&topic.name)) {
             true => visible.push(topic),
-            false => withheld.push(refused_topic(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED)),
+            false => withheld.push(topic_error(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED)),
         }
     }
     visible
 }
 
-fn refused_topic(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
+fn topic_error(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
     let partition = |index: &i32| OffsetFetchResponsePartitions {
         partition_index: *index,
         committed_offset: NOTHING_COMMITTED,
@@ -184,7 +190,7 @@ fn refused_topic(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFet
 }
 
 /// Fills in topic ids. Deleted topics have none and are omitted.
-fn name_by_id(image: &Image, group: &mut OffsetFetchResponseGroup) {
+fn fill_topic_ids(image: &Image, group: &mut OffsetFetchResponseGroup) {
     group.topics.retain_mut(|topic| {
         if topic.topic_id.is_zero() {
             topic.topic_id = image.topics.by_name(&topic.name).map(|topic| topic.id).unwrap_or_default();
@@ -194,7 +200,7 @@ fn name_by_id(image: &Image, group: &mut OffsetFetchResponseGroup) {
 }
 
 /// Converts to the single-group response of versions up to 7.
-fn flat(group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
+fn single_group_response(group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     let partition = |it: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: it.partition_index,
         committed_offset: it.committed_offset,

@@ -21,67 +21,69 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<OffsetForLeaderEpochRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if let Some(refused) = super::too_many(asked.topics.iter().map(|topic| topic.partitions.len())) {
-        return refused;
+    let (header, body) = (request.header, request.body);
+    if let Some(error_response) =
+        super::check_partition_count(body.topics.iter().map(|topic| topic.partitions.len()))
+    {
+        return error_response;
     }
-    let rights = shard.rights(caller, header.key);
+    let permissions = shard.permissions(caller, header.key);
     // Kafka: followers have ClusterAction; other callers need Describe on each topic.
-    let sees_all = rights.show(Operation::ClusterAction, Resource::CLUSTER);
-    let mut answer = OffsetForLeaderEpochResponse::default();
-    let (mut works, mut places) = (Vec::new(), Vec::new());
-    for (topic_at, topic) in asked.topics.into_iter().enumerate() {
+    let sees_all = permissions.is_visible(Operation::ClusterAction, Resource::CLUSTER);
+    let mut response = OffsetForLeaderEpochResponse::default();
+    let (mut work_items, mut positions) = (Vec::new(), Vec::new());
+    for (topic_index, topic) in body.topics.into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        let may_see = sees_all || rights.allow(Operation::Describe, Resource::topic(&topic.topic));
+        let may_describe = sees_all || permissions.allow(Operation::Describe, Resource::topic(&topic.topic));
         for (at, partition) in topic.partitions.into_iter().enumerate() {
-            let mut result = refused(partition.partition, ErrorCode::NONE);
+            let mut result = error_response(partition.partition, ErrorCode::NONE);
             match shard.partition_id(&topic.topic, partition.partition) {
-                _ if !may_see => result.error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
+                _ if !may_describe => result.error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
                 Ok(id) => {
-                    works.push((id, partition));
-                    places.push((topic_at, at));
+                    work_items.push((id, partition));
+                    positions.push((topic_index, at));
                 }
                 Err(error) => result.error_code = error.0,
             }
             partitions.push(result);
         }
-        answer.topics.push(OffsetForLeaderTopicResult { topic: topic.topic, partitions });
+        response.topics.push(OffsetForLeaderTopicResult { topic: topic.topic, partitions });
     }
-    let looking = shard.scatter(works, look_up);
+    let lookups = shard.scatter(work_items, look_up);
     Reply::Later(Box::pin(async move {
-        for ((topic, at), found) in places.into_iter().zip(looking.await) {
-            answer.topics[topic].partitions[at] = found;
+        for ((topic, at), found) in positions.into_iter().zip(lookups.await) {
+            response.topics[topic].partitions[at] = found;
         }
-        header.reply(&answer)
+        header.reply(&response)
     }))
 }
 
-fn refused(partition: i32, error: ErrorCode) -> EpochEndOffset {
+fn error_response(partition: i32, error: ErrorCode) -> EpochEndOffset {
     EpochEndOffset { error_code: error.0, partition, leader_epoch: -1, end_offset: -1 }
 }
 
 fn look_up(
     shard: &Rc<Shard>,
     id: PartitionId,
-    asked: OffsetForLeaderPartition,
+    request: OffsetForLeaderPartition,
 ) -> LocalFuture<'static, EpochEndOffset> {
     let partition = shard.partition(id);
     Box::pin(async move {
         let found = match partition {
-            Ok(partition) => find(&partition, &asked).await,
+            Ok(partition) => find(&partition, &request).await,
             Err(error) => Err(error),
         };
-        found.unwrap_or_else(|error| refused(asked.partition, error))
+        found.unwrap_or_else(|error| error_response(request.partition, error))
     })
 }
 
 async fn find(
     partition: &Rc<Partition>,
-    asked: &OffsetForLeaderPartition,
+    request: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
-    partition.check_leader_epoch(asked.current_leader_epoch)?;
-    partition.check_led()?;
-    let (leader_epoch, end_offset) = log.end_offset_for_epoch(asked.leader_epoch).unwrap_or((-1, -1));
-    Ok(EpochEndOffset { error_code: 0, partition: asked.partition, leader_epoch, end_offset })
+    partition.check_leader_epoch(request.current_leader_epoch)?;
+    partition.check_leader()?;
+    let (leader_epoch, end_offset) = log.end_offset_for_epoch(request.leader_epoch).unwrap_or((-1, -1));
+    Ok(EpochEndOffset { error_code: 0, partition: request.partition, leader_epoch, end_offset })
 }

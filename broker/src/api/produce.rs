@@ -13,39 +13,41 @@ use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::leader_hint::NodeEndpoint;
 use protocol::primitives::EncodeError;
-use protocol::produce::{ProduceAnswer, ProduceRequestView, ProduceResponseWriter, RecordErrorAnswer};
+use protocol::produce::{
+    ProducePartitionResponse, ProduceRequestView, ProduceResponseWriter, RecordErrorResponse,
+};
 use protocol::records::batch::BatchView;
 use reactor::host;
 
-use super::{Caller, Header, Reason, Reply, Request};
-use crate::partition::append::Outcome;
+use super::{Caller, CloseReason, Header, Reply, Request};
+use crate::partition::append::ProduceOutcome;
 use crate::shard::Shard;
-use crate::shard::access::Rights;
-use crate::shard::appends::{RequestBuilder, Terms};
+use crate::shard::access::Permissions;
+use crate::shard::appends::{ProduceParams, RequestBuilder};
 
 /// Kafka: a client with this id may produce to internal topics.
 const ADMIN_CLIENT: &[u8] = b"__admin_client";
 
 /// Kafka: with one replica a produce never waits, so even a tiny timeout succeeds. Millstream waits for an
 /// fsync, so shorter timeouts are raised to this.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let (header, body) = (request.header, request.body);
-    let asked = match ProduceRequestView::parse(&body, header.version) {
-        Ok(asked) => asked,
-        Err(error) => return Reply::Close(Reason::Undecodable(error)),
+    let parsed = match ProduceRequestView::parse(&body, header.version) {
+        Ok(parsed) => parsed,
+        Err(error) => return Reply::Close(CloseReason::Undecodable(error)),
     };
-    let acks = asked.acks;
-    let patience = Duration::from_millis(u64::try_from(asked.timeout_ms).unwrap_or(0)).max(PATIENCE_MIN);
-    let deadline_ns = host().now_ns() + patience.as_nanos() as u64;
-    let rights = shard.rights(caller, header.key);
-    let is_not_its_own = is_not_its_own(&asked, &rights);
+    let acks = parsed.acks;
+    let timeout = Duration::from_millis(u64::try_from(parsed.timeout_ms).unwrap_or(0)).max(TIMEOUT_MIN);
+    let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+    let permissions = shard.permissions(caller, header.key);
+    let is_transaction_denied = is_transaction_denied(&parsed, &permissions);
     let mut builder = RequestBuilder::new(shard);
-    for topic in asked.topics() {
-        let may_write = is_not_its_own || rights.allow_topic(Operation::Write, topic.key);
+    for topic in parsed.topics() {
+        let may_write = is_transaction_denied || permissions.allow_topic(Operation::Write, topic.key);
         for partition in topic.partitions {
-            let found = if is_not_its_own {
+            let found = if is_transaction_denied {
                 Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
             } else if !may_write {
                 Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
@@ -54,78 +56,79 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
             } else if shard.is_internal(topic.key) && request.client_id != ADMIN_CLIENT {
                 Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
             } else {
-                shard.find(topic.key, partition.index)
+                shard.find_partition(topic.key, partition.index)
             };
             match found {
                 Ok(id) => builder.append(id, partition.slice_of(&body).unwrap_or_default()),
-                Err(error) => builder.refuse(error),
+                Err(error) => builder.reject(error),
             }
         }
     }
-    let transactional_id = asked.transactional_id.map(|id| String::from_utf8_lossy(id).into());
-    let terms = Terms { version: header.version, by_all: acks == -1, transactional_id, deadline_ns };
+    let transactional_id = parsed.transactional_id.map(|id| String::from_utf8_lossy(id).into());
+    let terms =
+        ProduceParams { version: header.version, acks_all: acks == -1, transactional_id, deadline_ns };
     let (mut appends, shard) = (builder.start(&terms), shard.clone());
-    let (listener, timer, setbacks) =
-        (caller.listener.clone(), caller.timer.clone(), caller.setbacks.clone());
+    let (listener, timer, retries) = (caller.listener.clone(), caller.timer.clone(), caller.retries.clone());
     Reply::Later(Box::pin(async move {
-        let outcomes = appends.outcomes(&timer, &setbacks).await;
-        conclude(&shard, &listener, &header, acks, &body, outcomes)
+        let outcomes = appends.outcomes(&timer, &retries).await;
+        build_reply(&shard, &listener, &header, acks, &body, outcomes)
     }))
 }
 
 /// Kafka: transactional records need a transactional id that the caller is authorized to write.
-fn is_not_its_own(asked: &ProduceRequestView<'_>, rights: &Rights<'_>) -> bool {
-    let Some(id) = asked.transactional_id else { return has_transactional_records(asked) };
+fn is_transaction_denied(request: &ProduceRequestView<'_>, permissions: &Permissions<'_>) -> bool {
+    let Some(id) = request.transactional_id else { return has_transactional_records(request) };
     let may_write =
-        || rights.allow(Operation::Write, Resource::transactional_id(&String::from_utf8_lossy(id)));
-    !rights.are_all() && has_transactional_records(asked) && !may_write()
+        || permissions.allow(Operation::Write, Resource::transactional_id(&String::from_utf8_lossy(id)));
+    !permissions.is_unrestricted() && has_transactional_records(request) && !may_write()
 }
 
-fn has_transactional_records(asked: &ProduceRequestView<'_>) -> bool {
+fn has_transactional_records(request: &ProduceRequestView<'_>) -> bool {
     let mut records =
-        asked.topics().flat_map(|topic| topic.partitions).filter_map(|partition| partition.records);
+        request.topics().flat_map(|topic| topic.partitions).filter_map(|partition| partition.records);
     records.any(|records| BatchView::parse(records).is_ok_and(|batch| batch.is_transactional()))
 }
 
 /// Builds the reply. Kafka: with acks=0 there is no response, and an error closes the connection.
-fn conclude(
+fn build_reply(
     shard: &Shard,
     listener: &str,
     header: &Header,
     acks: i16,
     body: &[u8],
-    outcomes: &[Outcome],
+    outcomes: &[ProduceOutcome],
 ) -> Reply {
     if acks == 0 {
-        let is_refused = |error| error != ErrorCode::NONE && error != ErrorCode::REQUEST_TIMED_OUT;
-        let failed = outcomes.iter().any(|outcome| is_refused(outcome.error));
-        return if failed { Reply::Close(Reason::ProduceFailed) } else { Reply::Nothing };
+        let is_failure = |error| error != ErrorCode::NONE && error != ErrorCode::REQUEST_TIMED_OUT;
+        let failed = outcomes.iter().any(|outcome| is_failure(outcome.error));
+        return if failed { Reply::Close(CloseReason::ProduceFailed) } else { Reply::Nothing };
     }
-    header.reply_with(|writer| write_answer(shard, listener, header, body, outcomes, writer))
+    header.reply_with(|writer| write_response(shard, listener, header, body, outcomes, writer))
 }
 
-fn write_answer(
+fn write_response(
     shard: &Shard,
     listener: &str,
     header: &Header,
     body: &[u8],
-    outcomes: &[Outcome],
+    outcomes: &[ProduceOutcome],
     writer: &mut protocol::primitives::Writer,
 ) -> Result<(), EncodeError> {
-    let asked = ProduceRequestView::parse(body, header.version).expect("the request was parsed successfully before");
+    let request =
+        ProduceRequestView::parse(body, header.version).expect("the request was parsed successfully before");
     // Kafka: a topic without partitions is omitted from the response.
-    let topics = asked.topics().filter(|topic| topic.partitions.clone().next().is_some());
-    let mut answer = ProduceResponseWriter::begin(writer, header.version, topics.clone().count())?;
+    let topics = request.topics().filter(|topic| topic.partitions.clone().next().is_some());
+    let mut response = ProduceResponseWriter::begin(writer, header.version, topics.clone().count())?;
     let mut outcomes = outcomes.iter();
     let mut leaders = BTreeSet::new();
     for topic in topics {
-        answer.topic(topic.key, topic.partitions.clone().count())?;
+        response.topic(topic.key, topic.partitions.clone().count())?;
         for (partition, outcome) in topic.partitions.zip(&mut outcomes) {
             let record_errors: Vec<_> = outcome.record_errors.iter().map(record_error).collect();
-            let leads_elsewhere = outcome.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
-            let leader = leads_elsewhere.then(|| shard.leader(topic.key, partition.index)).flatten();
+            let is_not_leader = outcome.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
+            let leader = is_not_leader.then(|| shard.current_leader(topic.key, partition.index)).flatten();
             leaders.extend(leader.map(|it| it.leader_id));
-            answer.partition(&ProduceAnswer {
+            response.partition(&ProducePartitionResponse {
                 index: partition.index,
                 error_code: outcome.error,
                 base_offset: outcome.base_offset,
@@ -148,9 +151,9 @@ fn write_answer(
             rack: broker.rack.as_deref(),
         })
     });
-    answer.finish(0, &endpoints.collect::<Vec<_>>())
+    response.finish(0, &endpoints.collect::<Vec<_>>())
 }
 
-fn record_error((batch_index, message): &(i32, String)) -> RecordErrorAnswer<'_> {
-    RecordErrorAnswer { batch_index: *batch_index, message: Some(message) }
+fn record_error((batch_index, message): &(i32, String)) -> RecordErrorResponse<'_> {
+    RecordErrorResponse { batch_index: *batch_index, message: Some(message) }
 }

@@ -14,10 +14,10 @@ use crate::shard::Shard;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<PushTelemetryRequest>) -> Reply {
     let (header, push) = (request.header, request.body);
-    let answer = |error: ErrorCode| PushTelemetryResponse { error_code: error.0, ..Default::default() };
+    let response = |error: ErrorCode| PushTelemetryResponse { error_code: error.0, ..Default::default() };
     if [Uuid::ZERO, Uuid::ONE].contains(&push.client_instance_id) {
-        return header.reply(&answer(ErrorCode::INVALID_REQUEST));
+        return header.reply(&response(ErrorCode::INVALID_REQUEST));
     }
     let pushing = shard.push_metrics(caller, &request.client_id, push);
-    Reply::Later(Box::pin(async move { header.reply(&answer(pushing.await)) }))
+    Reply::Later(Box::pin(async move { header.reply(&response(pushing.await)) }))
 }

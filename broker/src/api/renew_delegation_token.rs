@@ -17,30 +17,30 @@ pub(crate) fn handle(
     caller: &Caller,
     request: Request<RenewDelegationTokenRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let refused =
+    let (header, body) = (request.header, request.body);
+    let error_response =
         |error: ErrorCode| RenewDelegationTokenResponse { error_code: error.0, ..Default::default() };
-    let rules = match shard.tokens(caller) {
-        Ok(rules) => rules,
-        Err(error) => return header.reply(&refused(error)),
+    let token_config = match shard.delegation_token_config(caller) {
+        Ok(token_config) => token_config,
+        Err(error) => return header.reply(&error_response(error)),
     };
-    let Some(id) = shard.proved_token(rules, &asked.hmac) else {
-        return header.reply(&refused(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
+    let Some(id) = shard.find_token_by_hmac(token_config, &body.hmac) else {
+        return header.reply(&error_response(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
     };
     // Kafka: a period that is not positive selects the default, which is also the maximum.
-    let asked_ms = Some(asked.renew_period_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX);
-    let lifetime_ms = rules.lifetime_ms.min(asked_ms);
+    let requested_ms = Some(body.renew_period_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX);
+    let lifetime_ms = token_config.lifetime_ms.min(requested_ms);
     let by = (*caller.principal()).clone();
     let command = RenewDelegationToken { id, by, now_ms: host().wall_ms(), lifetime_ms };
-    let deciding = shard.decide(Command::RenewDelegationToken(command));
+    let decision = shard.decide(Command::RenewDelegationToken(command));
     Reply::Later(Box::pin(async move {
-        header.reply(&match deciding.await {
+        header.reply(&match decision.await {
             Ok(Decided::RenewDelegationToken(Ok(expiry_timestamp_ms))) => {
                 RenewDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }
             }
-            Ok(Decided::RenewDelegationToken(Err(error))) => refused(error.code),
+            Ok(Decided::RenewDelegationToken(Err(error))) => error_response(error.code),
             Ok(other) => unreachable!("unexpected controller reply to RenewDelegationToken: {other:?}"),
-            Err(_) => refused(ErrorCode::KAFKA_STORAGE_ERROR),
+            Err(_) => error_response(ErrorCode::KAFKA_STORAGE_ERROR),
         })
     }))
 }

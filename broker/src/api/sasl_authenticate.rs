@@ -8,30 +8,32 @@ use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-use super::{Caller, Header, Reason, Reply, Request, Response, last_word};
-use crate::security::login::Login;
+use super::{Caller, CloseReason, Header, Reply, Request, Response, delay_final_reply};
+use crate::security::auth_state::AuthState;
 use crate::shard::Shard;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslAuthenticateRequest>) -> Reply {
     let header = request.header;
-    let refuse = |header: &Header, error: ErrorCode, message: String| {
+    let reject = |header: &Header, error: ErrorCode, message: String| {
         let (error_code, error_message) = (error.0, Some(message));
         header.reply(&SaslAuthenticateResponse { error_code, error_message, ..Default::default() })
     };
-    if !matches!(caller.identity.borrow().login, Login::UnderWay(_)) {
+    if !matches!(caller.identity.borrow().authentication, AuthState::InProgress(_)) {
         let message = "SaslAuthenticate request received after successful authentication".to_owned();
-        return refuse(&header, ErrorCode::ILLEGAL_SASL_STATE, message);
+        return reject(&header, ErrorCode::ILLEGAL_SASL_STATE, message);
     }
-    let (answering, delay) = (shard.log_in(caller, request.body.auth_bytes), shard.config.login_failed_delay);
+    let (pending, delay) =
+        (shard.authenticate(caller, request.body.auth_bytes), shard.config.failed_authentication_delay);
     Reply::Later(Box::pin(async move {
-        match answering.await {
-            Ok(answer) => header.reply(&SaslAuthenticateResponse {
-                auth_bytes: answer.message.into(),
-                session_lifetime_ms: answer.lasts_ms,
+        match pending.await {
+            Ok(response) => header.reply(&SaslAuthenticateResponse {
+                auth_bytes: response.message.into(),
+                session_lifetime_ms: response.session_lifetime_ms,
                 ..Default::default()
             }),
             Err(message) => {
-                last_word(delay, refuse(&header, ErrorCode::SASL_AUTHENTICATION_FAILED, message)).await
+                delay_final_reply(delay, reject(&header, ErrorCode::SASL_AUTHENTICATION_FAILED, message))
+                    .await
             }
         }
     }))
@@ -39,16 +41,17 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslAu
 
 /// Handles a raw SASL token without a Kafka request header, as sent after SaslHandshake v0. On failure the
 /// connection is closed without a response.
-pub(super) fn handle_bare(shard: &Rc<Shard>, caller: &Caller, message: Bytes) -> Reply {
-    let (answering, delay) = (shard.log_in(caller, message), shard.config.login_failed_delay);
+pub(super) fn handle_raw_token(shard: &Rc<Shard>, caller: &Caller, message: Bytes) -> Reply {
+    let (pending, delay) = (shard.authenticate(caller, message), shard.config.failed_authentication_delay);
     Reply::Later(Box::pin(async move {
-        match answering.await {
-            Ok(answer) => {
-                let length = i32::try_from(answer.message.len()).expect("a SASL response is at most a few hundred bytes");
-                let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), answer.message.into()];
+        match pending.await {
+            Ok(response) => {
+                let length = i32::try_from(response.message.len())
+                    .expect("a SASL response is at most a few hundred bytes");
+                let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), response.message.into()];
                 Reply::Now(Response { parts })
             }
-            Err(_) => last_word(delay, Reply::Close(Reason::LoginFailed)).await,
+            Err(_) => delay_final_reply(delay, Reply::Close(CloseReason::AuthenticationFailed)).await,
         }
     }))
 }

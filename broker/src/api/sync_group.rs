@@ -10,38 +10,38 @@ use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::shard::Shard;
 
-const QUESTION: GroupQuestion<SyncGroupRequest, SyncGroupResponse> = GroupQuestion {
+const GROUP_CALL: GroupCall<SyncGroupRequest, SyncGroupResponse> = GroupCall {
     command: Command::SyncGroup,
-    answer: |reply| match reply {
-        GroupReply::SyncGroup(answer) => Some(answer),
+    extract: |reply| match reply {
+        GroupReply::SyncGroup(response) => Some(response),
         _ => None,
     },
-    refused,
+    on_error: error_response,
 };
 
 /// The first version that requires protocol type and name.
 const PROTOCOLS_FROM: i16 = 5;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SyncGroupRequest>) -> Reply {
-    let is_named = request.body.protocol_type.is_some() && request.body.protocol_name.is_some();
-    if request.header.version >= PROTOCOLS_FROM && !is_named {
-        return request.header.reply(&refused(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
+    let has_protocol = request.body.protocol_type.is_some() && request.body.protocol_name.is_some();
+    if request.header.version >= PROTOCOLS_FROM && !has_protocol {
+        return request.header.reply(&error_response(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
     }
-    let rights = shard.rights(caller, request.header.key);
-    if !rights.allow(Operation::Read, Resource::group(&request.body.group_id)) {
-        return request.header.reply(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    let permissions = shard.permissions(caller, request.header.key);
+    if !permissions.allow(Operation::Read, Resource::group(&request.body.group_id)) {
+        return request.header.reply(&error_response(ErrorCode::GROUP_AUTHORIZATION_FAILED));
     }
     if request.body.group_id.is_empty() {
-        return request.header.reply(&refused(ErrorCode::INVALID_GROUP_ID));
+        return request.header.reply(&error_response(ErrorCode::INVALID_GROUP_ID));
     }
-    let (asker, group) = (Asker::of(caller, &request), request.body.group_id.clone());
-    let asking = QUESTION.ask(shard, asker, &group, request.body);
-    Reply::Later(Box::pin(async move { request.header.reply(&asking.await) }))
+    let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
+    let pending = GROUP_CALL.send(shard, requester, &group, request.body);
+    Reply::Later(Box::pin(async move { request.header.reply(&pending.await) }))
 }
 
-fn refused(error: ErrorCode) -> SyncGroupResponse {
+fn error_response(error: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code: error.0, ..SyncGroupResponse::default() }
 }

@@ -20,88 +20,88 @@ use protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::{Asker, Caller, GroupQuestion, Reply, Request};
+use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::config::groups::OFFSETS_TOPIC;
-use crate::shard::offsets::{known, merge, refused as refused_topic};
+use crate::shard::offset_commit::{error_response as refused_topic, merge, validate_topic};
 use crate::shard::{PartitionId, Shard};
 
 const ABORTABLE_FROM: i16 = 4;
 const ADDS_FROM: i16 = 5;
 const TOPIC_IDS_FROM: i16 = 6;
 
-const QUESTION: GroupQuestion<TransactionalCommit, Result<OffsetCommitResponse, ErrorCode>> = GroupQuestion {
+const GROUP_CALL: GroupCall<TransactionalCommit, Result<OffsetCommitResponse, ErrorCode>> = GroupCall {
     command: Command::TxnOffsetCommit,
-    answer: |reply| match reply {
-        GroupReply::TxnOffsetCommit(answer) => Some(Ok(answer)),
+    extract: |reply| match reply {
+        GroupReply::TxnOffsetCommit(build_response) => Some(Ok(build_response)),
         _ => None,
     },
-    refused: Err,
+    on_error: Err,
 };
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOffsetCommitRequest>) -> Reply {
     let partitions = request.body.topics.iter().map(|topic| topic.partitions.len());
-    if let Some(refused) = super::too_many(partitions) {
-        return refused;
+    if let Some(rejected) = super::check_partition_count(partitions) {
+        return rejected;
     }
-    let asker = Asker::of(caller, &request);
-    let (header, asked, shard) = (request.header, request.body, shard.clone());
-    let producer = ProducerEpoch { producer_id: asked.producer_id, epoch: asked.producer_epoch };
-    let id = asked.transactional_id.clone();
-    let mut offsets = offsets_of(asked);
-    let rights = shard.rights(caller, header.key);
+    let requester = Requester::new(caller, &request);
+    let (header, body, shard) = (request.header, request.body, shard.clone());
+    let producer = ProducerEpoch { producer_id: body.producer_id, epoch: body.producer_epoch };
+    let id = body.transactional_id.clone();
+    let mut offsets = to_offset_commit(body);
+    let permissions = shard.permissions(caller, header.key);
     let error = match () {
-        () if !rights.allow(Operation::Write, Resource::transactional_id(&id)) => {
+        () if !permissions.allow(Operation::Write, Resource::transactional_id(&id)) => {
             ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
         }
-        () if !rights.allow(Operation::Read, Resource::group(&offsets.group_id)) => {
+        () if !permissions.allow(Operation::Read, Resource::group(&offsets.group_id)) => {
             ErrorCode::GROUP_AUTHORIZATION_FAILED
         }
         () => ErrorCode::NONE,
     };
     if error.is_err() {
         let topics = offsets.topics.into_iter().map(|topic| refused_topic(topic, error));
-        return header.reply(&answer(topics.collect()));
+        return header.reply(&build_response(topics.collect()));
     }
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     {
         let image = shard.image.borrow();
         let by_id = header.version >= TOPIC_IDS_FROM;
         let topics = std::mem::take(&mut offsets.topics);
         offsets.topics = topics
             .into_iter()
-            .filter_map(|topic| known(&image, rights, topic, by_id, &mut refused))
+            .filter_map(|topic| validate_topic(&image, permissions, topic, by_id, &mut rejected))
             .collect();
     }
     if offsets.topics.is_empty() {
-        return header.reply(&answer(refused));
+        return header.reply(&build_response(rejected));
     }
     let partition = match offsets.group_id.is_empty() {
         true => Err(ErrorCode::INVALID_GROUP_ID),
-        false => shard.partition_of::<Groups>(&offsets.group_id).ok_or(ErrorCode::NOT_COORDINATOR),
+        false => shard.coordinator_partition::<Groups>(&offsets.group_id).ok_or(ErrorCode::NOT_COORDINATOR),
     };
     let partition = match partition {
         Ok(partition) => partition,
         Err(error) => {
             merge(
-                &mut refused,
+                &mut rejected,
                 offsets.topics.into_iter().map(|topic| refused_topic(topic, error)).collect(),
             );
-            return header.reply(&answer(refused));
+            return header.reply(&build_response(rejected));
         }
     };
     let failed = offsets.topics.clone();
-    let commit = Commit { id, producer, version: header.version, asker, offsets };
+    let commit = Commit { id, producer, version: header.version, requester, offsets };
     let committing = shard.on(shard.owner(partition), move |shard| {
         let shard = shard.clone();
-        Box::pin(async move { commit.carry_out(&shard, partition).await })
+        Box::pin(async move { commit.execute(&shard, partition).await })
     });
     Reply::Later(Box::pin(async move {
         let topics = match committing.await {
             Ok(committed) => committed.topics,
             Err(error) => failed.into_iter().map(|topic| refused_topic(topic, error)).collect(),
         };
-        merge(&mut refused, topics);
-        header.reply(&answer(refused))
+        merge(&mut rejected, topics);
+        header.reply(&build_response(rejected))
     }))
 }
 
@@ -110,34 +110,36 @@ struct Commit {
     id: String,
     producer: ProducerEpoch,
     version: i16,
-    asker: Asker,
+    requester: Requester,
     offsets: OffsetCommitRequest,
 }
 
 impl Commit {
     /// Commits the offsets. Runs on the group's core, where transaction markers for its partition are written
     /// too.
-    async fn carry_out(
+    async fn execute(
         self,
         shard: &Rc<Shard>,
         partition: PartitionId,
     ) -> Result<OffsetCommitResponse, ErrorCode> {
-        let Self { id, producer, version, asker, offsets } = self;
+        let Self { id, producer, version, requester, offsets } = self;
         loop {
-            let ends = shard.verifying.watch(vec![partition], producer);
-            admit(shard, id.clone(), producer, partition, version).await?;
+            let end_watch = shard.txn_verifier.watch(vec![partition], producer);
+            verify_or_add_partition(shard, id.clone(), producer, partition, version).await?;
             // If a transaction ended meanwhile, the verification applied to that one, and offsets committed
             // now would stay pending forever. Verify again.
-            if !ends.has_ended() {
+            if !end_watch.has_ended() {
                 let group = offsets.group_id.clone();
-                return QUESTION.ask(shard, asker, &group, TransactionalCommit { producer, offsets }).await;
+                return GROUP_CALL
+                    .send(shard, requester, &group, TransactionalCommit { producer, offsets })
+                    .await;
             }
         }
     }
 }
 
 /// Verifies that the group's offsets partition is part of the transaction or, from version 5, adds it.
-async fn admit(
+async fn verify_or_add_partition(
     shard: &Rc<Shard>,
     id: String,
     producer: ProducerEpoch,
@@ -152,7 +154,7 @@ async fn admit(
         client_version: if adds { ClientVersion::RaisesEpoch } else { ClientVersion::KeepsEpoch },
     };
     let error = match adds || shard.live.get().verifies_transactions {
-        true => shard.admit_partitions(request, !adds).await[0],
+        true => shard.add_or_verify_partitions(request, !adds).await[0],
         false => ErrorCode::NONE,
     };
     match error {
@@ -163,8 +165,8 @@ async fn admit(
     }
 }
 
-fn offsets_of(asked: TxnOffsetCommitRequest) -> OffsetCommitRequest {
-    let topics = asked.topics.into_iter().map(|topic| OffsetCommitRequestTopic {
+fn to_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
+    let topics = request.topics.into_iter().map(|topic| OffsetCommitRequestTopic {
         name: topic.name,
         topic_id: topic.topic_id,
         partitions: (topic.partitions.into_iter())
@@ -177,16 +179,16 @@ fn offsets_of(asked: TxnOffsetCommitRequest) -> OffsetCommitRequest {
             .collect(),
     });
     OffsetCommitRequest {
-        group_id: asked.group_id,
-        generation_id_or_member_epoch: asked.generation_id_or_member_epoch,
-        member_id: asked.member_id,
-        group_instance_id: asked.group_instance_id,
+        group_id: request.group_id,
+        generation_id_or_member_epoch: request.generation_id_or_member_epoch,
+        member_id: request.member_id,
+        group_instance_id: request.group_instance_id,
         topics: topics.collect(),
         ..OffsetCommitRequest::default()
     }
 }
 
-fn answer(topics: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse {
+fn build_response(topics: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse {
     let topics = topics.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,

@@ -11,27 +11,27 @@ use protocol::messages::{UnregisterControllerRequest, UnregisterControllerRespon
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
     caller: &Caller,
     request: Request<UnregisterControllerRequest>,
 ) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    let (header, body) = (request.header, request.body);
+    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&UnregisterControllerResponse {
             error_code: error.0,
-            error_message: refusal(error),
+            error_message: denial_message(error),
             ..Default::default()
         });
     }
-    let deciding = shard.decide(Command::UnregisterController(asked.controller_id));
+    let decision = shard.decide(Command::UnregisterController(body.controller_id));
     Reply::Later(Box::pin(async move {
-        let (error, error_message) = match deciding.await {
+        let (error, error_message) = match decision.await {
             Ok(Decided::UnregisterController(Ok(()))) => (ErrorCode::NONE, None),
-            Ok(Decided::UnregisterController(Err(refused))) => (refused.code, refused.message),
+            Ok(Decided::UnregisterController(Err(rejection))) => (rejection.code, rejection.message),
             Ok(other) => unreachable!("unexpected controller reply to UnregisterController: {other:?}"),
             Err(error) => (ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())),
         };

@@ -12,20 +12,20 @@ use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::{Caller, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::refusal;
+use crate::shard::access::denial_message;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<UpdateFeaturesRequest>) -> Reply {
     let (header, request, shard) = (request.header, request.body, shard.clone());
-    if !shard.rights(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&UpdateFeaturesResponse {
             error_code: error.0,
-            error_message: refusal(error),
+            error_message: denial_message(error),
             ..UpdateFeaturesResponse::default()
         });
     }
     Reply::Later(Box::pin(async move {
-        let decided = match shard.quorum().await {
+        let decided = match shard.quorum_status().await {
             Ok(quorum) => {
                 let kraft_version = quorum.kraft_version;
                 shard.decide(Command::UpdateFeatures(UpdateFeatures { request, kraft_version })).await
@@ -33,7 +33,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Update
             Err(error) => Err(error),
         };
         match decided {
-            Ok(Decided::UpdateFeatures(answer)) => header.reply(&answer),
+            Ok(Decided::UpdateFeatures(response)) => header.reply(&response),
             Ok(other) => unreachable!("unexpected controller reply to UpdateFeatures: {other:?}"),
             Err(error) => header.reply(&UpdateFeaturesResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,

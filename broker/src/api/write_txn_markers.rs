@@ -17,64 +17,64 @@ use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use super::{Caller, Reply, Request};
 use crate::partition::transactions::Marker;
 use crate::shard::Shard;
-use crate::shard::transactions::end_transaction;
+use crate::shard::transactions::write_marker;
 
 /// The `transaction.version` from which the producer epoch is bumped with each transaction.
 const RAISES_EPOCH: i8 = 2;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<WriteTxnMarkersRequest>) -> Reply {
-    let (header, asked) = (request.header, request.body);
-    let topics = asked.markers.iter().flat_map(|marker| &marker.topics);
-    if let Some(refused) = super::too_many(topics.map(|topic| topic.partition_indexes.len())) {
-        return refused;
+    let (header, body) = (request.header, request.body);
+    let topics = body.markers.iter().flat_map(|marker| &marker.topics);
+    if let Some(rejection) = super::check_partition_count(topics.map(|topic| topic.partition_indexes.len())) {
+        return rejection;
     }
-    let rights = shard.rights(caller, header.key);
+    let permissions = shard.permissions(caller, header.key);
     // An administrator needs Alter, a coordinator ClusterAction.
-    let may_write = rights.show(Operation::Alter, Resource::CLUSTER)
-        || rights.allow(Operation::ClusterAction, Resource::CLUSTER);
-    let (mut works, mut places) = (Vec::new(), Vec::new());
+    let may_write = permissions.is_visible(Operation::Alter, Resource::CLUSTER)
+        || permissions.allow(Operation::ClusterAction, Resource::CLUSTER);
+    let (mut work_items, mut positions) = (Vec::new(), Vec::new());
     // Errors by marker, topic and partition. A partition listed twice appears once in the response.
     let mut errors: Vec<BTreeMap<String, BTreeMap<i32, ErrorCode>>> = Vec::new();
-    for (at, asked) in asked.markers.iter().enumerate() {
+    for (at, body) in body.markers.iter().enumerate() {
         let marker = Marker {
-            producer: ProducerEpoch { producer_id: asked.producer_id, epoch: asked.producer_epoch },
-            is_commit: asked.transaction_result,
-            coordinator_epoch: asked.coordinator_epoch,
-            raises_epoch: asked.transaction_version >= RAISES_EPOCH,
+            producer: ProducerEpoch { producer_id: body.producer_id, epoch: body.producer_epoch },
+            is_commit: body.transaction_result,
+            coordinator_epoch: body.coordinator_epoch,
+            raises_epoch: body.transaction_version >= RAISES_EPOCH,
         };
-        let mut of_marker = BTreeMap::new();
-        for topic in &asked.topics {
-            let of_topic: &mut BTreeMap<_, _> = of_marker.entry(topic.name.clone()).or_default();
+        let mut marker_errors = BTreeMap::new();
+        for topic in &body.topics {
+            let topic_errors: &mut BTreeMap<_, _> = marker_errors.entry(topic.name.clone()).or_default();
             for &index in &topic.partition_indexes {
                 let found = match may_write {
                     true => shard.partition_id(&topic.name, index),
                     false => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
                 };
-                let is_new = of_topic.insert(index, found.err().unwrap_or(ErrorCode::NONE)).is_none();
+                let is_new = topic_errors.insert(index, found.err().unwrap_or(ErrorCode::NONE)).is_none();
                 if let (Ok(id), true) = (found, is_new) {
-                    works.push((id, marker));
-                    places.push((at, topic.name.clone(), index));
+                    work_items.push((id, marker));
+                    positions.push((at, topic.name.clone(), index));
                 }
             }
         }
-        errors.push(of_marker);
+        errors.push(marker_errors);
     }
-    let writing = shard.scatter(works, end_transaction);
+    let writing = shard.scatter(work_items, write_marker);
     Reply::Later(Box::pin(async move {
-        for ((at, topic, index), written) in places.into_iter().zip(writing.await) {
+        for ((at, topic, index), written) in positions.into_iter().zip(writing.await) {
             if let Err(error) = written {
                 errors[at].entry(topic).or_default().insert(index, error);
             }
         }
-        let markers = asked.markers.iter().zip(errors).map(|(marker, topics)| WritableTxnMarkerResult {
+        let markers = body.markers.iter().zip(errors).map(|(marker, topics)| WritableTxnMarkerResult {
             producer_id: marker.producer_id,
-            topics: topics.into_iter().map(result).collect(),
+            topics: topics.into_iter().map(topic_result).collect(),
         });
         header.reply(&WriteTxnMarkersResponse { markers: markers.collect() })
     }))
 }
 
-fn result((name, partitions): (String, BTreeMap<i32, ErrorCode>)) -> WritableTxnMarkerTopicResult {
+fn topic_result((name, partitions): (String, BTreeMap<i32, ErrorCode>)) -> WritableTxnMarkerTopicResult {
     let partition = |(partition_index, error): (i32, ErrorCode)| WritableTxnMarkerPartitionResult {
         partition_index,
         error_code: error.0,

@@ -6,10 +6,10 @@ use protocol::messages::AccessControlEntryRecord;
 use super::failure::Failure;
 
 mod add;
+mod bindings;
 mod list;
 mod remove;
 mod resources;
-mod rules;
 mod test;
 
 #[derive(clap::Args)]
@@ -40,14 +40,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Formats an ACL for display.
-fn said(acl: &AccessControlEntryRecord) -> String {
-    let [resource, pattern, operation, permission] = words(acl);
+fn format_acl(acl: &AccessControlEntryRecord) -> String {
+    let [resource, pattern, operation, permission] = enum_names(acl);
     let from = if acl.host == "*" { String::new() } else { format!(" from {}", acl.host) };
     format!("{permission} {}{from} {operation} on {resource}:{pattern}:{}", acl.principal, acl.resource_name)
 }
 
 /// Returns Kafka's names for the ACL's resource type, pattern type, operation and permission type.
-fn words(acl: &AccessControlEntryRecord) -> [&'static str; 4] {
+fn enum_names(acl: &AccessControlEntryRecord) -> [&'static str; 4] {
     [
         ResourceType::from_code(acl.resource_type).map(ResourceType::name),
         PatternType::from_code(acl.pattern_type).map(PatternType::name),
@@ -59,8 +59,8 @@ fn words(acl: &AccessControlEntryRecord) -> [&'static str; 4] {
 
 /// Parses an operation name such as `read`, `Read`, `DescribeConfigs` or `DESCRIBE_CONFIGS`.
 fn operation(text: &str) -> Result<Operation, String> {
-    let plain = |text: &str| text.replace(['_', '-'], "").to_lowercase();
-    let found = Operation::ALL.iter().copied().find(|it| plain(it.name()) == plain(text));
+    let normalize = |text: &str| text.replace(['_', '-'], "").to_lowercase();
+    let found = Operation::ALL.iter().copied().find(|it| normalize(it.name()) == normalize(text));
     found.ok_or_else(|| {
         let names: Vec<_> = Operation::ALL.iter().map(|it| it.name().to_lowercase()).collect();
         format!("expected one of {}", names.join(", "))

@@ -26,8 +26,9 @@ pub(crate) enum Start {
 impl Bound {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let number = |digits: &str| digits.parse::<i64>().ok().filter(|number| *number >= 0);
-        let time =
-            |digits: &str| number(digits).ok_or("expected a Unix timestamp in milliseconds after the @".to_owned());
+        let time = |digits: &str| {
+            number(digits).ok_or("expected a Unix timestamp in milliseconds after the @".to_owned())
+        };
         let start = match text {
             "beginning" | "earliest" => Start::Beginning,
             "end" | "latest" => Start::End,
@@ -61,7 +62,7 @@ pub(crate) struct Range {
 }
 
 /// The ListOffsets results for one partition.
-struct Found {
+struct ListedOffsets {
     earliest: i64,
     latest: i64,
     since: Option<i64>,
@@ -93,9 +94,9 @@ impl Bounds {
         isolation: Isolation,
     ) -> Result<BTreeMap<i32, Range>, ClientError> {
         let mut at = |timestamp: i64| -> Result<BTreeMap<i32, i64>, ClientError> {
-            let asked: Vec<(i32, i64)> = partitions.iter().map(|index| (*index, timestamp)).collect();
-            let found = client.offsets(topic, &asked, isolation);
-            found.into_iter().map(|(index, offset)| Ok((index, offset?))).collect()
+            let requested: Vec<(i32, i64)> = partitions.iter().map(|index| (*index, timestamp)).collect();
+            let listed = client.offsets(topic, &requested, isolation);
+            listed.into_iter().map(|(index, offset)| Ok((index, offset?))).collect()
         };
         let (earliest, latest) = (at(EARLIEST)?, at(LATEST)?);
         let since = match self.start {
@@ -104,31 +105,31 @@ impl Bounds {
         };
         let until = self.until.map(&mut at).transpose()?.unwrap_or_default();
         let range = |index: &i32| {
-            let found = Found {
+            let listed = ListedOffsets {
                 earliest: earliest[index],
                 latest: latest[index],
                 since: since.get(index).copied(),
                 until: until.get(index).copied(),
             };
-            (*index, self.range(&found))
+            (*index, self.range(&listed))
         };
         Ok(partitions.iter().map(range).collect())
     }
 
-    fn range(&self, found: &Found) -> Range {
+    fn range(&self, listed: &ListedOffsets) -> Range {
         // An offset of -1 means that no record has such a recent timestamp.
-        let or_end = |offset: Option<i64>| offset.filter(|offset| *offset >= 0).unwrap_or(found.latest);
+        let or_end = |offset: Option<i64>| offset.filter(|offset| *offset >= 0).unwrap_or(listed.latest);
         let next = match self.start {
-            Start::Beginning => found.earliest,
-            Start::End => found.latest,
+            Start::Beginning => listed.earliest,
+            Start::End => listed.latest,
             Start::At(offset) => offset,
-            Start::BeforeEnd(count) => found.latest.saturating_sub(count),
-            Start::Since(_) => or_end(found.since),
+            Start::BeforeEnd(count) => listed.latest.saturating_sub(count),
+            Start::Since(_) => or_end(listed.since),
         };
-        let until = self.until.map(|_| or_end(found.until));
-        let end = self.stops_at_end.then_some(found.latest);
+        let until = self.until.map(|_| or_end(listed.until));
+        let end = self.stops_at_end.then_some(listed.latest);
         let stop = until.into_iter().chain(end).min();
-        Range { next: next.clamp(found.earliest, found.latest.max(found.earliest)), stop }
+        Range { next: next.clamp(listed.earliest, listed.latest.max(listed.earliest)), stop }
     }
 
     /// Returns the start offset if it was given as an absolute number.
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_are_written_as_for_kcat() {
+    fn offsets_use_kcat_syntax() {
         let starts = |text, start| assert_eq!(Bound::parse(text), Ok(Bound::Start(start)), "{text}");
         starts("beginning", Start::Beginning);
         starts("earliest", Start::Beginning);
@@ -169,13 +170,13 @@ mod tests {
         until: Option<i64>,
     ) -> (i64, Option<i64>) {
         let given: Vec<Bound> = given.iter().map(|text| Bound::parse(text).unwrap()).collect();
-        let found = Found { earliest: 10, latest: 100, since, until };
-        let range = Bounds::of(&given, stops_at_end).unwrap().range(&found);
+        let listed = ListedOffsets { earliest: 10, latest: 100, since, until };
+        let range = Bounds::of(&given, stops_at_end).unwrap().range(&listed);
         (range.next, range.stop)
     }
 
     #[test]
-    fn bounds_become_offsets_of_what_is_there() {
+    fn bounds_are_clamped_to_existing_offsets() {
         assert_eq!(range(&[], false, None, None), (10, None));
         assert_eq!(range(&[], true, None, None), (10, Some(100)));
         assert_eq!(range(&["end"], false, None, None), (100, None));
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn two_places_to_begin_are_refused() {
+    fn two_start_positions_are_rejected() {
         let bounds = |given: &[&str]| {
             let given: Vec<Bound> = given.iter().map(|text| Bound::parse(text).unwrap()).collect();
             Bounds::of(&given, false)

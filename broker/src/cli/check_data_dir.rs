@@ -40,10 +40,10 @@ pub(crate) struct Arguments {
 #[derive(Serialize)]
 struct Report<'a> {
     version: u32,
-    directories: Vec<Described<'a>>,
+    directories: Vec<DirectoryReport<'a>>,
     /// Null if there is no metadata log or it cannot be read.
     metadata: Option<&'a Metadata>,
-    partitions: Vec<Stored<'a>>,
+    partitions: Vec<PartitionReport<'a>>,
     /// Null if there are no committed offsets, or too many to count.
     groups: Option<&'a Groups>,
     problems: &'a [String],
@@ -51,7 +51,7 @@ struct Report<'a> {
 }
 
 #[derive(Serialize)]
-struct Described<'a> {
+struct DirectoryReport<'a> {
     path: &'a Path,
     cluster_id: Option<&'a str>,
     node_id: Option<i32>,
@@ -63,7 +63,7 @@ struct Described<'a> {
 }
 
 #[derive(Serialize)]
-struct Stored<'a> {
+struct PartitionReport<'a> {
     topic: &'a str,
     partition: i32,
     topic_id: Option<String>,
@@ -75,7 +75,7 @@ struct Stored<'a> {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     check_distinct(&arguments.dirs)?;
     let dirs = arguments.dirs.iter().map(|dir| Directory::open(dir)).collect::<Result<Vec<_>, _>>()?;
-    let (metadata, findings) = findings::find(&dirs);
+    let (metadata, findings) = findings::evaluate(&dirs);
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&report(&dirs, metadata.as_ref(), &findings))?;
@@ -95,7 +95,11 @@ fn check_distinct(dirs: &[PathBuf]) -> Result<(), Failure> {
     for dir in dirs {
         // A missing directory is reported later, when it is opened.
         if let Some(other) = dir.canonicalize().ok().and_then(|real| seen.insert(real, dir)) {
-            return Err(Failure::usage(format!("{} and {} are the same directory", other.display(), dir.display())));
+            return Err(Failure::usage(format!(
+                "{} and {} are the same directory",
+                other.display(),
+                dir.display()
+            )));
         }
     }
     Ok(())
@@ -104,7 +108,7 @@ fn check_distinct(dirs: &[PathBuf]) -> Result<(), Failure> {
 fn report<'a>(dirs: &'a [Directory], metadata: Option<&'a Metadata>, findings: &'a Findings) -> Report<'a> {
     let described = |dir: &'a Directory| {
         let owner = dir.owner();
-        Described {
+        DirectoryReport {
             path: &dir.path,
             cluster_id: owner.map(|owner| &*owner.cluster_id),
             node_id: owner.map(|owner| owner.node_id),
@@ -115,13 +119,13 @@ fn report<'a>(dirs: &'a [Directory], metadata: Option<&'a Metadata>, findings: &
         }
     };
     let stored = |dir: &'a Directory| {
-        dir.folders.iter().map(|folder| Stored {
-            topic: &folder.topic,
-            partition: folder.partition,
-            topic_id: folder.topic_id.map(|id| id.to_string()),
+        dir.partition_dirs.iter().map(|partition_dir| PartitionReport {
+            topic: &partition_dir.topic,
+            partition: partition_dir.partition,
+            topic_id: partition_dir.topic_id.map(|id| id.to_string()),
             directory: &dir.path,
-            segments: folder.segments.len(),
-            bytes: folder.bytes,
+            segments: partition_dir.segments.len(),
+            bytes: partition_dir.bytes,
         })
     };
     Report {
@@ -149,10 +153,10 @@ fn print(
     }
     let mut topics: BTreeMap<(&str, &Path), (Vec<i32>, u64)> = BTreeMap::new();
     for dir in dirs {
-        for folder in &dir.folders {
-            let (partitions, bytes) = topics.entry((&folder.topic, &dir.path)).or_default();
-            partitions.push(folder.partition);
-            *bytes += folder.bytes;
+        for partition_dir in &dir.partition_dirs {
+            let (partitions, bytes) = topics.entry((&partition_dir.topic, &dir.path)).or_default();
+            partitions.push(partition_dir.partition);
+            *bytes += partition_dir.bytes;
         }
     }
     if !topics.is_empty() {
@@ -193,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_are_shown_as_one_range() {
+    fn consecutive_numbers_form_one_range() {
         assert_eq!(ranges(vec![7, 0, 2, 1, 9, 10]), "0-2,7,9-10");
     }
 }

@@ -17,7 +17,7 @@ pub(crate) use configs::{Alteration, Operation, Resource, ResourceKind, Setting}
 pub(crate) use connection::{Connection, Pending};
 pub(crate) use error::ClientError;
 use security::Security;
-pub(crate) use topics::{EARLIEST, Isolation, LATEST, Missing, Partition, Topic};
+pub(crate) use topics::{EARLIEST, IfMissing, Isolation, LATEST, Partition, Topic};
 
 pub(crate) mod acls;
 mod bearer;
@@ -27,9 +27,9 @@ mod connection;
 mod error;
 pub(crate) mod groups;
 mod log_dirs;
-mod login;
 pub(crate) mod quotas;
 pub(crate) mod reassignments;
+mod sasl;
 mod security;
 mod topics;
 pub(crate) mod transactions;
@@ -68,12 +68,12 @@ pub(crate) struct Client {
 
 /// The destination of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum To {
+pub(crate) enum Target {
     Any,
     Node(i32),
 }
 
-impl fmt::Display for To {
+impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Any => f.write_str("any node"),
@@ -82,8 +82,8 @@ impl fmt::Display for To {
     }
 }
 
-const PAUSE_FIRST: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 const KAFKA_PORT: u16 = 9092;
 
 impl Client {
@@ -94,7 +94,7 @@ impl Client {
         let security = brokers.command_config.as_deref().map(Security::read).transpose()?.unwrap_or_default();
         let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
         let mut client = Self { bootstrap, timeout, security, brokers, connections };
-        client.reach(To::Any)?;
+        client.ensure_connected(Target::Any)?;
         Ok(client)
     }
 
@@ -103,14 +103,14 @@ impl Client {
     }
 
     /// Sends a request, in version `version_max` at most, and waits for the response.
-    pub(crate) fn ask<Q: Message, A: Message>(
+    pub(crate) fn request<Q: Message, A: Message>(
         &mut self,
-        to: To,
+        target: Target,
         request: &Q,
         version_max: i16,
     ) -> Result<A, ClientError> {
-        let address = self.reach(to)?;
-        self.over(&address, |connection| {
+        let address = self.ensure_connected(target)?;
+        self.with_connection(&address, |connection| {
             let pending = connection.send(request, version_max)?;
             connection.receive(&pending)
         })
@@ -124,8 +124,8 @@ impl Client {
         request: &Q,
         version_max: i16,
     ) -> Result<Pending, ClientError> {
-        let address = self.reach(To::Node(node))?;
-        self.over(&address, |connection| connection.send(request, version_max))
+        let address = self.ensure_connected(Target::Node(node))?;
+        self.with_connection(&address, |connection| connection.send(request, version_max))
     }
 
     pub(crate) fn receive<A: Message>(&mut self, node: i32, pending: &Pending) -> Result<A, ClientError> {
@@ -133,11 +133,11 @@ impl Client {
         // new one.
         let address =
             self.brokers.get(&node).filter(|address| self.connections.contains_key(*address)).cloned();
-        let gone = || ClientError::Lost {
-            address: To::Node(node).to_string(),
+        let gone = || ClientError::Disconnected {
+            address: Target::Node(node).to_string(),
             source: io::ErrorKind::ConnectionAborted.into(),
         };
-        self.over(&address.ok_or_else(gone)?, |connection| connection.receive(pending))
+        self.with_connection(&address.ok_or_else(gone)?, |connection| connection.receive(pending))
     }
 
     /// Repeats `attempt` until it succeeds, fails with a non-retriable error, or the timeout expires.
@@ -145,20 +145,20 @@ impl Client {
         &mut self,
         mut attempt: impl FnMut(&mut Self) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let mut patience = Patience::new(self.timeout);
+        let mut backoff = Backoff::new(self.timeout);
         loop {
             match attempt(self) {
-                Err(error) if error.is_retriable() && patience.wait() => {}
-                done => return done,
+                Err(error) if error.is_retriable() && backoff.wait() => {}
+                result => return result,
             }
         }
     }
 
     /// Opens a connection to `to` unless one is open, and returns its address.
-    fn reach(&mut self, to: To) -> Result<String, ClientError> {
-        let candidates: Vec<String> = match to {
-            To::Node(node) => self.brokers.get(&node).cloned().into_iter().collect(),
-            To::Any => {
+    fn ensure_connected(&mut self, target: Target) -> Result<String, ClientError> {
+        let candidates: Vec<String> = match target {
+            Target::Node(node) => self.brokers.get(&node).cloned().into_iter().collect(),
+            Target::Any => {
                 let open = self.connections.keys().next();
                 open.into_iter().chain(&self.bootstrap).chain(self.brokers.values()).cloned().collect()
             }
@@ -177,43 +177,46 @@ impl Client {
             }
         }
         Err(failed.unwrap_or_else(|| ClientError::Unreachable {
-            address: format!("{to}"),
+            address: format!("{target}"),
             source: io::Error::other("the broker is not in the cluster metadata"),
         }))
     }
 
-    fn over<T>(
+    fn with_connection<T>(
         &mut self,
         address: &str,
-        act: impl FnOnce(&mut Connection) -> Result<T, ClientError>,
+        action: impl FnOnce(&mut Connection) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let connection = self.connections.get_mut(address).expect("the caller has just checked that the connection is open");
-        let done = act(connection);
-        if done.as_ref().is_err_and(ClientError::ends_the_connection) {
+        let connection = self
+            .connections
+            .get_mut(address)
+            .expect("the caller has just checked that the connection is open");
+        let result = action(connection);
+        if result.as_ref().is_err_and(ClientError::breaks_connection) {
             self.connections.remove(address);
         }
-        done
+        result
     }
 }
 
 /// Exponential backoff between retries, with a deadline.
-pub(crate) struct Patience {
+pub(crate) struct Backoff {
     deadline: Instant,
-    pause: Duration,
+    delay: Duration,
 }
 
-impl Patience {
+impl Backoff {
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self { deadline: Instant::now() + timeout, pause: PAUSE_FIRST }
+        Self { deadline: Instant::now() + timeout, delay: BACKOFF_INITIAL }
     }
 
     /// Sleeps before the next attempt. Returns false if there is no time left for another one.
     pub(crate) fn wait(&mut self) -> bool {
-        if Instant::now() + self.pause >= self.deadline {
+        if Instant::now() + self.delay >= self.deadline {
             return false;
         }
-        thread::sleep(self.pause);
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        thread::sleep(self.delay);
+        self.delay = (self.delay * 2).min(BACKOFF_MAX);
         true
     }
 }
@@ -242,8 +245,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_get_kafkas_port() {
-        for (given, meant) in [
+    fn addresses_default_to_port_9092() {
+        for (given, expected) in [
             ("localhost", "localhost:9092"),
             ("localhost:9192", "localhost:9192"),
             (" 10.0.0.1:1 ", "10.0.0.1:1"),
@@ -251,7 +254,7 @@ mod tests {
             ("[::1]", "[::1]:9092"),
             ("::1", "[::1]:9092"),
         ] {
-            assert_eq!(with_port(given), meant);
+            assert_eq!(with_port(given), expected);
         }
         assert_eq!(address_of("::1", 9092), "[::1]:9092");
         assert_eq!(address_of("broker", 9092), "broker:9092");

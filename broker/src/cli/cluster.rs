@@ -1,12 +1,12 @@
 //! `millstream cluster`: status, partition reassignment and rebalancing for a multi-broker cluster.
 
-use super::client::cluster::Place;
+use super::client::cluster::TopicPartition;
 use super::failure::Failure;
 
 mod balance;
 mod moves;
-mod moving;
 mod plan;
+mod reassign;
 mod status;
 mod steps;
 mod survey;
@@ -24,7 +24,7 @@ enum Command {
     /// Show brokers, controllers and problems; exits with 1 if there are problems
     Status(status::Arguments),
     /// Reassign partitions to other brokers while they stay online
-    Move(moving::Arguments),
+    Move(reassign::Arguments),
     /// Balance replicas and leaders across the brokers, or drain a broker
     Balance(balance::Arguments),
 }
@@ -32,13 +32,13 @@ enum Command {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     match &arguments.command {
         Command::Status(arguments) => status::run(arguments),
-        Command::Move(arguments) => moving::run(arguments),
+        Command::Move(arguments) => reassign::run(arguments),
         Command::Balance(arguments) => balance::run(arguments),
     }
 }
 
 /// Formats a partition as `topic:index`, the form that `millstream cluster move` accepts.
-fn told((topic, index): &Place) -> String {
+fn format_partition((topic, index): &TopicPartition) -> String {
     format!("{topic}:{index}")
 }
 
@@ -49,6 +49,6 @@ fn ids(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn size(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     indicatif::HumanBytes(bytes).to_string()
 }

@@ -34,7 +34,7 @@ impl CommitLogs {
     }
 
     /// Returns a notice for users who read the directory's segments, if one is needed.
-    pub(super) fn note(&self) -> Option<&'static str> {
+    pub(super) fn notice(&self) -> Option<&'static str> {
         match (self.files.is_empty(), &self.marker) {
             (false, _) => Some(
                 "the newest records may be only in its commit logs; `millstream start` replays them, and so does \

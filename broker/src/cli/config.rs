@@ -39,7 +39,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// The resource whose settings are shown or changed.
 #[derive(clap::Args, Clone, Debug)]
-struct Whose {
+struct ResourceSelector {
     kind: Kind,
     /// The name of the topic, group or client metrics subscription (which need not exist yet), or the broker
     /// ID; `all` for all brokers
@@ -58,7 +58,7 @@ enum Kind {
 /// The name that selects the cluster-wide broker defaults.
 const ALL_BROKERS: &str = "all";
 
-impl Whose {
+impl ResourceSelector {
     fn resource(&self) -> Result<Resource, Failure> {
         let (kind, name) = match (self.kind, self.name.as_str()) {
             (Kind::Topic, name) => (ResourceKind::Topic, name),
@@ -69,7 +69,9 @@ impl Whose {
             (Kind::BrokerLoggers, name) if name.parse::<i32>().is_ok() => (ResourceKind::BrokerLogger, name),
             (Kind::Broker | Kind::BrokerLoggers, name) => {
                 let text = format!("{name} is not a broker ID");
-                return Err(Failure::usage(text).next("use for example `broker 1`, or `broker all` for all brokers"));
+                return Err(
+                    Failure::usage(text).hint("use for example `broker 1`, or `broker all` for all brokers")
+                );
             }
         };
         Ok(Resource { kind, name: name.to_owned() })
@@ -86,7 +88,7 @@ impl Whose {
     }
 }
 
-impl fmt::Display for Whose {
+impl fmt::Display for ResourceSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.kind, self.name.as_str()) {
             (Kind::Topic, name) => write!(f, "topic {name}"),
@@ -103,7 +105,7 @@ impl fmt::Display for Whose {
 fn connect(brokers: &super::client::Brokers, resource: &Resource) -> Result<Client, Failure> {
     let mut client = Client::connect(brokers)?;
     if resource.node().is_some() {
-        client.retry(Client::meet_brokers)?;
+        client.retry(Client::refresh_brokers)?;
     }
     Ok(client)
 }

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
 
 use super::bounds::{Bound, Bounds};
-use super::client::{Brokers, Client, Isolation, Missing};
+use super::client::{Brokers, Client, IfMissing, Isolation};
 use super::envelope::{Envelope, Headers, Text};
 use super::escapes::unescape;
 use super::failure::Failure;
@@ -64,7 +64,7 @@ pub(crate) struct Arguments {
 }
 
 /// How records are printed.
-enum Form {
+enum OutputFormat {
     Text(Template),
     Json,
 }
@@ -73,78 +73,77 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let bounds = Bounds::of(&arguments.offsets, arguments.exit_at_end).map_err(Failure::usage)?;
     let form = form(arguments).map_err(Failure::usage)?;
     let mut client = Client::connect(&arguments.brokers)?;
-    let topic = client.topic(&arguments.topic, Missing::Fails)?;
-    let partitions = chosen(arguments, topic.partitions.iter().map(|partition| partition.index).collect())?;
+    let topic = client.topic(&arguments.topic, IfMissing::Fail)?;
+    let partitions = selected(arguments, topic.partitions.iter().map(|partition| partition.index).collect())?;
     let mut reader = Reader::open(client, topic, &partitions, &bounds, arguments.isolation)?;
     let mut output = Output::stdout();
     let mut left = arguments.count.unwrap_or(u64::MAX);
     let mut progress = Progress::beside_output(Unit::Records);
-    let mut is_new = io::stderr().is_terminal();
+    let mut shows_wait_notice = io::stderr().is_terminal();
     if let Some(all) = reader.offsets_left() {
-        progress.expect(all.min(left));
+        progress.set_total(all.min(left));
     } else {
         progress = Progress::hidden();
     }
-    while reader.is_open() && left > 0 {
+    while reader.has_more() && left > 0 {
         let before = left;
-        reader.round(&mut |consumed| {
+        reader.poll(&mut |consumed| {
             print(&mut output, &form, &arguments.topic, arguments.null, consumed)?;
             left -= 1;
             Ok(if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
-        progress.aside(|| output.flush())?;
+        progress.suspend(|| output.flush())?;
         progress.advance(before - left);
-        if is_new && before == left && reader.is_open() {
+        if shows_wait_notice && before == left && reader.has_more() {
             // Shown only on a terminal, where a user might wonder why nothing happens.
             let _ = writeln!(io::stderr(), "(at the end, waiting for more; Ctrl-C stops)");
-            is_new = false;
+            shows_wait_notice = false;
         }
     }
     progress.finish();
     output.flush()
 }
 
-fn form(arguments: &Arguments) -> Result<Form, String> {
+fn form(arguments: &Arguments) -> Result<OutputFormat, String> {
     if arguments.json {
-        return Ok(Form::Json);
+        return Ok(OutputFormat::Json);
     }
     if let Some(format) = &arguments.format {
-        return Ok(Form::Text(format.clone()));
+        return Ok(OutputFormat::Text(format.clone()));
     }
     let delimiter = arguments.key_delimiter.as_deref().map(unescape).transpose()?;
-    Ok(Form::Text(Template::lines(delimiter)))
+    Ok(OutputFormat::Text(Template::lines(delimiter)))
 }
 
-fn chosen(arguments: &Arguments, all: Vec<i32>) -> Result<Vec<i32>, Failure> {
+fn selected(arguments: &Arguments, all: Vec<i32>) -> Result<Vec<i32>, Failure> {
     if let Some(missing) = arguments.partitions.iter().find(|partition| !all.contains(partition)) {
         let text = format!("topic {} has no partition {missing}", arguments.topic);
-        return Err(
-            Failure::failed(text).next(format!("list its partitions with `millstream topic describe {}`", arguments.topic))
-        );
+        return Err(Failure::failed(text)
+            .hint(format!("list its partitions with `millstream topic describe {}`", arguments.topic)));
     }
     if arguments.partitions.is_empty() {
         return Ok(all);
     }
-    let mut chosen = arguments.partitions.clone();
-    chosen.sort_unstable();
-    chosen.dedup();
-    Ok(chosen)
+    let mut selected = arguments.partitions.clone();
+    selected.sort_unstable();
+    selected.dedup();
+    Ok(selected)
 }
 
 fn print(
     output: &mut Output<'_>,
-    form: &Form,
+    form: &OutputFormat,
     topic: &str,
     shows_null: bool,
     consumed: &Consumed<'_>,
 ) -> Result<(), Failure> {
     match form {
-        Form::Text(template) => {
+        OutputFormat::Text(template) => {
             let mut line = Vec::new();
-            template.fill(topic, consumed, shows_null, &mut line);
+            template.render(topic, consumed, shows_null, &mut line);
             output.bytes(&line)
         }
-        Form::Json => output.json(&Envelope {
+        OutputFormat::Json => output.json(&Envelope {
             topic,
             partition: consumed.partition,
             offset: consumed.offset,

@@ -18,10 +18,12 @@ mod interrupts;
 use interrupts::Interrupts;
 
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  millstream cores\n  millstream cores --seconds 10\n  millstream cores --json | jq \
+#[command(
+    after_help = "Examples:\n  millstream cores\n  millstream cores --seconds 10\n  millstream cores --json | jq \
      '.cores[] | select(.waited_percent > 1)'\n\nA core that waits for its CPU is sharing it with other \
      threads. Disk and network interrupts take time from the core on the CPU that handles them; \
-     /proc/irq/N/smp_affinity_list controls which CPU that is.")]
+     /proc/irq/N/smp_affinity_list controls which CPU that is."
+)]
 pub(crate) struct Arguments {
     /// The broker's process ID, if several brokers run on this host
     #[arg(long)]
@@ -58,11 +60,11 @@ struct Row {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let pid = match arguments.pid {
         Some(pid) => pid,
-        None => the_broker()?,
+        None => find_broker_pid()?,
     };
-    let (before, began) = (Seen::now(pid)?, Instant::now());
+    let (before, started) = (Sample::now(pid)?, Instant::now());
     thread::sleep(Duration::from_secs(arguments.seconds));
-    let rows = compare(&before, &Seen::now(pid)?, began.elapsed());
+    let rows = compare(&before, &Sample::now(pid)?, started.elapsed());
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, pid, cores: rows })?;
@@ -85,19 +87,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Returns the process ID of the only broker on this host.
-fn the_broker() -> Result<u32, Failure> {
+fn find_broker_pid() -> Result<u32, Failure> {
     let processes = fs::read_dir("/proc").map_err(|error| Failure::failed(format!("/proc: {error}")))?;
     let pids = processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let found: Vec<_> = pids.filter(|pid| threads(*pid).is_ok_and(|threads| !threads.is_empty())).collect();
     match found[..] {
         [pid] => Ok(pid),
         [] => Err(Failure::unreachable("no broker of the current user is running on this host")),
-        _ => Err(Failure::usage(format!("several brokers are running on this host: {found:?}")).next("select one with --pid")),
+        _ => Err(Failure::usage(format!("several brokers are running on this host: {found:?}"))
+            .hint("select one with --pid")),
     }
 }
 
 /// A sample of the kernel's counters.
-struct Seen {
+struct Sample {
     cores: BTreeMap<usize, Thread>,
     interrupts: Interrupts,
 }
@@ -109,7 +112,7 @@ struct Thread {
     waited_ns: u64,
 }
 
-impl Seen {
+impl Sample {
     fn now(pid: u32) -> Result<Self, Failure> {
         let cores = threads(pid).map_err(|error| Failure::failed(format!("process {pid}: {error}")))?;
         if cores.is_empty() {
@@ -155,7 +158,7 @@ fn thread_of(task: &Path) -> Option<Thread> {
     })
 }
 
-fn compare(before: &Seen, after: &Seen, elapsed: Duration) -> Vec<Row> {
+fn compare(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<Row> {
     let percent = |ns: u64| ns as f64 / elapsed.as_nanos() as f64 * 100.0;
     let row = |(core, now): (&usize, &Thread)| {
         let then = before.cores.get(core)?;
@@ -175,15 +178,15 @@ fn compare(before: &Seen, after: &Seen, elapsed: Duration) -> Vec<Row> {
 mod tests {
     use super::*;
 
-    fn seen(ran_ns: u64, waited_ns: u64, interrupts: &str) -> Seen {
+    fn sample(ran_ns: u64, waited_ns: u64, interrupts: &str) -> Sample {
         let thread = Thread { cpu: 1, cpus_allowed: "0-1".to_owned(), ran_ns, waited_ns };
-        Seen { cores: BTreeMap::from([(0, thread)]), interrupts: Interrupts::parse(interrupts) }
+        Sample { cores: BTreeMap::from([(0, thread)]), interrupts: Interrupts::parse(interrupts) }
     }
 
     #[test]
-    fn what_happened_between_two_looks_is_told() {
-        let before = seen(1_000, 50, "   CPU0 CPU1\n 36:  5  100  PCI-MSIX 1-edge  nvme0q1\n");
-        let after = seen(500_001_000, 20_000_050, "   CPU0 CPU1\n 36:  5  300  PCI-MSIX 1-edge  nvme0q1\n");
+    fn rates_are_computed_from_two_samples() {
+        let before = sample(1_000, 50, "   CPU0 CPU1\n 36:  5  100  PCI-MSIX 1-edge  nvme0q1\n");
+        let after = sample(500_001_000, 20_000_050, "   CPU0 CPU1\n 36:  5  300  PCI-MSIX 1-edge  nvme0q1\n");
         let rows = compare(&before, &after, Duration::from_secs(2));
         assert_eq!((rows[0].busy_percent, rows[0].waited_percent), (25.0, 1.0));
         assert_eq!(rows[0].interrupts, BTreeMap::from([("nvme0q1".to_owned(), 100.0)]));

@@ -67,7 +67,7 @@ const BASE64: &str = "base64";
 
 /// A record to be produced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Parcel {
+pub(crate) struct ProducerRecord {
     pub(crate) partition: Option<i32>,
     pub(crate) timestamp: Option<i64>,
     pub(crate) key: Option<Vec<u8>>,
@@ -79,7 +79,7 @@ pub(crate) struct Parcel {
 /// from, and are ignored.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct JsonRecord {
     #[serde(default)]
     partition: Option<i32>,
     #[serde(default, alias = "timestamp")]
@@ -100,14 +100,15 @@ struct Written {
     _broker: Value,
 }
 
-impl Parcel {
+impl ProducerRecord {
     /// Parses one line of JSON.
     pub(crate) fn from_json(line: &[u8]) -> Result<Self, String> {
         if !line.trim_ascii_start().starts_with(b"{") {
             return Err("expected a JSON object on each line, as `consume -J` writes them".to_owned());
         }
-        let written: Written = serde_json::from_slice(line).map_err(|error| wrong_at(line, &error))?;
-        let (names, values) = (written.headers.iter().step_by(2), written.headers.iter().skip(1).step_by(2));
+        let parsed: JsonRecord =
+            serde_json::from_slice(line).map_err(|error| describe_parse_error(line, &error))?;
+        let (names, values) = (parsed.headers.iter().step_by(2), parsed.headers.iter().skip(1).step_by(2));
         if names.len() != values.len() {
             return Err(
                 "headers: a name without a value; expected [name, value, name, value, ...]".to_owned()
@@ -118,38 +119,38 @@ impl Parcel {
             Ok((name.as_bytes().to_vec(), bytes(value, "headers")?))
         });
         Ok(Self {
-            partition: written.partition,
-            timestamp: written.ts.filter(|timestamp| *timestamp >= 0),
-            key: bytes(&written.key, "key")?,
-            payload: bytes(&written.payload, "payload")?,
+            partition: parsed.partition,
+            timestamp: parsed.ts.filter(|timestamp| *timestamp >= 0),
+            key: bytes(&parsed.key, "key")?,
+            payload: bytes(&parsed.payload, "payload")?,
             headers: headers.collect::<Result<_, String>>()?,
         })
     }
 }
 
 /// Describes a parse error with its column. The caller adds the line number.
-fn wrong_at(line: &[u8], error: &serde_json::Error) -> String {
+fn describe_parse_error(line: &[u8], error: &serde_json::Error) -> String {
     if let Err(error) = std::str::from_utf8(line) {
         return format!("byte {} is not valid UTF-8: save the input as UTF-8", error.valid_up_to() + 1);
     }
     if error.is_eof() {
         return "the JSON object does not end where the line does".to_owned();
     }
-    let said = error.to_string();
-    let place = format!(" at line {} column {}", error.line(), error.column());
-    format!("{} at column {}", said.strip_suffix(&place).unwrap_or(&said), error.column())
+    let message = error.to_string();
+    let suffix = format!(" at line {} column {}", error.line(), error.column());
+    format!("{} at column {}", message.strip_suffix(&suffix).unwrap_or(&message), error.column())
 }
 
 fn bytes(value: &Value, field: &str) -> Result<Option<Vec<u8>>, String> {
-    let wrong = || format!("{field}: expected text, null or {{\"base64\": \"...\"}}");
+    let invalid = || format!("{field}: expected text, null or {{\"base64\": \"...\"}}");
     match value {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.clone().into_bytes())),
         Value::Object(map) if map.len() == 1 => {
-            let text = map.get(BASE64).and_then(Value::as_str).ok_or_else(wrong)?;
+            let text = map.get(BASE64).and_then(Value::as_str).ok_or_else(invalid)?;
             base64::decode(text).map(Some).ok_or_else(|| format!("{field}: not base64"))
         }
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }
 
@@ -172,46 +173,50 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_those_of_kcat() {
+    fn json_matches_kcat() {
         let text = serde_json::to_string(&envelope(None, Some(b"hello \"you\""))).unwrap();
         let expected = r#"{"topic":"orders","partition":3,"offset":42,"tstype":"create","ts":1700000000000,"broker":1,"key":null,"payload":"hello \"you\""}"#;
         assert_eq!(text, expected);
     }
 
     #[test]
-    fn what_is_written_is_read_back_whatever_the_bytes() {
-        let wild: &[u8] = &[0xff, 0, b'x', 0xc3, 0x28];
-        let pairs: [(&[u8], Option<&[u8]>); 3] = [(b"a", Some(b"1")), (b"a", None), (b"b", Some(wild))];
+    fn arbitrary_bytes_round_trip() {
+        let binary: &[u8] = &[0xff, 0, b'x', 0xc3, 0x28];
+        let pairs: [(&[u8], Option<&[u8]>); 3] = [(b"a", Some(b"1")), (b"a", None), (b"b", Some(binary))];
         let line = serde_json::to_vec(&Envelope {
             headers: Headers(pairs.to_vec()),
-            ..envelope(Some("schlüssel".as_bytes()), Some(wild))
+            ..envelope(Some("schlüssel".as_bytes()), Some(binary))
         });
-        let parcel = Parcel::from_json(&line.unwrap()).unwrap();
+        let record = ProducerRecord::from_json(&line.unwrap()).unwrap();
         let headers = pairs.map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec)));
         assert_eq!(
-            parcel,
-            Parcel {
+            record,
+            ProducerRecord {
                 partition: Some(3),
                 timestamp: Some(1_700_000_000_000),
                 key: Some("schlüssel".as_bytes().to_vec()),
-                payload: Some(wild.to_vec()),
+                payload: Some(binary.to_vec()),
                 headers: headers.to_vec(),
             }
         );
     }
 
     #[test]
-    fn only_what_is_said_is_set() {
-        let is = |line: &str, parcel| assert_eq!(Parcel::from_json(line.as_bytes()), Ok(parcel), "{line}");
-        is("{}", Parcel::default());
-        is(r#"{"payload":""}"#, Parcel { payload: Some(Vec::new()), ..Parcel::default() });
-        is(r#"{"value":"v","ts":-1}"#, Parcel { payload: Some(b"v".to_vec()), ..Parcel::default() });
+    fn absent_fields_stay_unset() {
+        let is =
+            |line: &str, record| assert_eq!(ProducerRecord::from_json(line.as_bytes()), Ok(record), "{line}");
+        is("{}", ProducerRecord::default());
+        is(r#"{"payload":""}"#, ProducerRecord { payload: Some(Vec::new()), ..ProducerRecord::default() });
+        is(
+            r#"{"value":"v","ts":-1}"#,
+            ProducerRecord { payload: Some(b"v".to_vec()), ..ProducerRecord::default() },
+        );
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_input_is_described() {
         let fails = |line: &str, with: &str| {
-            let error = Parcel::from_json(line.as_bytes()).unwrap_err();
+            let error = ProducerRecord::from_json(line.as_bytes()).unwrap_err();
             assert!(error.contains(with), "{line}: {error}");
         };
         fails(r#"{"paylod":"v"}"#, "paylod");
@@ -224,7 +229,7 @@ mod tests {
         fails("[", "expected a JSON object on each line");
         fails("{", "does not end where the line does");
         fails(r#"{"key":"a",}"#, "trailing comma at column 12");
-        let error = Parcel::from_json(b"{\"key\":\"M\xfcller\"}").unwrap_err();
+        let error = ProducerRecord::from_json(b"{\"key\":\"M\xfcller\"}").unwrap_err();
         assert_eq!(error, "byte 10 is not valid UTF-8: save the input as UTF-8");
     }
 }

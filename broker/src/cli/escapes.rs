@@ -11,9 +11,9 @@ pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
             bytes.push(*first);
             continue;
         }
-        let (byte, taken) = escape(rest)?;
+        let (byte, consumed) = escape(rest)?;
         bytes.push(byte);
-        rest = &rest[taken..];
+        rest = &rest[consumed..];
     }
     Ok(bytes)
 }
@@ -33,7 +33,10 @@ pub(crate) fn escape(rest: &[u8]) -> Result<(u8, usize), String> {
             (byte.ok_or("\\x needs two hexadecimal digits")?, 3)
         }
         Some(other) => {
-            return Err(format!("\\{} is not a valid escape; write \\\\ for a backslash", char::from(*other)));
+            return Err(format!(
+                "\\{} is not a valid escape; write \\\\ for a backslash",
+                char::from(*other)
+            ));
         }
         None => return Err("the text ends with a single backslash; write \\\\ for a backslash".to_owned()),
     })

@@ -10,55 +10,55 @@ use super::exit;
 pub(crate) enum Failure {
     /// The reader of standard output closed the pipe (`millstream consume orders | head`). This is not
     /// reported as an error.
-    NobodyReads,
-    Told {
+    BrokenPipe,
+    Error {
         code: u8,
         text: String,
-        next: Option<String>,
+        hint: Option<String>,
     },
 }
 
 impl Failure {
     pub(crate) fn failed(text: impl Into<String>) -> Self {
-        Self::Told { code: exit::FAILED, text: text.into(), next: None }
+        Self::Error { code: exit::FAILED, text: text.into(), hint: None }
     }
 
     pub(crate) fn usage(text: impl Into<String>) -> Self {
-        Self::Told { code: exit::USAGE, text: text.into(), next: None }
+        Self::Error { code: exit::USAGE, text: text.into(), hint: None }
     }
 
     pub(crate) fn unreachable(text: impl Into<String>) -> Self {
-        Self::Told { code: exit::UNREACHABLE, text: text.into(), next: None }
+        Self::Error { code: exit::UNREACHABLE, text: text.into(), hint: None }
     }
 
     /// Adds a hint on what to do next.
-    pub(crate) fn next(self, step: impl Into<String>) -> Self {
+    pub(crate) fn hint(self, step: impl Into<String>) -> Self {
         match self {
-            Self::NobodyReads => Self::NobodyReads,
-            Self::Told { code, text, .. } => Self::Told { code, text, next: Some(step.into()) },
+            Self::BrokenPipe => Self::BrokenPipe,
+            Self::Error { code, text, .. } => Self::Error { code, text, hint: Some(step.into()) },
         }
     }
 
     /// Converts an error from writing to standard output.
-    pub(crate) fn of_output(error: &io::Error) -> Self {
+    pub(crate) fn from_output_error(error: &io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::BrokenPipe => Self::NobodyReads,
+            io::ErrorKind::BrokenPipe => Self::BrokenPipe,
             _ => Self::failed(format!("cannot write the output: {error}")),
         }
     }
 
     /// Prints the failure to standard error and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
-        let Self::Told { code, text, next } = self else { return ExitCode::SUCCESS };
-        let next = next.map_or_else(String::new, |step| format!("  next: {step}\n"));
+        let Self::Error { code, text, hint } = self else { return ExitCode::SUCCESS };
+        let hint = hint.map_or_else(String::new, |step| format!("  next: {step}\n"));
         // A failure to write to standard error cannot be reported anywhere.
-        let _ = write!(io::stderr().lock(), "millstream: {text}\n{next}");
+        let _ = write!(io::stderr().lock(), "millstream: {text}\n{hint}");
         ExitCode::from(code)
     }
 }
 
 /// Reports the errors of independent operations. Prints all but the last, which is returned.
-pub(crate) fn all_told(failures: Vec<ClientError>) -> Result<(), Failure> {
+pub(crate) fn report_all(failures: Vec<ClientError>) -> Result<(), Failure> {
     let mut failures = failures.into_iter().map(Failure::from);
     let Some(last) = failures.next_back() else { return Ok(()) };
     for failure in failures {

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use cluster::metadata::topics::directory;
 use protocol::ids::Uuid;
 use storage::checkpoint::{MetaProperties, parse_meta_properties, print_meta_properties};
-use storage::format::{ASIDE, META_PROPERTIES};
+use storage::format::{META_PROPERTIES, TEMP_SUFFIX};
 
 use super::failure::Failure;
 use super::output::Output;
 use crate::server::data_dirs::OWNER_ONLY;
 
-mod first_records;
+mod bootstrap_snapshot;
 
 #[derive(clap::Args)]
 #[command(
@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure> {
     if arguments.directory_id.is_some() && arguments.dirs.len() > 1 {
         let text = "--directory-id cannot be used with more than one directory".to_owned();
-        return Err(Failure::failed(text).next("format the directories one at a time"));
+        return Err(Failure::failed(text).hint("format the directories one at a time"));
     }
     for dir in &arguments.dirs {
         check_unformatted(dir)?;
@@ -65,25 +65,25 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
         None => random_id()?,
     };
     // Parsed here instead of by clap, whose error message would echo the password.
-    let users = arguments.add_scram.iter().map(|text| first_records::user(text));
+    let users = arguments.add_scram.iter().map(|text| bootstrap_snapshot::user(text));
     let users = users.collect::<Result<Vec<_>, _>>();
     let users = users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))?;
     // Order: write the bootstrap snapshot before `meta.properties`, so that a formatted directory is always
     // complete.
     if let Some(first) = arguments.dirs.first().filter(|_| !users.is_empty()) {
-        first_records::write(first, &users)?;
+        bootstrap_snapshot::write(first, &users)?;
     }
     for dir in &arguments.dirs {
         let directory_id = match arguments.directory_id {
             Some(id) => id,
             None => random_id()?,
         };
-        let facts = MetaProperties {
+        let properties = MetaProperties {
             cluster_id: cluster_id.to_string(),
             node_id: arguments.node_id,
             directory_id: Some(directory_id),
         };
-        write(dir, &print_meta_properties(&facts))
+        write(dir, &print_meta_properties(&properties))
             .map_err(|error| Failure::failed(format!("cannot format {}: {error}", dir.display())))?;
         let node_id = arguments.node_id;
         output.line(&format!(
@@ -101,14 +101,17 @@ fn check_unformatted(dir: &Path) -> Result<(), Failure> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Failure::failed(format!("cannot read {}: {error}", path.display()))),
         Ok(bytes) => {
-            let whose = parse_meta_properties(&bytes).map_or_else(
-                |damage| format!("{} is corrupt {damage}", path.display()),
-                |facts| format!("it belongs to node {} of cluster {}", facts.node_id, facts.cluster_id),
+            let detail = parse_meta_properties(&bytes).map_or_else(
+                |corruption| format!("{} is corrupt {corruption}", path.display()),
+                |properties| {
+                    format!("it belongs to node {} of cluster {}", properties.node_id, properties.cluster_id)
+                },
             );
-            let text = format!("{} is formatted already: {whose}", dir.display());
-            Err(Failure::failed(text)
-                .next("start the broker on the directory as it is, or remove the directory if its data is \
-                     no longer needed"))
+            let text = format!("{} is formatted already: {detail}", dir.display());
+            Err(Failure::failed(text).hint(
+                "start the broker on the directory as it is, or remove the directory if its data is \
+                     no longer needed",
+            ))
         }
     }
 }
@@ -117,18 +120,18 @@ fn check_unformatted(dir: &Path) -> Result<(), Failure> {
 fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(dir)?;
     let path = dir.join(META_PROPERTIES);
-    let aside = dir.join(format!("{META_PROPERTIES}{ASIDE}"));
-    let mut file = File::create(&aside)?;
+    let temp_path = dir.join(format!("{META_PROPERTIES}{TEMP_SUFFIX}"));
+    let mut file = File::create(&temp_path)?;
     file.write_all(content)?;
     file.sync_all()?;
-    fs::rename(&aside, &path)?;
+    fs::rename(&temp_path, &path)?;
     File::open(dir)?.sync_all()
 }
 
 fn random_id() -> Result<Uuid, Failure> {
     let mut bytes = [0; 16];
-    let drawn = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
-    drawn.map_err(|error| Failure::failed(format!("cannot generate a random ID: {error}")))?;
+    let result = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
+    result.map_err(|error| Failure::failed(format!("cannot generate a random ID: {error}")))?;
     Ok(Uuid::from_random(bytes))
 }
 
@@ -151,7 +154,7 @@ fn directory_id(text: &str) -> Result<Uuid, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::scratch::Folder;
+    use crate::cli::scratch::TempDir;
 
     fn arguments(dirs: &[&Path], cluster_id: Option<&str>) -> Arguments {
         let dirs = dirs.iter().map(|dir| dir.to_path_buf()).collect();
@@ -175,38 +178,38 @@ mod tests {
 
     #[test]
     fn directories_of_a_broker_share_a_cluster_and_have_their_own_ids() {
-        let folder = Folder::new("format");
-        let dirs = [folder.path().join("a/b"), folder.path().join("c")];
+        let temp_dir = TempDir::new("format");
+        let dirs = [temp_dir.path().join("a/b"), temp_dir.path().join("c")];
         let id = "MkU3OEVBNTcwNTJENDM2Qg";
         formatted(&arguments(&[&dirs[0], &dirs[1]], Some(id))).unwrap();
-        let facts =
+        let properties =
             dirs.map(|dir| parse_meta_properties(&fs::read(dir.join(META_PROPERTIES)).unwrap()).unwrap());
-        for facts in &facts {
-            assert_eq!((facts.cluster_id.as_str(), facts.node_id), (id, 7));
+        for properties in &properties {
+            assert_eq!((properties.cluster_id.as_str(), properties.node_id), (id, 7));
         }
-        assert_ne!(facts[0].directory_id, facts[1].directory_id);
+        assert_ne!(properties[0].directory_id, properties[1].directory_id);
     }
 
     #[test]
     fn a_directory_can_take_the_place_of_a_lost_one() {
-        let folder = Folder::new("format");
-        let (one, other) = (folder.path().join("a"), folder.path().join("b"));
+        let temp_dir = TempDir::new("format");
+        let (one, other) = (temp_dir.path().join("a"), temp_dir.path().join("b"));
         let lost = Uuid::from_u64_pair(1, 2);
         let replacing = |dirs: &[&Path]| Arguments { directory_id: Some(lost), ..arguments(dirs, None) };
         assert!(formatted(&replacing(&[&one, &other])).is_err());
         formatted(&replacing(&[&one])).unwrap();
-        let facts = parse_meta_properties(&fs::read(one.join(META_PROPERTIES)).unwrap()).unwrap();
-        assert_eq!(facts.directory_id, Some(lost));
+        let properties = parse_meta_properties(&fs::read(one.join(META_PROPERTIES)).unwrap()).unwrap();
+        assert_eq!(properties.directory_id, Some(lost));
         assert!(directory_id("AAAAAAAAAAAAAAAAAAAAAQ").is_err());
     }
 
     #[test]
-    fn formatted_directory_is_refused_and_nothing_else_is_touched() {
-        let folder = Folder::new("format");
-        let (new, old) = (folder.path().join("new"), folder.path().join("old"));
+    fn formatted_directory_is_rejected_before_any_write() {
+        let temp_dir = TempDir::new("format");
+        let (new, old) = (temp_dir.path().join("new"), temp_dir.path().join("old"));
         formatted(&arguments(&[&old], None)).unwrap();
         let before = fs::read(old.join(META_PROPERTIES)).unwrap();
-        let Err(Failure::Told { text, next, .. }) = formatted(&arguments(&[&new, &old], None)) else {
+        let Err(Failure::Error { text, hint: next, .. }) = formatted(&arguments(&[&new, &old], None)) else {
             panic!("formatted twice");
         };
         assert!(text.contains("formatted already: it belongs to node 7") && next.is_some(), "{text}");

@@ -35,10 +35,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn no_such_group(name: &str) -> Failure {
-    Failure::failed(format!("there is no group {name}")).next("list the groups with `millstream group list`")
+    Failure::failed(format!("there is no group {name}")).hint("list the groups with `millstream group list`")
 }
 
 /// Formats a partition for display.
-fn place(topic: &str, index: i32) -> String {
+fn format_partition(topic: &str, index: i32) -> String {
     format!("{topic} [{index}]")
 }

@@ -14,7 +14,7 @@ use super::failure::Failure;
 pub(super) mod batches;
 mod dirs;
 mod dump;
-mod moving;
+mod move_partitions;
 mod plain_file;
 mod verify;
 
@@ -31,7 +31,7 @@ enum Command {
     /// Print batches, records, indexes, producer snapshots and checkpoints
     Dump(dump::Arguments),
     /// Move partitions to another data directory of their broker while they stay online
-    Move(moving::Arguments),
+    Move(move_partitions::Arguments),
     /// Check every segment and index of data directories
     Verify(verify::Arguments),
 }
@@ -40,20 +40,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     match &arguments.command {
         Command::Dirs(arguments) => dirs::run(arguments),
         Command::Dump(arguments) => dump::run(arguments),
-        Command::Move(arguments) => moving::run(arguments),
+        Command::Move(arguments) => move_partitions::run(arguments),
         Command::Verify(arguments) => verify::run(arguments),
     }
 }
 
 /// Returns a notice for each data directory that contains one of `paths` and has commit logs.
-fn commit_log_notes(paths: &[PathBuf]) -> BTreeMap<PathBuf, &'static str> {
-    let note = |path: &PathBuf| {
+fn commit_log_notices(paths: &[PathBuf]) -> BTreeMap<PathBuf, &'static str> {
+    let notice = |path: &PathBuf| {
         let path = path.canonicalize().ok()?;
         // The path may be a segment, a partition directory or the data directory itself.
         let dir = path.ancestors().take(3).find(|dir| dir.join(META_PROPERTIES).exists())?;
-        Some((dir.to_owned(), CommitLogs::find(dir).ok()?.note()?))
+        Some((dir.to_owned(), CommitLogs::find(dir).ok()?.notice()?))
     };
-    paths.iter().filter_map(note).collect()
+    paths.iter().filter_map(notice).collect()
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
@@ -65,14 +65,14 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 /// Returns the paths in a directory, sorted by name.
-fn listed(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let entries = fs::read_dir(folder).map_err(|error| unreadable(folder, &error))?;
+fn list_dir(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let entries = fs::read_dir(dir).map_err(|error| unreadable(dir, &error))?;
     let paths = entries.map(|entry| entry.map(|entry| entry.path()));
-    let mut paths = paths.collect::<Result<Vec<_>, _>>().map_err(|error| unreadable(folder, &error))?;
+    let mut paths = paths.collect::<Result<Vec<_>, _>>().map_err(|error| unreadable(dir, &error))?;
     paths.sort();
     Ok(paths)
 }
 
-fn name(path: &Path) -> &str {
-    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+fn file_name(path: &Path) -> &str {
+    path.file_name().and_then(|file_name| file_name.to_str()).unwrap_or_default()
 }

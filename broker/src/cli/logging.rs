@@ -19,13 +19,13 @@ pub(crate) enum LogFormat {
 }
 
 /// The default log levels.
-const LEVELS: &str = "info,glommio=warn";
+const DEFAULT_LEVELS: &str = "info,glommio=warn";
 
 /// Initializes logging. `MILLSTREAM_LOG` sets the levels, e.g. `info,millstream::net=debug`; [`loggers`] can
 /// change them at runtime.
 pub(crate) fn start(format: LogFormat) {
     let given = std::env::var("MILLSTREAM_LOG").ok().and_then(|levels| levels.parse::<Targets>().ok());
-    let levels = given.unwrap_or_else(|| LEVELS.parse().expect("the default levels are valid"));
+    let levels = given.unwrap_or_else(|| DEFAULT_LEVELS.parse().expect("the default levels are valid"));
     // Drop a line that cannot be written, for example on a full disk. Reporting that failure on standard
     // error would terminate the process.
     let lines = fmt::layer().log_internal_errors(false).with_writer(io::stderr);

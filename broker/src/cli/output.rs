@@ -26,7 +26,7 @@ impl<'w> Output<'w> {
     }
 
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.out.write_all(bytes).map_err(|error| Failure::of_output(&error))
+        self.out.write_all(bytes).map_err(|error| Failure::from_output_error(&error))
     }
 
     pub(crate) fn line(&mut self, line: &str) -> Result<(), Failure> {
@@ -43,7 +43,7 @@ impl<'w> Output<'w> {
 
     /// Writes a table, aligned on a terminal and tab-separated otherwise.
     pub(crate) fn table(&mut self, table: &Table) -> Result<(), Failure> {
-        let widths: Vec<usize> = (0..table.head.len())
+        let widths: Vec<usize> = (0..table.header.len())
             .map(|column| table.lines().map(|line| line[column].chars().count()).max().unwrap_or(0))
             .collect();
         for line in table.lines() {
@@ -59,28 +59,28 @@ impl<'w> Output<'w> {
     }
 
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
-        self.out.flush().map_err(|error| Failure::of_output(&error))
+        self.out.flush().map_err(|error| Failure::from_output_error(&error))
     }
 }
 
 /// A header and its rows.
 pub(crate) struct Table {
-    head: Vec<String>,
+    header: Vec<String>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    pub(crate) fn new(head: &[&str]) -> Self {
-        Self { head: head.iter().map(|name| (*name).to_owned()).collect(), rows: Vec::new() }
+    pub(crate) fn new(header: &[&str]) -> Self {
+        Self { header: header.iter().map(|name| (*name).to_owned()).collect(), rows: Vec::new() }
     }
 
     pub(crate) fn row(&mut self, cells: Vec<String>) {
-        assert_eq!(cells.len(), self.head.len(), "a row must have one cell per column");
+        assert_eq!(cells.len(), self.header.len(), "a row must have one cell per column");
         self.rows.push(cells);
     }
 
     fn lines(&self) -> impl Iterator<Item = &Vec<String>> {
-        std::iter::once(&self.head).chain(&self.rows)
+        std::iter::once(&self.header).chain(&self.rows)
     }
 }
 
@@ -106,9 +106,9 @@ mod tests {
     }
 
     #[test]
-    fn reader_that_went_away_is_no_error_worth_telling() {
-        struct Gone;
-        impl Write for Gone {
+    fn closed_pipe_is_not_reported() {
+        struct ClosedPipe;
+        impl Write for ClosedPipe {
             fn write(&mut self, _: &[u8]) -> io::Result<usize> {
                 Err(io::ErrorKind::BrokenPipe.into())
             }
@@ -117,8 +117,8 @@ mod tests {
                 Ok(())
             }
         }
-        let mut output = Output { out: BufWriter::new(Box::new(Gone)), is_terminal: false };
+        let mut output = Output { out: BufWriter::new(Box::new(ClosedPipe)), is_terminal: false };
         output.line("hello").unwrap();
-        assert!(matches!(output.flush(), Err(Failure::NobodyReads)));
+        assert!(matches!(output.flush(), Err(Failure::BrokenPipe)));
     }
 }

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 
 use protocol::records::compression::Codec;
 
-use self::form::Form;
 use self::input::Input;
+use self::line_format::LineFormat;
 use self::sender::{Sender, Settings};
 use super::client::{Brokers, Client};
 use super::escapes::unescape;
 use super::failure::Failure;
 use super::progress::{Progress, Unit};
 
-mod form;
 mod input;
+mod line_format;
 mod sender;
 
 #[derive(clap::Args)]
@@ -78,10 +78,10 @@ struct Bytes(Vec<u8>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Header(Vec<u8>, Option<Vec<u8>>);
 
-const ALL: i16 = -1;
+const ACKS_ALL: i16 = -1;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let form = Form {
+    let line_format = LineFormat {
         is_json: arguments.json,
         key_delimiter: arguments.key_delimiter.as_ref().map(|Bytes(bytes)| bytes.clone()),
         key: arguments.key.as_ref().map(|key| key.clone().into_bytes()),
@@ -93,7 +93,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let settings = Settings {
         codec: arguments.compression,
         acks: arguments.acks,
-        is_idempotent: arguments.acks == ALL && !arguments.no_idempotence,
+        is_idempotent: arguments.acks == ACKS_ALL && !arguments.no_idempotence,
         batch_bytes: arguments.batch_bytes,
         is_verbose: arguments.verbose,
     };
@@ -101,17 +101,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let inputs = Input::all(&arguments.files)?;
     let is_quiet = arguments.verbose || arguments.files.is_empty();
     let mut progress = if is_quiet { Progress::hidden() } else { Progress::new(Unit::Bytes) };
-    progress.expect(inputs.iter().map(Input::bytes).sum());
+    progress.set_total(inputs.iter().map(Input::bytes).sum());
     for mut input in inputs {
         while let Some(line) = input.next_line()? {
             progress.advance(line.len() as u64 + 1);
             if arguments.json && line.trim_ascii().is_empty() {
                 continue;
             }
-            let parcel =
-                form.parcel(line).map_err(|why| Failure::failed(format!("{}: {why}", input.place())))?;
-            sender.push(&parcel)?;
-            if input.would_wait() {
+            let record = line_format
+                .record(line)
+                .map_err(|why| Failure::failed(format!("{}: {why}", input.location())))?;
+            sender.push(&record)?;
+            if input.would_block() {
                 sender.flush()?;
             }
         }
@@ -148,7 +149,7 @@ fn codec(name: &str) -> Result<Codec, String> {
 
 fn acks(text: &str) -> Result<i16, String> {
     match text {
-        "all" | "-1" => Ok(ALL),
+        "all" | "-1" => Ok(ACKS_ALL),
         "1" => Ok(1),
         "0" => Ok(0),
         _ => Err("expected all, 1 or 0".to_owned()),

@@ -16,48 +16,48 @@ pub(crate) struct Progress {
     bar: ProgressBar,
     started: Instant,
     /// Whether the bar is still hidden and will appear if the operation takes long enough.
-    may_come: bool,
+    is_pending: bool,
 }
 
-const QUIET: Duration = Duration::from_secs(1);
+const SHOW_AFTER: Duration = Duration::from_secs(1);
 
 impl Progress {
     pub(crate) fn new(unit: Unit) -> Self {
-        let look = match unit {
+        let template = match unit {
             Unit::Bytes => "{wide_bar} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec} {eta} left",
             Unit::Records => "{wide_bar} {human_pos}/{human_len} records {eta} left",
         };
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden());
-        bar.set_style(ProgressStyle::with_template(look).expect("the template is valid"));
-        Self { bar, started: Instant::now(), may_come: true }
+        bar.set_style(ProgressStyle::with_template(template).expect("the template is valid"));
+        Self { bar, started: Instant::now(), is_pending: true }
     }
 
     /// Creates a bar that stays hidden if standard output is a terminal, where the output would garble it.
     pub(crate) fn beside_output(unit: Unit) -> Self {
-        Self { may_come: !io::stdout().is_terminal(), ..Self::new(unit) }
+        Self { is_pending: !io::stdout().is_terminal(), ..Self::new(unit) }
     }
 
     /// Creates a bar that is never shown.
     pub(crate) fn hidden() -> Self {
-        Self { may_come: false, ..Self::new(Unit::Bytes) }
+        Self { is_pending: false, ..Self::new(Unit::Bytes) }
     }
 
     /// Sets the total amount of work.
-    pub(crate) fn expect(&self, all: u64) {
-        self.bar.set_length(all);
+    pub(crate) fn set_total(&self, total: u64) {
+        self.bar.set_length(total);
     }
 
     pub(crate) fn advance(&mut self, by: u64) {
         self.bar.inc(by);
-        if self.may_come && self.started.elapsed() > QUIET {
+        if self.is_pending && self.started.elapsed() > SHOW_AFTER {
             // Draws nothing if standard error is not a terminal.
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
-            self.may_come = false;
+            self.is_pending = false;
         }
     }
 
     /// Hides the bar while `print` runs.
-    pub(crate) fn aside<T>(&self, print: impl FnOnce() -> T) -> T {
+    pub(crate) fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
         self.bar.suspend(print)
     }
 

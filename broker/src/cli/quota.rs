@@ -32,7 +32,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// The quota entity. The options have the same names as in Kafka's own tool.
 #[derive(clap::Args, Clone, Debug, Default)]
-struct Whose {
+struct EntitySelector {
     /// A user; with --client, only that user's clients with that client.id
     #[arg(long, value_name = "NAME", conflicts_with = "user_defaults")]
     user: Option<String>,
@@ -53,7 +53,7 @@ struct Whose {
     ip_defaults: bool,
 }
 
-impl Whose {
+impl EntitySelector {
     fn entity(&self) -> Entity {
         let parts = [
             (USERS, &self.user, self.user_defaults),
@@ -69,15 +69,15 @@ impl Whose {
     fn required(&self) -> Result<Entity, Failure> {
         let entity = self.entity();
         if entity.is_empty() {
-            let next = "use --user, --client or --ip, or --user-defaults, --client-defaults or --ip-defaults";
-            return Err(Failure::usage("no quota entity was specified".to_owned()).next(next));
+            let hint = "use --user, --client or --ip, or --user-defaults, --client-defaults or --ip-defaults";
+            return Err(Failure::usage("no quota entity was specified".to_owned()).hint(hint));
         }
         Ok(entity)
     }
 }
 
 /// Formats an entity for display.
-fn told(entity: &Entity) -> String {
+fn format_entity(entity: &Entity) -> String {
     let part = |(kind, name): &(String, Option<String>)| {
         let kind = if kind == CLIENTS { "client" } else { kind.as_str() };
         name.as_ref().map_or_else(|| format!("{kind} defaults"), |name| format!("{kind} {name}"))

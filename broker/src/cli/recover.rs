@@ -87,7 +87,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Failure::failed(problem).report();
     }
     Err(Failure::failed("recovery is incomplete; do not start Apache Kafka, and remove no commit log")
-        .next("correct this and run the command again, or start Millstream and stop it"))
+        .hint("correct this and run the command again, or start Millstream and stop it"))
 }
 
 /// Returns the data directories, the broker's topic defaults and the reactor kind.
@@ -103,7 +103,7 @@ fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides, Kind), 
         defaults: defaults.clone(),
         ..CommandLine::default()
     };
-    let config = start::configured(config.as_deref(), &command_line).map_err(Failure::usage)?;
+    let config = start::load_config(config.as_deref(), &command_line).map_err(Failure::usage)?;
     let paths = config.log_dirs.iter().chain(data_dirs).chain(&config.metadata_log_dir);
     Ok((paths.cloned().collect(), config.statics.clone(), config.reactor))
 }
@@ -115,7 +115,7 @@ impl Directory {
         let commit_logs = CommitLogs::find(path).map_err(|error| unusable(error.to_string()))?;
         let bytes = fs::read(file).map_err(|error| unusable(format!("{META_PROPERTIES}: {error}")))?;
         let identity = parse_meta_properties(&bytes)
-            .map_err(|damage| unusable(format!("{META_PROPERTIES}: {damage}")))?;
+            .map_err(|corruption| unusable(format!("{META_PROPERTIES}: {corruption}")))?;
         Ok(Self { path: path.to_owned(), identity, commit_logs })
     }
 
@@ -125,7 +125,7 @@ impl Directory {
             LockError::Held(pid) => {
                 let process = pid.map_or_else(String::new, |pid| format!(" by process {pid}"));
                 Failure::failed(format!("{path} is in use{process}"))
-                    .next("stop the broker; after a clean stop there is nothing to recover")
+                    .hint("stop the broker; after a clean stop there is nothing to recover")
             }
             _ => Failure::failed(format!("{path}: {error}")),
         }
@@ -136,7 +136,7 @@ fn check_one_node(dirs: &[Directory]) -> Result<(), Failure> {
     let node = |dir: &Directory| (dir.identity.cluster_id.clone(), dir.identity.node_id);
     let Some(other) = dirs.iter().find(|dir| node(dir) != node(&dirs[0])) else { return Ok(()) };
     let text = format!("{} and {} belong to different brokers", dirs[0].path.display(), other.path.display());
-    Err(Failure::usage(text).next("run the command once for each broker"))
+    Err(Failure::usage(text).hint("run the command once for each broker"))
 }
 
 fn recover(dirs: &[Directory], statics: Overrides, reactor: Kind) -> Result<Report, Failure> {
@@ -156,8 +156,8 @@ fn recover(dirs: &[Directory], statics: Overrides, reactor: Kind) -> Result<Repo
     let with_id = |dir: &Directory| (dir.path.clone(), dir.identity.directory_id.unwrap_or_default());
     let metadata = metadata(dirs, statics);
     let recovery = Recovery { dirs: dirs.iter().map(with_id).collect(), metadata, reactor };
-    let next = "do not start Apache Kafka; correct this and run the command again";
-    recovery.run().map_err(|error| Failure::failed(error.to_string()).next(next))
+    let hint = "do not start Apache Kafka; correct this and run the command again";
+    recovery.run().map_err(|error| Failure::failed(error.to_string()).hint(hint))
 }
 
 /// Reads the metadata log, if possible. Partitions that already have a directory can be replayed without it.

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::{env, fs, process};
 
 /// A temporary directory that is removed on drop.
-pub(crate) struct Folder(PathBuf);
+pub(crate) struct TempDir(PathBuf);
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
-impl Folder {
+impl TempDir {
     pub(crate) fn new(name: &str) -> Self {
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let path = env::temp_dir().join(format!("millstream-{name}-{}-{count}", process::id()));
@@ -24,9 +24,9 @@ impl Folder {
     }
 
     pub(crate) fn copy_of(original: &Path) -> Self {
-        let folder = Self::new("copy");
-        copy(original, &folder.0);
-        folder
+        let temp_dir = Self::new("copy");
+        copy(original, &temp_dir.0);
+        temp_dir
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -34,7 +34,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

@@ -57,7 +57,7 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
         settings: arguments.settings.clone(),
         defaults: arguments.defaults.clone(),
     };
-    let config = match configured(arguments.config.as_deref(), &command_line) {
+    let config = match load_config(arguments.config.as_deref(), &command_line) {
         Ok(config) => config,
         Err(error) => return Failure::usage(error).report(),
     };
@@ -85,7 +85,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 
 /// Loads the configuration. In increasing precedence: defaults, the file, the environment, the command line.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
-pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
+pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
     let environment: Vec<_> = std::env::vars_os().filter_map(as_text).collect();
     let file = file.or_else(|| mounted_file(&environment, kafka_variables::MOUNTED_FILES));
     let content = match file {
@@ -101,7 +101,7 @@ pub(crate) fn configured(file: Option<&Path>, command_line: &CommandLine) -> Res
         file: content.as_deref().map(|content| (name.as_str(), content)),
         environment,
         command_line,
-        cpus: reactor::machine::allowed_cpus().map_or(1, |allowed| allowed.cores()),
+        cpus: reactor::runtime::allowed_cpus().map_or(1, |allowed| allowed.cores()),
         host_name: host_name.trim(),
         read: read_file,
         resolve: |path| std::fs::canonicalize(path).ok(),

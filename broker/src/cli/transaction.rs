@@ -8,7 +8,7 @@ mod describe;
 mod hanging;
 mod history;
 mod list;
-mod recorded;
+mod outcomes;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -39,5 +39,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn no_such_id(id: &str) -> Failure {
     Failure::failed(format!("there is no transactional id {id}"))
-        .next("list the transactional IDs with `millstream transaction list`")
+        .hint("list the transactional IDs with `millstream transaction list`")
 }

@@ -28,7 +28,7 @@ impl AuditLog {
 
     /// Whether a decision is logged. Kafka: filtering out a resource that the client did not request by name
     /// is not a denied attempt.
-    pub(crate) fn takes(self, is_allowed: bool, is_attempt: bool) -> bool {
+    pub(crate) fn logs(self, is_allowed: bool, is_attempt: bool) -> bool {
         match self {
             Self::Off => false,
             Self::Denied => !is_allowed && is_attempt,
@@ -75,13 +75,13 @@ mod tests {
     fn read(settings: &[(&str, &str)]) -> Result<Option<Authorizer>, Problem> {
         let mut values = Values::default();
         for (name, text) in settings {
-            values.give(name, text, Origin::CommandLine((*name).to_owned())).unwrap();
+            values.set(name, text, Origin::CommandLine((*name).to_owned())).unwrap();
         }
         authorizer(&values, &mut Vec::new())
     }
 
     #[test]
-    fn authorizer_is_kafkas_own_or_nobody() {
+    fn only_the_standard_authorizer_is_supported() {
         assert_eq!(read(&[]), Ok(None));
         assert_eq!(read(&[(AUTHORIZER, ""), (SUPER_USERS, "User:a")]), Ok(None));
         let standard = (AUTHORIZER, STANDARD_AUTHORIZER);
@@ -94,8 +94,8 @@ mod tests {
         let found = found.unwrap().unwrap();
         assert!(found.allow_everyone_if_no_acl_found && found.super_users.len() == 2);
         assert!(found.super_users.contains(&Principal::user("CN=b,O=c")));
-        let refused = read(&[(AUTHORIZER, "com.example.Rules")]).unwrap_err();
-        assert!(refused.message.contains("plug-in"), "{refused}");
+        let error = read(&[(AUTHORIZER, "com.example.Rules")]).unwrap_err();
+        assert!(error.message.contains("plug-in"), "{error}");
         let replaced = read(&[(AUTHORIZER, "com.example.Rules"), (SUPER_USERS, "User:admin;User:ANONYMOUS")]);
         assert_eq!(replaced.unwrap().unwrap().super_users.len(), 2);
         let open = ("allow.everyone.if.no.acl.found", "true");
@@ -105,9 +105,9 @@ mod tests {
     }
 
     #[test]
-    fn only_attempts_are_denied_aloud() {
-        assert!(AuditLog::Denied.takes(false, true) && !AuditLog::Denied.takes(false, false));
-        assert!(!AuditLog::Denied.takes(true, true) && AuditLog::All.takes(true, false));
-        assert!(!AuditLog::Off.takes(false, true) && !AuditLog::All.takes(false, false));
+    fn only_denied_attempts_are_logged() {
+        assert!(AuditLog::Denied.logs(false, true) && !AuditLog::Denied.logs(false, false));
+        assert!(!AuditLog::Denied.logs(true, true) && AuditLog::All.logs(true, false));
+        assert!(!AuditLog::Off.logs(false, true) && !AuditLog::All.logs(false, false));
     }
 }

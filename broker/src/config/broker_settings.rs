@@ -18,28 +18,28 @@ use cluster::live_settings::LIVE_SETTINGS;
 use cluster::setting::Default::{self, Null, Required, Text};
 use cluster::setting::Importance::{self, High, Low, Medium};
 use cluster::setting::Kind::{self, Boolean, Class, Double, Int, List, Long, Password, Short, String};
-use cluster::setting::Standing::{self, Accepted, Honoured, NotYet};
-use cluster::setting::Valid::{
+use cluster::setting::SupportLevel::{self, Accepted, Honoured, NotYet};
+use cluster::setting::Validator::{
     self, Any, AtLeast, Between, Elements, ElementsOneOf, GzipLevel, NonEmptyString, OneOf, OneOfAnyCase,
     UpTo,
 };
 use cluster::setting::{Setting, Value};
 use cluster::topic_settings::TOPIC_SETTINGS;
 
-use self::Update::{ClusterWide, PerBroker, ReadOnly};
+use self::UpdateMode::{ClusterWide, PerBroker, ReadOnly};
 
 /// One broker setting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BrokerSetting {
     pub(crate) setting: Setting,
-    pub(crate) update: Update,
+    pub(crate) update: UpdateMode,
     /// Kafka: an internal setting for tests and tuning, which is never shown.
     pub(crate) is_internal: bool,
 }
 
 /// The dynamic update mode of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Update {
+pub(crate) enum UpdateMode {
     /// Cannot be changed at runtime.
     ReadOnly,
     /// Can be changed for a single broker.
@@ -48,7 +48,7 @@ pub(crate) enum Update {
     ClusterWide,
 }
 
-impl Update {
+impl UpdateMode {
     #[cfg(test)]
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -109,11 +109,11 @@ impl BrokerSetting {
     }
 
     /// Whether a valid value must be rejected because the setting is not supported yet.
-    pub(crate) fn is_refused(&self, value: &Value) -> bool {
+    pub(crate) fn is_unsupported_value(&self, value: &Value) -> bool {
         let is_empty = matches!(value, Value::Text(text) if text.is_empty());
-        let is_nothing = self.setting.default == Null && is_empty;
+        let is_unset = self.setting.default == Null && is_empty;
         self.setting.standing == NotYet
-            && !is_nothing
+            && !is_unset
             && self.setting.default_value().as_ref() != Some(value)
             && SINGLE_NODE.iter().all(|(name, text)| {
                 *name != self.setting.name || self.setting.parse(text).as_ref() != Ok(value)
@@ -140,17 +140,16 @@ pub(crate) const REPLICATION_FACTORS: [&str; 2] =
 
 /// Settings that Kafka passes to its authorizer. DescribeConfigs shows that they are set, but not their
 /// values.
-pub(crate) const OF_THE_AUTHORIZER: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
+pub(crate) const AUTHORIZER_SETTINGS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 // Reasons why a setting is accepted but has no effect.
-const EMBEDDED: &str =
-    "it configures controllers, and the embedded controller is standalone while external ones have their \
+const EMBEDDED: &str = "it configures controllers, and the embedded controller is standalone while external ones have their \
      own configuration";
-const BY_THE_SECOND: &str = "replication throttles are enforced per second";
-const PATIENT: &str = "each request to another node has its own timeout";
+const PER_SECOND_THROTTLE: &str = "replication throttles are enforced per second";
+const PER_REQUEST_TIMEOUT: &str = "each request to another node has its own timeout";
 const CORES: &str = "cores take the place of thread pools and their queues";
 const KERNEL: &str = "the kernel sizes socket buffers";
-const WAITING: &str = "delayed operations are not kept in a purgatory";
+const NO_PURGATORY: &str = "delayed operations are not kept in a purgatory";
 const FORMATS: &str = "PEM, PKCS12 and JKS are detected from the content";
 const RUSTLS: &str = "TLS is not implemented with Java";
 const JMX: &str = "all metrics are always served over HTTP";
@@ -168,10 +167,10 @@ const fn row(
     name: &'static str,
     kind: Kind,
     default: Default,
-    valid: Valid,
+    valid: Validator,
     importance: Importance,
-    update: Update,
-    standing: Standing,
+    update: UpdateMode,
+    standing: SupportLevel,
     doc: &'static str,
 ) -> BrokerSetting {
     let setting = Setting { name, kind, default, valid, importance, standing, doc };
@@ -183,10 +182,10 @@ const fn internal(
     name: &'static str,
     kind: Kind,
     default: Default,
-    valid: Valid,
+    valid: Validator,
     importance: Importance,
-    update: Update,
-    standing: Standing,
+    update: UpdateMode,
+    standing: SupportLevel,
     doc: &'static str,
 ) -> BrokerSetting {
     let row = row(name, kind, default, valid, importance, update, standing, doc);
@@ -197,7 +196,7 @@ const fn internal(
 const fn live(name: &str) -> BrokerSetting {
     let mut at = 0;
     while at < LIVE_SETTINGS.len() {
-        if same(LIVE_SETTINGS[at].name, name) {
+        if str_eq(LIVE_SETTINGS[at].name, name) {
             return BrokerSetting { setting: LIVE_SETTINGS[at], update: ClusterWide, is_internal: false };
         }
         at += 1;
@@ -206,13 +205,13 @@ const fn live(name: &str) -> BrokerSetting {
 }
 
 /// Returns the support level of the topic setting that takes its default from the broker setting `name`.
-const fn as_topic(name: &str) -> Standing {
+const fn as_topic(name: &str) -> SupportLevel {
     let mut at = 0;
     while at < TOPIC_SETTINGS.len() {
         let synonyms = TOPIC_SETTINGS[at].synonyms;
         let mut synonym = 0;
         while synonym < synonyms.len() {
-            if same(synonyms[synonym].name, name) {
+            if str_eq(synonyms[synonym].name, name) {
                 return TOPIC_SETTINGS[at].setting.standing;
             }
             synonym += 1;
@@ -222,7 +221,7 @@ const fn as_topic(name: &str) -> Standing {
     panic!("no topic setting takes its default from this setting")
 }
 
-const fn same(a: &str, b: &str) -> bool {
+const fn str_eq(a: &str, b: &str) -> bool {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     if a.len() != b.len() {
         return false;

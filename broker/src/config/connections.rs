@@ -23,14 +23,14 @@ pub(crate) struct ConnectionLimits {
 pub(crate) struct Limit {
     pub(crate) connections: usize,
     /// The maximum number of new connections per second.
-    pub(crate) a_second: i32,
+    pub(crate) creation_rate: i32,
 }
 
 impl Limit {
     fn of(values: &Values) -> Self {
         Self {
             connections: values.size("max.connections"),
-            a_second: values.int("max.connection.creation.rate"),
+            creation_rate: values.int("max.connection.creation.rate"),
         }
     }
 }

@@ -6,7 +6,7 @@ use reactor::{CorePlan, Shares};
 use storage::commit_log::Limits;
 
 use super::values::{Problem, Values};
-use super::{Core, IDS_PER_BROKER, Listener, or_told};
+use super::{Core, IDS_PER_BROKER, Listener, or_record};
 
 /// A larger number of cores is assumed to be a mistake.
 pub(super) const CORES_MAX: usize = 1024;
@@ -18,11 +18,11 @@ pub(super) fn planned_cores(
     listeners: &[Listener],
     problems: &mut Vec<Problem>,
 ) -> Vec<Core> {
-    let count = or_told(core_count(values, own.len(), cpus).map(Some), problems);
+    let count = or_record(core_count(values, own.len(), cpus).map(Some), problems);
     let cores = count.map(|count| plan_cores(values, own, count)).unwrap_or_default();
     // Skip this check after an error, or it would report listeners that merely failed to parse as missing.
     if problems.is_empty() {
-        problems.extend(core_nodes(values, listeners, cores.len()).err());
+        problems.extend(check_core_nodes(values, listeners, cores.len()).err());
     }
     cores
 }
@@ -48,13 +48,15 @@ fn core_count(values: &Values, described: usize, cpus: usize) -> Result<usize, P
 }
 
 /// Validates `core_nodes`: every core needs a listener, and the cores' node IDs must fit in an `i32`.
-fn core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Result<(), Problem> {
+fn check_core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Result<(), Problem> {
     let own = listeners.iter().filter(|listener| listener.core.is_some()).count();
     let fits =
         values.int("node.id").checked_mul(IDS_PER_BROKER).and_then(|id| id.checked_add(IDS_PER_BROKER));
     let message = match fits {
         _ if !values.boolean("core_nodes") => return Ok(()),
-        _ if own < cores => format!("only {own} of {cores} cores have a `listener`, but `core_nodes` requires one for every core"),
+        _ if own < cores => format!(
+            "only {own} of {cores} cores have a `listener`, but `core_nodes` requires one for every core"
+        ),
         None => "`node.id` is too large for `core_nodes`".to_owned(),
         Some(_) => return Ok(()),
     };
@@ -63,10 +65,10 @@ fn core_nodes(values: &Values, listeners: &[Listener], cores: usize) -> Result<(
 
 /// Builds each core's settings from its `[[core]]` table, falling back to the node-wide values.
 fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
-    let nothing = Values::default();
+    let empty = Values::default();
     (0..count)
         .map(|at| {
-            let own = cores.get(at).unwrap_or(&nothing);
+            let own = cores.get(at).unwrap_or(&empty);
             let size =
                 |name: &str| if own.given(name).is_some() { own.size(name) } else { values.size(name) };
             let shares = Shares {

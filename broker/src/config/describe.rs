@@ -2,22 +2,22 @@
 
 use cluster::live_settings;
 use cluster::metadata::configs::DescribedSynonym;
-use cluster::metadata::{Described, Image, Overrides, ResourceKind, Source};
+use cluster::metadata::{DescribedConfig, Image, Overrides, ResourceKind, Source};
 
-use super::broker_settings::{self, BrokerSetting, OF_THE_AUTHORIZER, Update};
+use super::broker_settings::{self, AUTHORIZER_SETTINGS, BrokerSetting, UpdateMode};
 use super::values::Values;
 
 /// Describes all settings of a broker, sorted by name.
-pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<Described> {
+pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<DescribedConfig> {
     let layers = Layers {
         broker: image.configs.of(ResourceKind::Broker, &node_id.to_string()),
         all_brokers: image.configs.of(ResourceKind::Broker, ""),
         values,
     };
     let shown = broker_settings::all().filter(|row| !row.is_internal);
-    let mut lines: Vec<Described> = shown.map(|row| layers.describe(row)).collect();
+    let mut lines: Vec<DescribedConfig> = shown.map(|row| layers.describe(row)).collect();
     lines.extend(
-        OF_THE_AUTHORIZER.iter().filter(|name| values.given(name).is_some()).map(|name| unknown(name)),
+        AUTHORIZER_SETTINGS.iter().filter(|name| values.given(name).is_some()).map(|name| unknown(name)),
     );
     // Per-listener settings, internal settings and throttles are described only while they are set.
     for (overrides, source) in
@@ -34,9 +34,9 @@ pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<Descri
 }
 
 /// Kafka: an unknown setting is treated as sensitive.
-fn unknown(name: &str) -> Described {
+fn unknown(name: &str) -> DescribedConfig {
     let source = Source::Static;
-    Described {
+    DescribedConfig {
         name: name.to_owned(),
         value: None,
         source,
@@ -49,7 +49,7 @@ fn unknown(name: &str) -> Described {
 }
 
 /// Describes the cluster-wide dynamic defaults, sorted by name.
-pub(crate) fn all_brokers(image: &Image) -> Vec<Described> {
+pub(crate) fn all_brokers(image: &Image) -> Vec<DescribedConfig> {
     let all = image.configs.of(ResourceKind::Broker, "");
     all.into_iter()
         .flat_map(Overrides::iter)
@@ -58,19 +58,19 @@ pub(crate) fn all_brokers(image: &Image) -> Vec<Described> {
 }
 
 /// Describes a dynamically set value.
-fn set(name: &str, text: &str, source: Source) -> Described {
+fn set(name: &str, text: &str, source: Source) -> DescribedConfig {
     let row = broker_settings::find(name);
     let setting = row.map(|row| row.setting).or_else(|| live_settings::find(name));
     // Kafka: an unknown setting is treated as sensitive.
     let is_sensitive = setting.is_none_or(|setting| setting.kind.is_sensitive());
     let value = (!is_sensitive).then(|| text.to_owned());
-    Described {
+    DescribedConfig {
         name: name.to_owned(),
         value: value.clone(),
         source,
         kind: setting.map(|setting| setting.kind),
         is_sensitive,
-        is_read_only: row.is_some_and(|row| row.update == Update::ReadOnly),
+        is_read_only: row.is_some_and(|row| row.update == UpdateMode::ReadOnly),
         synonyms: vec![DescribedSynonym { name: name.to_owned(), value, source }],
         doc: setting.map_or("", |setting| setting.doc),
     }
@@ -83,7 +83,7 @@ struct Layers<'a> {
 }
 
 impl Layers<'_> {
-    fn describe(&self, row: &'static BrokerSetting) -> Described {
+    fn describe(&self, row: &'static BrokerSetting) -> DescribedConfig {
         let setting = &row.setting;
         let is_sensitive = setting.kind.is_sensitive();
         let shown = |text: &str| (!is_sensitive).then(|| text.to_owned());
@@ -94,13 +94,13 @@ impl Layers<'_> {
             Err(_) => shown(text),
         });
         let synonyms = self.synonyms(row, shown);
-        Described {
+        DescribedConfig {
             name: setting.name.to_owned(),
             value,
             source: synonyms.first().map_or(Source::Default, |nearest| nearest.source),
             kind: Some(setting.kind),
             is_sensitive,
-            is_read_only: row.update == Update::ReadOnly,
+            is_read_only: row.update == UpdateMode::ReadOnly,
             synonyms,
             doc: setting.doc,
         }
@@ -146,9 +146,9 @@ mod tests {
     use crate::config::values::Origin;
 
     /// The DescribeConfigs response of Apache Kafka 4.3.1. The synonyms show how that broker was configured.
-    const ANSWERED: &str = include_str!("describe/kafka_answers.tsv");
+    const KAFKA_RESPONSE: &str = include_str!("describe/kafka_answers.tsv");
 
-    fn line(described: &Described) -> String {
+    fn line(described: &DescribedConfig) -> String {
         let text = |value: &Option<String>| value.clone().unwrap_or("null".to_owned());
         let synonym = |it: &DescribedSynonym| format!("{}:{}={}", it.source.code(), it.name, text(&it.value));
         let synonyms: Vec<String> = described.synonyms.iter().map(synonym).collect();
@@ -168,13 +168,13 @@ mod tests {
     fn broker_is_described_as_kafka_describes_itself() {
         let mut values = Values::default();
         let mut image = Image::new("c");
-        for (offset, row) in (0..).zip(ANSWERED.lines().skip(1)) {
+        for (offset, row) in (0..).zip(KAFKA_RESPONSE.lines().skip(1)) {
             let columns: Vec<&str> = row.split('\t').collect();
             for synonym in columns[6].split(' ').filter(|synonym| !synonym.is_empty()) {
                 let (source, pair) = synonym.split_once(':').unwrap();
                 let (name, text) = pair.split_once('=').unwrap();
                 match source {
-                    "4" => values.give_unchecked(name, text, Origin::SingleNode),
+                    "4" => values.set_unchecked(name, text, Origin::SingleNode),
                     "2" | "3" => {
                         let record = ConfigRecord {
                             resource_type: ResourceKind::Broker.code(),
@@ -190,9 +190,9 @@ mod tests {
         }
         let ours = broker(&values, 1, &image);
         // Kafka 4.4 has more settings than 4.3.1.
-        assert_eq!((ours.len(), ANSWERED.lines().skip(1).count()), (350, 340));
+        assert_eq!((ours.len(), KAFKA_RESPONSE.lines().skip(1).count()), (350, 340));
         let ours: Vec<String> = ours.iter().map(line).collect();
-        for theirs in ANSWERED.lines().skip(1) {
+        for theirs in KAFKA_RESPONSE.lines().skip(1) {
             assert!(ours.iter().any(|ours| ours == theirs), "{theirs}");
         }
         let all: Vec<String> = all_brokers(&image).iter().map(line).collect();

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_understood_and_no_part_of_the_text() {
+    fn byte_order_marks_are_detected_and_stripped() {
         let text = "a=\u{f6}";
         let utf16: Vec<u16> = text.encode_utf16().collect();
         let little = utf16.iter().flat_map(|unit| unit.to_le_bytes());

@@ -14,7 +14,7 @@ use super::values::{Origin, Problem};
 #[derive(Debug, Default)]
 pub(super) struct File {
     /// Whether this is a properties file written for Apache Kafka.
-    pub(super) is_kafkas: bool,
+    pub(super) is_properties: bool,
     pub(super) entries: Vec<Entry>,
     /// The entries of each `[[core]]` table.
     pub(super) cores: Vec<Vec<Entry>>,
@@ -48,28 +48,28 @@ pub(super) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
         Decoded::Latin1(text) => (text, false),
     };
     let is_named = |extension: &str| path.to_ascii_lowercase().ends_with(extension);
-    let kafkas = || {
+    let read_properties = || {
         let entries = properties::read(path, &text)?;
-        Ok(File { is_kafkas: true, entries, cores: Vec::new() })
+        Ok(File { is_properties: true, entries, cores: Vec::new() })
     };
     if is_named(".properties") {
         if text.trim().is_empty() {
             // An empty file is an error, because the defaults would start a new cluster in another directory.
-            let origin = Places { path, text: &text }.origin(0);
+            let origin = TomlSource { path, text: &text }.origin(0);
             return Err(vec![Problem { origin, message: "the file is empty".to_owned() }]);
         }
-        return kafkas();
+        return read_properties();
     }
     match read_toml(path, &text) {
-        Err(_) if !is_named(".toml") && properties::is_likely(&text) => kafkas(),
-        Err(mut problems) if properties::is_likely(&text) => {
-            problems.iter_mut().for_each(|problem| problem.message.push_str(NO_TOML));
+        Err(_) if !is_named(".toml") && properties::looks_like_properties(&text) => read_properties(),
+        Err(mut problems) if properties::looks_like_properties(&text) => {
+            problems.iter_mut().for_each(|problem| problem.message.push_str(PROPERTIES_HINT));
             Err(problems)
         }
         _ if !is_unicode => {
             let valid = std::str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len);
             let before = String::from_utf8_lossy(&bytes[..valid]);
-            let origin = Places { path, text: &before }.origin(before.len());
+            let origin = TomlSource { path, text: &before }.origin(before.len());
             Err(vec![Problem { origin, message: "the file is not valid UTF-8: save it as UTF-8".to_owned() }])
         }
         read => read,
@@ -77,7 +77,8 @@ pub(super) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
 }
 
 /// The hint for a file named `.toml` that looks like a properties file.
-const NO_TOML: &str = "; if this is an Apache Kafka properties file, give it the extension .properties";
+const PROPERTIES_HINT: &str =
+    "; if this is an Apache Kafka properties file, give it the extension .properties";
 
 /// Returns the value that Apache Kafka would read for `entry`, if it differs. Kafka decodes every properties
 /// file as Latin-1.
@@ -88,8 +89,8 @@ pub(super) fn misread_by_kafka(entry: &Entry, bytes: &[u8]) -> Option<String> {
 }
 
 fn read_toml(path: &str, text: &str) -> Result<File, Vec<Problem>> {
-    let places = Places { path, text };
-    let table = DeTable::parse(text).map_err(|error| vec![places.syntax(&error)])?;
+    let source = TomlSource { path, text };
+    let table = DeTable::parse(text).map_err(|error| vec![source.syntax(&error)])?;
     let mut file = File::default();
     let mut problems = Vec::new();
     for (name, value) in table.get_ref() {
@@ -97,11 +98,11 @@ fn read_toml(path: &str, text: &str) -> Result<File, Vec<Problem>> {
             for core in value.get_ref().as_array().expect("checked by is_core").iter() {
                 let mut entries = Vec::new();
                 let table = core.get_ref().as_table().expect("checked by is_core");
-                places.flatten("", table, &mut entries, &mut problems);
+                source.flatten("", table, &mut entries, &mut problems);
                 file.cores.push(entries);
             }
         } else {
-            places.entry("", name, value, &mut file.entries, &mut problems);
+            source.entry("", name, value, &mut file.entries, &mut problems);
         }
     }
     if problems.is_empty() { Ok(file) } else { Err(problems) }
@@ -111,14 +112,14 @@ fn is_core(value: &DeValue<'_>) -> bool {
     value.as_array().is_some_and(|array| array.iter().all(|one| one.get_ref().is_table()))
 }
 
-struct Places<'a> {
+struct TomlSource<'a> {
     path: &'a str,
     text: &'a str,
 }
 
 type Key<'i> = Spanned<std::borrow::Cow<'i, str>>;
 
-impl Places<'_> {
+impl TomlSource<'_> {
     fn flatten(
         &self,
         prefix: &str,
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_flattened_and_keep_their_places() {
+    fn names_are_flattened_and_keep_their_locations() {
         assert_eq!(shown("log.segment.bytes = 5"), "log.segment.bytes=5 f:1:1 f:1:21");
         assert_eq!(shown("\n  log . dirs = 'a'"), "log.dirs=a f:2:3 f:2:16");
         assert_eq!(shown("[log.segment]\nbytes = 5"), "log.segment.bytes=5 f:2:1 f:2:9");
@@ -255,24 +256,25 @@ mod tests {
     }
 
     #[test]
-    fn format_is_told_by_the_name_or_the_content() {
-        let is_kafkas = |name: &str, text: &str| read(name, text.as_bytes()).map(|file| file.is_kafkas);
+    fn format_is_detected_from_extension_or_content() {
+        let is_properties =
+            |name: &str, text: &str| read(name, text.as_bytes()).map(|file| file.is_properties);
         let properties = "log.dirs=/a\nnode.id=1";
-        assert_eq!(is_kafkas("server.properties", "node.id=1"), Ok(true));
-        assert_eq!(is_kafkas("server.conf", properties), Ok(true));
-        assert_eq!(is_kafkas("server.conf", "log.dirs='/a'"), Ok(false));
-        assert!(is_kafkas("server.properties", "\n").unwrap_err()[0].message.contains("is empty"));
-        assert_eq!(is_kafkas("broker.toml", ""), Ok(false));
-        let refused = is_kafkas("broker.toml", properties).unwrap_err();
-        assert!(refused[0].message.ends_with("give it the extension .properties"), "{refused:?}");
-        let refused = is_kafkas("broker.conf", "log.dirs='/a'\nb = c").unwrap_err();
-        assert!(!refused[0].message.contains("properties"), "{refused:?}");
-        let refused = read("broker.toml", b"log.dirs='/\xf6'").unwrap_err();
-        assert!(refused[0].message.contains("UTF-8"), "{refused:?}");
+        assert_eq!(is_properties("server.properties", "node.id=1"), Ok(true));
+        assert_eq!(is_properties("server.conf", properties), Ok(true));
+        assert_eq!(is_properties("server.conf", "log.dirs='/a'"), Ok(false));
+        assert!(is_properties("server.properties", "\n").unwrap_err()[0].message.contains("is empty"));
+        assert_eq!(is_properties("broker.toml", ""), Ok(false));
+        let problems = is_properties("broker.toml", properties).unwrap_err();
+        assert!(problems[0].message.ends_with("give it the extension .properties"), "{problems:?}");
+        let problems = is_properties("broker.conf", "log.dirs='/a'\nb = c").unwrap_err();
+        assert!(!problems[0].message.contains("properties"), "{problems:?}");
+        let problems = read("broker.toml", b"log.dirs='/\xf6'").unwrap_err();
+        assert!(problems[0].message.contains("UTF-8"), "{problems:?}");
     }
 
     #[test]
-    fn syntax_errors_have_a_place() {
+    fn syntax_errors_have_a_location() {
         assert!(shown("a = \nb = 1").starts_with("f:1:"), "{}", shown("a = \nb = 1"));
         let both = shown("max.connections = 5\nmax.connections.per.ip = 6");
         assert!(both.starts_with("f:2:") && both.ends_with("the shorter of the two names"), "{both}");

@@ -3,7 +3,7 @@
 use cluster::groups::{Bounds, GroupSettings, MigrationPolicy};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use super::replicas;
+use super::internal_replication_factor;
 use super::values::{Problem, Values};
 
 /// The topic that stores groups and their committed offsets.
@@ -58,21 +58,24 @@ pub(super) fn check(values: &Values) -> Vec<Problem> {
         if low > high {
             problems.push(values.problem(&max, format!("`{max}` is {high}, less than `{min}` ({low})")));
         } else if !(low..=high).contains(&chosen) {
-            let message = format!("`{name}` is {chosen}, but must be between `{min}` ({low}) and `{max}` ({high})");
+            let message =
+                format!("`{name}` is {chosen}, but must be between `{min}` ({low}) and `{max}` ({high})");
             problems.push(values.problem(&name, message));
         }
     }
     let (heartbeat, session) = ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms");
     let (interval_ms, timeout_ms) = (values.int(heartbeat), values.int(session));
     if interval_ms >= timeout_ms {
-        let message = format!("`{heartbeat}` is {interval_ms}, but must be less than `{session}` ({timeout_ms})");
+        let message =
+            format!("`{heartbeat}` is {interval_ms}, but must be less than `{session}` ({timeout_ms})");
         problems.push(values.problem(heartbeat, message));
     }
     let assignors = "group.consumer.assignors";
     for name in values.list(assignors).unwrap_or_default() {
         if !ASSIGNORS.contains(&name.as_str()) {
-            problems
-                .push(values.problem(assignors, format!("there is no assignor `{name}`; use uniform or range")));
+            problems.push(
+                values.problem(assignors, format!("there is no assignor `{name}`; use uniform or range")),
+            );
         }
     }
     problems
@@ -88,7 +91,7 @@ pub(super) fn offsets_topic(values: &Values) -> CreatableTopic {
     CreatableTopic {
         name: OFFSETS_TOPIC.to_owned(),
         num_partitions: values.int("offsets.topic.num.partitions"),
-        replication_factor: replicas(values, "offsets.topic.replication.factor"),
+        replication_factor: internal_replication_factor(values, "offsets.topic.replication.factor"),
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),
             config("compression.type", "producer".to_owned()),

@@ -47,14 +47,14 @@ impl JaasEntry {
         loop {
             let name = match tokens.next()? {
                 Token::Text(name) => name,
-                Token::Sign(';') => break,
+                Token::Punct(';') => break,
                 _ => {
                     return Err(
                         "the entry does not end with `;` (a `//` comment runs to the end of the line)",
                     );
                 }
             };
-            let (Token::Sign('='), Token::Text(value)) = (tokens.next()?, tokens.next()?) else {
+            let (Token::Punct('='), Token::Text(value)) = (tokens.next()?, tokens.next()?) else {
                 return Err("an option is not NAME=\"VALUE\"");
             };
             options.insert(name, Secret(Some(value)));
@@ -66,8 +66,8 @@ impl JaasEntry {
     /// Returns the TLS settings for HTTPS to an identity provider: the `ssl.` options, and the JVM's trust
     /// store if they specify none.
     pub(crate) fn https_settings(&self, java: &JavaOptions) -> Result<SslSettings, String> {
-        let has_trust_store = self.options_of("ssl.truststore.").any(|(name, _)| name != "type");
-        let settings = SslSettings::of(|name| match name {
+        let has_trust_store = self.options_with_prefix("ssl.truststore.").any(|(name, _)| name != "type");
+        let settings = SslSettings::from_settings(|name| match name {
             // Kafka: Java's HTTPS client verifies the host name regardless of this option.
             "ssl.endpoint.identification.algorithm" => Some("https".to_owned()),
             _ => self
@@ -83,7 +83,10 @@ impl JaasEntry {
     }
 
     /// Returns the options whose names start with `prefix`, with the prefix removed.
-    pub(crate) fn options_of<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Secret)> {
+    pub(crate) fn options_with_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a Secret)> {
         self.options.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
     }
 }
@@ -93,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logins_are_read_as_java_writes_them() {
+    fn entries_are_parsed_as_in_java() {
         let text = r#"
             org.apache.kafka.common.security.plain.PlainLoginModule  required
               username="admin" password="a\"b;c=\\" user_admin='x y' user_bob=plain-word ;
@@ -102,7 +105,7 @@ mod tests {
         assert_eq!(entry.module, "PlainLoginModule");
         assert_eq!((entry.option("username"), entry.option("password")), (Some("admin"), Some("a\"b;c=\\")));
         let users: Vec<_> =
-            entry.options_of("user_").map(|(name, it)| (name, it.0.as_deref().unwrap())).collect();
+            entry.options_with_prefix("user_").map(|(name, it)| (name, it.0.as_deref().unwrap())).collect();
         assert_eq!(users, [("admin", "x y"), ("bob", "plain-word")]);
         assert!(!format!("{entry:?}").contains("plain-word"));
         for text in ["ScramLoginModule required;", "/* a */ScramLoginModule/**/required/* b */;"] {
@@ -125,13 +128,15 @@ mod tests {
             ("a=/etc/key b=kafka/host@REALM c=1 d=#x", "a:/etc/key b:kafka/host@REALM c:1 d:#x"),
         ] {
             let entry = JaasEntry::parse(&format!("Module required {options}; // the end")).unwrap();
-            let found = entry.options_of("").map(|(name, it)| format!("{name}:{}", it.0.as_deref().unwrap()));
+            let found = entry
+                .options_with_prefix("")
+                .map(|(name, it)| format!("{name}:{}", it.0.as_deref().unwrap()));
             assert_eq!(found.collect::<Vec<_>>().join(" "), expected, "{options}");
         }
     }
 
     #[test]
-    fn mistakes_are_told_without_what_is_secret() {
+    fn errors_contain_no_secrets() {
         for bad in [
             "",
             "Module",

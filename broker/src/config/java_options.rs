@@ -37,7 +37,10 @@ impl JavaOptions {
     }
 
     /// Reads the options from this process's environment and file system.
-    #[allow(clippy::disallowed_methods, reason = "used by commands and at startup, before there is a reactor")]
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "used by commands and at startup, before there is a reactor"
+    )]
     pub(crate) fn of_process() -> Self {
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
@@ -62,13 +65,15 @@ impl JavaOptions {
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("${") {
             let is_literal = after.starts_with('{');
-            let Some((name, behind)) = after.split_once(if is_literal { "}}" } else { "}" }) else { break };
+            let Some((name, remainder)) = after.split_once(if is_literal { "}}" } else { "}" }) else {
+                break;
+            };
             if is_literal {
-                expanded.push_str(&rest[..rest.len() - behind.len()]);
+                expanded.push_str(&rest[..rest.len() - remainder.len()]);
             } else {
                 expanded.extend([before, self.property(name)?]);
             }
-            rest = behind;
+            rest = remainder;
         }
         Some(expanded + rest)
     }

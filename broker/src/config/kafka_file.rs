@@ -2,13 +2,13 @@
 //! ignored and summarized in a few log lines. If ignoring one would remove a protection, the broker refuses
 //! to start.
 
-use cluster::setting::Standing;
+use cluster::setting::SupportLevel;
 
 use super::broker_settings::{self, REPLICATION_FACTORS};
 use super::file::Entry;
 use super::restrictions::Restrictions;
 use super::secrets;
-use super::values::{Origin, Problem, Values, Wrong, names, nearest};
+use super::values::{Origin, Problem, SettingError, Values, names, nearest};
 
 /// The unsupported settings found in a file or in `KAFKA_` variables.
 #[derive(Default)]
@@ -19,11 +19,11 @@ pub(super) struct Findings {
     without_effect: Vec<(&'static str, Vec<String>)>,
     not_yet: Vec<String>,
     unknown: Vec<Entry>,
-    held: Vec<Held>,
+    blockers: Vec<Blocker>,
 }
 
 /// A setting that must not be ignored. It prevents startup unless the condition is met.
-struct Held {
+struct Blocker {
     unless: Unless,
     problem: Problem,
 }
@@ -60,7 +60,7 @@ const REPLACED: &[(&str, &str)] = &[
 
 /// Plug-ins that determine a client's identity, for all listeners or for one. Ignoring them would admit other
 /// clients, or admit clients under other names.
-const OF_IDENTITY: &[&str] =
+const IDENTITY_PLUGINS: &[&str] =
     &["principal.builder.class", "sasl.oauthbearer.jwt.validator.class", "ssl.engine.factory.class"];
 
 /// Kafka's own classes for these plug-ins, whose behavior is built in.
@@ -92,24 +92,26 @@ impl Findings {
     ) -> Self {
         let mut findings = Self { path, ..Self::default() };
         for entry in entries {
-            let refused = Some(QUOTED).filter(|_| is_honoured(&entry.name) && is_quoted(&entry.text));
-            if let Some(message) = refused {
+            let quote_error = Some(QUOTED).filter(|_| is_honoured(&entry.name) && is_quoted(&entry.text));
+            if let Some(message) = quote_error {
                 problems.push(Problem { origin: entry.value_at, message: message.to_owned() });
                 continue;
             }
-            match values.give(&entry.name, &entry.text, entry.value_at.clone()) {
-                Ok(()) => findings.taken(&entry.name),
-                Err(Wrong::Value(message)) => problems.push(Problem { origin: entry.value_at, message }),
-                Err(Wrong::NotYet(_)) => findings.not_yet(entry),
-                Err(Wrong::Name(_)) => findings.unknown(entry),
+            match values.set(&entry.name, &entry.text, entry.value_at.clone()) {
+                Ok(()) => findings.record_accepted(&entry.name),
+                Err(SettingError::Value(message)) => {
+                    problems.push(Problem { origin: entry.value_at, message })
+                }
+                Err(SettingError::NotYet(_)) => findings.not_yet(entry),
+                Err(SettingError::Name(_)) => findings.unknown(entry),
             }
         }
         findings
     }
 
-    fn taken(&mut self, name: &str) {
+    fn record_accepted(&mut self, name: &str) {
         let standing = broker_settings::find(name).map(|row| row.setting.standing);
-        if let Some(Standing::Accepted(why)) = standing
+        if let Some(SupportLevel::Accepted(why)) = standing
             && !REPLICATION_FACTORS.contains(&name)
         {
             self.has_no_effect(name, why);
@@ -125,16 +127,17 @@ impl Findings {
 
     fn not_yet(&mut self, entry: Entry) {
         let name = entry.name.strip_prefix("kafka.").unwrap_or(&entry.name).to_owned();
-        let mut hold = |unless, message| {
-            self.held.push(Held { unless, problem: Problem { origin: entry.name_at.clone(), message } });
+        let mut block = |unless, message| {
+            self.blockers
+                .push(Blocker { unless, problem: Problem { origin: entry.name_at.clone(), message } });
         };
-        if let Some((_, nothing, why)) = PROTECTED.iter().find(|(setting, ..)| *setting == name) {
-            let message = format!("`{name}`: {why}; to start anyway, pass `--set {name}={nothing}`");
-            return hold(Unless::Overridden(name), message);
+        if let Some((_, disabled_value, why)) = PROTECTED.iter().find(|(setting, ..)| *setting == name) {
+            let message = format!("`{name}`: {why}; to start anyway, pass `--set {name}={disabled_value}`");
+            return block(Unless::Overridden(name), message);
         }
-        if OF_IDENTITY.iter().any(|it| name.ends_with(it)) && !BUILT_IN.contains(&entry.text.trim()) {
+        if IDENTITY_PLUGINS.iter().any(|it| name.ends_with(it)) && !BUILT_IN.contains(&entry.text.trim()) {
             let message = format!("`{name}`: {NO_POLICY}; to start anyway, remove the setting");
-            hold(Unless::OverriddenOrAnonymous(name.clone()), message);
+            block(Unless::OverriddenOrAnonymous(name.clone()), message);
         }
         self.not_yet.push(name);
     }
@@ -146,7 +149,7 @@ impl Findings {
                  ZooKeeper: migrate that Kafka to KRaft first, which Kafka 3.9 supports. For a new, \
                  empty cluster, replace `zookeeper.connect` with `process.roles=broker,controller`";
             let problem = Problem { origin: entry.name_at.clone(), message: message.to_owned() };
-            self.held.push(Held { unless: Unless::Given("process.roles"), problem });
+            self.blockers.push(Blocker { unless: Unless::Given("process.roles"), problem });
         }
         if name.starts_with("zookeeper.") {
             self.has_no_effect(name, NO_ZOOKEEPER);
@@ -156,12 +159,12 @@ impl Findings {
     }
 
     /// Returns the problems that still prevent startup after all layers have been read.
-    pub(super) fn refusals(&self, values: &Values, restrictions: &Restrictions<'_>) -> Vec<Problem> {
-        let stands = |held: &&Held| {
-            let layer = held.problem.origin.layer();
+    pub(super) fn startup_errors(&self, values: &Values, restrictions: &Restrictions<'_>) -> Vec<Problem> {
+        let applies = |blocker: &&Blocker| {
+            let layer = blocker.problem.origin.layer();
             let is_overridden =
                 |name: &str| values.given_as(name).is_some_and(|it| it.origin.layer() > layer);
-            match &held.unless {
+            match &blocker.unless {
                 Unless::Given(name) => values.given(name).is_none(),
                 Unless::Overridden(name) => !is_overridden(name),
                 Unless::OverriddenOrAnonymous(name) => {
@@ -171,7 +174,7 @@ impl Findings {
         };
         let misspelt =
             self.unknown.iter().filter_map(|it| restrictions.misspelt(&it.name, &it.text, &it.name_at));
-        self.held.iter().filter(stands).map(|held| held.problem.clone()).chain(misspelt).collect()
+        self.blockers.iter().filter(applies).map(|blocker| blocker.problem.clone()).chain(misspelt).collect()
     }
 
     /// Returns one line per reason, listing the settings that have no effect and need none.
@@ -184,18 +187,15 @@ impl Findings {
 
     /// Returns warnings about ignored settings whose effect the operator may miss.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let unknown: Vec<String> = self.unknown.iter().map(shown).collect();
-        let lines = [
-            ("not supported yet, ignored", &self.not_yet),
-            ("unknown settings, ignored", &unknown),
-        ];
-        let said = lines.into_iter().filter(|(_, names)| !names.is_empty());
-        said.map(|(what, names)| format!("{}: {what}: {}", self.path, names.join(", "))).collect()
+        let unknown: Vec<String> = self.unknown.iter().map(format_unknown).collect();
+        let lines = [("not supported yet, ignored", &self.not_yet), ("unknown settings, ignored", &unknown)];
+        let non_empty = lines.into_iter().filter(|(_, names)| !names.is_empty());
+        non_empty.map(|(what, names)| format!("{}: {what}: {}", self.path, names.join(", "))).collect()
     }
 }
 
 /// Formats an unknown setting with a hint. Shows only its location if it may be a line of a pasted secret.
-fn shown(entry: &Entry) -> String {
+fn format_unknown(entry: &Entry) -> String {
     let name = entry.name.as_str();
     let replaced = REPLACED.iter().find(|(old, _)| *old == name);
     let hint = replaced.map(|(_, new)| format!("replaced by `{new}`"));
@@ -225,7 +225,7 @@ fn is_quoted(text: &str) -> bool {
 }
 
 fn is_honoured(name: &str) -> bool {
-    broker_settings::find(name).is_some_and(|row| row.setting.standing == Standing::Honoured)
+    broker_settings::find(name).is_some_and(|row| row.setting.standing == SupportLevel::Honoured)
 }
 
 #[cfg(test)]

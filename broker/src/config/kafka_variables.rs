@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::file::Entry;
 use super::properties;
-use super::providers::Elsewhere;
+use super::providers::ExternalSources;
 use super::values::{Origin, Problem};
 use super::variables::IN_IMAGE;
 
@@ -32,7 +32,7 @@ const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 /// Variables for the JVM and its logging, which are not broker settings. The JAAS file in `KAFKA_OPTS` is
 /// read with the SASL settings.
-const NO_SETTINGS: &[&str] = &[
+const JVM_VARIABLES: &[&str] = &[
     "KAFKA_VERSION",
     "KAFKA_OPTS",
     "KAFKA_HEAP_OPTS",
@@ -76,20 +76,20 @@ pub(super) fn not_read(environment: &[(String, String)]) -> Option<String> {
 
 /// Returns a warning if the image uses its default data directory while a volume is mounted at another
 /// image's default. The data would not outlive the container.
-pub(super) fn unused_volume(elsewhere: &Elsewhere<'_>) -> Option<String> {
-    if !are_read(elsewhere.environment) {
+pub(super) fn unused_volume(external: &ExternalSources<'_>) -> Option<String> {
+    if !are_read(external.environment) {
         return None;
     }
-    let mounts = (elsewhere.read)(Path::new("/proc/self/mounts")).ok()?;
+    let mounts = (external.read)(Path::new("/proc/self/mounts")).ok()?;
     let mounts = String::from_utf8_lossy(&mounts);
     let volume = mounts.lines().filter_map(|line| line.split(' ').nth(1)).find(|it| VOLUMES.contains(it))?;
     Some(format!("data is not stored on the volume at {volume}: set KAFKA_LOG_DIRS to a directory on it"))
 }
 
 /// Converts the variables to entries. If two set the same setting, the later one wins.
-pub(super) fn entries(elsewhere: &Elsewhere<'_>, problems: &mut Vec<Problem>) -> Vec<Entry> {
+pub(super) fn entries(external: &ExternalSources<'_>, problems: &mut Vec<Problem>) -> Vec<Entry> {
     let (mut entries, mut from_files) = (Vec::new(), Vec::new());
-    for (variable, text) in settings(elsewhere.environment) {
+    for (variable, text) in settings(external.environment) {
         let origin = Origin::KafkaVariable(variable.clone());
         let entry = |name: &str, text: String| Entry::at(origin.clone(), name, text);
         let mut fail = |message: String| problems.push(Problem { origin: origin.clone(), message });
@@ -104,7 +104,7 @@ pub(super) fn entries(elsewhere: &Elsewhere<'_>, problems: &mut Vec<Problem>) ->
         } else if let Some(name) = lookup(STORES) {
             from_files.extend((!text.is_empty()).then(|| entry(name, path)));
         } else if let Some(name) = lookup(CREDENTIALS) {
-            match (elsewhere.read)(Path::new(&path)) {
+            match (external.read)(Path::new(&path)) {
                 Ok(bytes) => from_files.push(entry(name, String::from_utf8_lossy(&bytes).into_owned())),
                 Err(_) if text.is_empty() => {}
                 // Do not print the file name, because some users put the password itself in this variable.
@@ -132,8 +132,9 @@ pub(super) fn listeners_for(advertised: &[String]) -> String {
 
 /// Returns the variables that are settings, in a deterministic order with `KAFKA_CFG_` variables last.
 fn settings(environment: &[(String, String)]) -> Vec<&(String, String)> {
-    let is_setting =
-        |name: &str| CLUSTER_IDS.contains(&name) || name.starts_with(PREFIX) && !NO_SETTINGS.contains(&name);
+    let is_setting = |name: &str| {
+        CLUSTER_IDS.contains(&name) || name.starts_with(PREFIX) && !JVM_VARIABLES.contains(&name)
+    };
     let mut found: Vec<_> = environment.iter().filter(|(name, _)| is_setting(name)).collect();
     found.sort_by_key(|(name, _)| (name.starts_with(BITNAMI_PREFIX), name.clone()));
     found

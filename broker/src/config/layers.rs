@@ -5,12 +5,13 @@ use std::path::Path;
 use super::file::{self, Entry};
 use super::java_options::JavaOptions;
 use super::kafka_file::Findings;
-use super::providers::{Elsewhere, Providers};
+use super::providers::{ExternalSources, Providers};
 use super::restrictions::Restrictions;
-use super::values::{self, Origin, Problem, Values, Wrong};
+use super::values::{self, Origin, Problem, SettingError, Values};
 use super::variables::{self, Meaning};
 use super::{
-    CommandLine, ConfigError, REPLICAS, Sources, broker_settings, kafka_variables, listeners, secrets,
+    CommandLine, ConfigError, STANDALONE_REPLICATION_FACTOR, Sources, broker_settings, kafka_variables,
+    listeners, secrets,
 };
 
 /// The result of applying all layers.
@@ -20,7 +21,7 @@ pub(super) struct Layers {
     /// The values of each `[[core]]` table.
     pub(super) cores: Vec<Values>,
     /// The unsupported settings in Apache Kafka's own file and variables.
-    pub(super) kafkas: Vec<Findings>,
+    pub(super) kafka_findings: Vec<Findings>,
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<String>,
     /// `MILLSTREAM_` variables that match no setting.
@@ -37,7 +38,7 @@ enum Kind {
     /// An unknown name is an error.
     Strict,
     /// Written for Apache Kafka. Contains the source's label for messages.
-    Kafkas(String),
+    Kafka(String),
     Core(usize),
     /// Entries named after their variables, which can be resolved only once all listeners are known.
     ListenerVariables,
@@ -46,13 +47,16 @@ enum Kind {
 impl Layers {
     pub(super) fn read(sources: &Sources<'_>) -> Result<Self, ConfigError> {
         let mut layers = Self::default();
-        let elsewhere =
-            Elsewhere { environment: &sources.environment, read: sources.read, resolve: sources.resolve };
-        let mut all = layers.collect(sources, &elsewhere);
+        let external = ExternalSources {
+            environment: &sources.environment,
+            read: sources.read,
+            resolve: sources.resolve,
+        };
+        let mut all = layers.collect(sources, &external);
         let mut entries: Vec<_> = all.iter_mut().map(|source| &mut source.entries).collect();
         let mut providers = Providers::take(&mut entries, &mut layers.problems, &mut layers.warnings);
         for entry in entries.into_iter().flatten() {
-            layers.problems.extend(providers.fill_in(entry, &elsewhere).err());
+            layers.problems.extend(providers.substitute(entry, &external).err());
         }
         for source in all {
             layers.apply(source);
@@ -66,18 +70,18 @@ impl Layers {
         }
         layers.warn_of_default_directory(sources);
         if layers.values.given("log.dirs").is_some_and(|it| matches!(it.origin, Origin::Default(_))) {
-            layers.warnings.extend(kafka_variables::unused_volume(&elsewhere));
+            layers.warnings.extend(kafka_variables::unused_volume(&external));
         }
-        layers.number();
+        layers.default_node_id();
         match layers.is_member() {
-            true => layers.number_of_old(),
-            false => layers.single_node(),
+            true => layers.default_broker_id(),
+            false => layers.apply_single_node_defaults(),
         }
         Ok(layers)
     }
 
     /// Returns the sources from lowest to highest precedence, except that listener variables come last.
-    fn collect(&mut self, sources: &Sources<'_>, elsewhere: &Elsewhere<'_>) -> Vec<Source> {
+    fn collect(&mut self, sources: &Sources<'_>, external: &ExternalSources<'_>) -> Vec<Source> {
         let strict = |entries| Source { kind: Kind::Strict, entries };
         let command_line = sources.command_line;
         let mut all = vec![strict(self.assignments("--default", &command_line.defaults, Origin::Default))];
@@ -86,8 +90,8 @@ impl Layers {
         }
         all.extend(self.file(sources));
         if kafka_variables::are_read(&sources.environment) {
-            let entries = kafka_variables::entries(elsewhere, &mut self.problems);
-            all.push(Source { kind: Kind::Kafkas("KAFKA_ variables".to_owned()), entries });
+            let entries = kafka_variables::entries(external, &mut self.problems);
+            all.push(Source { kind: Kind::Kafka("KAFKA_ variables".to_owned()), entries });
         } else {
             self.warnings.extend(kafka_variables::not_read(&sources.environment));
         }
@@ -118,10 +122,10 @@ impl Layers {
                 return Vec::new();
             }
         };
-        if file.is_kafkas {
-            self.warn_of_folders(&file.entries, bytes);
+        if file.is_properties {
+            self.warn_of_misread_directories(&file.entries, bytes);
             self.problems.extend(Findings::wrong_file(&file.entries));
-            return vec![Source { kind: Kind::Kafkas(path.to_owned()), entries: file.entries }];
+            return vec![Source { kind: Kind::Kafka(path.to_owned()), entries: file.entries }];
         }
         let cores = (0..).zip(file.cores).map(|(core, entries)| Source { kind: Kind::Core(core), entries });
         std::iter::once(Source { kind: Kind::Strict, entries: file.entries }).chain(cores).collect()
@@ -129,9 +133,9 @@ impl Layers {
 
     /// Warns if Kafka would decode a directory name differently, because its data would then be in a
     /// directory that Millstream does not use.
-    fn warn_of_folders(&mut self, entries: &[Entry], bytes: &[u8]) {
-        let folders = ["log.dirs", "log.dir", "metadata.log.dir"];
-        for entry in entries.iter().filter(|entry| folders.contains(&&*entry.name)) {
+    fn warn_of_misread_directories(&mut self, entries: &[Entry], bytes: &[u8]) {
+        let directory_settings = ["log.dirs", "log.dir", "metadata.log.dir"];
+        for entry in entries.iter().filter(|entry| directory_settings.contains(&&*entry.name)) {
             if let Some(theirs) = file::misread_by_kafka(entry, bytes) {
                 self.warnings.push(format!(
                     "{}: `{}` is {}, but Apache Kafka reads {theirs}: if Kafka stored its data there, \
@@ -162,23 +166,24 @@ impl Layers {
     fn apply(&mut self, Source { kind, mut entries }: Source) {
         entries.retain(|entry| self.hides_no_secret(entry));
         match kind {
-            Kind::Strict => entries.into_iter().for_each(|entry| self.give(entry)),
-            Kind::Kafkas(label) => {
+            Kind::Strict => entries.into_iter().for_each(|entry| self.set(entry)),
+            Kind::Kafka(label) => {
                 let findings = Findings::of(label, entries, &mut self.values, &mut self.problems);
-                self.kafkas.push(findings);
+                self.kafka_findings.push(findings);
             }
             Kind::Core(core) => {
                 self.cores.resize_with(self.cores.len().max(core + 1), Values::default);
                 for entry in entries {
-                    let given = self.cores[core].give_core(&entry.name, &entry.text, entry.value_at.clone());
-                    self.problems.extend(given.err().map(|wrong| problem(entry, wrong)));
+                    let given =
+                        self.cores[core].set_for_core(&entry.name, &entry.text, entry.value_at.clone());
+                    self.problems.extend(given.err().map(|error| problem(entry, error)));
                 }
             }
             Kind::ListenerVariables => {
                 let listeners = listeners::names(&self.values);
                 for entry in entries {
                     match variables::listener_setting(&entry.name, &listeners) {
-                        Some(name) => self.give(Entry { name, ..entry }),
+                        Some(name) => self.set(Entry { name, ..entry }),
                         None => self.unknown_variables.push(entry),
                     }
                 }
@@ -186,9 +191,9 @@ impl Layers {
         }
     }
 
-    fn give(&mut self, entry: Entry) {
-        let given = self.values.give(&entry.name, &entry.text, entry.value_at.clone());
-        self.problems.extend(given.err().map(|wrong| problem(entry, wrong)));
+    fn set(&mut self, entry: Entry) {
+        let given = self.values.set(&entry.name, &entry.text, entry.value_at.clone());
+        self.problems.extend(given.err().map(|error| problem(entry, error)));
     }
 
     /// Rejects an entry whose value contains another setting's secret, which errors and DescribeConfigs would
@@ -207,7 +212,7 @@ impl Layers {
             && self.values.given("listeners").is_none()
         {
             let advertised = self.values.list("advertised.listeners").unwrap_or_default();
-            self.give(Entry::at(origin, "listeners", kafka_variables::listeners_for(&advertised)));
+            self.set(Entry::at(origin, "listeners", kafka_variables::listeners_for(&advertised)));
         }
     }
 
@@ -215,8 +220,8 @@ impl Layers {
         // A listener that failed to parse would make all of its settings look misplaced.
         let is_complete = self.problems.is_empty();
         let restrictions = Restrictions::new(&self.values, &self.cores);
-        for findings in &self.kafkas {
-            self.problems.extend(findings.refusals(&self.values, &restrictions));
+        for findings in &self.kafka_findings {
+            self.problems.extend(findings.startup_errors(&self.values, &restrictions));
         }
         for Entry { name, text, name_at, .. } in &self.unknown_variables {
             self.problems.extend(restrictions.misspelt(&variables::dotted(name), text, name_at));
@@ -253,32 +258,32 @@ impl Layers {
     }
 
     /// Sets `node.id` from the older `broker.id`, unless it is set.
-    fn number(&mut self) {
+    fn default_node_id(&mut self) {
         let broker_id = self.values.int("broker.id");
         if broker_id >= 0 {
-            self.values.give_unless_given("node.id", &broker_id.to_string());
+            self.values.set_if_absent("node.id", &broker_id.to_string());
         }
     }
 
     /// Applies the standalone defaults for settings that Kafka requires or sets too high for one node.
-    fn single_node(&mut self) {
+    fn apply_single_node_defaults(&mut self) {
         for (name, text) in broker_settings::SINGLE_NODE {
-            self.values.give_unless_given(name, text);
+            self.values.set_if_absent(name, text);
         }
         for name in broker_settings::REPLICATION_FACTORS {
             let factor = self.values.int(name);
-            if factor > i32::from(REPLICAS) {
+            if factor > i32::from(STANDALONE_REPLICATION_FACTOR) {
                 self.warnings
                     .push(format!("`{name}` is {factor}, but this is a single node: topics get one replica"));
             }
         }
-        self.number_of_old();
+        self.default_broker_id();
     }
 
-    fn number_of_old(&mut self) {
+    fn default_broker_id(&mut self) {
         let node_id = self.values.given("node.id").map(|given| given.text.clone());
         if let Some(node_id) = node_id {
-            self.values.give_unless_given("broker.id", &node_id);
+            self.values.set_if_absent("broker.id", &node_id);
         }
     }
 }
@@ -304,15 +309,17 @@ fn flags(command_line: &CommandLine) -> Vec<Entry> {
 }
 
 /// Locates an error at the name if the name is unknown, and at the value if the value is invalid.
-fn problem(entry: Entry, wrong: Wrong) -> Problem {
-    match wrong {
-        Wrong::Name(_) if !secrets::is_name(&entry.name) => {
+fn problem(entry: Entry, error: SettingError) -> Problem {
+    match error {
+        SettingError::Name(_) if !secrets::is_name(&entry.name) => {
             let hint = values::did_you_mean(&entry.name.to_lowercase(), values::names());
             let message = format!("unknown setting (not shown, as it may be part of a secret){hint}");
             Problem { origin: entry.name_at, message }
         }
-        Wrong::Name(message) | Wrong::NotYet(message) => Problem { origin: entry.name_at, message },
-        Wrong::Value(message) => Problem { origin: entry.value_at, message },
+        SettingError::Name(message) | SettingError::NotYet(message) => {
+            Problem { origin: entry.name_at, message }
+        }
+        SettingError::Value(message) => Problem { origin: entry.value_at, message },
     }
 }
 

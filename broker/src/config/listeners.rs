@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use cluster::metadata::SecurityProtocol;
 
-use super::values::{Problem, Values, distance};
+use super::values::{Problem, Values, edit_distance};
 
 /// A listener's bind address and advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) struct Listener {
 pub(super) struct Declared {
     pub(super) name: String,
     pub(super) protocol: SecurityProtocol,
-    pub(super) is_controllers: bool,
+    pub(super) is_controller: bool,
     /// Whether this is the HTTP listener for metrics and health.
     pub(super) is_http: bool,
 }
@@ -41,7 +41,7 @@ pub(crate) const HTTP: &str = "HTTP";
 const CONTROLLERS: &str = "controller.listener.names";
 
 /// The per-core setting that defines a core's listener.
-const OF_A_CORE: &str = "listener";
+const CORE_LISTENER: &str = "listener";
 
 /// `NAME://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,41 +63,44 @@ pub(super) fn read(
     let all = endpoints(values, "listeners").map_err(|message| one("listeners", message))?;
     check_ports(&all).map_err(|message| one("listeners", message))?;
     let controllers = controller_names(values);
-    let is_controllers = |endpoint: &Endpoint| controllers.contains(&endpoint.name);
-    let (for_controllers, mut for_clients): (Vec<_>, Vec<_>) = all.into_iter().partition(is_controllers);
+    let is_controller = |endpoint: &Endpoint| controllers.contains(&endpoint.name);
+    let (for_controllers, mut for_clients): (Vec<_>, Vec<_>) = all.into_iter().partition(is_controller);
     if for_clients.is_empty() {
         return Err(one("listeners", "no listener for clients".to_owned()));
     }
     if for_controllers.is_empty() {
         check_controller_port(values, &for_clients, &map).map_err(|message| one("listeners", message))?;
     }
-    let of_controllers = |it: &Endpoint| {
+    let controller_warning = |it: &Endpoint| {
         let why = "it is for controllers, and the controller is part of this process";
         format!("listener {} is not opened: {why}", it.name)
     };
-    let mut unopened: Vec<_> = for_controllers.iter().map(of_controllers).collect();
+    let mut unopened: Vec<_> = for_controllers.iter().map(controller_warning).collect();
     let keyless = take_keyless(&mut for_clients, &map, values);
     unopened.extend(keyless.iter().map(|it| format!("listener {} is not opened: {KEYLESS}", it.name)));
-    let is_unopened = |told: &Endpoint| is_controllers(told) || keyless.iter().any(|it| it.name == told.name);
+    let is_unopened = |advertised: &Endpoint| {
+        is_controller(advertised) || keyless.iter().any(|it| it.name == advertised.name)
+    };
     let mut opened: Vec<_> = for_clients.into_iter().map(|endpoint| (endpoint, None)).collect();
-    opened.extend(of_cores(cores, opened.iter().map(|(endpoint, _)| endpoint).chain(&for_controllers))?);
-    let told =
+    opened
+        .extend(core_listeners(cores, opened.iter().map(|(endpoint, _)| endpoint).chain(&for_controllers))?);
+    let advertised =
         endpoints(values, "advertised.listeners").map_err(|message| one("advertised.listeners", message))?;
-    if let Some(odd) =
-        told.iter().find(|told| !is_unopened(told) && !opened.iter().any(|(it, _)| it.name == told.name))
-    {
-        let message = format!("advertised listener {} is not among the listeners", odd.name);
+    if let Some(unknown) = advertised.iter().find(|advertised| {
+        !is_unopened(advertised) && !opened.iter().any(|(it, _)| it.name == advertised.name)
+    }) {
+        let message = format!("advertised listener {} is not among the listeners", unknown.name);
         return Err(one("advertised.listeners", message));
     }
     let mut listeners = Vec::new();
     let mut problems = Vec::new();
     for (endpoint, core) in opened {
-        let told = told.iter().find(|told| told.name == endpoint.name);
-        match listener(values, endpoint, core, told, &map, host_name) {
+        let advertised = advertised.iter().find(|advertised| advertised.name == endpoint.name);
+        match listener(values, endpoint, core, advertised, &map, host_name) {
             Ok(listener) => listeners.push(listener),
             Err((setting, message)) => problems.push(match (setting, core) {
                 (Some(setting), _) => values.problem(setting, message),
-                (None, Some(core)) => cores[core].problem(OF_A_CORE, message),
+                (None, Some(core)) => cores[core].problem(CORE_LISTENER, message),
                 (None, None) => values.problem("listeners", message),
             }),
         }
@@ -109,11 +112,11 @@ pub(super) fn read(
 pub(super) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
     let (map, controllers) = (protocols(values).unwrap_or_default(), controller_names(values));
     let mut texts = values.list("listeners").unwrap_or_default();
-    texts.extend(cores.iter().filter_map(|core| Some(core.given(OF_A_CORE)?.text.clone())));
+    texts.extend(cores.iter().filter_map(|core| Some(core.given(CORE_LISTENER)?.text.clone())));
     let names = texts.iter().map(|text| text.split(':').next().unwrap_or_default().to_uppercase());
     let declare = |name: String| Declared {
         protocol: map.get(&name).copied().unwrap_or(SecurityProtocol::Plaintext),
-        is_controllers: controllers.contains(&name),
+        is_controller: controllers.contains(&name),
         is_http: false,
         name,
     };
@@ -121,7 +124,7 @@ pub(super) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
     if values.text("http_listen").is_some_and(|address| !address.is_empty()) {
         let is_encrypted = values.boolean("http_tls");
         let protocol = if is_encrypted { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
-        all.push(Declared { name: HTTP.to_owned(), protocol, is_controllers: false, is_http: true });
+        all.push(Declared { name: HTTP.to_owned(), protocol, is_controller: false, is_http: true });
     }
     all
 }
@@ -151,11 +154,11 @@ fn check_controller_port(
     }
     let quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
     let quorum: Vec<String> = quorum.iter().filter_map(|name| values.list(name)).flatten().collect();
-    let is_controllers = |it: &&Endpoint| {
+    let is_controller = |it: &&Endpoint| {
         quorum.iter().any(|address| address.ends_with(&format!(":{}", it.port)))
-            || controller_names(values).iter().any(|name| distance(name, &it.name) <= name.len() / 5)
+            || controller_names(values).iter().any(|name| edit_distance(name, &it.name) <= name.len() / 5)
     };
-    match endpoints.iter().filter(is_plain).find(is_controllers) {
+    match endpoints.iter().filter(is_plain).find(is_controller) {
         Some(Endpoint { name, .. }) => Err(format!(
             "listener {name} looks like the controller's, but would serve clients without authentication: \
              name it in `{CONTROLLERS}`"
@@ -189,7 +192,7 @@ fn has_key(own: &Values) -> bool {
 }
 
 /// Returns the per-core listeners. Their names and ports must differ from those of `others`.
-fn of_cores<'a>(
+fn core_listeners<'a>(
     cores: &[Values],
     others: impl Iterator<Item = &'a Endpoint>,
 ) -> Result<Vec<(Endpoint, Option<usize>)>, Vec<Problem>> {
@@ -197,15 +200,15 @@ fn of_cores<'a>(
     let mut own = Vec::new();
     let mut problems = Vec::new();
     for (core, values) in cores.iter().enumerate() {
-        let Some(text) = values.given(OF_A_CORE).map(|given| &given.text) else { continue };
+        let Some(text) = values.given(CORE_LISTENER).map(|given| &given.text) else { continue };
         match endpoint(text) {
             Ok(endpoint) => {
                 all.push(endpoint.clone());
                 let clash = check_names(&all).and_then(|()| check_ports(&all));
-                problems.extend(clash.err().map(|message| values.problem(OF_A_CORE, message)));
+                problems.extend(clash.err().map(|message| values.problem(CORE_LISTENER, message)));
                 own.push((endpoint, Some(core)));
             }
-            Err(message) => problems.push(values.problem(OF_A_CORE, message)),
+            Err(message) => problems.push(values.problem(CORE_LISTENER, message)),
         }
     }
     if problems.is_empty() { Ok(own) } else { Err(problems) }
@@ -217,7 +220,7 @@ fn listener(
     values: &Values,
     endpoint: Endpoint,
     core: Option<usize>,
-    told: Option<&Endpoint>,
+    advertised: Option<&Endpoint>,
     map: &BTreeMap<String, SecurityProtocol>,
     host_name: &str,
 ) -> Result<Listener, (Option<&'static str>, String)> {
@@ -228,8 +231,8 @@ fn listener(
     if protocol.is_encrypted() && !has_key(&values.narrowed_to(&name)) {
         return Err((None, format!("listener {name}: {KEYLESS}")));
     }
-    let (advertised_host, advertised_port) = match told {
-        Some(told) => (told.host.clone(), told.port),
+    let (advertised_host, advertised_port) = match advertised {
+        Some(advertised) => (advertised.host.clone(), advertised.port),
         None => (host.clone(), port),
     };
     let advertised_host = if advertised_host.is_empty() { host_name.to_owned() } else { advertised_host };
@@ -238,7 +241,7 @@ fn listener(
             "clients cannot connect to {advertised_host}: set `advertised.listeners` to {name}://HOST:{advertised_port} \
              with a host that they can reach"
         );
-        return Err((told.map(|_| "advertised.listeners"), message));
+        return Err((advertised.map(|_| "advertised.listeners"), message));
     }
     Ok(Listener { name, host, port, protocol, advertised_host, advertised_port, core })
 }
@@ -261,21 +264,21 @@ fn check_names(endpoints: &[Endpoint]) -> Result<(), String> {
 }
 
 fn endpoint(text: &str) -> Result<Endpoint, String> {
-    let wrong = || format!("`{text}` is not NAME://host:port");
-    let (name, address) = text.split_once("://").ok_or_else(wrong)?;
-    let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
+    let invalid = || format!("`{text}` is not NAME://host:port");
+    let (name, address) = text.split_once("://").ok_or_else(invalid)?;
+    let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
     let host = match host.strip_prefix('[') {
         Some(inner) => {
-            let inner = inner.strip_suffix(']').ok_or_else(wrong)?;
-            inner.parse::<Ipv6Addr>().map_err(|_| wrong())?.to_string()
+            let inner = inner.strip_suffix(']').ok_or_else(invalid)?;
+            inner.parse::<Ipv6Addr>().map_err(|_| invalid())?.to_string()
         }
         None if host.contains(':') => return Err(format!("`{text}`: put the IPv6 address in [brackets]")),
         None => host.to_owned(),
     };
-    let port = port.parse::<u16>().map_err(|_| wrong())?;
+    let port = port.parse::<u16>().map_err(|_| invalid())?;
     let is_host = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_' | b':' | b'%');
     if name.is_empty() || !host.bytes().all(is_host) {
-        return Err(wrong());
+        return Err(invalid());
     }
     Ok(Endpoint { name: name.to_uppercase(), host, port })
 }
@@ -395,9 +398,9 @@ mod tests {
     fn shown(settings: &[(&str, &str)]) -> String {
         let mut values = Values::default();
         for (name, text) in settings {
-            values.give(name, text, Origin::CommandLine(format!("--set {name}"))).unwrap();
+            values.set(name, text, Origin::CommandLine(format!("--set {name}"))).unwrap();
         }
-        values.give_unless_given("controller.listener.names", "CONTROLLER");
+        values.set_if_absent("controller.listener.names", "CONTROLLER");
         match read(&values, &[], "here") {
             Ok((listeners, unopened)) => {
                 let mut lines: Vec<String> = listeners
@@ -418,7 +421,10 @@ mod tests {
             shown(&[("listeners", "plaintext://127.0.0.1:0")]),
             "PLAINTEXT://127.0.0.1:0 advertised 127.0.0.1:0"
         );
-        assert_eq!(shown(&[("listeners", "PLAINTEXT://[::1]:9092")]), "PLAINTEXT://[::1]:9092 advertised ::1:9092");
+        assert_eq!(
+            shown(&[("listeners", "PLAINTEXT://[::1]:9092")]),
+            "PLAINTEXT://[::1]:9092 advertised ::1:9092"
+        );
         assert_eq!(
             shown(&[
                 ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
@@ -465,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told() {
+    fn invalid_listeners_are_reported() {
         let check = |settings: &[(&str, &str)], message: &str| assert_eq!(shown(settings), message);
         let at = |text: &'static str| [("listeners", text)];
         check(&at("PLAINTEXT:9092"), "--set listeners: `PLAINTEXT:9092` is not NAME://host:port");

@@ -36,7 +36,7 @@ pub(crate) struct Membership {
     pub(crate) session_timeout_ms: u64,
     pub(crate) registration_timeout_ms: u64,
     /// controlled.shutdown.enable
-    pub(crate) hands_over: bool,
+    pub(crate) controlled_shutdown: bool,
 }
 
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
@@ -49,7 +49,7 @@ pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Opt
         return Ok(None);
     }
     let mut controllers = Vec::new();
-    for (setting, text) in named(values) {
+    for (setting, text) in configured_controllers(values) {
         let address = address(&text).ok_or_else(|| {
             values.problem(setting, format!("`{text}` is not the address of a controller: host:port"))
         })?;
@@ -71,12 +71,12 @@ pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Opt
             .max(0)
             .unsigned_abs()
             .into(),
-        hands_over: values.boolean("controlled.shutdown.enable"),
+        controlled_shutdown: values.boolean("controlled.shutdown.enable"),
     }))
 }
 
 /// Returns the configured controller addresses, each with the setting that it came from.
-fn named(values: &Values) -> Vec<(&'static str, String)> {
+fn configured_controllers(values: &Values) -> Vec<(&'static str, String)> {
     let servers = values.list(BOOTSTRAP).unwrap_or_default();
     if !servers.is_empty() {
         return servers.into_iter().map(|text| (BOOTSTRAP, text)).collect();
@@ -121,7 +121,7 @@ fn inter_broker_listener(values: &Values, listeners: &[super::Listener]) -> Resu
     let listener = found.ok_or_else(missing)?;
     let wanted = values.text(PROTOCOL).and_then(|name| SecurityProtocol::from_name(&name));
     let (has, wanted) = (listener.protocol, wanted.unwrap_or(SecurityProtocol::Plaintext));
-    if wanted.is_encrypted() && !has.is_encrypted() || wanted.wants_login() && !has.wants_login() {
+    if wanted.is_encrypted() && !has.is_encrypted() || wanted.uses_sasl() && !has.uses_sasl() {
         let message = format!(
             "`{PROTOCOL}` would not be enforced: brokers use listener {}, which has a weaker protocol",
             listener.name

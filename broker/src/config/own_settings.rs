@@ -4,9 +4,9 @@
 use cluster::setting::Default::{Null, Text};
 use cluster::setting::Importance::{High, Low, Medium};
 use cluster::setting::Kind::{Boolean, Int, Long, String};
-use cluster::setting::Standing::Honoured;
-use cluster::setting::Valid::{Any, AtLeast, Between, OneOf};
-use cluster::setting::{Default, Importance, Kind, Setting, Standing, Valid};
+use cluster::setting::SupportLevel::Honoured;
+use cluster::setting::Validator::{Any, AtLeast, Between, OneOf};
+use cluster::setting::{Default, Importance, Kind, Setting, SupportLevel, Validator};
 
 /// One Millstream setting.
 #[derive(Clone, Copy, Debug)]
@@ -96,9 +96,9 @@ const fn node(
     name: &'static str,
     kind: Kind,
     default: Default,
-    valid: Valid,
+    valid: Validator,
     importance: Importance,
-    standing: Standing,
+    standing: SupportLevel,
     doc: &'static str,
 ) -> OwnSetting {
     let setting = Setting { name, kind, default, valid, importance, standing, doc };
@@ -109,9 +109,9 @@ const fn core(
     name: &'static str,
     kind: Kind,
     default: Default,
-    valid: Valid,
+    valid: Validator,
     importance: Importance,
-    standing: Standing,
+    standing: SupportLevel,
     doc: &'static str,
 ) -> OwnSetting {
     let own = node(name, kind, default, valid, importance, standing, doc);
@@ -122,9 +122,9 @@ const fn only_core(
     name: &'static str,
     kind: Kind,
     default: Default,
-    valid: Valid,
+    valid: Validator,
     importance: Importance,
-    standing: Standing,
+    standing: SupportLevel,
     doc: &'static str,
 ) -> OwnSetting {
     let own = core(name, kind, default, valid, importance, standing, doc);

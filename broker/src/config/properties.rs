@@ -12,7 +12,7 @@ const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 pub(super) const BAD_ESCAPE: &str = "`\\u` must be followed by four hexadecimal digits";
 
 /// A character with its line and column.
-type Placed = (char, usize, usize);
+type LocatedChar = (char, usize, usize);
 
 /// Returns the entries in file order. As in Java, the last of duplicate keys wins.
 pub(super) fn read(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Problem>> {
@@ -24,7 +24,7 @@ pub(super) fn read(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Problem>> {
         if chars.first().is_none_or(|(first, ..)| ['#', '!'].contains(first)) {
             continue;
         }
-        while goes_on(&chars) {
+        while is_continued(&chars) {
             chars.pop();
             let Some((number, line)) = lines.next() else { break };
             chars.extend(content(number, line));
@@ -49,7 +49,7 @@ pub(super) fn read(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Problem>> {
 pub(super) fn value(text: &str) -> Option<String> {
     let mut chars = Vec::new();
     for line in text.lines() {
-        if goes_on(&chars) {
+        if is_continued(&chars) {
             chars.pop();
         } else if !chars.is_empty() {
             chars.push(('\n', 0, 0));
@@ -60,35 +60,37 @@ pub(super) fn value(text: &str) -> Option<String> {
 }
 
 /// Whether text that is not valid TOML looks like a properties file: it has no quotes, lists or tables.
-pub(super) fn is_likely(text: &str) -> bool {
-    let is_tomls = |text: &str| text.starts_with(['"', '\'', '[', '{']);
+pub(super) fn looks_like_properties(text: &str) -> bool {
+    let looks_like_toml = |text: &str| text.starts_with(['"', '\'', '[', '{']);
     read("", text).is_ok_and(|entries| {
-        !entries.is_empty() && entries.iter().all(|it| !is_tomls(&it.name) && !is_tomls(&it.text))
+        !entries.is_empty()
+            && entries.iter().all(|it| !looks_like_toml(&it.name) && !looks_like_toml(&it.text))
     })
 }
 
 /// Returns the characters of a line without its leading whitespace.
-fn content(number: usize, line: &str) -> Vec<Placed> {
+fn content(number: usize, line: &str) -> Vec<LocatedChar> {
     let chars = line.chars().zip(1..).map(|(char, column)| (char, number, column));
     chars.skip_while(|(char, ..)| BLANKS.contains(char)).collect()
 }
 
 /// Whether the line ends with an unescaped backslash.
-fn goes_on(chars: &[Placed]) -> bool {
+fn is_continued(chars: &[LocatedChar]) -> bool {
     chars.iter().rev().take_while(|(char, ..)| *char == '\\').count() % 2 == 1
 }
 
-fn entry(path: &str, chars: &[Placed]) -> Result<Entry, Problem> {
+fn entry(path: &str, chars: &[LocatedChar]) -> Result<Entry, Problem> {
     let is_blank = |at: usize| chars.get(at).is_some_and(|(char, ..)| BLANKS.contains(char));
-    let is_sign = |at: usize| chars.get(at).is_some_and(|(char, ..)| ['=', ':'].contains(char));
+    let is_separator = |at: usize| chars.get(at).is_some_and(|(char, ..)| ['=', ':'].contains(char));
     let mut name_end = 0;
-    while name_end < chars.len() && !is_blank(name_end) && !is_sign(name_end) {
+    while name_end < chars.len() && !is_blank(name_end) && !is_separator(name_end) {
         name_end += if chars[name_end].0 == '\\' { 2 } else { 1 };
     }
     let name_end = name_end.min(chars.len());
-    let after_blanks = |from: usize| (from..).find(|at| !is_blank(*at)).expect("the position after the end is not blank");
+    let after_blanks =
+        |from: usize| (from..).find(|at| !is_blank(*at)).expect("the position after the end is not blank");
     let mut value = after_blanks(name_end);
-    if is_sign(value) {
+    if is_separator(value) {
         value = after_blanks(value + 1);
     }
     let origin = |at: usize| {
@@ -98,7 +100,7 @@ fn entry(path: &str, chars: &[Placed]) -> Result<Entry, Problem> {
         };
         Origin::File { path: path.to_owned(), line, column }
     };
-    let read = |from: usize, chars: &[Placed]| {
+    let read = |from: usize, chars: &[LocatedChar]| {
         unescaped(chars).map_err(|at| Problem { origin: origin(from + at), message: BAD_ESCAPE.to_owned() })
     };
     Ok(Entry {
@@ -110,7 +112,7 @@ fn entry(path: &str, chars: &[Placed]) -> Result<Entry, Problem> {
 }
 
 /// Resolves escapes. The error is the index of an invalid `\u` escape.
-fn unescaped(chars: &[Placed]) -> Result<String, usize> {
+fn unescaped(chars: &[LocatedChar]) -> Result<String, usize> {
     // Collect UTF-16 units, because two `\u` escapes may form a surrogate pair.
     let mut units: Vec<u16> = Vec::with_capacity(chars.len());
     let mut at = 0;
@@ -180,17 +182,17 @@ mod tests {
     }
 
     #[test]
-    fn names_and_values_keep_their_places() {
+    fn names_and_values_keep_their_locations() {
         let entries = read("f", "# x\n  log.dirs = \\\n   /a\nempty=").unwrap();
         let places = entries.iter().map(|it| format!("{} {}", it.name_at, it.value_at)).collect::<Vec<_>>();
         assert_eq!(places, ["f:2:3 f:3:4", "f:4:1 f:4:7"]);
     }
 
     #[test]
-    fn what_is_quoted_is_no_properties_file() {
-        assert!(is_likely("log.dirs=/a\nlisteners=PLAINTEXT://:9092"));
+    fn quoted_text_is_not_a_properties_file() {
+        assert!(looks_like_properties("log.dirs=/a\nlisteners=PLAINTEXT://:9092"));
         for toml in ["a = 'b'\nc = d", "[kafka]\na = b", "a = [1\n", "", "# nothing"] {
-            assert!(!is_likely(toml), "{toml}");
+            assert!(!looks_like_properties(toml), "{toml}");
         }
     }
 }

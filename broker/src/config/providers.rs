@@ -12,7 +12,7 @@ use cluster::setting::has_reference;
 
 use super::file::Entry;
 use super::values::{Origin, Problem, Values};
-use super::variables::spelled;
+use super::variables::to_variable_form;
 use super::{client_properties, secrets};
 
 /// Reads a file, or returns the reason for the failure.
@@ -22,7 +22,7 @@ pub(crate) type ReadFile = fn(&Path) -> Result<Vec<u8>, String>;
 pub(crate) type ResolvePath = fn(&Path) -> Option<PathBuf>;
 
 /// Access to the environment and the files that providers read.
-pub(super) struct Elsewhere<'a> {
+pub(super) struct ExternalSources<'a> {
     pub(super) environment: &'a [(String, String)],
     pub(super) read: ReadFile,
     pub(super) resolve: ResolvePath,
@@ -84,21 +84,26 @@ impl Providers {
                 }
             }
         }
-        let unused =
-            |entry: &Entry| format!("{}: ignored, because it belongs to no provider in `{PROVIDERS}`", entry.name_at);
+        let unused = |entry: &Entry| {
+            format!("{}: ignored, because it belongs to no provider in `{PROVIDERS}`", entry.name_at)
+        };
         warnings.extend(own.iter().map(unused));
         providers
     }
 
     /// Replaces the references in a value. The substituted text is not searched for further references.
-    pub(super) fn fill_in(&mut self, entry: &mut Entry, elsewhere: &Elsewhere<'_>) -> Result<(), Problem> {
+    pub(super) fn substitute(
+        &mut self,
+        entry: &mut Entry,
+        external: &ExternalSources<'_>,
+    ) -> Result<(), Problem> {
         let (mut filled, mut literal) = (String::new(), String::new());
         let mut rest = entry.text.as_str();
         while let Some((before, reference)) = rest.split_once("${") {
-            let Some((inner, behind)) = reference.split_once('}') else { break };
+            let Some((inner, after)) = reference.split_once('}') else { break };
             match inner.split_once(':').and_then(|(name, what)| Some((self.by_name.get(name)?, what))) {
                 Some((provider, what)) => {
-                    let value = provider.value(what, elsewhere).map_err(|why| Problem {
+                    let value = provider.value(what, external).map_err(|why| Problem {
                         origin: entry.value_at.clone(),
                         message: format!("${{{inner}}}: {why}"),
                     })?;
@@ -111,7 +116,7 @@ impl Providers {
                     literal.extend(["${", inner, "}"]);
                 }
             }
-            rest = behind;
+            rest = after;
         }
         if has_reference(&literal) || has_reference(rest) {
             self.unresolved.push(entry.value_at.clone());
@@ -148,11 +153,11 @@ impl Providers {
 }
 
 /// Builds a provider, removing its settings from `entries`. `named_at` is where it is declared.
-fn provider(name: &str, named_at: &Origin, said: &mut Vec<Entry>) -> Result<Provider, Problem> {
+fn provider(name: &str, named_at: &Origin, entries: &mut Vec<Entry>) -> Result<Provider, Problem> {
     // Compare names in variable form, because variables preserve neither letter case nor dashes.
     let mut take = |what: &str| {
-        let wanted = spelled(&format!("{PROVIDERS}.{name}.{what}"));
-        said.extract_if(.., |entry| spelled(&entry.name) == wanted).last()
+        let wanted = to_variable_form(&format!("{PROVIDERS}.{name}.{what}"));
+        entries.extract_if(.., |entry| to_variable_form(&entry.name) == wanted).last()
     };
     let problem = |origin: &Origin, message: String| Problem { origin: origin.clone(), message };
     let missing = || problem(named_at, format!("`{PROVIDERS}.{name}.class` is missing"));
@@ -178,12 +183,12 @@ fn provider(name: &str, named_at: &Origin, said: &mut Vec<Entry>) -> Result<Prov
 }
 
 impl Provider {
-    fn value(&self, what: &str, elsewhere: &Elsewhere<'_>) -> Result<String, String> {
+    fn value(&self, what: &str, external: &ExternalSources<'_>) -> Result<String, String> {
         if self.kind == Kind::Environment {
             if self.allowed_variables.as_ref().is_some_and(|it| !it.matches(what).unwrap_or(false)) {
                 return Err("the variable does not match `allowlist.pattern`".to_owned());
             }
-            let found = elsewhere.environment.iter().find(|(name, _)| name == what);
+            let found = external.environment.iter().find(|(name, _)| name == what);
             return found
                 .map(|(_, value)| value.clone())
                 .ok_or_else(|| "there is no such variable".to_owned());
@@ -193,23 +198,23 @@ impl Provider {
             if key.contains('/') || key == ".." {
                 return Err("the key must be a file name, not a path".to_owned());
             }
-            let bytes = self.read(&Path::new(path).join(key), elsewhere)?;
+            let bytes = self.read(&Path::new(path).join(key), external)?;
             return String::from_utf8(bytes).map_err(|_| "the file is not valid UTF-8".to_owned());
         }
-        let bytes = self.read(Path::new(path), elsewhere)?;
-        let mut said = client_properties::read(path, &bytes).map_err(|error| error.to_string())?;
-        said.remove(key).ok_or_else(|| format!("the file has no `{key}`"))
+        let bytes = self.read(Path::new(path), external)?;
+        let mut entries = client_properties::read(path, &bytes).map_err(|error| error.to_string())?;
+        entries.remove(key).ok_or_else(|| format!("the file has no `{key}`"))
     }
 
     /// Reads a file within the allowed paths. Paths are canonicalized first, so that a symbolic link cannot
     /// escape them.
-    fn read(&self, path: &Path, elsewhere: &Elsewhere<'_>) -> Result<Vec<u8>, String> {
-        let Some(allowed) = &self.allowed_paths else { return (elsewhere.read)(path) };
-        let path = (elsewhere.resolve)(path).ok_or("the file does not exist, or is not accessible")?;
-        if !allowed.iter().filter_map(|it| (elsewhere.resolve)(it)).any(|it| path.starts_with(it)) {
+    fn read(&self, path: &Path, external: &ExternalSources<'_>) -> Result<Vec<u8>, String> {
+        let Some(allowed) = &self.allowed_paths else { return (external.read)(path) };
+        let path = (external.resolve)(path).ok_or("the file does not exist, or is not accessible")?;
+        if !allowed.iter().filter_map(|it| (external.resolve)(it)).any(|it| path.starts_with(it)) {
             return Err("the file is outside the allowed paths".to_owned());
         }
-        (elsewhere.read)(&path)
+        (external.read)(&path)
     }
 }
 
@@ -247,7 +252,7 @@ mod tests {
         config.providers.dir.param.allowed.paths=/run/s\n";
 
     #[test]
-    fn values_come_from_where_the_file_says() {
+    fn references_are_resolved() {
         for (text, dirs) in [
             ("${env:DIR}", "/env"),
             ("${file:/etc/secrets:dir}/x", "/data/x"),
@@ -282,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_refuses_the_start_and_shows_no_secret() {
+    fn unresolvable_reference_is_an_error_without_secrets() {
         for (text, why) in [
             ("log.dirs=${env:X}", "server.properties:6:10: ${env:X}: there is no such variable"),
             (

@@ -4,13 +4,13 @@ use std::fmt::Write;
 
 use cluster::group_settings::GROUP_SETTINGS;
 use cluster::live_settings;
-use cluster::setting::{Setting, Standing, Valid};
+use cluster::setting::{Setting, SupportLevel, Validator};
 use cluster::topic_settings::TOPIC_SETTINGS;
 
 use super::broker_settings::{self, AREAS, BrokerSetting, SINGLE_NODE};
 use super::own_settings::{OWN_SETTINGS, OwnSetting};
 use super::units::Unit;
-use super::variables::spelled;
+use super::variables::to_variable_form;
 
 const INTRODUCTION: &str = r#"# Configuration
 
@@ -99,8 +99,10 @@ pub(super) fn document() -> String {
         let shown = settings.iter().filter(|row| !row.is_internal);
         table(&mut out, shown.map(|row| (&row.setting, scope(row).to_owned())));
     }
-    out.push_str("\n## Topics' own settings\n\nThe last column names the broker setting that applies if the topic \
-         does not override it.\n\n");
+    out.push_str(
+        "\n## Topics' own settings\n\nThe last column names the broker setting that applies if the topic \
+         does not override it.\n\n",
+    );
     let shown = TOPIC_SETTINGS.iter().filter(|topic| !topic.is_internal);
     table(
         &mut out,
@@ -109,8 +111,10 @@ pub(super) fn document() -> String {
             (&topic.setting, synonyms.join(", "))
         }),
     );
-    out.push_str("\n## Groups' own settings\n\nThe last column names the broker setting that applies if the group \
-         does not override it.\n\n");
+    out.push_str(
+        "\n## Groups' own settings\n\nThe last column names the broker setting that applies if the group \
+         does not override it.\n\n",
+    );
     table(
         &mut out,
         GROUP_SETTINGS.iter().map(|group| {
@@ -122,7 +126,9 @@ pub(super) fn document() -> String {
 }
 
 fn table<'a>(out: &mut String, rows: impl Iterator<Item = (&'a Setting, String)>) {
-    out.push_str("| Name | Type | Default | Valid values | Support | Description | Scope |\n|--|--|--|--|--|--|--|\n");
+    out.push_str(
+        "| Name | Type | Default | Valid values | Support | Description | Scope |\n|--|--|--|--|--|--|--|\n",
+    );
     for (setting, scope) in rows {
         let default = match (default_of(setting), on_a_single_node(setting.name)) {
             (default, None) => default,
@@ -133,8 +139,8 @@ fn table<'a>(out: &mut String, rows: impl Iterator<Item = (&'a Setting, String)>
             "| `{}` | {} | {default} | {} | {} | {} | {scope} |",
             setting.name,
             setting.kind.name(),
-            accepts(setting),
-            here(setting.standing),
+            valid_values(setting),
+            support_level(setting.standing),
             setting.doc
         );
     }
@@ -160,19 +166,19 @@ fn on_a_single_node(name: &str) -> Option<&'static str> {
 /// Formats a setting's default, with a human-readable form if it has one.
 fn default_of(setting: &Setting) -> String {
     let Some(text) = setting.default_text() else { return "none".to_owned() };
-    let said = match (Unit::of(setting.name), text.parse::<i64>()) {
+    let humanized = match (Unit::of(setting.name), text.parse::<i64>()) {
         (_, Ok(i64::MAX)) => Some("no limit".to_owned()),
-        (Some(unit), Ok(number)) => said(unit, number),
+        (Some(unit), Ok(number)) => humanize(unit, number),
         _ => None,
     };
-    match said {
+    match humanized {
         _ if text.is_empty() => "empty".to_owned(),
-        Some(said) => format!("`{text}` ({said})"),
+        Some(humanized) => format!("`{text}` ({humanized})"),
         None => format!("`{text}`"),
     }
 }
 
-fn said(unit: Unit, number: i64) -> Option<String> {
+fn humanize(unit: Unit, number: i64) -> Option<String> {
     let steps: &[(i64, &str)] = match unit {
         Unit::Bytes => &[(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
         Unit::Milliseconds => &[(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")],
@@ -184,41 +190,43 @@ fn said(unit: Unit, number: i64) -> Option<String> {
     Some(format!("{} {name}", number / step))
 }
 
-fn accepts(setting: &Setting) -> String {
+fn valid_values(setting: &Setting) -> String {
     let words = |of: &[&str]| of.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ");
     match setting.valid {
-        Valid::Any => String::new(),
-        Valid::AtLeast(min) => format!("≥ {min}"),
-        Valid::Between(min, max) => format!("{min} to {max}"),
-        Valid::UpTo(max) => format!("0 to {max}"),
-        Valid::GzipLevel => "1 to 9, or -1".to_owned(),
-        Valid::OneOf(of) | Valid::OneOfAnyCase(of) => words(of),
-        Valid::NonEmptyString => "not empty".to_owned(),
-        Valid::Elements { may_be_empty: true } | Valid::RepeatedElements => "no duplicates".to_owned(),
-        Valid::Elements { may_be_empty: false } => "at least one, no duplicates".to_owned(),
-        Valid::ElementsOneOf { of, .. } => format!("any of {}", words(of)),
-        Valid::AddressLimits => "`address:limit` pairs".to_owned(),
-        Valid::ThrottledReplicas => "`*` or `partition:broker` pairs".to_owned(),
-        Valid::OffsetReset => "`latest`, `earliest` or `by_duration:PnDTnHnMn.nS`".to_owned(),
+        Validator::Any => String::new(),
+        Validator::AtLeast(min) => format!("≥ {min}"),
+        Validator::Between(min, max) => format!("{min} to {max}"),
+        Validator::UpTo(max) => format!("0 to {max}"),
+        Validator::GzipLevel => "1 to 9, or -1".to_owned(),
+        Validator::OneOf(of) | Validator::OneOfAnyCase(of) => words(of),
+        Validator::NonEmptyString => "not empty".to_owned(),
+        Validator::Elements { may_be_empty: true } | Validator::RepeatedElements => {
+            "no duplicates".to_owned()
+        }
+        Validator::Elements { may_be_empty: false } => "at least one, no duplicates".to_owned(),
+        Validator::ElementsOneOf { of, .. } => format!("any of {}", words(of)),
+        Validator::AddressLimits => "`address:limit` pairs".to_owned(),
+        Validator::ThrottledReplicas => "`*` or `partition:broker` pairs".to_owned(),
+        Validator::OffsetReset => "`latest`, `earliest` or `by_duration:PnDTnHnMn.nS`".to_owned(),
     }
 }
 
-fn here(standing: Standing) -> String {
+fn support_level(standing: SupportLevel) -> String {
     match standing {
-        Standing::Honoured => "honoured".to_owned(),
-        Standing::Accepted(why) => format!("accepted: {why}"),
-        Standing::NotYet => "not yet".to_owned(),
+        SupportLevel::Honoured => "honoured".to_owned(),
+        SupportLevel::Accepted(why) => format!("accepted: {why}"),
+        SupportLevel::NotYet => "not yet".to_owned(),
     }
 }
 
 /// Returns the names that are a prefix of another name, and so may need quotes in TOML.
 fn quoted() -> Vec<String> {
-    let begins = |short: &BrokerSetting| {
+    let is_prefix = |short: &BrokerSetting| {
         let prefix = format!("{}.", short.setting.name);
         broker_settings::all().any(|long| !long.is_internal && long.setting.name.starts_with(&prefix))
     };
     broker_settings::all()
-        .filter(|row| begins(row))
+        .filter(|row| is_prefix(row))
         .map(|row| format!("`\"{}\"`", row.setting.name))
         .collect()
 }
@@ -242,7 +250,7 @@ fn example_of_the_introduction_is_a_configuration() {
 }
 
 #[test]
-fn configuration_reference_is_what_the_tables_say() {
+fn configuration_reference_is_up_to_date() {
     #![allow(
         clippy::disallowed_methods,
         reason = "reads, and on request writes, a document of this repository"
@@ -256,5 +264,9 @@ fn configuration_reference_is_what_the_tables_say() {
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     let first = found.lines().zip(expected.lines()).find(|(found, expected)| found != expected);
     assert!(found == expected, "docs/configuration.md is not current (UPDATE_DOCS=1 writes it): {first:?}");
-    assert_eq!(spelled("log.segment.bytes"), "LOG_SEGMENT_BYTES", "the example in the introduction must be correct");
+    assert_eq!(
+        to_variable_form("log.segment.bytes"),
+        "LOG_SEGMENT_BYTES",
+        "the example in the introduction must be correct"
+    );
 }

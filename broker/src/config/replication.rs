@@ -15,7 +15,7 @@ pub(crate) struct Replication {
     pub(crate) socket_timeout: Duration,
     pub(crate) lag_max_ms: i64,
     /// Whether consumers are directed to a replica in their own rack.
-    pub(crate) serves_near: bool,
+    pub(crate) is_rack_aware: bool,
     /// How long a group coordinator write waits for replication.
     pub(crate) commit_timeout: Duration,
     /// The interval between high watermark checkpoints.
@@ -44,7 +44,7 @@ impl Replication {
             fetch_response_max_bytes: values.int("replica.fetch.response.max.bytes"),
             socket_timeout: ms("replica.socket.timeout.ms"),
             lag_max_ms: values.long("replica.lag.time.max.ms"),
-            serves_near: values.text("replica.selector.class").as_deref() == Some(BY_RACK),
+            is_rack_aware: values.text("replica.selector.class").as_deref() == Some(BY_RACK),
             commit_timeout: ms("offsets.commit.timeout.ms"),
             checkpoint_interval: Duration::from_millis(
                 values.long("replica.high.watermark.checkpoint.interval.ms").max(1).unsigned_abs(),

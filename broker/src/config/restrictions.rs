@@ -10,7 +10,7 @@ use super::access::AUTHORIZER;
 use super::broker_settings;
 use super::java_options::JavaOptions;
 use super::listeners::{self, Declared, HTTP};
-use super::values::{Origin, Problem, Scoped, Values, distance};
+use super::values::{Origin, Problem, Scoped, Values, edit_distance};
 
 /// The listeners that a setting applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ enum Subject {
     Tls,
     /// Listeners that verify the certificates of their peers.
     Verifying,
-    Login,
+    Sasl,
     Mechanism(&'static str),
 }
 
@@ -66,18 +66,18 @@ const RESTRICTING: &[(&str, Subject, Stricter)] = &[
     ("ssl.principal.mapping.rules", Subject::Verifying, Stricter::Unknown),
     ("ssl.truststore.certificates", Subject::Verifying, Stricter::Unknown),
     ("ssl.truststore.location", Subject::Verifying, Stricter::Unknown),
-    (MECHANISMS, Subject::Login, Stricter::Fewer),
-    (REAUTH, Subject::Login, Stricter::Unknown),
+    (MECHANISMS, Subject::Sasl, Stricter::Fewer),
+    (REAUTH, Subject::Sasl, Stricter::Unknown),
     ("sasl.kerberos.principal.to.local.rules", Subject::Mechanism("GSSAPI"), Stricter::Unknown),
     ("sasl.oauthbearer.expected.audience", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
     ("sasl.oauthbearer.expected.issuer", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
     ("sasl.oauthbearer.jwt.validator.class", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
-    ("sasl.server.callback.handler.class", Subject::Login, Stricter::Unknown),
+    ("sasl.server.callback.handler.class", Subject::Sasl, Stricter::Unknown),
 ];
 
 impl Stricter {
     /// Whether the value `wanted` of setting `name` rejects a client that `in_force` admits.
-    fn holds(self, name: &str, wanted: &str, in_force: &str) -> bool {
+    fn is_stricter(self, name: &str, wanted: &str, in_force: &str) -> bool {
         if wanted.is_empty() || wanted.eq_ignore_ascii_case(in_force) {
             return false;
         }
@@ -125,19 +125,20 @@ impl<'a> Restrictions<'a> {
         // Under other prefixes, the same names configure the clients inside plug-ins.
         let is_scoped = name.starts_with("listener");
         let suffixes = name.match_indices('.').filter(|_| is_scoped).map(|(at, _)| &name[at + 1..]);
-        let (meant, is_whole) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
-            let near = RESTRICTING.iter().map(|(it, ..)| (distance(wrong, &it.replace('_', ".")), *it)).min();
-            let (_, meant) = near.filter(|(slips, it)| *slips <= if it.len() < 12 { 1 } else { 2 })?;
-            Some((meant, wrong == name))
+        let (intended, is_unprefixed) = std::iter::once(name.as_str()).chain(suffixes).find_map(|wrong| {
+            let near =
+                RESTRICTING.iter().map(|(it, ..)| (edit_distance(wrong, &it.replace('_', ".")), *it)).min();
+            let (_, intended) = near.filter(|(edits, it)| *edits <= if it.len() < 12 { 1 } else { 2 })?;
+            Some((intended, wrong == name))
         })?;
         // The correct spelling wins, unless the other value is known to be stricter.
-        let is_ordered = RESTRICTING.iter().any(|it| it.0 == meant && it.2 != Stricter::Unknown);
-        if is_whole && !is_ordered && self.values.given(meant).is_some() {
+        let is_ordered = RESTRICTING.iter().any(|it| it.0 == intended && it.2 != Stricter::Unknown);
+        if is_unprefixed && !is_ordered && self.values.given(intended).is_some() {
             return None;
         }
-        self.listener_without(meant, None, text)?;
+        self.listener_without(intended, None, text)?;
         let message = format!(
-            "unknown setting that looks like `{meant}`, which would not be enforced; correct or remove it"
+            "unknown setting that looks like `{intended}`, which would not be enforced; correct or remove it"
         );
         Some(Problem { origin: origin.clone(), message })
     }
@@ -146,12 +147,12 @@ impl<'a> Restrictions<'a> {
     fn listener_without(&self, name: &str, mechanism: Option<&str>, text: &str) -> Option<&Declared> {
         let (_, subject, stricter) = RESTRICTING.iter().find(|(restricting, ..)| *restricting == name)?;
         let subject_listeners = self.listeners.iter().filter(|it| {
-            !it.is_controllers
+            !it.is_controller
                 && self.includes(*subject, it)
                 && mechanism.is_none_or(|own| self.offers(it, own))
         });
         subject_listeners.filter(|it| !self.values.is_given_for(&it.name, name)).find(|it| {
-            stricter.holds(name, text.trim(), &self.in_force(it, mechanism, name).unwrap_or_default())
+            stricter.is_stricter(name, text.trim(), &self.in_force(it, mechanism, name).unwrap_or_default())
         })
     }
 
@@ -161,16 +162,17 @@ impl<'a> Restrictions<'a> {
             Subject::Tls => listener.protocol.is_encrypted(),
             // A broker in a cluster also verifies the other nodes.
             Subject::Verifying => {
-                let asks = self.in_force(listener, None, CLIENT_AUTH).is_some_and(|it| it != "none");
-                listener.protocol.is_encrypted() && (asks || self.is_member())
+                let requests_certificates =
+                    self.in_force(listener, None, CLIENT_AUTH).is_some_and(|it| it != "none");
+                listener.protocol.is_encrypted() && (requests_certificates || self.is_member())
             }
-            Subject::Login => listener.protocol.wants_login(),
+            Subject::Sasl => listener.protocol.uses_sasl(),
             Subject::Mechanism(mechanism) => self.offers(listener, mechanism),
         }
     }
 
     fn offers(&self, listener: &Declared, mechanism: &str) -> bool {
-        listener.protocol.wants_login()
+        listener.protocol.uses_sasl()
             && self.in_force(listener, None, MECHANISMS).is_some_and(|all| contains(&all, mechanism))
     }
 
@@ -181,7 +183,7 @@ impl<'a> Restrictions<'a> {
     fn in_force(&self, listener: &Declared, mechanism: Option<&str>, name: &str) -> Option<String> {
         // Kafka: a SASL listener requests client certificates only if the setting has its listener prefix.
         if name == CLIENT_AUTH
-            && listener.protocol.wants_login()
+            && listener.protocol.uses_sasl()
             && !self.values.is_given_for(&listener.name, name)
         {
             return None;
@@ -217,15 +219,15 @@ impl<'a> Restrictions<'a> {
             // HTTP is disabled, so its settings are irrelevant.
             return (upper != HTTP).then(|| (format!("there is no listener {upper}"), is_open));
         };
-        let is_of_login = name.starts_with("sasl.") || name == REAUTH;
+        let is_sasl_setting = name.starts_with("sasl.") || name == REAUTH;
         let default = broker_settings::find(name).and_then(|row| row.setting.default_value());
         let restricts = restricts(name) && default.as_ref() != Some(&given.value);
-        if declared.is_controllers {
+        if declared.is_controller {
             None
         } else if name == RECEIVE_SIZE {
             let is_lower = given.value.as_i64() < Some(self.values.long(name));
             Some(("this limit applies to all listeners and cannot be set for one".to_owned(), is_lower))
-        } else if mechanism.is_some() && (!is_of_login || name == MECHANISMS) {
+        } else if mechanism.is_some() && (!is_sasl_setting || name == MECHANISMS) {
             let is_in_force = self.in_force(declared, None, name) == Some(given.value.to_string());
             Some(("this setting cannot be set per SASL mechanism".to_owned(), restricts && !is_in_force))
         } else if name.starts_with("ssl.") && !declared.protocol.is_encrypted() {
@@ -236,8 +238,8 @@ impl<'a> Restrictions<'a> {
             Some((why, name == CLIENT_AUTH && given.text == "required"))
         } else if declared.is_http && !name.starts_with("ssl.") {
             let why = "HTTP supports only `ssl.` settings, and `http_login` for authentication".to_owned();
-            Some((why, restricts && !is_of_login))
-        } else if is_of_login && !declared.protocol.wants_login() {
+            Some((why, restricts && !is_sasl_setting))
+        } else if is_sasl_setting && !declared.protocol.uses_sasl() {
             Some((format!("listener {upper} does not use SASL"), false))
         } else {
             None
@@ -295,7 +297,7 @@ impl<'a> Restrictions<'a> {
             warnings.push(format!("ignored, no listener uses TLS: {CLIENT_AUTH}"));
         }
         for name in [MECHANISMS, "sasl.jaas.config"] {
-            if none_is(Subject::Login) && values.given(name).is_some() {
+            if none_is(Subject::Sasl) && values.given(name).is_some() {
                 warnings.push(format!("ignored, no listener uses SASL: {name}"));
             }
         }
@@ -307,7 +309,9 @@ impl<'a> Restrictions<'a> {
                 );
                 problems.push(values.problem(ALLOW_EVERYONE, message));
             } else if values.given("super.users").is_some() {
-                warnings.push(format!("ignored, `{AUTHORIZER}` is not set and everything is allowed: super.users"));
+                warnings.push(format!(
+                    "ignored, `{AUTHORIZER}` is not set and everything is allowed: super.users"
+                ));
             }
         }
         let is_plain_http = |it: &Declared| it.is_http && !it.protocol.is_encrypted();

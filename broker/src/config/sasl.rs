@@ -1,6 +1,6 @@
 //! The `sasl.` settings of listeners: how clients authenticate, and how long their sessions last.
 
-mod login_modules;
+mod jaas_modules;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use super::java_options::{JavaOptions, KRB5_FILE, KRB5_REALM};
 use super::listeners::Listener;
 use super::values::{Problem, Values};
 use crate::transport::settings::{Secret, SslSettings};
-pub(crate) use login_modules::client_entry;
-use login_modules::{LoginModules, required};
+pub(crate) use jaas_modules::client_entry;
+use jaas_modules::{JaasModules, required};
 
 /// Passwords by user name.
 pub(crate) type Users = BTreeMap<String, Secret>;
@@ -43,7 +43,10 @@ impl Mechanism {
     }
 
     fn row(self) -> &'static (Self, &'static str, &'static str) {
-        MECHANISMS.iter().find(|(mechanism, ..)| *mechanism == self).expect("every mechanism is in MECHANISMS")
+        MECHANISMS
+            .iter()
+            .find(|(mechanism, ..)| *mechanism == self)
+            .expect("every mechanism is in MECHANISMS")
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -81,22 +84,22 @@ impl Sasl {
 
 /// The credentials that a client authenticates with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClientLogin {
+pub(crate) struct ClientCredentials {
     pub(crate) mechanism: Mechanism,
     pub(crate) user: String,
     pub(crate) password: Secret,
     /// Whether the user and password are those of a delegation token.
-    pub(crate) by_token: bool,
+    pub(crate) is_delegation_token: bool,
 }
 
-impl ClientLogin {
+impl ClientCredentials {
     /// Returns this node's credentials for connecting to other nodes through `listener`. `setting` is the
     /// setting that selects the mechanism.
     pub(crate) fn of_node(values: &Values, listener: &str, setting: &str) -> Result<Self, String> {
-        Self::of_listener(&LoginModules { values, listener, java: &JavaOptions::of_process() }, setting)
+        Self::of_listener(&JaasModules { values, listener, java: &JavaOptions::of_process() }, setting)
     }
 
-    fn of_listener(modules: &LoginModules<'_>, setting: &str) -> Result<Self, String> {
+    fn of_listener(modules: &JaasModules<'_>, setting: &str) -> Result<Self, String> {
         let name = modules.values.narrowed_to(modules.listener).text(setting).unwrap_or_default();
         let mechanism = Self::supported(&name)?;
         Self::with(mechanism, modules.find(mechanism)?)
@@ -105,7 +108,7 @@ impl ClientLogin {
     /// Returns credentials for an OAuth bearer token.
     pub(crate) fn bearer(token: String) -> Self {
         let password = Secret(Some(token));
-        Self { mechanism: Mechanism::OauthBearer, user: String::new(), password, by_token: false }
+        Self { mechanism: Mechanism::OauthBearer, user: String::new(), password, is_delegation_token: false }
     }
 
     /// Builds credentials from the values of `sasl.mechanism` and `sasl.jaas.config`.
@@ -117,7 +120,9 @@ impl ClientLogin {
     fn supported(mechanism: &str) -> Result<Mechanism, String> {
         let known = Mechanism::from_name(mechanism);
         known.filter(|it| !matches!(it, Mechanism::Gssapi | Mechanism::OauthBearer)).ok_or_else(|| {
-            format!("SASL mechanism `{mechanism}` is not supported for outgoing connections; use PLAIN or SCRAM")
+            format!(
+                "SASL mechanism `{mechanism}` is not supported for outgoing connections; use PLAIN or SCRAM"
+            )
         })
     }
 
@@ -130,7 +135,7 @@ impl ClientLogin {
             mechanism,
             user: user.to_owned(),
             password: Secret(Some(password.to_owned())),
-            by_token: entry.option("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true")),
+            is_delegation_token: entry.option("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true")),
         })
     }
 }
@@ -207,7 +212,7 @@ const JAAS: &str = "sasl.jaas.config";
 const REAUTH: &str = "connections.max.reauth.ms";
 
 /// Returns how long the response to a failed authentication is delayed.
-pub(super) fn failed_delay(values: &Values) -> Duration {
+pub(super) fn failed_authentication_delay(values: &Values) -> Duration {
     Duration::from_millis(values.size("connection.failed.authentication.delay.ms") as u64)
 }
 
@@ -220,21 +225,21 @@ pub(super) fn read(
     warnings: &mut Vec<String>,
 ) -> Result<BTreeMap<String, Sasl>, Vec<Problem>> {
     let (mut all, mut problems) = (BTreeMap::new(), Vec::new());
-    let others_are_left = listeners.iter().any(|it| !it.protocol.wants_login());
+    let others_are_left = listeners.iter().any(|it| !it.protocol.uses_sasl());
     listeners.retain(|Listener { name, protocol, .. }| {
-        if !protocol.wants_login() {
+        if !protocol.uses_sasl() {
             return true;
         }
         let own = values.narrowed_to(name);
-        match of(&own, &LoginModules { values, listener: name, java }) {
+        match of(&own, &JaasModules { values, listener: name, java }) {
             Ok(sasl) => _ = all.insert(name.clone(), sasl),
             Err((_, message)) if others_are_left => {
                 warnings.push(format!("listener {name} is not opened: {message}"));
                 return false;
             }
             Err((setting, message)) => {
-                let blamed = if own.given(setting).is_some() { setting } else { "listeners" };
-                problems.push(own.problem(blamed, format!("listener {name}: {message}")));
+                let setting_at_fault = if own.given(setting).is_some() { setting } else { "listeners" };
+                problems.push(own.problem(setting_at_fault, format!("listener {name}: {message}")));
             }
         }
         true
@@ -242,13 +247,14 @@ pub(super) fn read(
     if problems.is_empty() { Ok(all) } else { Err(problems) }
 }
 
-fn of(own: &Values, modules: &LoginModules<'_>) -> Result<Sasl, (&'static str, String)> {
+fn of(own: &Values, modules: &JaasModules<'_>) -> Result<Sasl, (&'static str, String)> {
     let mut sasl = Sasl::default();
     for name in own.list(ENABLED).unwrap_or_default() {
-        let unknown = || (ENABLED, format!("`{name}` is not supported; choose other mechanisms in `{ENABLED}`"));
+        let unknown =
+            || (ENABLED, format!("`{name}` is not supported; choose other mechanisms in `{ENABLED}`"));
         let mechanism = Mechanism::from_name(&name).ok_or_else(unknown)?;
         let values = own.narrowed_to(&name);
-        refuse_plug_in(&values)?;
+        reject_plug_in(&values)?;
         if mechanism == Mechanism::Plain {
             sasl.users = users(modules).map_err(|cause| (JAAS, cause))?;
         }
@@ -271,17 +277,19 @@ fn of(own: &Values, modules: &LoginModules<'_>) -> Result<Sasl, (&'static str, S
 }
 
 /// Rejects a custom callback handler, because the clients that it would reject are unknown.
-fn refuse_plug_in(values: &Values) -> Result<(), (&'static str, String)> {
+fn reject_plug_in(values: &Values) -> Result<(), (&'static str, String)> {
     let is_built_in =
         |name: &str| name.starts_with("org.apache.kafka.") && HANDLERS.iter().any(|it| name.ends_with(it));
     match values.text(HANDLER).filter(|name| !name.is_empty() && !is_built_in(name)) {
-        Some(handler) => Err((HANDLER, format!("`{HANDLER}`: the plug-in {handler} is not supported; remove the setting"))),
+        Some(handler) => {
+            Err((HANDLER, format!("`{HANDLER}`: the plug-in {handler} is not supported; remove the setting")))
+        }
         None => Ok(()),
     }
 }
 
 impl Gssapi {
-    fn of(values: &Values, modules: &LoginModules<'_>) -> Result<Self, (&'static str, String)> {
+    fn of(values: &Values, modules: &JaasModules<'_>) -> Result<Self, (&'static str, String)> {
         const NEEDED: &str = "keyTab=\"FILE\" principal=\"kafka/HOST@REALM\"";
         let entry =
             modules.find(Mechanism::Gssapi).and_then(|entry| required(entry, Mechanism::Gssapi, NEEDED));
@@ -316,7 +324,7 @@ impl Gssapi {
 }
 
 impl OauthBearer {
-    fn of(values: &Values, modules: &LoginModules<'_>) -> Result<Self, (&'static str, String)> {
+    fn of(values: &Values, modules: &JaasModules<'_>) -> Result<Self, (&'static str, String)> {
         let needed = |name: &'static str, why: &str| {
             let missing = || (name, format!("OAUTHBEARER needs `{name}`: {why}"));
             values.text(name).filter(|text| !text.is_empty()).ok_or_else(missing)
@@ -356,11 +364,12 @@ impl OauthBearer {
     }
 }
 
-fn users(modules: &LoginModules<'_>) -> Result<Users, String> {
+fn users(modules: &JaasModules<'_>) -> Result<Users, String> {
     const NEEDED: &str = "user_alice=\"PASSWORD\"";
     let entry =
         required(modules.find(Mechanism::Plain)?, Mechanism::Plain, &format!("users, as in {NEEDED}"))?;
-    let users: Users = entry.options_of("user_").map(|(name, it)| (name.to_owned(), it.clone())).collect();
+    let users: Users =
+        entry.options_with_prefix("user_").map(|(name, it)| (name.to_owned(), it.clone())).collect();
     if users.is_empty() {
         return Err(format!("PLAIN has no users: {} must define them, as in {NEEDED}", entry.source));
     }

@@ -1,13 +1,13 @@
 use std::collections::BTreeSet;
 
-use super::broker_settings::{BrokerSetting, SINGLE_NODE, Update};
+use super::broker_settings::{BrokerSetting, SINGLE_NODE, UpdateMode};
 use super::own_settings::OWN_SETTINGS;
 use super::*;
 use crate::transport::settings::SslSettings;
 use cluster::group_settings::{self, GROUP_SETTINGS};
 use cluster::live_settings;
 use cluster::metadata::MetadataRecord;
-use cluster::setting::{Default as SettingDefault, Kind as SettingKind, Setting, Standing};
+use cluster::setting::{Default as SettingDefault, Kind as SettingKind, Setting, SupportLevel};
 use cluster::topic_settings::TOPIC_SETTINGS;
 
 fn load_all(
@@ -33,7 +33,7 @@ fn load(file: &str) -> Config {
     load_all(file, &[], &CommandLine::default()).unwrap()
 }
 
-fn refused(file: &str) -> String {
+fn rejected(file: &str) -> String {
     load_all(file, &[], &CommandLine::default()).unwrap_err().to_string()
 }
 
@@ -42,7 +42,7 @@ fn set(settings: &[&str]) -> CommandLine {
 }
 
 #[test]
-fn nothing_said_is_kafkas_defaults_on_a_single_node() {
+fn empty_file_yields_kafkas_defaults_for_a_single_node() {
     let config = load("");
     assert_eq!(config.node_id, 1);
     assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
@@ -58,7 +58,7 @@ fn nothing_said_is_kafkas_defaults_on_a_single_node() {
 }
 
 #[test]
-fn a_folder_that_a_shell_would_read_otherwise_is_told() {
+fn shell_syntax_in_a_directory_name_causes_a_warning() {
     for (dir, warnings) in [("~/data", 1), ("$HOME/data", 1), ("/data # mine", 1), ("/data/~a", 0)] {
         let flags = CommandLine { data_dir: Some(dir.into()), ..CommandLine::default() };
         let config = load_all("", &[], &flags).unwrap();
@@ -96,7 +96,7 @@ fn later_layers_win() {
 }
 
 #[test]
-fn later_layer_wins_by_another_name_of_the_same_thing() {
+fn later_layer_overrides_synonyms() {
     let dev = CommandLine { dev: true, ..set(&["log.dir=here", "log.retention.hours=1"]) };
     let config = load_all("log.retention.ms = 5", &[], &dev).unwrap();
     assert_eq!(config.log_dirs, [PathBuf::from("here")]);
@@ -130,14 +130,14 @@ fn cores_are_described_one_by_one() {
     assert_eq!((second.plan.cpu, second.tail_cache_bytes, second.plan.shares.append), (None, 3 << 20, 5));
     assert_eq!(second.plan.registered_bytes, 4 << 20);
     assert_eq!(
-        refused("cores = 3\n[[core]]\ncpu = 1\n"),
+        rejected("cores = 3\n[[core]]\ncpu = 1\n"),
         "broker.toml:1:9: 3 cores, but 1 `[[core]]` tables"
     );
-    assert_eq!(refused("cores = 0"), "broker.toml:1:9: 0 is not a number of cores from 1 to 1024");
-    assert_eq!(refused("cores = 'all'"), "broker.toml:1:9: `all` is neither `auto` nor a number");
-    assert_eq!(refused("cpu = 1"), "broker.toml:1:1: `cpu` is for one core: put it into a `[[core]]` table");
+    assert_eq!(rejected("cores = 0"), "broker.toml:1:9: 0 is not a number of cores from 1 to 1024");
+    assert_eq!(rejected("cores = 'all'"), "broker.toml:1:9: `all` is neither `auto` nor a number");
+    assert_eq!(rejected("cpu = 1"), "broker.toml:1:1: `cpu` is for one core: put it into a `[[core]]` table");
     assert_eq!(
-        refused("[[core]]\ntail_cache_byte = 1"),
+        rejected("[[core]]\ntail_cache_byte = 1"),
         "broker.toml:2:1: unknown setting `tail_cache_byte` of a core; did you mean `tail_cache_bytes`?"
     );
 }
@@ -154,9 +154,9 @@ fn a_core_may_have_a_listener_of_its_own() {
         .map(|it| (it.to_string(), it.core, format!("{}:{}", it.advertised_host, it.advertised_port)))
         .collect();
     let expected = [("PLAINTEXT://:9092", None, "h:1"), ("B://127.0.0.1:0", Some(1), "there:7")];
-    assert_eq!(shown, expected.map(|(it, core, told)| (it.to_owned(), core, told.to_owned())));
+    assert_eq!(shown, expected.map(|(it, core, advertised)| (it.to_owned(), core, advertised.to_owned())));
 
-    let check = |cores: &str, message: &str| assert_eq!(refused(&format!("{map}{cores}")), message);
+    let check = |cores: &str, message: &str| assert_eq!(rejected(&format!("{map}{cores}")), message);
     check("[[core]]\nlistener = 'A'", "broker.toml:3:12: `A` is not NAME://host:port");
     check(
         "[[core]]\nlistener = 'C://:1'",
@@ -176,27 +176,27 @@ fn a_core_may_have_a_listener_of_its_own() {
     );
     check("[[core]]\nlistener = 'PLAINTEXT://:1'", "broker.toml:3:12: listener PLAINTEXT is defined twice");
     assert!(
-        refused(&format!("{map}[[core]]\nlistener = 'A://0.0.0.0:1'"))
+        rejected(&format!("{map}[[core]]\nlistener = 'A://0.0.0.0:1'"))
             .starts_with("broker.toml:3:12: clients cannot")
     );
     assert_eq!(
-        refused("listener = 'A://:1'"),
+        rejected("listener = 'A://:1'"),
         "broker.toml:1:1: `listener` is for one core: put it into a `[[core]]` table"
     );
 }
 
 #[test]
-fn mistakes_are_all_told_with_their_places() {
+fn all_errors_are_reported_with_their_locations() {
     let file = "num.partitons = 3\n\n[log]\nsegment.bytes = 5\nretention.ms = 'soon'\ndirs = true\n";
     assert_eq!(
-        refused(file).lines().collect::<BTreeSet<_>>(),
+        rejected(file).lines().collect::<BTreeSet<_>>(),
         BTreeSet::from([
             "broker.toml:1:1: unknown setting `num.partitons`; did you mean `num.partitions`?",
             "broker.toml:4:17: Invalid value 5 for configuration log.segment.bytes: Value must be at least 1048576",
             "broker.toml:5:16: Invalid value soon for configuration log.retention.ms: Not a number of type LONG",
         ])
     );
-    let check = |file: &str, message: &str| assert_eq!(refused(file), message);
+    let check = |file: &str, message: &str| assert_eq!(rejected(file), message);
     check(
         "retention.ms = 5",
         "broker.toml:1:1: `retention.ms` is a topic setting; its broker-wide default is `log.retention.ms`",
@@ -209,10 +209,7 @@ fn mistakes_are_all_told_with_their_places() {
         "super.users = 'alice'\n'authorizer.class.name' = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'",
         "broker.toml:1:15: `alice` is not KIND:NAME, such as User:alice",
     );
-    check(
-        "listener.name.in.log.dirs = 'x'",
-        "broker.toml:1:1: `log.dirs` cannot be set per listener",
-    );
+    check("listener.name.in.log.dirs = 'x'", "broker.toml:1:1: `log.dirs` cannot be set per listener");
     check("zzz = 1", "broker.toml:1:1: unknown setting `zzz`");
     check(
         "log.roll.hours = '90min'",
@@ -232,10 +229,10 @@ fn mistakes_are_all_told_with_their_places() {
 }
 
 #[test]
-fn what_is_not_built_is_refused_unless_it_asks_for_nothing() {
+fn unsupported_setting_is_rejected_unless_it_is_disabled() {
     let message =
         "broker.toml:1:1: `ssl.engine.factory.class` is not supported yet: leave it out (default: unset)";
-    assert_eq!(refused("ssl.engine.factory.class = 'x'"), message);
+    assert_eq!(rejected("ssl.engine.factory.class = 'x'"), message);
     load("ssl.engine.factory.class = ''\nsasl.enabled.mechanisms = ['GSSAPI']\n");
     // The single-node defaults are also accepted when they are set explicitly.
     for (name, text) in SINGLE_NODE {
@@ -246,21 +243,21 @@ fn what_is_not_built_is_refused_unless_it_asks_for_nothing() {
         "controller.quorum.voters = '1@a:1,2@b:1'",
         "controller.quorum.bootstrap.servers = 'a:1,b:1'",
     ] {
-        assert!(refused(file).ends_with("is not supported yet"), "{file}");
+        assert!(rejected(file).ends_with("is not supported yet"), "{file}");
     }
     assert_eq!(
-        refused("controller.quorum.voters = '2@a:1'"),
+        rejected("controller.quorum.voters = '2@a:1'"),
         "broker.toml:1:28: the voter `2@a:1` is not this node, whose `node.id` is 1"
     );
     assert_eq!(
-        refused("broker.id = 3\nnode.id = 1"),
+        rejected("broker.id = 3\nnode.id = 1"),
         "broker.toml:1:13: `broker.id` is 3, but `node.id` is 1"
     );
 }
 
 /// The configuration that Kafka's own quick start uses for a single node.
 #[test]
-fn kafkas_single_node_configuration_is_taken() {
+fn kafkas_single_node_configuration_is_accepted() {
     let config = load(
         "process.roles = 'broker,controller'\nnode.id = 1\ncontroller.quorum.bootstrap.servers = 'localhost:9093'\n\
          listeners = 'PLAINTEXT://:9092,CONTROLLER://:9093'\ninter.broker.listener.name = 'PLAINTEXT'\n\
@@ -280,7 +277,7 @@ fn kafkas_single_node_configuration_is_taken() {
 }
 
 #[test]
-fn unknown_variables_are_told_and_forgiven() {
+fn unknown_variables_only_cause_a_warning() {
     let environment = [("MILLSTREAM_SERVICE_HOST", "10.0.0.1"), ("MILLSTREAM_LOG", "debug")];
     let config = load_all("", &environment, &CommandLine::default()).unwrap();
     assert_eq!(config.warnings, ["MILLSTREAM_SERVICE_HOST does not match any setting and is ignored"]);
@@ -288,7 +285,7 @@ fn unknown_variables_are_told_and_forgiven() {
 
 /// Compares the table with the types, defaults and update modes recorded from Kafka.
 #[test]
-fn table_says_what_kafka_says() {
+fn table_matches_kafka() {
     let facts = include_str!("broker_settings/kafka_facts.tsv");
     let mut names = BTreeSet::new();
     for fact in facts.lines().skip(1) {
@@ -317,7 +314,10 @@ fn tables_are_consistent() {
     let own = OWN_SETTINGS.iter().map(|own| &own.setting);
     for setting in broker_settings::all().map(|row| &row.setting).chain(own) {
         let Setting { name, doc, .. } = setting;
-        assert!(spellings.insert(variables::spelled(name)), "{name} has the same environment variable as another setting");
+        assert!(
+            spellings.insert(variables::to_variable_form(name)),
+            "{name} has the same environment variable as another setting"
+        );
         assert!(
             doc.ends_with('.') && doc.starts_with(|c: char| c.is_uppercase() || c.is_lowercase()),
             "{name}"
@@ -336,38 +336,39 @@ fn tables_are_consistent() {
         }
     }
     assert!(
-        broker_settings::all().all(|row| row.update != Update::PerBroker || row.topic_setting().is_none())
+        broker_settings::all()
+            .all(|row| row.update != UpdateMode::PerBroker || row.topic_setting().is_none())
     );
 }
 
 #[test]
-fn what_kafka_changes_while_running_changes_here_unless_it_restricts() {
-    let mut refused = Vec::new();
+fn kafkas_dynamic_settings_are_dynamic_unless_restrictive() {
+    let mut rejected = Vec::new();
     for BrokerSetting { setting: row, update, .. } in broker_settings::all() {
         let name = row.name;
         let Some(live) = live_settings::find(name) else {
-            if *update != Update::ReadOnly
+            if *update != UpdateMode::ReadOnly
                 && live_settings::find(&format!("listener.name.a.{name}")).is_none()
             {
-                refused.push(name);
+                rejected.push(name);
             }
             continue;
         };
         let expected =
-            live_settings::per_broker_only(name).map_or(Update::ClusterWide, |_| Update::PerBroker);
+            live_settings::per_broker_only(name).map_or(UpdateMode::ClusterWide, |_| UpdateMode::PerBroker);
         assert_eq!((*update, row.kind), (expected, live.kind), "{name}");
         assert_eq!(
             live_settings::without_effect(name).is_none(),
-            row.standing == Standing::Honoured,
+            row.standing == SupportLevel::Honoured,
             "{name}"
         );
         if broker_settings::find(name).unwrap().topic_setting().is_none() {
             assert_eq!((live.default, live.valid), (row.default, row.valid), "{name}");
         }
     }
-    refused.sort_unstable();
+    rejected.sort_unstable();
     assert_eq!(
-        refused.join(" "),
+        rejected.join(" "),
         "config.providers cordoned.log.dirs listener.security.protocol.map listeners principal.builder.class \
          sasl.enabled.mechanisms sasl.jaas.config sasl.kerberos.principal.to.local.rules \
          sasl.kerberos.service.name sasl.mechanism.inter.broker.protocol ssl.cipher.suites ssl.client.auth \
@@ -377,11 +378,11 @@ fn what_kafka_changes_while_running_changes_here_unless_it_restricts() {
 }
 
 #[test]
-fn compaction_goes_by_what_was_set_last_for_this_broker_or_else_for_all() {
+fn cleaner_prefers_per_broker_over_cluster_wide_overrides() {
     let config =
         load("node.id = 7\nlog.cleaner.backoff.ms = '20 s'\nlog.cleaner.dedupe.buffer.size = '8 MiB'");
     let mut image = Image::new("c");
-    assert_eq!(config.live_now(&image).log_cleaner, config.live.log_cleaner);
+    assert_eq!(config.current_dynamic(&image).log_cleaner, config.dynamic.log_cleaner);
     let mut offset = 0;
     let mut set = |name: &str, key: &str, value: Option<&str>| {
         let record = protocol::messages::ConfigRecord {
@@ -392,25 +393,26 @@ fn compaction_goes_by_what_was_set_last_for_this_broker_or_else_for_all() {
         };
         image.apply(&MetadataRecord::Config(record), offset).unwrap();
         offset += 1;
-        config.live_now(&image).log_cleaner
+        config.current_dynamic(&image).log_cleaner
     };
     let rate = "log.cleaner.io.max.bytes.per.second";
     set("", "log.cleaner.backoff.ms", Some(" 30 "));
     set("", rate, Some("2e6"));
     set("8", rate, Some("1"));
     let now = set("7", rate, Some("1000"));
-    let expected = LogCleaner { backoff_ms: 30, io_max_bytes_per_second: 1000.0, ..config.live.log_cleaner };
+    let expected =
+        LogCleaner { backoff_ms: 30, io_max_bytes_per_second: 1000.0, ..config.dynamic.log_cleaner };
     assert_eq!(now, expected);
     // This setting is read only at startup.
     assert_eq!(set("7", "log.cleaner.enable", Some("false")), expected);
     let now = set("7", rate, None);
     assert_eq!(now, LogCleaner { io_max_bytes_per_second: 2e6, ..expected });
     set("", rate, None);
-    assert_eq!(set("", "log.cleaner.backoff.ms", None), config.live.log_cleaner);
+    assert_eq!(set("", "log.cleaner.backoff.ms", None), config.dynamic.log_cleaner);
 }
 
 #[test]
-fn groups_take_their_defaults_and_bounds_from_settings_that_there_are() {
+fn group_defaults_and_bounds_refer_to_existing_settings() {
     let synonyms = GROUP_SETTINGS
         .iter()
         .flat_map(|group| group.synonyms.iter().filter(|synonym| synonym.name != group.setting.name));
@@ -440,7 +442,7 @@ fn tls(setting: &str) -> String {
     let given =
         if setting.is_empty() { String::new() } else { format!("listener.name.a.{setting} = '{value}'") };
     let own = load(&given).values.narrowed_to("A");
-    let settings = SslSettings::of(|name| own.value(name).map(|value| value.to_string()));
+    let settings = SslSettings::from_settings(|name| own.value(name).map(|value| value.to_string()));
     format!("{:?}", settings.unwrap())
 }
 
@@ -480,8 +482,9 @@ fn honoured_settings_change_what_the_broker_starts_with() {
     let before = shown("");
     let mut of_members = Vec::new();
     let own = OWN_SETTINGS.iter().filter(|own| !own.only_per_core).map(|own| &own.setting);
-    let kafkas = broker_settings::all().filter(|row| row.topic_setting().is_none()).map(|row| &row.setting);
-    for setting in own.chain(kafkas).filter(|setting| setting.standing == Standing::Honoured) {
+    let kafka_settings =
+        broker_settings::all().filter(|row| row.topic_setting().is_none()).map(|row| &row.setting);
+    for setting in own.chain(kafka_settings).filter(|setting| setting.standing == SupportLevel::Honoured) {
         let name = setting.name;
         let other = match (name, setting.kind) {
             ("process.roles", _) => {
@@ -532,8 +535,9 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             }
             // This applies only to a SASL listener.
             ("connections.max.reauth.ms", _) => {
-                let asking = "listeners = 'SASL_PLAINTEXT://:1'\nsasl.enabled.mechanisms = 'SCRAM-SHA-256'";
-                assert_ne!(shown(&format!("{asking}\n{name} = 7")), shown(asking));
+                let sasl_listener =
+                    "listeners = 'SASL_PLAINTEXT://:1'\nsasl.enabled.mechanisms = 'SCRAM-SHA-256'";
+                assert_ne!(shown(&format!("{sasl_listener}\n{name} = 7")), shown(sasl_listener));
                 continue;
             }
             // These have their own tests.
@@ -547,7 +551,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
 }
 
 #[test]
-fn what_members_of_a_cluster_are_told_changes_what_they_start_with() {
+fn cluster_settings_change_the_configuration() {
     let text = MEMBER.replace("'c:9093'", "'other:9093'");
     assert_ne!(shown(&text), shown(MEMBER));
     let voters = "process.roles = 'broker'\nnode.id = 2\ncontroller.quorum.voters = '1@other:9093'";
@@ -568,7 +572,7 @@ fn what_members_of_a_cluster_are_told_changes_what_they_start_with() {
 const MEMBER: &str = "process.roles = 'broker'\nnode.id = 2\ncontroller.quorum.bootstrap.servers = 'c:9093'";
 
 #[test]
-fn a_member_of_a_cluster_needs_to_know_who_it_is_and_whom_to_ask() {
+fn broker_only_node_needs_a_node_id_and_controllers() {
     let config = load(MEMBER);
     let membership = config.membership.unwrap();
     assert_eq!(membership.controllers[0].to_string(), "c:9093");
@@ -582,20 +586,23 @@ fn a_member_of_a_cluster_needs_to_know_who_it_is_and_whom_to_ask() {
         ),
         ("process.roles = 'controller'", "a controller-only node is not supported yet"),
         (&MEMBER.replace("c:9093", "c"), "`c` is not the address of a controller: host:port"),
-        (&format!("{MEMBER}\ninter.broker.listener.name = 'B'"), "the inter-broker listener B is not defined"),
+        (
+            &format!("{MEMBER}\ninter.broker.listener.name = 'B'"),
+            "the inter-broker listener B is not defined",
+        ),
     ] {
-        let refused = refused(file);
-        assert!(refused.contains(message) && refused.lines().count() == 1, "{refused}");
+        let rejected = rejected(file);
+        assert!(rejected.contains(message) && rejected.lines().count() == 1, "{rejected}");
     }
 }
 
 #[test]
-fn groups_are_run_by_kafkas_defaults() {
+fn groups_use_kafkas_defaults() {
     assert_eq!(load("").groups, GroupSettings::default());
 }
 
 #[test]
-fn times_of_consumer_groups_keep_to_their_bounds() {
+fn consumer_group_timeouts_must_be_within_bounds() {
     for (file, message) in [
         (
             "group.consumer.session.timeout.ms = 44999",
@@ -608,8 +615,8 @@ fn times_of_consumer_groups_keep_to_their_bounds() {
         ),
         ("group.consumer.assignors = ['range', 'mine']", "there is no assignor `mine`"),
     ] {
-        let refused = refused(file);
-        assert!(refused.contains(message) && refused.lines().count() == 1, "{refused}");
+        let rejected = rejected(file);
+        assert!(rejected.contains(message) && rejected.lines().count() == 1, "{rejected}");
     }
 }
 
@@ -622,9 +629,9 @@ fn listeners_and_addresses_may_have_limits_of_their_own() {
          listener.name.out.max.connection.creation.rate = 3\n",
     );
     let limits = config.connection_limits;
-    let of = |name: &str| (limits.by_listener[name].connections, limits.by_listener[name].a_second);
+    let of = |name: &str| (limits.by_listener[name].connections, limits.by_listener[name].creation_rate);
     assert_eq!((of("IN"), of("OUT")), ((50, i32::MAX), (20, 3)));
     let addresses = ["10.0.0.1", "::ffff:10.0.0.1", "::1", "10.0.0.2"];
     assert_eq!(addresses.map(|it| limits.of_address(it.parse().unwrap())), [7, 7, 9, 5]);
-    assert!(refused("max.connections.per.ip.overrides = 'host:7'").contains("address:limit"));
+    assert!(rejected("max.connections.per.ip.overrides = 'host:7'").contains("address:limit"));
 }

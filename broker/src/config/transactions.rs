@@ -3,7 +3,7 @@
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use super::replicas;
+use super::internal_replication_factor;
 use super::values::Values;
 
 /// The topic that stores the state of transactional IDs.
@@ -25,7 +25,7 @@ pub(super) fn topic(values: &Values) -> CreatableTopic {
     CreatableTopic {
         name: TRANSACTIONS_TOPIC.to_owned(),
         num_partitions: values.int("transaction.state.log.num.partitions"),
-        replication_factor: replicas(values, "transaction.state.log.replication.factor"),
+        replication_factor: internal_replication_factor(values, "transaction.state.log.replication.factor"),
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),
             config("compression.type", "uncompressed".to_owned()),

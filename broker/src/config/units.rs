@@ -64,14 +64,14 @@ impl Unit {
         let factor = table.iter().find(|(name, _)| *name == suffix)?.1;
         let too_large = || format!("{text} is too large");
         let Some(total) = number.checked_mul(factor) else { return Some(Err(too_large())) };
-        let own = self.in_own();
+        let own = self.base_factor();
         if total % own != 0 {
             return Some(Err(format!("{text} is not a whole number of {}", self.name())));
         }
         Some(Ok(total / own))
     }
 
-    fn in_own(self) -> i64 {
+    fn base_factor(self) -> i64 {
         match self {
             Self::Bytes | Self::Milliseconds => 1,
             Self::Seconds => 1000,
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_say_their_units() {
+    fn unit_is_derived_from_the_name() {
         let check = |name: &str, unit| assert_eq!(Unit::of(name), unit, "{name}");
         check("log.segment.bytes", Some(Unit::Bytes));
         check("log.cleaner.dedupe.buffer.size", Some(Unit::Bytes));
@@ -124,8 +124,8 @@ mod tests {
         check(Unit::Hours, "90min", Some(Err(uneven)));
         let large = "9999999 TiB is too large".to_owned();
         check(Unit::Bytes, "9999999 TiB", Some(Err(large)));
-        for nothing in ["", "5", "-1", "MiB", "5 m", "1.5 GiB", "5 MiBs", "five MiB"] {
-            check(Unit::Bytes, nothing, None);
+        for invalid in ["", "5", "-1", "MiB", "5 m", "1.5 GiB", "5 MiBs", "five MiB"] {
+            check(Unit::Bytes, invalid, None);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use cluster::live_settings::{self, LISTENER_PREFIX};
 use cluster::metadata::Overrides;
-use cluster::setting::{Setting, Standing, Value};
+use cluster::setting::{Setting, SupportLevel, Value};
 use cluster::topic_settings;
 
 use super::broker_settings;
@@ -66,7 +66,7 @@ pub(crate) struct Problem {
 
 /// Why a setting is invalid: its name is unknown, it is not supported yet, or its value is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wrong {
+pub(super) enum SettingError {
     Name(String),
     NotYet(String),
     Value(String),
@@ -102,7 +102,7 @@ pub(crate) struct Values {
 pub(super) const MECHANISMS: &[&str] = &["gssapi", "plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
 
 /// The settings besides `ssl.` and `sasl.` that can be set per listener.
-const OF_LISTENERS: &[&str] = &[
+const PER_LISTENER: &[&str] = &[
     "connections.max.reauth.ms",
     "max.connections",
     "max.connection.creation.rate",
@@ -134,23 +134,23 @@ impl Values {
 
     /// Like [`Self::given`], but `name` may have a listener prefix.
     pub(super) fn given_as(&self, name: &str) -> Option<&Given> {
-        let is_it = |scoped: &Scoped<'_>| scoped.to_string().eq_ignore_ascii_case(name);
-        self.given(name).or_else(|| self.scoped().into_iter().find(is_it).map(|scoped| scoped.given))
+        let is_match = |scoped: &Scoped<'_>| scoped.to_string().eq_ignore_ascii_case(name);
+        self.given(name).or_else(|| self.scoped().into_iter().find(is_match).map(|scoped| scoped.given))
     }
 
     /// Returns the configured values of Kafka's settings, as the static layer that topics inherit from.
     pub(crate) fn statics(&self) -> Overrides {
-        let kafkas = self.iter().filter(|(name, _)| broker_settings::find(name).is_some());
-        kafkas.map(|(name, given)| (name, given.text.as_str())).collect()
+        let kafka_settings = self.iter().filter(|(name, _)| broker_settings::find(name).is_some());
+        kafka_settings.map(|(name, given)| (name, given.text.as_str())).collect()
     }
 
     /// Parses and stores one value. `name` may be prefixed with the TOML table `kafka` or `node`, which serve
     /// only for grouping.
-    pub(super) fn give(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), Wrong> {
+    pub(super) fn set(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), SettingError> {
         if let Some(own) = name.strip_prefix("kafka.").unwrap_or(name).strip_prefix(LISTENER_PREFIX) {
-            return self.give_listener(own, text, origin);
+            return self.set_for_listener(own, text, origin);
         }
-        let (name, given) = read(setting(name).map_err(Wrong::Name)?, text, origin)?;
+        let (name, given) = read(setting(name).map_err(SettingError::Name)?, text, origin)?;
         if self.given(name).is_some_and(|other| other.origin.layer() > given.origin.layer()) {
             return Ok(());
         }
@@ -165,7 +165,7 @@ impl Values {
     }
 
     /// Stores a per-listener value. `name` starts with the listener's name.
-    fn give_listener(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), Wrong> {
+    fn set_for_listener(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), SettingError> {
         let (listener, setting) = name.split_once('.').unwrap_or((name, ""));
         let values = self.narrower.entry(listener.to_lowercase()).or_default();
         let (values, setting) = match setting.split_once('.') {
@@ -174,10 +174,10 @@ impl Values {
             }
             _ => (values, setting),
         };
-        if !is_of_listeners(setting) {
-            return Err(Wrong::Name(format!("`{setting}` cannot be set per listener")));
+        if !is_per_listener(setting) {
+            return Err(SettingError::Name(format!("`{setting}` cannot be set per listener")));
         }
-        values.give(setting, text, origin)
+        values.set(setting, text, origin)
     }
 
     /// Whether a listener has a value of its own.
@@ -198,14 +198,14 @@ impl Values {
 
     /// Like [`Self::set`], for tests that need values which a broker would reject.
     #[cfg(test)]
-    pub(super) fn give_unchecked(&mut self, name: &str, text: &str, origin: Origin) {
+    pub(super) fn set_unchecked(&mut self, name: &str, text: &str, origin: Origin) {
         let setting = setting(name).unwrap();
         let value = setting.parse(text).unwrap();
         self.given.insert(setting.name, Given { text: text.to_owned(), value, origin });
     }
 
     /// Stores a single-node default, unless the setting is already set.
-    pub(super) fn give_unless_given(&mut self, name: &str, text: &str) {
+    pub(super) fn set_if_absent(&mut self, name: &str, text: &str) {
         let setting = setting(name).expect("the setting is in the table");
         if !self.given.contains_key(setting.name) {
             let value = setting.parse(text).expect("the default is valid");
@@ -215,12 +215,12 @@ impl Values {
     }
 
     /// Returns these values with the dynamic overrides applied, for the settings that take effect at runtime.
-    pub(super) fn with_live<'a>(&self, set: impl IntoIterator<Item = &'a Overrides>) -> Self {
+    pub(super) fn with_dynamic<'a>(&self, set: impl IntoIterator<Item = &'a Overrides>) -> Self {
         let mut values = self.clone();
         for (name, text) in set.into_iter().flat_map(Overrides::iter) {
             if let Some(own) = name.strip_prefix(LISTENER_PREFIX) {
                 // The value was validated when it was set.
-                let _ = values.give_listener(own, text, Origin::Running);
+                let _ = values.set_for_listener(own, text, Origin::Running);
                 continue;
             }
             let Some(setting) = live_settings::own(name) else { continue };
@@ -234,11 +234,16 @@ impl Values {
     }
 
     /// Parses and stores one per-core value.
-    pub(super) fn give_core(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), Wrong> {
+    pub(super) fn set_for_core(
+        &mut self,
+        name: &str,
+        text: &str,
+        origin: Origin,
+    ) -> Result<(), SettingError> {
         let Some(own) = own_settings::find(name).filter(|own| own.per_core) else {
             let names = OWN_SETTINGS.iter().filter(|own| own.per_core).map(|own| own.setting.name);
             let message = format!("unknown setting `{name}` of a core{}", did_you_mean(name, names));
-            return Err(Wrong::Name(message));
+            return Err(SettingError::Name(message));
         };
         let given = read(&own.setting, text, origin)?;
         self.given.insert(given.0, given.1);
@@ -290,8 +295,8 @@ impl Values {
 }
 
 /// Whether a listener may have its own value for a setting.
-pub(super) fn is_of_listeners(name: &str) -> bool {
-    name.starts_with("ssl.") || name.starts_with("sasl.") || OF_LISTENERS.contains(&name)
+pub(super) fn is_per_listener(name: &str) -> bool {
+    name.starts_with("ssl.") || name.starts_with("sasl.") || PER_LISTENER.contains(&name)
 }
 
 /// Returns the names of all top-level settings.
@@ -321,7 +326,9 @@ fn unknown(name: &str) -> String {
     }
     if let Some(topic) = topic_settings::find(name) {
         return match topic.synonyms.first() {
-            Some(synonym) => format!("`{name}` is a topic setting; its broker-wide default is `{}`", synonym.name),
+            Some(synonym) => {
+                format!("`{name}` is a topic setting; its broker-wide default is `{}`", synonym.name)
+            }
             None => format!("`{name}` is a topic setting and has no broker-wide default"),
         };
     }
@@ -330,9 +337,9 @@ fn unknown(name: &str) -> String {
 
 /// Returns the name closest to a misspelled one, if any is close enough.
 pub(super) fn nearest(wrong: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
-    let far = 2 + wrong.len() / 6;
-    let nearest = names.map(|name| (distance(wrong, name), name)).min();
-    nearest.filter(|(distance, _)| *distance <= far).map(|(_, name)| name)
+    let max_distance = 2 + wrong.len() / 6;
+    let nearest = names.map(|name| (edit_distance(wrong, name), name)).min();
+    nearest.filter(|(distance, _)| *distance <= max_distance).map(|(_, name)| name)
 }
 
 pub(super) fn did_you_mean(wrong: &str, names: impl Iterator<Item = &'static str>) -> String {
@@ -340,7 +347,7 @@ pub(super) fn did_you_mean(wrong: &str, names: impl Iterator<Item = &'static str
 }
 
 /// Returns the Levenshtein distance between two strings.
-pub(super) fn distance(a: &str, b: &str) -> usize {
+pub(super) fn edit_distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {
@@ -356,25 +363,29 @@ pub(super) fn distance(a: &str, b: &str) -> usize {
 }
 
 /// Parses a value, converting its unit if the setting has one.
-fn read(setting: &'static Setting, text: &str, origin: Origin) -> Result<(&'static str, Given), Wrong> {
+fn read(
+    setting: &'static Setting,
+    text: &str,
+    origin: Origin,
+) -> Result<(&'static str, Given), SettingError> {
     let plain = match Unit::of(setting.name).and_then(|unit| unit.read(text)) {
         Some(number) => {
-            let wrong = |reason| Wrong::Value(format!("`{}`: {reason}", setting.name));
+            let wrong = |reason| SettingError::Value(format!("`{}`: {reason}", setting.name));
             number.map_err(wrong)?.to_string()
         }
         None => text.trim().to_owned(),
     };
-    let value = setting.parse(&plain).map_err(|invalid| Wrong::Value(invalid.0))?;
-    refuse_unbuilt(setting, &value).map_err(Wrong::NotYet)?;
+    let value = setting.parse(&plain).map_err(|invalid| SettingError::Value(invalid.0))?;
+    reject_unsupported(setting, &value).map_err(SettingError::NotYet)?;
     Ok((setting.name, Given { text: plain, value, origin }))
 }
 
-fn refuse_unbuilt(setting: &Setting, value: &Value) -> Result<(), String> {
-    let is_refused = match broker_settings::find(setting.name) {
-        Some(row) => row.is_refused(value),
-        None => setting.standing == Standing::NotYet,
+fn reject_unsupported(setting: &Setting, value: &Value) -> Result<(), String> {
+    let is_unsupported = match broker_settings::find(setting.name) {
+        Some(row) => row.is_unsupported_value(value),
+        None => setting.standing == SupportLevel::NotYet,
     };
-    if !is_refused {
+    if !is_unsupported {
         return Ok(());
     }
     let default = setting.default_text().map_or_else(|| "unset".to_owned(), |text| format!("`{text}`"));

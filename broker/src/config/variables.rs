@@ -29,7 +29,7 @@ pub(super) enum Meaning {
 pub(super) fn meaning(variable: &str) -> Option<Meaning> {
     let variable = variable.to_uppercase();
     let key = variable.strip_prefix(PREFIX).filter(|_| !OTHERS.contains(&variable.as_str()))?;
-    let plain = values::names().find(|name| spelled(name) == key).map(str::to_owned);
+    let plain = values::names().find(|name| to_variable_form(name) == key).map(str::to_owned);
     let setting = plain.or_else(|| provider_setting(key)).map(Meaning::Setting);
     Some(setting.or_else(|| core_setting(key)).unwrap_or(Meaning::Other))
 }
@@ -43,18 +43,19 @@ pub(super) fn dotted(variable: &str) -> String {
 /// the variable is matched against `listeners`, which are in lower case.
 pub(super) fn listener_setting(variable: &str, listeners: &[String]) -> Option<String> {
     let variable = variable.to_uppercase();
-    let key = variable.strip_prefix(PREFIX)?.strip_prefix(&spelled(LISTENER_PREFIX))?;
-    let mut readings = Vec::new();
-    for name in values::names().filter(|name| values::is_of_listeners(name)) {
+    let key = variable.strip_prefix(PREFIX)?.strip_prefix(&to_variable_form(LISTENER_PREFIX))?;
+    let mut candidates = Vec::new();
+    for name in values::names().filter(|name| values::is_per_listener(name)) {
         let Some(scope) = without_suffix(key, name) else { continue };
         for mechanism in MECHANISMS {
-            readings.extend(without_suffix(scope, mechanism).map(|it| (it, format!("{mechanism}.{name}"))));
+            candidates.extend(without_suffix(scope, mechanism).map(|it| (it, format!("{mechanism}.{name}"))));
         }
-        readings.push((scope, name.to_owned()));
+        candidates.push((scope, name.to_owned()));
     }
-    let known = readings.iter().rev().find_map(|(it, name)| Some((find(listeners, it)?.clone(), name)));
+    let known = candidates.iter().rev().find_map(|(it, name)| Some((find(listeners, it)?.clone(), name)));
     // The missing listener is reported later, as for any other source.
-    let (listener, name) = known.or_else(|| readings.first().map(|(it, name)| (it.to_lowercase(), name)))?;
+    let (listener, name) =
+        known.or_else(|| candidates.first().map(|(it, name)| (it.to_lowercase(), name)))?;
     Some(format!("{LISTENER_PREFIX}{listener}.{name}"))
 }
 
@@ -62,12 +63,14 @@ pub(super) fn listener_setting(variable: &str, listeners: &[String]) -> Option<S
 fn find<'a>(listeners: &'a [String], key: &str) -> Option<&'a String> {
     let unescaped = key.replace("___", "-").replace("__", "_");
     let equal = |key: &str| listeners.iter().find(|name| name.eq_ignore_ascii_case(key));
-    equal(key).or_else(|| equal(&unescaped)).or_else(|| listeners.iter().find(|name| spelled(name) == key))
+    equal(key)
+        .or_else(|| equal(&unescaped))
+        .or_else(|| listeners.iter().find(|name| to_variable_form(name) == key))
 }
 
 fn without_suffix<'a>(key: &'a str, name: &str) -> Option<&'a str> {
-    let escaped = spelled(&name.replace('-', "___"));
-    let rest = key.strip_suffix(&spelled(name)).or_else(|| key.strip_suffix(&escaped))?;
+    let escaped = to_variable_form(&name.replace('-', "___"));
+    let rest = key.strip_suffix(&to_variable_form(name)).or_else(|| key.strip_suffix(&escaped))?;
     rest.strip_suffix('_').filter(|rest| !rest.is_empty())
 }
 
@@ -81,11 +84,11 @@ fn provider_setting(key: &str) -> Option<String> {
 fn core_setting(key: &str) -> Option<Meaning> {
     let (index, key) = key.strip_prefix("CORE_")?.split_once('_')?;
     let index = index.parse().ok().filter(|index| *index < CORES_MAX)?;
-    let own = OWN_SETTINGS.iter().find(|own| own.per_core && spelled(own.setting.name) == key)?;
+    let own = OWN_SETTINGS.iter().find(|own| own.per_core && to_variable_form(own.setting.name) == key)?;
     Some(Meaning::Core(index, own.setting.name))
 }
 
 /// Converts a setting name to its form in a variable.
-pub(super) fn spelled(name: &str) -> String {
+pub(super) fn to_variable_form(name: &str) -> String {
     name.replace(['.', '-'], "_").to_uppercase()
 }

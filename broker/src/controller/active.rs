@@ -9,18 +9,18 @@ use protocol::messages::Message;
 use reactor::host;
 
 use crate::config::membership::Address;
-use crate::patience::before;
 use crate::peer::{Credentials, Peer, PeerError};
+use crate::timeout::with_deadline;
 
 /// What this node knows about the quorum's leader. The metadata log observer updates it, and every other
 /// request to the controller is routed by it.
 pub(crate) struct ActiveController {
     /// The configured controllers, tried round-robin while the leader is unknown.
     bootstrap: Vec<Address>,
-    next: Cell<usize>,
+    next_bootstrap: Cell<usize>,
     leader: RefCell<Option<Leader>>,
     /// The leader that was last logged, so that losing and rediscovering it does not repeat the log line.
-    logged: RefCell<Option<Leader>>,
+    last_logged: RefCell<Option<Leader>>,
     epoch: Cell<i32>,
     pub(super) credentials: Credentials,
 }
@@ -32,16 +32,16 @@ struct Leader {
 }
 
 /// How often a task that waits for an election checks for a leader.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl ActiveController {
     pub(super) fn new(bootstrap: Vec<Address>, credentials: Credentials, epoch: i32) -> Rc<Self> {
         let first = host().random() as usize % bootstrap.len();
         Rc::new(Self {
             bootstrap,
-            next: Cell::new(first),
+            next_bootstrap: Cell::new(first),
             leader: RefCell::default(),
-            logged: RefCell::default(),
+            last_logged: RefCell::default(),
             epoch: Cell::new(epoch),
             credentials,
         })
@@ -57,44 +57,44 @@ impl ActiveController {
     }
 
     /// The address to fetch metadata from: the leader if known, otherwise the next bootstrap controller.
-    pub(super) fn to_ask(&self) -> Address {
+    pub(super) fn fetch_address(&self) -> Address {
         if let Some(leader) = &*self.leader.borrow() {
             return leader.address.clone();
         }
-        let next = self.next.get();
-        self.next.set((next + 1) % self.bootstrap.len());
-        self.bootstrap[next].clone()
+        let next_bootstrap = self.next_bootstrap.get();
+        self.next_bootstrap.set((next_bootstrap + 1) % self.bootstrap.len());
+        self.bootstrap[next_bootstrap].clone()
     }
 
     /// Records the leader and epoch that a controller reported. Reports from older epochs are ignored.
-    pub(super) fn hear(&self, id: i32, epoch: i32, address: Option<Address>) {
+    pub(super) fn update_leader(&self, id: i32, epoch: i32, address: Option<Address>) {
         if epoch < self.epoch.get() {
             return;
         }
         let is_new = epoch > self.epoch.replace(epoch);
         let leader = address.filter(|_| id >= 0).map(|address| Leader { id, address });
         if let Some(leader) = leader {
-            if self.logged.replace(Some(leader.clone())).as_ref() != Some(&leader) {
+            if self.last_logged.replace(Some(leader.clone())).as_ref() != Some(&leader) {
                 tracing::info!(controller = id, address = %leader.address, epoch, "discovered the cluster's controller");
             }
             *self.leader.borrow_mut() = Some(leader);
         } else if is_new {
-            self.lose();
+            self.forget_leader();
         }
     }
 
     /// Forgets the leader, because it does not respond or reports that it is no longer the leader.
-    pub(super) fn lose(&self) {
+    pub(super) fn forget_leader(&self) {
         self.leader.take();
     }
 
     /// Waits until the leader's address is known.
-    async fn address(&self) -> Address {
+    async fn wait_for_leader(&self) -> Address {
         loop {
             if let Some(leader) = &*self.leader.borrow() {
                 return leader.address.clone();
             }
-            host().sleep(LOOK_EVERY).await;
+            host().sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 }
@@ -114,18 +114,19 @@ impl ControllerChannel {
     /// Sends a request once, without retries. `timeout` includes the wait for a controller to be elected or
     /// discovered. If that controller is no longer the leader when the request arrives, its response reports
     /// so.
-    pub(crate) async fn ask<Q: Message, A: Message>(
+    pub(crate) async fn send<Q: Message, A: Message>(
         &mut self,
         request: &Q,
         timeout: Duration,
     ) -> Result<A, PeerError> {
         let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
-        let address = before(deadline_ns, self.active.address()).await.ok_or(PeerError::NoController)?;
-        let left = Duration::from_nanos(deadline_ns.saturating_sub(host().now_ns()));
+        let address =
+            with_deadline(deadline_ns, self.active.wait_for_leader()).await.ok_or(PeerError::NoController)?;
+        let remaining = Duration::from_nanos(deadline_ns.saturating_sub(host().now_ns()));
         let peer = self.peer.take().filter(|peer| *peer.address() == address);
         let mut peer = peer.unwrap_or_else(|| Peer::new(address, &*self.client_id, &self.active.credentials));
-        let answer = peer.ask(request, left).await?;
+        let response = peer.send(request, remaining).await?;
         self.peer = Some(peer);
-        Ok(answer)
+        Ok(response)
     }
 }

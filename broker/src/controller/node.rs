@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster::controller::{RegisterBroker, Settings, UnfenceBroker};
-use cluster::metadata::control::{Quorum, Voter, head_of_log, leader_change};
+use cluster::metadata::control::{Quorum, Voter, leader_change, log_header};
 use cluster::metadata::features::{FEATURES, KRAFT_VERSION};
 use cluster::metadata::{Endpoint, Image};
 use protocol::ids::Uuid;
@@ -31,7 +31,7 @@ pub(crate) struct Node {
 
 impl Node {
     /// `ports` holds the port that each listener is bound to.
-    pub(crate) fn of(config: &Config, ports: &[u16], cluster_id: &str, metadata_dir: Uuid) -> Self {
+    pub(crate) fn new(config: &Config, ports: &[u16], cluster_id: &str, metadata_dir: Uuid) -> Self {
         let endpoint = |(listener, port): (&crate::config::Listener, &u16)| Endpoint {
             listener: listener.name.clone(),
             host: listener.advertised_host.clone(),
@@ -50,7 +50,7 @@ impl Node {
     }
 
     /// The quorum of a new cluster, with this node as the only voter.
-    pub(super) fn quorum(&self) -> Quorum {
+    pub(super) fn initial_quorum(&self) -> Quorum {
         Quorum::of(&Voter {
             id: self.settings.node_id,
             directory_id: self.metadata_dir,
@@ -60,9 +60,9 @@ impl Node {
 
     /// Builds the control batch that starts an epoch of a single-voter quorum. The first batch of a log also
     /// lists the voters.
-    pub(super) fn head_of_epoch(&self, quorum: &Quorum, is_first: bool, now_ms: i64) -> Vec<u8> {
+    pub(super) fn epoch_start_batch(&self, quorum: &Quorum, is_first: bool, now_ms: i64) -> Vec<u8> {
         let id = self.settings.node_id;
-        let mut records = if is_first { head_of_log(id, quorum) } else { vec![leader_change(id)] };
+        let mut records = if is_first { log_header(id, quorum) } else { vec![leader_change(id)] };
         records.extend(quorum.moved(id, self.metadata_dir));
         let mut batch = BatchBuilder::new(BatchHeader { control: true, ..BatchHeader::default() });
         let small = "three small records fit into a batch";
@@ -101,7 +101,7 @@ impl Node {
 
     /// Builds the BrokerRegistration request for remote controllers. `previous_epoch` is the broker epoch of
     /// the last run if that shut down cleanly, otherwise -1.
-    pub(crate) fn introduction(
+    pub(crate) fn registration_request(
         &self,
         incarnation_id: Uuid,
         previous_epoch: i64,
@@ -126,7 +126,7 @@ impl Node {
 
 /// Whether this broker's last registration came from Millstream. Apache Kafka either lists `kraft.version`
 /// among its features or supports fewer features.
-pub(super) fn was_registered_by_us(image: &Image, node_id: i32) -> bool {
+pub(super) fn was_registered_by_millstream(image: &Image, node_id: i32) -> bool {
     let Some(broker) = image.brokers.get(&node_id) else { return false };
     broker.features.keys().eq(FEATURES.iter().map(|feature| feature.name).collect::<BTreeSet<_>>())
 }

@@ -14,22 +14,22 @@ use cluster::metadata::{Image, MetadataRecord};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::host;
-use storage::data_dir::{FolderState, folder_name_aside};
+use storage::data_dir::{PartitionDirState, suffixed_dir_name};
 use storage::disk::{Class, Disk};
 use storage::format::METADATA_LOG;
 use storage::log::{Durability, Log};
-use storage::{Error, folder};
+use storage::{Error, partition_dir};
 
 use super::active::ActiveController;
-use super::history::History;
+use super::maintenance::{MetadataMaintenance, NewestSnapshot};
 use super::quorum_state::{KnownEpoch, QuorumState};
-use super::replay::{Contents, open};
-use super::snapshot::Folder;
-use super::upkeep::{Newest, Upkeep};
+use super::reader::MetadataReader;
+use super::replay::{ReplayState, open};
+use super::snapshot::MetadataDirListing;
 use super::{ControllerError, Epochs, METADATA_NAME, Node};
 use crate::config::membership::Address;
 use crate::metrics::Metrics;
-use crate::partition::home::Home;
+use crate::partition::log_dir::LogDir;
 use crate::peer::{Credentials, PeerError};
 use crate::promise::{Promise, promise};
 
@@ -40,31 +40,31 @@ mod fetcher;
 use fetcher::Fetcher;
 
 /// The next committed metadata to apply.
-pub(crate) enum News {
+pub(crate) enum MetadataUpdate {
     /// Records with their offsets, and the offset after the last one.
     Records(Vec<(i64, MetadataRecord)>, i64),
     /// A complete metadata image from a snapshot, sent because this node was too far behind, and the
     /// snapshot's end offset.
-    Everything(Box<Image>, i64),
+    Snapshot(Box<Image>, i64),
 }
 
 pub(crate) struct Observer {
     disk: Rc<dyn Disk>,
     log: Rc<Log>,
-    upkeep: Upkeep,
+    maintenance: MetadataMaintenance,
     active: Rc<ActiveController>,
     node_id: i32,
     cluster_id: String,
     metadata_dir: Uuid,
     state: RefCell<State>,
-    waiting: RefCell<Option<Promise<()>>>,
+    waiter: RefCell<Option<Promise<()>>>,
     /// The offset after the last record that every core has applied.
-    applied: Cell<i64>,
+    applied_end_offset: Cell<i64>,
     kraft_version: Cell<i16>,
     /// When records or a part of a snapshot last arrived.
     progress_ns: Cell<u64>,
     /// Only Millstream has run on this data since `quorum-state` was last written.
-    is_ours: bool,
+    millstream_ran_last: bool,
     /// There was no local log, so it is unknown which software ran last.
     is_new: bool,
     metrics: Rc<Metrics>,
@@ -73,7 +73,7 @@ pub(crate) struct Observer {
 #[derive(Default)]
 struct State {
     /// Every record below this offset has been handed out to be applied.
-    taken: i64,
+    delivered_offset: i64,
     /// Fetched records from `delivered_offset` on.
     pending: VecDeque<(i64, MetadataRecord)>,
     /// The image of a snapshot, to be handed out before `pending`.
@@ -81,9 +81,9 @@ struct State {
     /// The quorum's high watermark; -1 until a controller has reported it.
     high_watermark: i64,
     /// The last fetch reached the controller's high watermark.
-    is_current: bool,
+    is_caught_up: bool,
     /// The send time of the last fetch that caught up, and the high watermark after it.
-    current_fetch: Option<(u64, i64)>,
+    caught_up_fetch: Option<(u64, i64)>,
     /// The send time of the last such fetch whose records were applied before the next one completed.
     applied_fetch_ns: Option<u64>,
     /// Metadata has been handed out, so the local log can no longer be replaced.
@@ -110,17 +110,17 @@ pub(crate) enum CatchUpError {
     Log(Error),
 }
 
-const ANSWER_BYTES: i32 = 1 << 20;
+const FETCH_MAX_BYTES: i32 = 1 << 20;
 /// Kafka: after this long without a response, the fetch goes to another controller.
-const PATIENCE: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-const CATCH_UP_STEP: Duration = Duration::from_millis(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Observer {
     /// Opens and reads the local log; a corrupt one is set aside. Nothing in it is applied until a controller
     /// confirms it.
     pub(crate) async fn open(
-        home: &Home,
+        log_dir: &LogDir,
         node: &Node,
         controllers: &[Address],
         credentials: &Credentials,
@@ -128,42 +128,44 @@ impl Observer {
         // Start from epoch 0: with the stored epoch, controllers restored from a backup would be ignored
         // forever.
         let active = ActiveController::new(controllers.to_vec(), credentials.clone(), 0);
-        match Self::read(home, node, active.clone()).await {
-            Err(error) if is_damage(&error) => {
-                set_aside(&*home.disk, &error.to_string()).await?;
-                Self::read(home, node, active).await
+        match Self::read(log_dir, node, active.clone()).await {
+            Err(error) if is_corruption(&error) => {
+                set_aside(&*log_dir.disk, &error.to_string()).await?;
+                Self::read(log_dir, node, active).await
             }
             read => read,
         }
     }
 
     async fn read(
-        home: &Home,
+        log_dir: &LogDir,
         node: &Node,
         active: Rc<ActiveController>,
     ) -> Result<Rc<Self>, ControllerError> {
-        let disk = home.disk.clone();
-        let folder = Folder::look(&*disk).await?;
-        let found = Contents::newest_snapshot(&*disk, &folder, node).await?;
-        let log = open(home, node, found.snapshot, Durability::Written).await?;
-        let from = found.snapshot.map_or(0, |snapshot| snapshot.offset).max(log.start_offset());
+        let disk = log_dir.disk.clone();
+        let directory = MetadataDirListing::read(&*disk).await?;
+        let contents = ReplayState::newest_snapshot(&*disk, &directory, node).await?;
+        let log = open(log_dir, node, contents.snapshot, Durability::Written).await?;
+        let from = contents.snapshot.map_or(0, |snapshot| snapshot.offset).max(log.start_offset());
         let mut pending = VecDeque::new();
         let (bytes, quorum) = {
-            let mut history = History::new(|record, at| {
-                pending.push_back((at, record));
+            let mut reader = MetadataReader::new(|record, offset| {
+                pending.push_back((offset, record));
                 Ok(())
             });
-            history.quorum = found.quorum;
-            history.log(&log, from, log.durable_offset()).await?;
-            (history.bytes, history.quorum)
+            reader.quorum = contents.quorum;
+            reader.log(&log, from, log.durable_offset()).await?;
+            (reader.bytes, reader.quorum)
         };
-        let epoch = log.latest_epoch().or(found.snapshot.map(|it| it.epoch)).unwrap_or(0);
-        let known = KnownEpoch { epoch, is_ours: false, names_voters: quorum.names_voters() };
+        let epoch = log.latest_epoch().or(contents.snapshot.map(|it| it.epoch)).unwrap_or(0);
+        let known = KnownEpoch { epoch, is_millstream: false, lists_voters: quorum.names_voters() };
         let last = QuorumState::read(&*disk, known).await?;
-        let newest = Newest { id: found.snapshot, torn: found.torn, new_bytes: bytes };
-        let snapshot = found.snapshot.map(|_| Box::new(found.machine.into_image()));
+        let newest =
+            NewestSnapshot { id: contents.snapshot, corrupt_ids: contents.corrupt_ids, new_bytes: bytes };
+        let snapshot = contents.snapshot.map(|_| Box::new(contents.state_machine.into_image()));
         Ok(Rc::new(Self {
-            upkeep: Upkeep::begin(disk.clone(), log.clone(), node.metadata_log, newest).await?,
+            maintenance: MetadataMaintenance::new(disk.clone(), log.clone(), node.metadata_log, newest)
+                .await?,
             is_new: log.end_offset() == 0,
             disk,
             log,
@@ -172,18 +174,18 @@ impl Observer {
             cluster_id: node.cluster_id.clone(),
             metadata_dir: node.metadata_dir,
             state: RefCell::new(State {
-                taken: from,
+                delivered_offset: from,
                 pending,
                 snapshot,
                 high_watermark: -1,
                 ..State::default()
             }),
-            waiting: RefCell::default(),
-            applied: Cell::new(0),
+            waiter: RefCell::default(),
+            applied_end_offset: Cell::new(0),
             kraft_version: Cell::new(quorum.level()),
             progress_ns: Cell::new(0),
-            is_ours: last.ours_since <= last.epoch,
-            metrics: home.metrics.clone(),
+            millstream_ran_last: last.millstream_since <= last.epoch,
+            metrics: log_dir.metrics.clone(),
         }))
     }
 
@@ -202,12 +204,12 @@ impl Observer {
         self.kraft_version.get()
     }
 
-    pub(crate) fn is_ours(&self) -> bool {
-        self.is_ours
+    pub(crate) fn millstream_ran_last(&self) -> bool {
+        self.millstream_ran_last
     }
 
     pub(crate) fn epochs(&self) -> Epochs {
-        Epochs::of_member(self.is_ours || self.is_new)
+        Epochs::of_member(self.millstream_ran_last || self.is_new)
     }
 
     pub(crate) fn metrics(&self) -> &Metrics {
@@ -220,9 +222,9 @@ impl Observer {
     }
 
     /// Returns the reason why the applied metadata may be stale, if there is one.
-    pub(crate) fn delay(&self) -> Option<String> {
+    pub(crate) fn staleness_reason(&self) -> Option<String> {
         let state = self.state.borrow();
-        let is_applying = self.applied.get() < state.high_watermark;
+        let is_applying = self.applied_end_offset.get() < state.high_watermark;
         state
             .failure
             .clone()
@@ -232,17 +234,19 @@ impl Observer {
     /// Returns a time such that every core has applied all that the controllers had committed by then.
     pub(crate) fn current_as_of_ns(&self) -> Option<u64> {
         let state = self.state.borrow();
-        let applied = state.current_fetch.filter(|(_, high_watermark)| self.applied.get() >= *high_watermark);
-        applied.map(|(sent_ns, _)| sent_ns).or(state.applied_fetch_ns)
+        let applied_end_offset = state
+            .caught_up_fetch
+            .filter(|(_, high_watermark)| self.applied_end_offset.get() >= *high_watermark);
+        applied_end_offset.map(|(sent_ns, _)| sent_ns).or(state.applied_fetch_ns)
     }
 
     /// Records that the fetch sent at `sent_ns` succeeded, with or without records.
-    fn note_fetch(&self, sent_ns: u64) {
+    fn record_fetch(&self, sent_ns: u64) {
         let applied_fetch_ns = self.current_as_of_ns();
         let mut state = self.state.borrow_mut();
-        if state.is_current {
+        if state.is_caught_up {
             state.applied_fetch_ns = applied_fetch_ns;
-            state.current_fetch = Some((sent_ns, state.high_watermark));
+            state.caught_up_fetch = Some((sent_ns, state.high_watermark));
         }
     }
 
@@ -253,32 +257,32 @@ impl Observer {
 
     /// The offset of the last applied record, as reported in broker heartbeats.
     pub(crate) fn applied_offset(&self) -> i64 {
-        self.applied.get() - 1
+        self.applied_end_offset.get() - 1
     }
 
-    pub(crate) fn note_applied(&self, next_offset: i64) {
-        self.applied.set(next_offset);
+    pub(crate) fn set_applied(&self, next_offset: i64) {
+        self.applied_end_offset.set(next_offset);
     }
 
     /// Waits for committed metadata that has not been handed out yet. An update may only advance the offset.
-    pub(crate) async fn next(&self) -> News {
+    pub(crate) async fn next(&self) -> MetadataUpdate {
         loop {
-            if let Some(news) = self.try_next() {
-                return news;
+            if let Some(update) = self.try_next() {
+                return update;
             }
             let (promise, promised) = promise();
-            *self.waiting.borrow_mut() = Some(promise);
+            *self.waiter.borrow_mut() = Some(promise);
             promised.await;
         }
     }
 
     /// The offset after the last record that was handed out.
-    pub(crate) fn taken_offset(&self) -> i64 {
-        self.state.borrow().taken
+    pub(crate) fn delivered_offset(&self) -> i64 {
+        self.state.borrow().delivered_offset
     }
 
-    pub(crate) fn try_next(&self) -> Option<News> {
-        self.state.borrow_mut().take()
+    pub(crate) fn try_next(&self) -> Option<MetadataUpdate> {
+        self.state.borrow_mut().take_update()
     }
 
     /// Waits until everything that the controllers have committed is fetched, and at least all records below
@@ -288,7 +292,7 @@ impl Observer {
         loop {
             {
                 let state = self.state.borrow();
-                if state.is_current && state.high_watermark >= offset.max(state.taken) {
+                if state.is_caught_up && state.high_watermark >= offset.max(state.delivered_offset) {
                     return Ok(());
                 }
                 if let Some(why) = &state.divergence {
@@ -298,51 +302,53 @@ impl Observer {
                     return Err(CatchUpError::Log(error));
                 }
                 if Duration::from_nanos(host().now_ns() - self.progress_ns.get()) > timeout {
-                    let cause = state.failure.as_deref().unwrap_or("the controllers are not committing records");
+                    let cause =
+                        state.failure.as_deref().unwrap_or("the controllers are not committing records");
                     return Err(CatchUpError::TimedOut { timeout, cause: cause.to_owned() });
                 }
             }
-            host().sleep(CATCH_UP_STEP).await;
+            host().sleep(CATCH_UP_POLL_INTERVAL).await;
         }
     }
 
     /// Spawns the fetch and maintenance tasks, which run until the log is closed.
-    pub(crate) fn begin(self: &Rc<Self>) {
+    pub(crate) fn start(self: &Rc<Self>) {
         host().spawn(Class::Append, Box::pin(Fetcher::new(self.clone()).run()));
         let this = Rc::downgrade(self);
-        let tending = async move {
+        let maintenance = async move {
             while let Some(observer) = this.upgrade()
                 && observer.log.fenced().is_none()
             {
                 // Order: startup must read the existing records before a new snapshot replaces them.
-                if observer.applied.get() > 0 {
-                    let settled = async || observer.applied.get().min(observer.log.durable_offset());
-                    observer.upkeep.look(settled).await;
+                if observer.applied_end_offset.get() > 0 {
+                    let snapshot_offset =
+                        async || observer.applied_end_offset.get().min(observer.log.durable_offset());
+                    observer.maintenance.run_due(snapshot_offset).await;
                 }
                 drop(observer);
-                host().sleep(LOOK_EVERY).await;
+                host().sleep(MAINTENANCE_INTERVAL).await;
             }
         };
-        host().spawn(Class::Background, Box::pin(tending));
+        host().spawn(Class::Background, Box::pin(maintenance));
     }
 
     /// Queues fetched records, which are now complete up to `end_offset`. `high_watermark` is the
     /// controller's, and is -1 just after its election.
-    fn take_records(&self, records: Vec<(i64, MetadataRecord)>, end_offset: i64, high_watermark: i64) {
+    fn enqueue_records(&self, records: Vec<(i64, MetadataRecord)>, end_offset: i64, high_watermark: i64) {
         let mut state = self.state.borrow_mut();
         state.pending.extend(records);
         state.high_watermark = state.high_watermark.max(high_watermark.min(end_offset));
-        state.is_current = (0..=end_offset).contains(&high_watermark);
+        state.is_caught_up = (0..=end_offset).contains(&high_watermark);
         drop(state);
-        self.tell();
+        self.wake_waiter();
     }
 
     /// Wakes the task that waits in `next`, if there is an update.
-    fn tell(&self) {
-        let has_news = self.state.borrow().has_news();
-        let waiting = if has_news { self.waiting.borrow_mut().take() } else { None };
-        if let Some(waiting) = waiting {
-            waiting.fulfil(());
+    fn wake_waiter(&self) {
+        let has_update = self.state.borrow().has_update();
+        let waiter = if has_update { self.waiter.borrow_mut().take() } else { None };
+        if let Some(waiter) = waiter {
+            waiter.fulfil(());
         }
     }
 
@@ -354,11 +360,11 @@ impl Observer {
 }
 
 /// Whether the error comes from the local log's content rather than from the disk.
-fn is_damage(error: &ControllerError) -> bool {
+fn is_corruption(error: &ControllerError) -> bool {
     matches!(
         error,
-        ControllerError::Hole { .. }
-            | ControllerError::Torn { .. }
+        ControllerError::MissingRecords { .. }
+            | ControllerError::CorruptSnapshot { .. }
             | ControllerError::Record { .. }
             | ControllerError::Log(Error::Corrupt { .. } | Error::OutOfRange { .. })
     )
@@ -369,33 +375,34 @@ fn is_damage(error: &ControllerError) -> bool {
 /// theirs.
 async fn set_aside(disk: &dyn Disk, cause: &str) -> Result<(), Error> {
     let id = Uuid::from_u64_pair(host().random(), host().random());
-    let kept_as = folder_name_aside(METADATA_NAME, 0, FolderState::Stray, id);
+    let kept_as = suffixed_dir_name(METADATA_NAME, 0, PartitionDirState::Stray, id);
     tracing::warn!(cause, kept_as, "the local metadata log is unusable; fetching it from the controllers");
-    folder::rename(disk, METADATA_LOG, &kept_as).await
+    partition_dir::rename(disk, METADATA_LOG, &kept_as).await
 }
 
 impl State {
-    fn has_news(&self) -> bool {
-        self.high_watermark > self.taken || (self.snapshot.is_some() && self.high_watermark >= self.taken)
+    fn has_update(&self) -> bool {
+        self.high_watermark > self.delivered_offset
+            || (self.snapshot.is_some() && self.high_watermark >= self.delivered_offset)
     }
 
-    fn take(&mut self) -> Option<News> {
-        if !self.has_news() {
+    fn take_update(&mut self) -> Option<MetadataUpdate> {
+        if !self.has_update() {
             return None;
         }
         self.is_in_use = true;
         if let Some(image) = self.snapshot.take() {
-            return Some(News::Everything(image, self.taken));
+            return Some(MetadataUpdate::Snapshot(image, self.delivered_offset));
         }
-        let count = self.pending.partition_point(|(at, _)| *at < self.high_watermark);
-        self.taken = self.high_watermark;
-        Some(News::Records(self.pending.drain(..count).collect(), self.taken))
+        let count = self.pending.partition_point(|(offset, _)| *offset < self.high_watermark);
+        self.delivered_offset = self.high_watermark;
+        Some(MetadataUpdate::Records(self.pending.drain(..count).collect(), self.delivered_offset))
     }
 }
 
 /// Why fetching metadata failed. Most causes are transient.
 #[derive(Debug, thiserror::Error)]
-enum ObserveError {
+enum FetchError {
     #[error("{0}")]
     Peer(#[from] PeerError),
     #[error("{0}")]
@@ -404,12 +411,16 @@ enum ObserveError {
     Record(#[from] ControllerError),
     #[error("invalid metadata batch: {0}")]
     Batch(String),
-    #[error("the controllers do not belong to this broker's cluster {0}; format the data directories with \
-         the controllers' cluster id")]
+    #[error(
+        "the controllers do not belong to this broker's cluster {0}; format the data directories with \
+         the controllers' cluster id"
+    )]
     OtherCluster(String),
     #[error("controller {address} responded with {}{}", .code.name(), advice(*.code))]
-    Refused { address: Address, code: ErrorCode },
-    #[error("the local metadata log differs from the controllers' ({0}); restart the broker to fetch it again")]
+    Rejected { address: Address, code: ErrorCode },
+    #[error(
+        "the local metadata log differs from the controllers' ({0}); restart the broker to fetch it again"
+    )]
     Diverged(String),
     #[error("the metadata log cannot be written and the in-memory backlog is full; free space on its disk")]
     BacklogFull,

@@ -3,7 +3,7 @@
 
 use storage::Error;
 use storage::disk::Disk;
-use storage::format::{Fate, METADATA_LOG, SegmentFile, parse_segment_file_name};
+use storage::format::{FileState, METADATA_LOG, SegmentFile, parse_segment_file_name};
 
 /// A snapshot's end offset and the epoch of its last record. Newer snapshots compare greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,7 +14,7 @@ pub(crate) struct SnapshotId {
 }
 
 /// The id of Kafka's bootstrap snapshot, which holds the initial records of a new cluster instead of history.
-pub(crate) const FIRST: SnapshotId = SnapshotId { epoch: 0, offset: 0 };
+pub(crate) const BOOTSTRAP_SNAPSHOT: SnapshotId = SnapshotId { epoch: 0, offset: 0 };
 
 impl SnapshotId {
     pub(crate) fn path(self) -> String {
@@ -48,32 +48,34 @@ pub(super) struct Snapshot {
 
 /// The contents of the metadata log's directory.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Folder {
+pub(super) struct MetadataDirListing {
     /// Oldest first.
     pub(super) snapshots: Vec<Snapshot>,
     /// The base offset of the first segment; `None` if there is no segment.
-    pub(super) log_begins_at: Option<i64>,
+    pub(super) log_start_offset: Option<i64>,
 }
 
-impl Folder {
+impl MetadataDirListing {
     /// Lists the directory without changing it. Ignores files that Kafka was still writing or was about to
     /// delete.
-    pub(super) async fn look(disk: &dyn Disk) -> Result<Self, Error> {
-        let mut found = Self::default();
+    pub(super) async fn read(disk: &dyn Disk) -> Result<Self, Error> {
+        let mut listing = Self::default();
         let entries = match disk.list(METADATA_LOG).await {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(found),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(listing),
             listed => listed.map_err(|error| Error::io(METADATA_LOG, error))?,
         };
         for entry in entries {
             let snapshot = |id| Snapshot { id, bytes: entry.bytes, modified_ms: entry.modified_ms };
-            found.snapshots.extend(SnapshotId::parse(&entry.name).map(snapshot));
-            if let Some((base_offset, SegmentFile::Log, Fate::InUse)) = parse_segment_file_name(&entry.name) {
-                found.log_begins_at =
-                    Some(found.log_begins_at.map_or(base_offset, |first| first.min(base_offset)));
+            listing.snapshots.extend(SnapshotId::parse(&entry.name).map(snapshot));
+            if let Some((base_offset, SegmentFile::Log, FileState::InUse)) =
+                parse_segment_file_name(&entry.name)
+            {
+                listing.log_start_offset =
+                    Some(listing.log_start_offset.map_or(base_offset, |first| first.min(base_offset)));
             }
         }
-        found.snapshots.sort_unstable_by_key(|snapshot| snapshot.id);
-        Ok(found)
+        listing.snapshots.sort_unstable_by_key(|snapshot| snapshot.id);
+        Ok(listing)
     }
 }
 
@@ -100,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folder_is_read_as_kafka_does() {
+    fn directory_is_listed_as_kafka_does() {
         let disk = MemoryDisk::new(1);
         for name in [
             "00000000000000000062-0000000001.checkpoint",
@@ -115,11 +117,12 @@ mod tests {
         ] {
             disk.put(&format!("{METADATA_LOG}/{name}"), b"");
         }
-        let found = Executor::new(1).block_on(async move { Folder::look(&disk).await.unwrap() });
+        let listing =
+            Executor::new(1).block_on(async move { MetadataDirListing::read(&disk).await.unwrap() });
         let id = |epoch, offset| SnapshotId { epoch, offset };
-        let ids: Vec<_> = found.snapshots.iter().map(|snapshot| snapshot.id).collect();
+        let ids: Vec<_> = listing.snapshots.iter().map(|snapshot| snapshot.id).collect();
         assert_eq!(ids, [id(1, 62), id(2, 40)], "the epoch takes precedence over the offset");
-        assert_eq!(found.log_begins_at, Some(40));
+        assert_eq!(listing.log_start_offset, Some(40));
         assert_eq!(id(1, 62).path(), "__cluster_metadata-0/00000000000000000062-0000000001.checkpoint");
     }
 }

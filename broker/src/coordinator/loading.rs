@@ -8,8 +8,8 @@ use storage::Error;
 use storage::disk::Class;
 use storage::log::{AppendError, Log};
 
-use super::{Coordinator, NotWritten, RETRY, Ready, State};
-use crate::partition::records::{Found, Placed, ReadError, each_record};
+use super::{Coordinator, RETRY_BACKOFF, Ready, State, WriteError};
+use crate::partition::records::{LogItem, ReadError, StoredRecord, for_each_record};
 
 /// Why a coordinator failed to load.
 #[derive(Debug, thiserror::Error)]
@@ -19,15 +19,15 @@ enum LoadError<D: std::error::Error> {
     #[error("invalid record at offset {offset}: {why}")]
     Record { offset: i64, why: D },
     #[error("{0}")]
-    Append(#[from] NotWritten),
+    Append(#[from] WriteError),
 }
 
 impl<D: std::error::Error> LoadError<D> {
     /// Whether the error is transient, such as a full disk.
-    fn passes(&self) -> bool {
+    fn is_transient(&self) -> bool {
         match self {
             Self::Read(ReadError::Log(error))
-            | Self::Append(NotWritten::Log(AppendError::Storage(error))) => error.passes(),
+            | Self::Append(WriteError::Log(AppendError::Storage(error))) => error.is_transient(),
             _ => false,
         }
     }
@@ -40,21 +40,21 @@ impl<M: Machine + 'static> Coordinator<M> {
         host().spawn(
             Class::Background,
             Box::pin(async move {
-                let began_ns = host().now_ns();
+                let started_ns = host().now_ns();
                 match this.read().await {
                     Ok(ready) => {
-                        let took_ms = (host().now_ns() - began_ns) / 1_000_000;
+                        let took_ms = (host().now_ns() - started_ns) / 1_000_000;
                         tracing::debug!(partition = %this.partition.dir(), took_ms, "loaded {}", M::SUBJECT);
-                        this.loaded(ready);
+                        this.set_ready(ready);
                     }
                     Err(_) if this.is_closed() => {}
-                    Err(error) if error.passes() => {
-                        host().sleep(RETRY).await;
+                    Err(error) if error.is_transient() => {
+                        host().sleep(RETRY_BACKOFF).await;
                         this.load();
                     }
                     Err(error) => {
                         if let LoadError::Read(ReadError::Log(error)) = &error {
-                            this.partition.repair_if_damaged(error);
+                            this.partition.repair_if_corrupt(error);
                         }
                         tracing::error!(partition = %this.partition.dir(), %error, "{} cannot be read from the coordinator's log; they are not served", M::SUBJECT);
                         this.close();
@@ -64,17 +64,17 @@ impl<M: Machine + 'static> Coordinator<M> {
         );
     }
 
-    async fn read(self: &Rc<Self>) -> Result<Ready<M>, LoadError<M::Damage>> {
+    async fn read(self: &Rc<Self>) -> Result<Ready<M>, LoadError<M::Corruption>> {
         let log = self.partition.opened().await.map_err(ReadError::Log)?;
         // Order: only durable records are read, and a replica that was a follower until now may have more.
         // Records whose write fails are not in the log.
         let _ = log.durable(log.end_offset()).await;
         let mut machine = M::new(self.settings.clone());
         let high_watermark = self.partition.high_watermark(&log);
-        each_record(&log, |found| match found {
-            Found::Record(placed) => take_in(&mut machine, &placed, high_watermark),
-            Found::Marker { offset, producer_id, is_commit } => {
-                note_inherited(&mut machine, Change::Marker { producer_id }, offset, high_watermark);
+        for_each_record(&log, |entry| match entry {
+            LogItem::Record(placed) => replay_record(&mut machine, &placed, high_watermark),
+            LogItem::Marker { offset, producer_id, is_commit } => {
+                track_inherited_write(&mut machine, Change::Marker { producer_id }, offset, high_watermark);
                 machine.end_transaction(producer_id, is_commit);
                 Ok(())
             }
@@ -83,13 +83,15 @@ impl<M: Machine + 'static> Coordinator<M> {
         // Leadership was lost, and may have returned after another leader's writes, so the loaded state is
         // not safe to build on.
         if self.is_closed() {
-            return Err(ReadError::Log(Error::Fenced("the coordinator was closed while loading".to_owned())).into());
+            return Err(
+                ReadError::Log(Error::Fenced("the coordinator was closed while loading".to_owned())).into()
+            );
         }
-        self.begin(machine, log)
+        self.activate(machine, log)
     }
 
     /// Activates the loaded state machine and writes the records that it produces on load.
-    fn begin(&self, mut machine: M, log: Rc<Log>) -> Result<Ready<M>, LoadError<M::Damage>> {
+    fn activate(&self, mut machine: M, log: Rc<Log>) -> Result<Ready<M>, LoadError<M::Corruption>> {
         let now = self.now(&log);
         let records = machine.loaded(&self.image.borrow(), now).records;
         if let Some(warning) = machine.warning() {
@@ -100,12 +102,12 @@ impl<M: Machine + 'static> Coordinator<M> {
         Ok(ready)
     }
 
-    pub(super) fn loaded(self: &Rc<Self>, ready: Ready<M>) {
+    pub(super) fn set_ready(self: &Rc<Self>, ready: Ready<M>) {
         let (deadline, now) = (ready.machine.deadline(), self.uptime(&ready.log));
         match self.state.replace(State::Ready(Box::new(ready))) {
             State::Loading(waiting) => {
-                self.wake_at(deadline, now);
-                waiting.into_iter().for_each(|ask| ask());
+                self.schedule_tick(deadline, now);
+                waiting.into_iter().for_each(|request| request());
             }
             // The coordinator was closed meanwhile.
             closed => _ = self.state.replace(closed),
@@ -113,18 +115,18 @@ impl<M: Machine + 'static> Coordinator<M> {
     }
 }
 
-fn take_in<M: Machine>(
+fn replay_record<M: Machine>(
     machine: &mut M,
-    placed: &Placed<'_>,
+    placed: &StoredRecord<'_>,
     high_watermark: i64,
-) -> Result<(), LoadError<M::Damage>> {
+) -> Result<(), LoadError<M::Corruption>> {
     let key = placed.record.key.unwrap_or_default();
     let read = M::from_bytes(key, placed.record.value);
     let record = read.map_err(|why| LoadError::Record { offset: placed.offset, why })?;
-    match (record, placed.in_transaction_of) {
+    match (record, placed.transactional_producer) {
         (Some(record), Some(producer_id)) => machine.apply_pending(&record, producer_id),
         (Some(record), None) => {
-            note_inherited(machine, Change::Record(&record), placed.offset, high_watermark);
+            track_inherited_write(machine, Change::Record(&record), placed.offset, high_watermark);
             machine.apply(&record);
         }
         (None, _) => machine.apply_unknown(key, placed.record.value.is_none()),
@@ -132,7 +134,7 @@ fn take_in<M: Machine>(
     Ok(())
 }
 
-fn note_inherited<M: Machine>(
+fn track_inherited_write<M: Machine>(
     machine: &mut M,
     change: Change<'_, M::Record>,
     offset: i64,

@@ -13,21 +13,21 @@ use cluster::machine::Uptime;
 /// milliseconds.
 const STALL_MS: i64 = 1_000;
 /// Waits that start within this time of each other are tracked as one.
-const TOGETHER_MS: i64 = 100;
+const COALESCE_MS: i64 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct MemberClock {
     /// Oldest first.
     waits: RefCell<VecDeque<Wait>>,
-    next: Cell<u64>,
-    stood_still_ms: Cell<i64>,
+    next_id: Cell<u64>,
+    paused_ms: Cell<i64>,
     counted_until_ms: Cell<i64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Wait {
-    number: u64,
-    answers: usize,
+    id: u64,
+    responses: usize,
     end_offset: i64,
     since_ms: i64,
 }
@@ -36,25 +36,25 @@ impl MemberClock {
     /// Registers a response that waits for the log to be durable up to `end_offset`, and returns the wait's
     /// id. The caller reads the clock and then calls `end_wait` when it sends the response, and also calls
     /// `end_wait` if it abandons it.
-    pub(super) fn begin_wait(&self, end_offset: i64, now_ms: i64) -> u64 {
+    pub(super) fn start_wait(&self, end_offset: i64, now_ms: i64) -> u64 {
         let mut waits = self.waits.borrow_mut();
-        if let Some(last) = waits.back_mut().filter(|last| now_ms - last.since_ms < TOGETHER_MS) {
+        if let Some(last) = waits.back_mut().filter(|last| now_ms - last.since_ms < COALESCE_MS) {
             last.end_offset = last.end_offset.max(end_offset);
-            last.answers += 1;
-            return last.number;
+            last.responses += 1;
+            return last.id;
         }
-        let number = self.next.get();
-        self.next.set(number + 1);
-        waits.push_back(Wait { number, answers: 1, end_offset, since_ms: now_ms });
-        number
+        let id = self.next_id.get();
+        self.next_id.set(id + 1);
+        waits.push_back(Wait { id, responses: 1, end_offset, since_ms: now_ms });
+        id
     }
 
-    pub(super) fn end_wait(&self, number: u64) {
+    pub(super) fn end_wait(&self, id: u64) {
         let mut waits = self.waits.borrow_mut();
-        let Some(at) = waits.iter().position(|wait| wait.number == number) else { return };
-        waits[at].answers -= 1;
-        if waits[at].answers == 0 {
-            waits.remove(at);
+        let Some(index) = waits.iter().position(|wait| wait.id == id) else { return };
+        waits[index].responses -= 1;
+        if waits[index].responses == 0 {
+            waits.remove(index);
         }
     }
 
@@ -64,14 +64,14 @@ impl MemberClock {
         if let Some(oldest) = waits.front() {
             let stalls_since_ms = self.counted_until_ms.get().max(oldest.since_ms + STALL_MS);
             if stalls_since_ms < now_ms {
-                self.stood_still_ms.set(self.stood_still_ms.get() + now_ms - stalls_since_ms);
+                self.paused_ms.set(self.paused_ms.get() + now_ms - stalls_since_ms);
                 self.counted_until_ms.set(now_ms);
             }
         }
         while waits.front().is_some_and(|oldest| oldest.end_offset <= durable_offset) {
             waits.pop_front();
         }
-        Uptime(now_ms - self.stood_still_ms.get())
+        Uptime(now_ms - self.paused_ms.get())
     }
 }
 
@@ -80,22 +80,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_passes_while_the_log_keeps_up() {
+    fn clock_advances_while_the_log_keeps_up() {
         let clock = MemberClock::default();
         for now_ms in 0..5_000 {
-            clock.begin_wait(now_ms + 1, now_ms);
+            clock.start_wait(now_ms + 1, now_ms);
             // Each write becomes durable half a second later.
             assert_eq!(clock.at(now_ms, now_ms - 500), Uptime(now_ms));
         }
-        assert_eq!(clock.at(60_000, 5_000), Uptime(5_000 + STALL_MS - 500 - TOGETHER_MS));
+        assert_eq!(clock.at(60_000, 5_000), Uptime(5_000 + STALL_MS - 500 - COALESCE_MS));
         assert_eq!(clock.at(70_000, 5_000), Uptime(15_400));
     }
 
     #[test]
-    fn the_time_of_a_stall_is_no_time() {
+    fn stalled_time_is_not_counted() {
         let clock = MemberClock::default();
-        clock.begin_wait(10, 100);
-        clock.begin_wait(11, 2_000);
+        clock.start_wait(10, 100);
+        clock.start_wait(11, 2_000);
         // Reading the clock during the stall makes no difference.
         assert_eq!(clock.at(900, 9), Uptime(900));
         assert_eq!(clock.at(4_000, 9), Uptime(1_100));
@@ -104,10 +104,10 @@ mod tests {
     }
 
     #[test]
-    fn of_two_who_wait_the_younger_stalls_later() {
+    fn later_wait_pauses_the_clock_later() {
         let clock = MemberClock::default();
-        clock.begin_wait(10, 0);
-        clock.begin_wait(11, 3_000);
+        clock.start_wait(10, 0);
+        clock.start_wait(11, 3_000);
         assert_eq!(clock.at(3_500, 10), Uptime(1_000));
         assert_eq!(clock.at(3_900, 10), Uptime(1_400));
         assert_eq!(clock.at(6_000, 11), Uptime(1_500));
@@ -115,10 +115,10 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_not_to_be_given_any_more_stops_no_clock() {
+    fn abandoned_wait_does_not_pause_the_clock() {
         let clock = MemberClock::default();
-        let (one, same) = (clock.begin_wait(10, 0), clock.begin_wait(11, 50));
-        let other = clock.begin_wait(12, 700);
+        let (one, same) = (clock.start_wait(10, 0), clock.start_wait(11, 50));
+        let other = clock.start_wait(12, 700);
         clock.end_wait(one);
         clock.end_wait(same);
         assert_eq!(clock.at(1_600, 0), Uptime(1_600));

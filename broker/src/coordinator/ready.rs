@@ -23,7 +23,7 @@ pub(super) struct Ready<M> {
 
 /// Why decided records could not be written to the log.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum NotWritten {
+pub(super) enum WriteError {
     #[error("{0}")]
     Log(#[from] AppendError),
     #[error("{0}")]
@@ -48,7 +48,7 @@ impl<M: Machine> Ready<M> {
     }
 
     /// Whether the log has seen a newer epoch of the producer.
-    pub(super) fn is_replaced(&self, producer: ProducerEpoch) -> bool {
+    pub(super) fn is_producer_fenced(&self, producer: ProducerEpoch) -> bool {
         self.log.producers().get(producer.producer_id).is_some_and(|known| known.epoch > producer.epoch)
     }
 
@@ -59,7 +59,7 @@ impl<M: Machine> Ready<M> {
         records: &[M::Record],
         transaction: Option<ProducerEpoch>,
         now: Timestamp,
-    ) -> Result<(), NotWritten> {
+    ) -> Result<(), WriteError> {
         if records.is_empty() {
             return Ok(());
         }
@@ -75,12 +75,12 @@ impl<M: Machine> Ready<M> {
             let record = M::to_bytes(record)?;
             batch.append(now.0, Some(&record.key), record.value.as_deref(), &[])?;
         }
-        partition.append_own(&self.log, &batch.build()?)?;
+        partition.append_internal(&self.log, &batch.build()?)?;
         for record in records {
             if let Some(producer) = transaction {
                 self.machine.apply_pending(record, producer.producer_id);
             } else {
-                self.note(partition, Change::Record(record));
+                self.track_write(partition, Change::Record(record));
                 self.machine.apply(record);
             }
         }
@@ -90,13 +90,13 @@ impl<M: Machine> Ready<M> {
     /// Applies a transaction marker that was just appended.
     pub(super) fn end_transaction(&mut self, partition: &Partition, marker: &Marker) {
         let producer_id = marker.producer.producer_id;
-        self.note(partition, Change::Marker { producer_id });
+        self.track_write(partition, Change::Marker { producer_id });
         self.machine.end_transaction(producer_id, marker.is_commit);
     }
 
-    fn note(&mut self, partition: &Partition, change: Change<'_, M::Record>) {
+    fn track_write(&mut self, partition: &Partition, change: Change<'_, M::Record>) {
         let end_offset = self.log.end_offset();
-        if partition.is_alone() {
+        if partition.is_sole_replica() {
             self.untracked_end = end_offset;
         } else {
             self.machine.note_unreplicated(&Write { change, end_offset, is_inherited: false });

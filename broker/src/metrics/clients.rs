@@ -11,14 +11,22 @@ pub(crate) struct ClientMetrics {
     /// The series of each client. Shared instead of copied, because they can be large.
     pub(crate) pushed: Vec<Arc<[Series]>>,
     /// Data points that were pushed but are not exported.
-    pub(crate) left_out: u64,
+    pub(crate) dropped: u64,
 }
 
 impl ClientMetrics {
     pub(crate) fn values(&self) -> [Value; 2] {
         [
-            Value::gauge("client_instances", "Client instances that push their metrics", self.instances as u64),
-            Value::count("client_series_left_out", "Data points pushed by clients that are not exported", self.left_out),
+            Value::gauge(
+                "client_instances",
+                "Client instances that push their metrics",
+                self.instances as u64,
+            ),
+            Value::count(
+                "client_series_left_out",
+                "Data points pushed by clients that are not exported",
+                self.dropped,
+            ),
         ]
     }
 }

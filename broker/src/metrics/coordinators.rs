@@ -4,9 +4,9 @@ use super::{Counter, Value};
 
 #[derive(Debug, Default)]
 pub(crate) struct CoordinatorMetrics {
-    pub(crate) markers_refused: Counter,
+    pub(crate) markers_rejected: Counter,
     pub(crate) markers_retried: Counter,
-    pub(crate) writes_refused: Counter,
+    pub(crate) writes_rejected: Counter,
     pub(crate) timeouts: Counter,
 }
 
@@ -16,7 +16,7 @@ impl CoordinatorMetrics {
             Value::counter(
                 "transaction_markers_refused",
                 "Transaction markers that a partition rejected",
-                &self.markers_refused,
+                &self.markers_rejected,
             ),
             Value::counter(
                 "transaction_markers_retried",
@@ -26,7 +26,7 @@ impl CoordinatorMetrics {
             Value::counter(
                 "coordinator_writes_refused",
                 "Group and transaction requests rejected because the ISR was too small",
-                &self.writes_refused,
+                &self.writes_rejected,
             ),
             Value::counter(
                 "coordinator_timeouts",

@@ -1,7 +1,7 @@
 //! Sanitizes client-supplied names and values for the Prometheus exposition format.
 
 /// Escapes `text` for use as a label value.
-pub(crate) fn escaped(text: &str) -> String {
+pub(crate) fn escape_label_value(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_text_is_a_name_or_none() {
+    fn any_text_becomes_a_valid_or_empty_name() {
         for (text, expected) in [
             ("org.apache.kafka.producer.record-send.total", "org_apache_kafka_producer_record_send_total"),
             ("node_id", "node_id"),
@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_labels_are_one_quoted_line() {
-        assert_eq!(escaped("a \"b\" \\ c\nd"), r#"a \"b\" \\ c\nd"#);
+    fn label_values_are_escaped() {
+        assert_eq!(escape_label_value("a \"b\" \\ c\nd"), r#"a \"b\" \\ c\nd"#);
     }
 }

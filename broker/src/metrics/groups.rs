@@ -6,7 +6,7 @@ use cluster::groups::{Counts, Groups};
 
 /// Most committed offsets per core that are exported with their lag. Further ones are available only through
 /// the Kafka API.
-const SHOWN_MAX: usize = 10_000;
+const EXPORTED_MAX: usize = 10_000;
 
 /// A snapshot of one core's groups.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +17,7 @@ pub(crate) struct GroupMetrics {
     pub(crate) offsets: usize,
     pub(crate) rebalances: u64,
     pub(crate) offsets_expired: u64,
-    pub(crate) committed: Vec<Committed>,
+    pub(crate) committed: Vec<CommittedOffset>,
     /// `__consumer_offsets` partitions that are still loading.
     pub(crate) loading: usize,
     /// Requests that wait for other members or for a timeout.
@@ -26,7 +26,7 @@ pub(crate) struct GroupMetrics {
 
 /// A group's committed offset for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Committed {
+pub(crate) struct CommittedOffset {
     pub(crate) group: Box<str>,
     pub(crate) topic: Box<str>,
     pub(crate) partition: i32,
@@ -44,8 +44,8 @@ impl GroupMetrics {
         self.offsets += offsets;
         self.rebalances += tally.classic_rebalances + tally.consumer_rebalances;
         self.offsets_expired += tally.offsets_expired;
-        let room = SHOWN_MAX - self.committed.len();
-        self.committed.extend(groups.committed().take(room).map(|it| Committed {
+        let remaining = EXPORTED_MAX - self.committed.len();
+        self.committed.extend(groups.committed().take(remaining).map(|it| CommittedOffset {
             group: it.group.into(),
             topic: it.topic.into(),
             partition: it.partition,

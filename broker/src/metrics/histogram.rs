@@ -34,7 +34,7 @@ impl Histogram {
         self.counts
             .iter()
             .enumerate()
-            .take_while(|(at, _)| highest(*at) <= bound)
+            .take_while(|(at, _)| upper_bound(*at) <= bound)
             .map(|(_, count)| count)
             .sum()
     }
@@ -50,7 +50,7 @@ fn bucket(value: u64) -> usize {
 }
 
 /// The highest value that falls into a bucket.
-fn highest(bucket: usize) -> u64 {
+fn upper_bound(bucket: usize) -> u64 {
     if bucket < STEPS {
         return bucket as u64;
     }
@@ -67,8 +67,8 @@ mod tests {
     fn every_value_falls_into_the_bucket_that_ends_at_or_above_it() {
         for value in (0..10_000).chain([1 << 20, (1 << 33) + 12345, u64::MAX]) {
             let at = bucket(value);
-            assert!(highest(at) >= value, "{value}");
-            assert!(at == 0 || highest(at - 1) < value, "{value}");
+            assert!(upper_bound(at) >= value, "{value}");
+            assert!(at == 0 || upper_bound(at - 1) < value, "{value}");
         }
     }
 

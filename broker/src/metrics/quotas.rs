@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster::quota::{Holder, QuotaType};
 
 /// Most quota entities per core that get their own series; further ones are aggregated.
-const SHOWN_MAX: usize = 1000;
+const EXPORTED_MAX: usize = 1000;
 
 /// Throttling on one core since startup.
 #[derive(Clone, Debug, Default)]
@@ -21,14 +21,14 @@ pub(crate) struct Throttled {
 }
 
 impl QuotaMetrics {
-    pub(crate) fn add(&mut self, of: QuotaType, holder: Option<&Holder>, throttled: Throttled) {
-        let mut key = (of, holder.cloned().unwrap_or_default());
-        if self.throttled.len() >= SHOWN_MAX && !self.throttled.contains_key(&key) {
+    pub(crate) fn add(&mut self, quota_type: QuotaType, holder: Option<&Holder>, throttled: Throttled) {
+        let mut key = (quota_type, holder.cloned().unwrap_or_default());
+        if self.throttled.len() >= EXPORTED_MAX && !self.throttled.contains_key(&key) {
             key.1 = Holder::default();
         }
-        let all = self.throttled.entry(key).or_default();
-        all.times += throttled.times;
-        all.time_ms += throttled.time_ms;
+        let total = self.throttled.entry(key).or_default();
+        total.times += throttled.times;
+        total.time_ms += throttled.time_ms;
     }
 }
 
@@ -37,15 +37,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holders_beyond_those_shown_are_counted_together() {
+    fn entities_beyond_the_limit_are_aggregated() {
         let mut metrics = QuotaMetrics::default();
         for round in 0..2 {
-            for at in 0..SHOWN_MAX + 5 {
+            for at in 0..EXPORTED_MAX + 5 {
                 let holder = Holder { user: at.to_string().into(), ..Holder::default() };
                 metrics.add(QuotaType::Fetch, Some(&holder), Throttled { times: 1, time_ms: round + 1 });
             }
         }
-        assert_eq!(metrics.throttled.len(), SHOWN_MAX + 1);
+        assert_eq!(metrics.throttled.len(), EXPORTED_MAX + 1);
         let others = metrics.throttled[&(QuotaType::Fetch, Holder::default())];
         assert_eq!(others, Throttled { times: 10, time_ms: 15 });
     }

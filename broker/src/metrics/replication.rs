@@ -30,8 +30,16 @@ impl ReplicationMetrics {
                 "Replicas on this broker whose fetches keep failing, or that are corrupt and not yet replaced",
                 self.stuck_replicas.get(),
             ),
-            Value::counter("replica_repairs", "Corrupt replicas discarded to be fetched again", &self.repairs),
-            Value::counter("isr_shrinks", "ISR shrinks of partitions that this broker leads", &self.isr_shrinks),
+            Value::counter(
+                "replica_repairs",
+                "Corrupt replicas discarded to be fetched again",
+                &self.repairs,
+            ),
+            Value::counter(
+                "isr_shrinks",
+                "ISR shrinks of partitions that this broker leads",
+                &self.isr_shrinks,
+            ),
             Value::counter(
                 "isr_expansions",
                 "ISR expansions of partitions that this broker leads",

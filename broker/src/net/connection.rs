@@ -11,39 +11,39 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use reactor::{Conn, Socket, host};
 
-use super::follow::Follow;
-use super::frames::{BadFrame, Frames};
-use super::replies::{Next, Replies};
+use super::affinity::Affinity;
+use super::frames::{FrameError, FrameReader};
+use super::replies::{ResponseQueue, WriteAction};
 use super::throttle;
 use crate::api;
-use crate::patience::within;
 use crate::shard::Shard;
 use crate::shard::connections::Connection;
+use crate::timeout::with_timeout;
 use crate::transport::tls::Session;
 
 /// How long a pending response is awaited after the client has stopped sending.
-const LAST_ANSWER_MAX: Duration = Duration::from_secs(5);
+const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a connection that is not being read is checked for disconnection or shutdown.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Responses up to these limits are first offered to the socket directly, which needs no boxed future.
 const DIRECT_PARTS_MAX: usize = 32;
 const DIRECT_BYTES_MAX: usize = 64 << 10;
 
 /// A client connection and its queue of responses.
-pub(crate) struct Served {
+pub(crate) struct ConnectionTask {
     shard: Rc<Shard>,
     connection: Rc<Connection>,
     /// Identifies the connection on its core.
     number: u64,
-    replies: Replies,
+    replies: ResponseQueue,
     /// True while a socket write is in progress.
     is_sending: Cell<bool>,
 }
 
-impl Served {
+impl ConnectionTask {
     pub(crate) fn new(shard: Rc<Shard>, connection: Rc<Connection>, number: u64) -> Self {
-        shard.expect_login(&connection.caller);
-        Self { shard, connection, number, replies: Replies::default(), is_sending: Cell::new(false) }
+        shard.require_authentication(&connection.caller);
+        Self { shard, connection, number, replies: ResponseQueue::default(), is_sending: Cell::new(false) }
     }
 
     /// Serves the connection from the first byte to the last response, then calls `on_end`: either the
@@ -54,19 +54,19 @@ impl Served {
     )]
     pub(crate) fn serve(
         self,
-        follow: Follow,
-        ended: fn(&Rc<Shard>, &Connection, u64, Option<Departure>),
+        affinity: Affinity,
+        on_end: fn(&Rc<Shard>, &Connection, u64, Option<Migration>),
     ) -> impl Future<Output = ()> {
         async move {
             let Self { shard, connection, number, replies, .. } = &self;
-            let mut writing = pin!(self.write_answers());
+            let mut writing = pin!(self.write_responses());
             let mut is_writing = true;
-            let departure = {
-                let mut reading = pin!(self.read_requests(follow));
+            let migration = {
+                let mut reading = pin!(self.read_requests(affinity));
                 poll_fn(|context| {
                     let read = reading.as_mut().poll(context);
                     if read.is_ready() {
-                        connection.caller.left_waiting.client_is_gone();
+                        connection.caller.fetch_state.set_disconnected();
                         replies.end();
                     }
                     // Order: poll the writer after the reader, which may have queued a response without
@@ -76,17 +76,17 @@ impl Served {
                 })
                 .await
             };
-            let told = |end: &End| match end {
-                End::Frame(BadFrame::Tls) => {
+            let log_close = |end: &ReadError| match end {
+                ReadError::Frame(FrameError::Tls) => {
                     tracing::info!(peer = %connection.caller.peer, %end, "connection closed")
                 }
                 end => tracing::debug!(peer = %connection.caller.peer, %end, "connection closed"),
             };
-            let departure = departure.inspect_err(told).ok().flatten();
-            if is_writing && departure.is_none() {
+            let migration = migration.inspect_err(log_close).ok().flatten();
+            if is_writing && migration.is_none() {
                 Box::pin(self.finish(writing)).await;
             }
-            ended(shard, connection, *number, departure);
+            on_end(shard, connection, *number, migration);
         }
     }
 
@@ -97,7 +97,7 @@ impl Served {
         let connection = &self.connection;
         loop {
             let active_ns = connection.active_ns.get();
-            if within(LAST_ANSWER_MAX, writing.as_mut()).await.is_some() {
+            if with_timeout(LAST_RESPONSE_TIMEOUT, writing.as_mut()).await.is_some() {
                 return;
             }
             if !self.is_sending.get() && connection.active_ns.get() == active_ns {
@@ -107,27 +107,32 @@ impl Served {
         }
     }
 
-    async fn read_requests(&self, mut follow: Follow) -> Result<Option<Departure>, End> {
+    async fn read_requests(&self, mut affinity: Affinity) -> Result<Option<Migration>, ReadError> {
         let Self { shard, connection, number, replies, .. } = self;
         let share = shard.read_budget.share(*number);
-        let mut frames = Frames::default();
+        let mut frames = FrameReader::default();
         loop {
-            while self.has_room().await
+            while self.wait_until_ready().await
                 && !shard.is_closing()
                 && let Some(frame) = frames.next(shard.frame_bytes_max(&connection.caller))?
             {
-                let elsewhere = self.handle(frame, &mut follow)?;
-                if let Some(core) = elsewhere
+                let target_core = self.handle(frame, &mut affinity)?;
+                if let Some(core) = target_core
                     && frames.held_bytes() == 0
                     && let Some((socket, session)) = Box::pin(self.release()).await
                 {
-                    return Ok(Some(Departure { core, socket, session, follow: follow.moved() }));
+                    return Ok(Some(Migration {
+                        core,
+                        socket,
+                        session,
+                        affinity: affinity.after_migration(),
+                    }));
                 }
             }
             if replies.has_ended() || shard.is_closing() {
                 return Ok(None);
             }
-            share.room(frames.held_bytes()).await;
+            share.wait_for_capacity(frames.held_bytes()).await;
             let read = frames.read(&*connection.conn).await?;
             if read == 0 {
                 return Ok(None);
@@ -138,66 +143,66 @@ impl Served {
     }
 
     /// Waits until another request may be handled. Returns false if the connection has ended.
-    async fn has_room(&self) -> bool {
-        if self.connection.caller.account.muted_for().is_some() {
-            Box::pin(self.until_unmuted()).await;
+    async fn wait_until_ready(&self) -> bool {
+        if self.connection.caller.quota_state.muted_for().is_some() {
+            Box::pin(self.wait_until_unmuted()).await;
         }
         if self.replies.is_full() {
-            Box::pin(self.until_room()).await;
+            Box::pin(self.wait_for_capacity()).await;
         }
         !self.replies.has_ended()
     }
 
     /// Waits until the client's throttle time has passed.
-    async fn until_unmuted(&self) {
-        while let Some(left) = self.connection.caller.account.muted_for()
+    async fn wait_until_unmuted(&self) {
+        while let Some(left) = self.connection.caller.quota_state.muted_for()
             && !self.replies.has_ended()
             && !self.shard.is_closing()
         {
-            host().sleep(left.min(LOOK_EVERY)).await;
+            host().sleep(left.min(CHECK_INTERVAL)).await;
         }
     }
 
     /// Waits for space in the response queue. The socket is not read meanwhile, so disconnection is detected
     /// by polling.
-    async fn until_room(&self) {
-        let mut room = pin!(self.replies.until_room());
-        while within(LOOK_EVERY, room.as_mut()).await.is_none() {
+    async fn wait_for_capacity(&self) {
+        let mut capacity = pin!(self.replies.wait_for_capacity());
+        while with_timeout(CHECK_INTERVAL, capacity.as_mut()).await.is_none() {
             if self.connection.conn.peer_is_done() {
-                self.connection.caller.left_waiting.client_is_gone();
+                self.connection.caller.fetch_state.set_disconnected();
             }
         }
     }
 
     /// Dispatches one request. Returns the core to which the connection should migrate, if any.
-    fn handle(&self, frame: Bytes, follow: &mut Follow) -> Result<Option<usize>, End> {
+    fn handle(&self, frame: Bytes, affinity: &mut Affinity) -> Result<Option<usize>, ReadError> {
         let Self { shard, connection, replies, .. } = self;
         let request_bytes = frame.len();
-        let timing = shard.metrics.request_began(&frame, host().now_ns());
-        let alone = replies.len() == 0;
-        shard.mailbox.take_asked();
+        let timing = shard.metrics.request_started(&frame, host().now_ns());
+        let is_only_request = replies.len() == 0;
+        shard.mailbox.take_cores_used();
         let dispatch = if shard.quotas.are_set() { throttle::dispatch } else { api::dispatch };
         let reply = dispatch(shard, &connection.caller, frame);
-        let elsewhere = follow.after(shard.mailbox.take_asked(), alone);
-        connection.under_way.set(replies.len() + 1);
-        if replies.push(reply, request_bytes, timing) { Ok(elsewhere) } else { Err(End::Refused) }
+        let target_core = affinity.record_request(shard.mailbox.take_cores_used(), is_only_request);
+        connection.in_flight.set(replies.len() + 1);
+        if replies.push(reply, request_bytes, timing) { Ok(target_core) } else { Err(ReadError::Rejected) }
     }
 
     /// Releases the socket for migration once all responses are written. `None` if the connection must stay.
     async fn release(&self) -> Option<(Socket, Option<Session>)> {
         // Bound the wait: the socket is not read meanwhile, so a disconnect would go unnoticed.
-        within(LOOK_EVERY, self.replies.all_out()).await?;
+        with_timeout(CHECK_INTERVAL, self.replies.wait_until_drained()).await?;
         // A throttled connection stays on this core.
-        let stays = self.replies.has_ended() || self.connection.caller.account.muted_for().is_some();
+        let stays = self.replies.has_ended() || self.connection.caller.quota_state.muted_for().is_some();
         if stays { None } else { self.connection.release().ok() }
     }
 
-    async fn write_answers(&self) {
+    async fn write_responses(&self) {
         let Self { shard, connection, replies, .. } = self;
         loop {
             let mut batch = match replies.next().await {
-                Next::Write(batch) => batch,
-                Next::Done(reason) => {
+                WriteAction::Write(batch) => batch,
+                WriteAction::Done(reason) => {
                     if let Some(reason) = reason {
                         tracing::debug!(peer = %connection.caller.peer, ?reason, "connection closed");
                     }
@@ -212,7 +217,7 @@ impl Served {
             };
             self.is_sending.set(false);
             replies.written(&batch);
-            connection.under_way.set(replies.len());
+            connection.in_flight.set(replies.len());
             if let Err(error) = written {
                 tracing::debug!(peer = %connection.caller.peer, %error, "failed to write responses");
                 break;
@@ -221,7 +226,7 @@ impl Served {
             connection.active_ns.set(now_ns);
             shard.metrics.sent_bytes.add(batch.bytes() as u64);
             for (timing, bytes) in &batch.timings {
-                shard.metrics.request_ended(timing, *bytes, now_ns);
+                shard.metrics.request_completed(timing, *bytes, now_ns);
             }
             batch.recycle();
         }
@@ -252,22 +257,22 @@ fn remove_written(parts: &mut Vec<Bytes>, mut written: usize) {
 }
 
 /// A connection that migrates to another core.
-pub(crate) struct Departure {
+pub(crate) struct Migration {
     pub(crate) core: usize,
     pub(crate) socket: Socket,
     pub(crate) session: Option<Session>,
-    pub(crate) follow: Follow,
+    pub(crate) affinity: Affinity,
 }
 
 /// Why the broker stopped reading before the client closed the connection.
 #[derive(Debug, thiserror::Error)]
-enum End {
+enum ReadError {
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("{0}")]
-    Frame(#[from] BadFrame),
+    Frame(#[from] FrameError),
     #[error("refused")]
-    Refused,
+    Rejected,
 }
 
 #[cfg(test)]

@@ -6,14 +6,14 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use reactor::Conn;
 
-use crate::patience::within;
+use crate::timeout::with_timeout;
 
 /// Bounds on the buffer space for one read. Memory is reserved in proportion to the bytes received, never to
 /// the length that a frame announces.
 const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
 /// The buffer for a frame is at most this many times the bytes received of it.
-const GROWTH: usize = 4;
+const GROWTH_FACTOR: usize = 4;
 /// Copying up to this many bytes is cheaper than an additional read.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 
@@ -21,38 +21,38 @@ const COPIED_BYTES_MAX: usize = 16 << 10;
 const AWAITED_BYTES_MIN: usize = 32 << 10;
 /// After this time whatever has arrived is read, so that a slow client counts as active and one that waits
 /// for TCP acknowledgements continues.
-const AWAITED_MAX: Duration = Duration::from_millis(5);
+const AWAIT_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The first two bytes of a TLS handshake record, which appear where a frame has its length.
 const TLS_HANDSHAKE: i32 = 0x1603;
 
-pub(super) struct Frames {
+pub(super) struct FrameReader {
     buffer: BytesMut,
     /// Buffer space for the next read, adapted to the size of recent reads.
     read_bytes: usize,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum BadFrame {
+pub(super) enum FrameError {
     #[error("invalid request size: frame of {0} bytes, {1} at most")]
     Size(i32, usize),
     #[error("the client speaks TLS, but this listener is not encrypted")]
     Tls,
 }
 
-impl Default for Frames {
+impl Default for FrameReader {
     fn default() -> Self {
         Self { buffer: BytesMut::new(), read_bytes: READ_BYTES_MIN }
     }
 }
 
-impl Frames {
+impl FrameReader {
     pub(super) fn held_bytes(&self) -> usize {
         self.buffer.len()
     }
 
     /// Splits the next complete frame off the buffer, without its length prefix.
-    pub(super) fn next(&mut self, bytes_max: usize) -> Result<Option<Bytes>, BadFrame> {
+    pub(super) fn next(&mut self, bytes_max: usize) -> Result<Option<Bytes>, FrameError> {
         let Some(length) = self.length() else { return Ok(None) };
         match usize::try_from(length) {
             Ok(bytes) if bytes > 0 && bytes <= bytes_max => {
@@ -62,49 +62,49 @@ impl Frames {
                 self.buffer.advance(4);
                 Ok(Some(self.buffer.split_to(bytes).freeze()))
             }
-            _ if length >> 16 == TLS_HANDSHAKE => Err(BadFrame::Tls),
-            _ => Err(BadFrame::Size(length, bytes_max)),
+            _ if length >> 16 == TLS_HANDSHAKE => Err(FrameError::Tls),
+            _ => Err(FrameError::Size(length, bytes_max)),
         }
     }
 
     /// Waits for more bytes and returns how many were read; 0 at end of stream.
     pub(super) async fn read(&mut self, conn: &dyn Conn) -> io::Result<usize> {
-        self.make_room();
-        let room = self.room();
-        if self.missing().min(room) >= AWAITED_BYTES_MIN {
-            let awaited = self.missing().min(room).min(READ_BYTES_MAX);
-            Box::pin(within(AWAITED_MAX, conn.arrived(awaited))).await;
+        self.grow();
+        let spare_capacity = self.spare_capacity();
+        if self.missing().min(spare_capacity) >= AWAITED_BYTES_MIN {
+            let awaited = self.missing().min(spare_capacity).min(READ_BYTES_MAX);
+            Box::pin(with_timeout(AWAIT_TIMEOUT, conn.arrived(awaited))).await;
         }
         let read = conn.read(&mut self.buffer).await?;
-        let read_bytes = if read == room { self.read_bytes * 2 } else { self.read_bytes / 2 };
+        let read_bytes = if read == spare_capacity { self.read_bytes * 2 } else { self.read_bytes / 2 };
         self.read_bytes = read_bytes.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
         Ok(read)
     }
 
-    fn make_room(&mut self) {
-        let came = self.buffer.len();
-        if came == 0 && self.read_bytes == READ_BYTES_MIN {
+    fn grow(&mut self) {
+        let received = self.buffer.len();
+        if received == 0 && self.read_bytes == READ_BYTES_MIN {
             // An idle connection holds no buffer; the reactor allocates one when data arrives.
             self.buffer = BytesMut::new();
             return;
         }
         // Compute the growth steps backwards from the frame's size, so that the last and largest copy is a
         // small part of the frame.
-        let mut next = came + self.missing();
-        while next > GROWTH * came {
-            next = next.div_ceil(GROWTH);
+        let mut next = received + self.missing();
+        while next > GROWTH_FACTOR * received {
+            next = next.div_ceil(GROWTH_FACTOR);
         }
-        let wanted = self.read_bytes.max(next - came);
-        let needed = if came > COPIED_BYTES_MAX { (next - came).max(1) } else { wanted };
-        if self.room() < needed && !self.buffer.try_reclaim(wanted) {
+        let wanted = self.read_bytes.max(next - received);
+        let needed = if received > COPIED_BYTES_MAX { (next - received).max(1) } else { wanted };
+        if self.spare_capacity() < needed && !self.buffer.try_reclaim(wanted) {
             // Avoid `reserve`, which may also copy the frames that were already split off.
-            let mut larger = BytesMut::with_capacity(came + wanted);
+            let mut larger = BytesMut::with_capacity(received + wanted);
             larger.extend_from_slice(&self.buffer);
             self.buffer = larger;
         }
     }
 
-    fn room(&self) -> usize {
+    fn spare_capacity(&self) -> usize {
         self.buffer.capacity() - self.buffer.len()
     }
 
@@ -124,32 +124,35 @@ mod tests {
 
     use super::*;
 
-    fn holding(bytes: &[u8]) -> Frames {
-        Frames { buffer: bytes.into(), ..Frames::default() }
+    fn reader_with(bytes: &[u8]) -> FrameReader {
+        FrameReader { buffer: bytes.into(), ..FrameReader::default() }
     }
 
     #[test]
-    fn frames_are_cut_one_by_one_and_bad_lengths_refused() {
-        let mut frames = holding(&[0, 0, 0, 2, 7, 8, 0, 0, 0, 1]);
+    fn frames_are_split_and_invalid_lengths_rejected() {
+        let mut frames = reader_with(&[0, 0, 0, 2, 7, 8, 0, 0, 0, 1]);
         assert_eq!(frames.next(100).unwrap().unwrap(), &[7u8, 8][..]);
         assert_eq!(frames.next(100), Ok(None));
-        assert_eq!(holding(b"\x16\x03\x01\x02\x00").next(100), Err(BadFrame::Tls));
+        assert_eq!(reader_with(b"\x16\x03\x01\x02\x00").next(100), Err(FrameError::Tls));
         for bad in [0i32, -1, i32::MIN, 101] {
-            assert_eq!(holding(&bad.to_be_bytes()).next(100), Err(BadFrame::Size(bad, 100)));
+            assert_eq!(reader_with(&bad.to_be_bytes()).next(100), Err(FrameError::Size(bad, 100)));
         }
     }
 
     #[test]
-    fn room_follows_what_came_and_a_large_frame_is_hardly_copied() {
+    fn buffer_grows_with_received_bytes_and_copies_little() {
         for (bytes, piece) in [(1_050_000, 16 << 10), (300_000, 1448), (100 << 20, usize::MAX)] {
-            let mut frames = holding(&i32::try_from(bytes).unwrap().to_be_bytes());
+            let mut frames = reader_with(&i32::try_from(bytes).unwrap().to_be_bytes());
             let mut copied = 0;
             while frames.missing() > 0 {
-                let (came, room) = (frames.held_bytes(), frames.room());
-                frames.make_room();
-                copied += if frames.room() == room { 0 } else { came };
-                assert!(frames.buffer.capacity() <= GROWTH * came + READ_BYTES_MIN, "after {came} of {bytes} bytes");
-                frames.buffer.put_bytes(7, frames.room().min(piece).min(frames.missing()));
+                let (received, spare_capacity) = (frames.held_bytes(), frames.spare_capacity());
+                frames.grow();
+                copied += if frames.spare_capacity() == spare_capacity { 0 } else { received };
+                assert!(
+                    frames.buffer.capacity() <= GROWTH_FACTOR * received + READ_BYTES_MIN,
+                    "after {received} of {bytes} bytes"
+                );
+                frames.buffer.put_bytes(7, frames.spare_capacity().min(piece).min(frames.missing()));
             }
             assert!(copied < bytes / 2, "{copied} bytes were copied for {bytes}");
             assert_eq!(frames.next(bytes).unwrap().unwrap().len(), bytes);

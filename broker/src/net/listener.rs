@@ -13,14 +13,14 @@ use cluster::access::Principal;
 use reactor::{Conn, Listener, Socket, host};
 use storage::disk::Class;
 
-use super::connection::{Departure, Served};
-use super::follow::Follow;
+use super::affinity::Affinity;
+use super::connection::{ConnectionTask, Migration};
 use crate::config;
-use crate::patience::within;
-use crate::shard::connections::{Caller, Connection, Identity, Introduction};
-use crate::shard::dealt::{Admission, Newcomer};
-use crate::shard::setbacks::Setbacks;
-use crate::shard::{Shard, here};
+use crate::shard::connection_balancer::{Admission, NewConnection};
+use crate::shard::connections::{Caller, ClientInfo, Connection, Identity};
+use crate::shard::retries::RetriableErrors;
+use crate::shard::{Shard, current_shard};
+use crate::timeout::with_timeout;
 use crate::transport::subject;
 use crate::transport::tls::{Session, Tls};
 
@@ -38,7 +38,7 @@ pub(crate) async fn open(listener: &config::Listener, backlog: i32) -> io::Resul
 /// container lacks.
 async fn open_all(addresses: Vec<SocketAddr>, backlog: i32) -> io::Result<Vec<Rc<dyn Listener>>> {
     let mut opened: Vec<Rc<dyn Listener>> = Vec::new();
-    let mut refused = None;
+    let mut first_error = None;
     for mut address in addresses {
         if let Some(first) = opened.first() {
             address.set_port(first.local().port());
@@ -46,14 +46,14 @@ async fn open_all(addresses: Vec<SocketAddr>, backlog: i32) -> io::Result<Vec<Rc
         match listen(address, backlog).await {
             Ok(listening) => opened.push(listening),
             // Another process serves this port; binding the other addresses would hide the conflict.
-            Err(error) if taken(&error) && opened.is_empty() => return Err(error),
+            Err(error) if is_in_use(&error) && opened.is_empty() => return Err(error),
             Err(error) => {
                 tracing::info!(%address, %error, "skipping a listener address that cannot be bound");
-                refused.get_or_insert(error);
+                first_error.get_or_insert(error);
             }
         }
     }
-    refused.filter(|_| opened.is_empty()).map_or(Ok(opened), Err)
+    first_error.filter(|_| opened.is_empty()).map_or(Ok(opened), Err)
 }
 
 /// Binds a listening socket. If the port is in use, retries for [`PORT_RELEASE_MAX`].
@@ -61,7 +61,7 @@ async fn listen(address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener
     let until_ns = host().now_ns() + PORT_RELEASE_MAX.as_nanos() as u64;
     loop {
         match host().listen(address, backlog) {
-            Err(error) if taken(&error) && host().now_ns() < until_ns => {
+            Err(error) if is_in_use(&error) && host().now_ns() < until_ns => {
                 host().sleep(Duration::from_millis(5)).await;
             }
             listening => return listening,
@@ -69,7 +69,7 @@ async fn listen(address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener
     }
 }
 
-fn taken(error: &io::Error) -> bool {
+fn is_in_use(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrInUse
 }
 
@@ -77,7 +77,7 @@ fn taken(error: &io::Error) -> bool {
 pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index: usize) {
     let listener = &shard.config.listeners[index];
     let name: Arc<str> = Arc::from(listener.name.as_str());
-    let follow = if listener.core.is_some() { Follow::stays() } else { Follow::new() };
+    let affinity = if listener.core.is_some() { Affinity::pinned() } else { Affinity::new() };
     let is_encrypted = listener.protocol.is_encrypted();
     let mut has_failed = false;
     loop {
@@ -92,17 +92,21 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
             // Order: accept the next connection only after this one is assigned. Connections over a limit
             // wait here or in the kernel's backlog.
             Ok(socket) => {
-                let newcomer =
-                    Newcomer { from: socket.peer.ip(), listener: name.clone(), came_to: listener.core };
-                if let Some((core, socket)) = admit(&shard, newcomer, socket).await {
-                    let client = Client {
+                let incoming = NewConnection {
+                    from: socket.peer.ip(),
+                    listener: name.clone(),
+                    accepted_on: listener.core,
+                };
+                if let Some((core, socket)) = admit(&shard, incoming, socket).await {
+                    let client = ClientState {
                         listener: name.clone(),
-                        follow,
-                        introduction: Introduction::default(),
+                        affinity,
+                        introduction: ClientInfo::default(),
                         identity: Identity::anonymous(),
-                        setbacks: Setbacks::default(),
+                        retries: RetriableErrors::default(),
                     };
-                    let encryption = if is_encrypted { Encryption::Begins(index) } else { Encryption::None };
+                    let encryption =
+                        if is_encrypted { Encryption::Handshake(index) } else { Encryption::None };
                     hand_to(&shard, core, Arrival { socket, encryption, client });
                 }
             }
@@ -120,48 +124,48 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
 struct Arrival {
     socket: Socket,
     encryption: Encryption,
-    client: Client,
+    client: ClientState,
 }
 
 /// Per-connection state that moves between cores with the socket.
-struct Client {
+struct ClientState {
     listener: Arc<str>,
-    follow: Follow,
-    introduction: Introduction,
+    affinity: Affinity,
+    introduction: ClientInfo,
     identity: Identity,
-    setbacks: Setbacks,
+    retries: RetriableErrors,
 }
 
 enum Encryption {
     None,
     /// A TLS handshake is needed, with the keys of the listener at this index.
-    Begins(usize),
+    Handshake(usize),
     /// An established TLS session, migrated from another core.
-    GoesOn(Session),
+    Established(Session),
 }
 
 /// The TLS handshake timeout. It is generous because thousands of clients may connect at once.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn hand_to(shard: &Rc<Shard>, core: usize, arrival: Arrival) {
     if core == shard.core {
         start(shard, arrival);
     } else {
-        host().send(core, Box::new(move || start(&here(), arrival)));
+        host().send(core, Box::new(move || start(&current_shard(), arrival)));
     }
 }
 
 /// Waits until core 0, which counts connections, admits one more, and returns the assigned core. `None` if
 /// the client's address is over its limit.
-async fn admit(shard: &Rc<Shard>, newcomer: Newcomer, socket: Socket) -> Option<(usize, Socket)> {
+async fn admit(shard: &Rc<Shard>, incoming: NewConnection, socket: Socket) -> Option<(usize, Socket)> {
     let peer = socket.peer;
-    match shard.on(0, move |shard| shard.deal(newcomer)).await {
+    match shard.on(0, move |shard| shard.assign_connection(incoming)).await {
         Admission::Served(core) => return Some((core, socket)),
         Admission::TooMany => tracing::warn!(%peer, "connection refused: max.connections.per.ip"),
-        Admission::TooEarly(wait_ms) => {
+        Admission::Throttled(wait_ms) => {
             tracing::debug!(%peer, "connection refused: connection_creation_rate");
             // Kafka: delay the close, or the client would reconnect immediately.
-            shard.connections.keep_out(socket, wait_ms);
+            shard.connections.close_after_delay(socket, wait_ms);
         }
     }
     shard.metrics.connections_refused.add(1);
@@ -173,34 +177,43 @@ fn start(shard: &Rc<Shard>, arrival: Arrival) {
     let Arrival { socket, encryption, client } = arrival;
     let peer = socket.peer;
     if shard.is_closing() {
-        return ended(shard.core, client.listener, peer.ip());
+        return report_closed(shard.core, client.listener, peer.ip());
     }
     let conn = match host().adopt(socket) {
         Ok(conn) => conn,
         Err(error) => {
             tracing::warn!(%peer, %error, "failed to register a connection with the reactor");
-            return ended(shard.core, client.listener, peer.ip());
+            return report_closed(shard.core, client.listener, peer.ip());
         }
     };
     match encryption {
         Encryption::None => serve(shard, peer, conn, None, client),
-        Encryption::GoesOn(session) => {
+        Encryption::Established(session) => {
             let tls = Rc::new(Tls::resume(conn, session));
             serve(shard, peer, tls.clone(), Some(tls), client);
         }
-        Encryption::Begins(index) => {
-            host().spawn(Class::Append, Box::pin(encrypt(shard.clone(), peer, conn, index, client)));
+        Encryption::Handshake(index) => {
+            host().spawn(
+                Class::Append,
+                Box::pin(handshake_and_serve(shard.clone(), peer, conn, index, client)),
+            );
         }
     }
 }
 
 /// Performs the TLS handshake, then serves the connection.
-async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: usize, mut client: Client) {
-    let key = shard.keys.borrow().get(&index).cloned().expect("a TLS listener has a key");
-    let shaken = within(HANDSHAKE_MAX, Tls::accept(conn.clone(), key.side)).await;
-    let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())).and_then(|tls| {
+async fn handshake_and_serve(
+    shard: Rc<Shard>,
+    peer: SocketAddr,
+    conn: Rc<dyn Conn>,
+    index: usize,
+    mut client: ClientState,
+) {
+    let key = shard.tls_keys.borrow().get(&index).cloned().expect("a TLS listener has a key");
+    let handshake = with_timeout(HANDSHAKE_TIMEOUT, Tls::accept(conn.clone(), key.config)).await;
+    let handshake = handshake.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())).and_then(|tls| {
         // On a SASL listener the principal comes from SASL, not from the certificate.
-        if !shard.config.listeners[index].protocol.wants_login()
+        if !shard.config.listeners[index].protocol.uses_sasl()
             && let Some(certificate) = tls.certificate()
         {
             let subject = subject(&certificate).map_err(io::Error::other)?;
@@ -210,82 +223,83 @@ async fn encrypt(shard: Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, index: 
         Ok(tls)
     });
     let listener = client.listener.clone();
-    match shaken {
+    match handshake {
         Ok(tls) if !shard.is_closing() => serve(&shard, peer, tls.clone(), Some(tls), client),
-        shaken => {
-            if let Err(error) = shaken {
+        handshake => {
+            if let Err(error) = handshake {
                 shard.metrics.handshakes_failed.add(1);
                 shard.connections.handshake_log.failed(&listener, peer, &error, host().now_ns());
             }
             conn.close();
-            ended(shard.core, listener, peer.ip());
+            report_closed(shard.core, listener, peer.ip());
         }
     }
 }
 
-fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc<Tls>>, client: Client) {
-    let Client { listener, follow, introduction, identity, setbacks } = client;
+fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc<Tls>>, client: ClientState) {
+    let ClientState { listener, affinity, introduction, identity, retries } = client;
     let connection = Rc::new(Connection {
         conn,
         tls,
         caller: Caller {
             peer,
             listener,
-            left_waiting: Rc::default(),
+            fetch_state: Rc::default(),
             offset_writes: Rc::default(),
-            introduction: Rc::new(introduction.into()),
+            client_info: Rc::new(introduction.into()),
             identity: Rc::new(identity.into()),
-            account: Rc::default(),
-            setbacks: Rc::new(setbacks.into()),
+            quota_state: Rc::default(),
+            retries: Rc::new(retries.into()),
             timer: Rc::default(),
         },
         opened_ns: host().now_ns(),
         active_ns: Cell::new(host().now_ns()),
-        under_way: Cell::new(0),
+        in_flight: Cell::new(0),
     });
     let number = shard.connections.add(connection.clone());
-    let serving = Served::new(shard.clone(), connection, number).serve(follow, no_more);
+    let serving = ConnectionTask::new(shard.clone(), connection, number).serve(affinity, on_connection_end);
     host().spawn(Class::Append, Box::pin(serving));
 }
 
 /// Cleans up after a connection has closed or left this core.
-fn no_more(shard: &Rc<Shard>, connection: &Connection, number: u64, departure: Option<Departure>) {
+fn on_connection_end(shard: &Rc<Shard>, connection: &Connection, number: u64, migration: Option<Migration>) {
     let caller = &connection.caller;
     shard.connections.remove(number);
-    caller.left_waiting.forget();
-    match departure {
+    caller.fetch_state.release();
+    match migration {
         None => {
-            shard.client_left(caller);
-            ended(shard.core, caller.listener.clone(), caller.peer.ip());
+            shard.on_telemetry_disconnect(caller);
+            report_closed(shard.core, caller.listener.clone(), caller.peer.ip());
         }
-        Some(departure) => leave(shard, departure, caller),
+        Some(migration) => migrate(shard, migration, caller),
     }
 }
 
 /// Hands a connection over to another core.
-fn leave(shard: &Rc<Shard>, departure: Departure, caller: &Caller) {
-    let Departure { core, socket, session, follow } = departure;
+fn migrate(shard: &Rc<Shard>, migration: Migration, caller: &Caller) {
+    let Migration { core, socket, session, affinity } = migration;
     shard.metrics.connections_moved.add(1);
     let from = shard.core;
-    host().send(0, Box::new(move || here().dealt.borrow_mut().moved(from, core)));
-    let client = Client {
+    host()
+        .send(0, Box::new(move || current_shard().connection_balancer.borrow_mut().record_move(from, core)));
+    let client = ClientState {
         listener: caller.listener.clone(),
-        follow,
-        introduction: caller.introduction.take(),
+        affinity,
+        introduction: caller.client_info.take(),
         identity: caller.identity.borrow().clone(),
-        setbacks: caller.setbacks.take(),
+        retries: caller.retries.take(),
     };
-    let encryption = session.map_or(Encryption::None, Encryption::GoesOn);
+    let encryption = session.map_or(Encryption::None, Encryption::Established);
     hand_to(shard, core, Arrival { socket, encryption, client });
 }
 
 /// Reports a closed connection to core 0, which may then admit a waiting one.
-fn ended(core: usize, listener: Arc<str>, address: IpAddr) {
+fn report_closed(core: usize, listener: Arc<str>, address: IpAddr) {
     host().send(
         0,
         Box::new(move || {
-            let shard = here();
-            shard.dealt.borrow_mut().ended(core, &listener, address);
+            let shard = current_shard();
+            shard.connection_balancer.borrow_mut().record_close(core, &listener, address);
             shard.admit_waiting();
         }),
     );
@@ -298,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_listened_on_where_it_can_be() {
+    fn unavailable_addresses_are_skipped() {
         let main = || -> storage::disk::LocalFuture<'static, ()> {
             Box::pin(async {
                 // 192.0.2.1 is reserved for documentation, so no host has it.
@@ -307,8 +321,11 @@ mod tests {
                 let opened = open_all(vec![nowhere, here], 1).await.unwrap();
                 let there: Vec<_> = opened.iter().map(|it| it.local()).collect();
                 assert_eq!((there.len(), there[0].ip()), (1, here.ip()));
-                assert_eq!(open_all(vec![there[0], nowhere], 1).await.err().map(|it| taken(&it)), Some(true));
-                assert_eq!(open_all(vec![nowhere], 1).await.err().map(|it| taken(&it)), Some(false));
+                assert_eq!(
+                    open_all(vec![there[0], nowhere], 1).await.err().map(|it| is_in_use(&it)),
+                    Some(true)
+                );
+                assert_eq!(open_all(vec![nowhere], 1).await.err().map(|it| is_in_use(&it)), Some(false));
             })
         };
         let plan = Plan { pin: Pin::Off, ..Plan::new(1, Vec::new()) };

@@ -7,9 +7,9 @@ use std::task::{Context, Poll, Waker};
 
 use storage::disk::LocalFuture;
 
-use crate::api::{Reason, Reply, Response};
-use crate::metrics::Timing;
-use crate::shard::spares::Spares;
+use crate::api::{CloseReason, Reply, Response};
+use crate::metrics::RequestTiming;
+use crate::shard::vec_pool::VecPool;
 
 /// Most requests in flight on one connection.
 const PIPELINE_MAX: usize = 128;
@@ -21,8 +21,8 @@ const WRITE_BYTES_MAX: usize = 1 << 20;
 
 // Pools of vectors, so that idle connections, which are the majority, hold none.
 thread_local! {
-    static QUEUES: Spares<Queued> = Spares::default();
-    static TIMINGS: Spares<(Timing, usize)> = Spares::default();
+    static QUEUES: VecPool<Queued> = VecPool::default();
+    static TIMINGS: VecPool<(RequestTiming, usize)> = VecPool::default();
 }
 
 enum Entry {
@@ -33,13 +33,13 @@ enum Entry {
 struct Queued {
     entry: Entry,
     held_bytes: usize,
-    timing: Timing,
+    timing: RequestTiming,
 }
 
 /// The queue between a connection's reader and writer. The writer is polled after every poll of the reader,
 /// so the reader does not wake it.
 #[derive(Default)]
-pub(crate) struct Replies {
+pub(crate) struct ResponseQueue {
     queue: RefCell<VecDeque<Queued>>,
     /// Bytes of requests that await their response, plus bytes of ready responses.
     held_bytes: Cell<usize>,
@@ -48,26 +48,26 @@ pub(crate) struct Replies {
 }
 
 /// The writer's next action.
-pub(crate) enum Next {
+pub(crate) enum WriteAction {
     Write(Batch),
     /// There are no more responses; close the connection.
-    Done(Option<Reason>),
+    Done(Option<CloseReason>),
 }
 
 /// Responses that are sent with one write.
 pub(crate) struct Batch {
     /// The responses, concatenated.
     pub(crate) responses: Response,
-    pub(crate) timings: Vec<(Timing, usize)>,
+    pub(crate) timings: Vec<(RequestTiming, usize)>,
     held_bytes: usize,
 }
 
 impl Batch {
     fn new() -> Self {
-        Self { responses: Response::empty(), timings: TIMINGS.with(Spares::take), held_bytes: 0 }
+        Self { responses: Response::empty(), timings: TIMINGS.with(VecPool::take), held_bytes: 0 }
     }
 
-    fn add(&mut self, mut response: Response, held_bytes: usize, timing: Timing) {
+    fn add(&mut self, mut response: Response, held_bytes: usize, timing: RequestTiming) {
         self.held_bytes += held_bytes;
         self.timings.push((timing, response.bytes()));
         self.responses.parts.append(&mut response.parts);
@@ -76,7 +76,7 @@ impl Batch {
 
     pub(crate) fn recycle(self) {
         self.responses.recycle();
-        TIMINGS.with(|spares| spares.give(self.timings));
+        TIMINGS.with(|spares| spares.put(self.timings));
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -84,14 +84,14 @@ impl Batch {
     }
 }
 
-impl Replies {
+impl ResponseQueue {
     /// Whether the connection must stop handling requests until responses are written.
     pub(crate) fn is_full(&self) -> bool {
         self.queue.borrow().len() >= PIPELINE_MAX || self.held_bytes.get() >= QUEUED_BYTES_MAX
     }
 
     /// Waits until another request may be handled, or the connection has ended.
-    pub(crate) async fn until_room(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         poll_fn(|context| {
             if !self.is_full() || self.ended.get() {
                 return Poll::Ready(());
@@ -104,7 +104,7 @@ impl Replies {
 
     /// Queues a reply. Returns false if it closes the connection, in which case no further request is
     /// handled.
-    pub(crate) fn push(&self, reply: Reply, request_bytes: usize, timing: Timing) -> bool {
+    pub(crate) fn push(&self, reply: Reply, request_bytes: usize, timing: RequestTiming) -> bool {
         let closes = matches!(reply, Reply::Close(_) | Reply::Last(_));
         let (entry, held_bytes) = match reply {
             Reply::Nothing => return true,
@@ -119,7 +119,7 @@ impl Replies {
         self.held_bytes.set(self.held_bytes.get() + held_bytes);
         let mut queue = self.queue.borrow_mut();
         if queue.capacity() == 0 {
-            *queue = QUEUES.with(Spares::take).into();
+            *queue = QUEUES.with(VecPool::take).into();
         }
         queue.push_back(Queued { entry, held_bytes, timing });
         !closes
@@ -137,7 +137,7 @@ impl Replies {
     }
 
     /// Waits until every response is written, or the connection has ended.
-    pub(crate) async fn all_out(&self) {
+    pub(crate) async fn wait_until_drained(&self) {
         poll_fn(|context| {
             if self.ended.get() || (self.queue.borrow().is_empty() && self.held_bytes.get() == 0) {
                 return Poll::Ready(());
@@ -152,11 +152,11 @@ impl Replies {
         self.ended.get()
     }
 
-    pub(crate) async fn next(&self) -> Next {
+    pub(crate) async fn next(&self) -> WriteAction {
         poll_fn(|context| self.poll_next(context)).await
     }
 
-    fn poll_next(&self, context: &mut Context<'_>) -> Poll<Next> {
+    fn poll_next(&self, context: &mut Context<'_>) -> Poll<WriteAction> {
         let mut batch: Option<Batch> = None;
         let (mut parts, mut bytes) = (0, 0);
         while parts < WRITE_PARTS_MAX && bytes < WRITE_BYTES_MAX {
@@ -173,13 +173,15 @@ impl Replies {
                     }
                     Poll::Ready(Reply::Now(response)) => response,
                     Poll::Ready(Reply::Last(response)) => {
-                        let close = Entry::Waiting(Box::pin(async { Reply::Close(Reason::LoginFailed) }));
+                        let close = Entry::Waiting(Box::pin(async {
+                            Reply::Close(CloseReason::AuthenticationFailed)
+                        }));
                         let closing = Queued { entry: close, held_bytes: 0, timing };
                         self.queue.borrow_mut().push_front(closing);
                         response
                     }
                     Poll::Ready(Reply::Close(reason)) if batch.is_none() => {
-                        return Poll::Ready(Next::Done(Some(reason)));
+                        return Poll::Ready(WriteAction::Done(Some(reason)));
                     }
                     Poll::Ready(Reply::Close(reason)) => {
                         let entry = Entry::Waiting(Box::pin(async move { Reply::Close(reason) }));
@@ -187,10 +189,12 @@ impl Replies {
                         break;
                     }
                     Poll::Ready(Reply::Nothing) => {
-                        self.released(held_bytes);
+                        self.release(held_bytes);
                         continue;
                     }
-                    Poll::Ready(Reply::Later(_)) => unreachable!("a waiting part must not resolve to `Later`"),
+                    Poll::Ready(Reply::Later(_)) => {
+                        unreachable!("a waiting part must not resolve to `Later`")
+                    }
                 },
             };
             parts += response.parts.len();
@@ -198,24 +202,24 @@ impl Replies {
             batch.get_or_insert_with(Batch::new).add(response, held_bytes, timing);
         }
         if let Some(batch) = batch {
-            return Poll::Ready(Next::Write(batch));
+            return Poll::Ready(WriteAction::Write(batch));
         }
         let mut queue = self.queue.borrow_mut();
         if queue.is_empty() {
             if self.ended.get() {
-                return Poll::Ready(Next::Done(None));
+                return Poll::Ready(WriteAction::Done(None));
             }
-            QUEUES.with(|spares| spares.give(std::mem::take(&mut *queue).into()));
+            QUEUES.with(|spares| spares.put(std::mem::take(&mut *queue).into()));
         }
         Poll::Pending
     }
 
     /// Releases the memory accounted to a batch that has been written.
     pub(crate) fn written(&self, batch: &Batch) {
-        self.released(batch.held_bytes);
+        self.release(batch.held_bytes);
     }
 
-    fn released(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.held_bytes.set(self.held_bytes.get() - bytes);
         wake(&self.reader);
     }

@@ -19,40 +19,40 @@ use crate::shard::connections::Caller;
 use crate::shard::timed::timed;
 
 /// A request whose usage is charged to quotas.
-struct Counted {
+struct MeteredRequest {
     shard: Rc<Shard>,
     caller: Caller,
     key: ApiKey,
     version: i16,
     client_id: Bytes,
     /// The throttle time caused by the request's size, for Produce.
-    wait_ms: i32,
+    throttle_ms: i32,
 }
 
 /// Wraps [`api::dispatch`] with quota accounting. Used only if quotas are set.
 pub(super) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Reply {
-    let Some(counted) = Counted::begin(shard, caller, &frame) else {
+    let Some(metered) = MeteredRequest::start(shard, caller, &frame) else {
         return api::dispatch(shard, caller, frame);
     };
-    let began_ns = host().now_ns();
+    let started_ns = host().now_ns();
     let reply = api::dispatch(shard, caller, frame);
-    caller.account.spend(host().now_ns() - began_ns);
+    caller.quota_state.add_cpu_time(host().now_ns() - started_ns);
     match reply {
         Reply::Later(waiting) => Reply::Later(Box::pin(async move {
-            let Counted { shard, caller, .. } = &counted;
-            let spend = |time_ns| caller.account.spend(time_ns + shard.mailbox.take_spent_ns());
+            let MeteredRequest { shard, caller, .. } = &metered;
+            let spend = |time_ns| caller.quota_state.add_cpu_time(time_ns + shard.mailbox.take_spent_ns());
             let reply = timed(waiting, spend).await;
-            counted.conclude(reply)
+            metered.finish(reply)
         })),
-        reply => counted.conclude(reply),
+        reply => metered.finish(reply),
     }
 }
 
-impl Counted {
+impl MeteredRequest {
     /// `None` for an invalid header, and before authentication: an unauthenticated client could otherwise
     /// exhaust the quota of any client id.
-    fn begin(shard: &Rc<Shard>, caller: &Caller, frame: &Bytes) -> Option<Self> {
-        if !caller.identity.borrow().login.is_settled() {
+    fn start(shard: &Rc<Shard>, caller: &Caller, frame: &Bytes) -> Option<Self> {
+        if !caller.identity.borrow().authentication.is_established() {
             return None;
         }
         let head = RequestHead::decode(&mut Reader::new(frame)).ok()?;
@@ -61,52 +61,53 @@ impl Counted {
             Some(Cow::Owned(id)) => id.into_bytes().into(),
             None => Bytes::new(),
         };
-        let mut wait_ms = 0;
+        let mut throttle_ms = 0;
         if head.key == ApiKey::Produce {
-            wait_ms = shard.take_quota(caller, &client_id, QuotaType::Produce, frame.len() as f64);
+            throttle_ms =
+                shard.record_quota_usage(caller, &client_id, QuotaType::Produce, frame.len() as f64);
             // Order: mute now, because the next request may arrive before this one has its response.
-            caller.account.mute(wait_ms);
+            caller.quota_state.mute(throttle_ms);
         }
         let (shard, caller) = (shard.clone(), caller.clone());
-        Some(Self { shard, caller, key: head.key, version: head.version, client_id, wait_ms })
+        Some(Self { shard, caller, key: head.key, version: head.version, client_id, throttle_ms })
     }
 
-    fn conclude(&self, reply: Reply) -> Reply {
+    fn finish(&self, reply: Reply) -> Reply {
         match reply {
             Reply::Now(mut response) => {
-                self.say(&mut response);
+                self.apply_throttle(&mut response);
                 Reply::Now(response)
             }
             // Kafka: the time of a request without a response is not charged to any quota.
             reply => {
-                self.caller.account.forgive();
+                self.caller.quota_state.discard_cpu_time();
                 reply
             }
         }
     }
 
     /// Writes the longest throttle time of all quotas into the response, and mutes the connection.
-    fn say(&self, response: &mut Response) {
-        let Self { shard, caller, key, version, client_id, wait_ms } = self;
-        let said_ms = throttle_time::read(*key, *version, &response.parts);
-        let (mut of, mut wait_ms) = match key {
-            ApiKey::Produce => (QuotaType::Produce, *wait_ms),
+    fn apply_throttle(&self, response: &mut Response) {
+        let Self { shard, caller, key, version, client_id, throttle_ms } = self;
+        let response_throttle_ms = throttle_time::read(*key, *version, &response.parts);
+        let (mut quota_type, mut throttle_ms) = match key {
+            ApiKey::Produce => (QuotaType::Produce, *throttle_ms),
             // The Fetch handler has already applied the quotas, once it knew the response's size.
-            ApiKey::Fetch => return caller.account.mute(said_ms),
-            _ => (QuotaType::ControllerMutation, said_ms),
+            ApiKey::Fetch => return caller.quota_state.mute(response_throttle_ms),
+            _ => (QuotaType::ControllerMutation, response_throttle_ms),
         };
         if *key == ApiKey::WriteTxnMarkers {
             // Sent by brokers, which are exempt from quotas.
-            return caller.account.forgive();
+            return caller.quota_state.discard_cpu_time();
         }
-        let time_ms = shard.take_time(caller, client_id);
-        if time_ms > wait_ms {
-            (of, wait_ms) = (QuotaType::Request, time_ms);
+        let time_ms = shard.record_request_time(caller, client_id);
+        if time_ms > throttle_ms {
+            (quota_type, throttle_ms) = (QuotaType::Request, time_ms);
         }
-        if wait_ms > 0 {
-            throttle_time::write(*key, *version, &mut response.parts, wait_ms);
-            caller.account.mute(wait_ms);
-            shard.note_throttled(caller, client_id, of, wait_ms);
+        if throttle_ms > 0 {
+            throttle_time::write(*key, *version, &mut response.parts, throttle_ms);
+            caller.quota_state.mute(throttle_ms);
+            shard.record_throttled(caller, client_id, quota_type, throttle_ms);
         }
     }
 }

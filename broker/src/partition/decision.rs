@@ -18,7 +18,7 @@ impl Partition {
     }
 
     /// Completes the wait. Only the first result counts.
-    pub(crate) fn tell_decision(&self, decided: Decision) {
+    pub(crate) fn complete_decision(&self, decided: Decision) {
         let promise = self.decision.borrow_mut().take();
         if let Some(promise) = promise {
             promise.fulfil(decided);

@@ -8,32 +8,32 @@ use storage::group_commit::{FlushObserver, GroupCommit};
 use storage::log::{Flushed, Log};
 
 use super::Partition;
-use super::home::Home;
+use super::log_dir::LogDir;
 
 impl Partition {
     /// Schedules everything appended to become durable. Followers replicate it meanwhile: their waiting
     /// fetches are woken, and run once the appending task has finished its request.
     pub(super) fn flush(self: &Rc<Self>, log: &Rc<Log>) {
-        self.home().group_commit().schedule(log, self.clone());
+        self.log_dir().group_commit().schedule(log, self.clone());
         self.notify_offsets();
     }
 }
 
 impl FlushObserver for Partition {
     fn flush_began(&self) {
-        self.flush_began_ns.set(host().now_ns());
+        self.flush_started_ns.set(host().now_ns());
     }
 
     fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed) {
-        let home = self.home();
-        home.metrics.flushed(flushed, host().now_ns() - self.flush_began_ns.get());
-        self.advance();
-        home.commit_log_upkeep();
-        self.upkeep(log);
+        let log_dir = self.log_dir();
+        log_dir.metrics.flushed(flushed, host().now_ns() - self.flush_started_ns.get());
+        self.advance_high_watermark();
+        log_dir.maintain_commit_log();
+        self.maintain(log);
     }
 }
 
-impl Home {
+impl LogDir {
     /// The directory's group commit, whose task is started by the first append.
     fn group_commit(&self) -> &GroupCommit {
         self.group_commit.get_or_init(|| {
@@ -51,18 +51,18 @@ impl Home {
         if let Some(commit_log) = &*self.commit_log.borrow() {
             commit_log.tick();
         }
-        self.commit_log_upkeep();
+        self.maintain_commit_log();
     }
 
-    fn commit_log_upkeep(self: &Rc<Self>) {
+    fn maintain_commit_log(self: &Rc<Self>) {
         let commit_log = self.commit_log.borrow();
-        let Some(commit_log) = commit_log.as_ref().filter(|it| it.wants_upkeep()) else { return };
-        let (home, upkeep) = (self.clone(), commit_log.upkeep());
+        let Some(commit_log) = commit_log.as_ref().filter(|it| it.needs_maintenance()) else { return };
+        let (log_dir, maintenance) = (self.clone(), commit_log.maintain());
         let reporting = async move {
-            if let Err(error) = upkeep.await
-                && home.commit_log_lines.admit(host().now_ns()).is_some()
+            if let Err(error) = maintenance.await
+                && log_dir.commit_log_lines.admit(host().now_ns()).is_some()
             {
-                let directory = home.place.path.display();
+                let directory = log_dir.location.path.display();
                 tracing::warn!(%directory, %error, "failed to free space in the commit log; logs may have to fsync individually");
             }
         };

@@ -8,7 +8,7 @@ impl Partition {
     /// `proposed` is the ISR that this leader had proposed to the controller, if any.
     pub(super) fn report_isr_change(&self, before: &[i32], isr: &[i32], proposed: Option<&[i32]>) {
         let (removed, added) = (difference(before, isr), difference(isr, before));
-        let (partition, metrics) = (&self.dir, self.home().metrics.clone());
+        let (partition, metrics) = (&self.dir, self.log_dir().metrics.clone());
         let metrics = &metrics.replication;
         if !added.is_empty() {
             metrics.isr_expansions.add(1);

@@ -8,27 +8,28 @@ use std::rc::Rc;
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
-use storage::checkpoint::{parse_partition_metadata, read_whole};
-use storage::data_dir::{FolderState, folder_name_aside, list_partitions};
+use storage::checkpoint::{parse_partition_metadata, read_small_file};
+use storage::data_dir::{PartitionDirState, list_partitions, suffixed_dir_name};
 use storage::disk::{Class, Disk};
-use storage::folder;
 use storage::format::{PARTITION_METADATA, parse_segment_file_name};
-use storage::log::{LogDir, Removal};
+use storage::log::{LogIdentity, Removal};
+use storage::partition_dir;
 
-const IDENTITY_BYTES_MAX: usize = 4096;
+const METADATA_BYTES_MAX: usize = 4096;
 
 /// Runs at startup, before any log is opened. Renames the directories of deleted topics for removal, then
 /// resumes the removals of earlier runs. `removed` maps topic names to their deleted ids.
 pub(crate) async fn clear(disk: Rc<dyn Disk>, removed: &HashMap<String, Vec<Uuid>>) -> Result<(), Error> {
     let in_use = if removed.is_empty() { Vec::new() } else { list_partitions(&*disk).await?.partitions };
-    for (_, folder) in in_use {
-        let Some(ids) = removed.get(&folder.topic) else { continue };
-        let mut dir = LogDir { topic: folder.topic, partition: folder.partition, topic_id: Uuid::ZERO };
+    for (_, directory) in in_use {
+        let Some(ids) = removed.get(&directory.topic) else { continue };
+        let mut dir =
+            LogIdentity { topic: directory.topic, partition: directory.partition, topic_id: Uuid::ZERO };
         let cleared = match owner(&*disk, &dir).await {
             Ok(Some(owner)) if ids.contains(&owner) => {
                 dir.topic_id = owner;
                 let id = Uuid::from_u64_pair(host().random(), host().random());
-                set_deleted_aside(&disk, &dir, id).await.map(drop)
+                rename_deleted(&disk, &dir, id).await.map(drop)
             }
             Ok(_) => Ok(()),
             Err(error) => Err(error),
@@ -47,8 +48,8 @@ async fn resume_removals(disk: Rc<dyn Disk>) {
         Ok(listing) => listing.set_aside,
         Err(error) => return tracing::warn!(%error, "failed to list the data directory"),
     };
-    for (name, folder) in set_aside {
-        if folder.state == FolderState::Deleted {
+    for (name, directory) in set_aside {
+        if directory.state == PartitionDirState::Deleted {
             remove(Removal::of(disk.clone(), name)).await;
         }
     }
@@ -60,28 +61,30 @@ pub(super) async fn remove(mut removal: Removal) {
         match removal.step().await {
             Ok(true) => return,
             Ok(false) => host().breathe().await,
-            Err(error) => return tracing::warn!(%error, "failed to remove the directory of a deleted topic; the next start retries"),
+            Err(error) => {
+                return tracing::warn!(%error, "failed to remove the directory of a deleted topic; the next start retries");
+            }
         }
     }
 }
 
 /// Durably renames a deleted topic's partition directory, if it exists and has this topic id. Returns the
 /// removal that remains to be run.
-pub(crate) async fn set_deleted_aside(
+pub(crate) async fn rename_deleted(
     disk: &Rc<dyn Disk>,
-    dir: &LogDir,
+    dir: &LogIdentity,
     id: Uuid,
 ) -> Result<Option<Removal>, Error> {
     if owner(&**disk, dir).await? != Some(dir.topic_id) {
         return Ok(None);
     }
-    let aside = folder_name_aside(&dir.topic, dir.partition, FolderState::Deleted, id);
-    folder::delete(disk, &dir.folder(), aside).await.map(Some)
+    let aside = suffixed_dir_name(&dir.topic, dir.partition, PartitionDirState::Deleted, id);
+    partition_dir::delete(disk, &dir.directory(), aside).await.map(Some)
 }
 
 /// If the partition's directory holds records of another topic id or has no id, renames it to `-stray` as
 /// Kafka does, which keeps it for the operator. Returns whether it was renamed.
-pub(super) async fn set_stale_aside(disk: &dyn Disk, dir: &LogDir) -> Result<bool, Error> {
+pub(super) async fn rename_if_stray(disk: &dyn Disk, dir: &LogIdentity) -> Result<bool, Error> {
     let owner = owner(disk, dir).await?;
     let is_stale = match owner {
         Some(owner) => owner != dir.topic_id,
@@ -92,30 +95,30 @@ pub(super) async fn set_stale_aside(disk: &dyn Disk, dir: &LogDir) -> Result<boo
         return Ok(false);
     }
     let id = Uuid::from_u64_pair(host().random(), host().random());
-    let aside = folder_name_aside(&dir.topic, dir.partition, FolderState::Stray, id);
+    let aside = suffixed_dir_name(&dir.topic, dir.partition, PartitionDirState::Stray, id);
     let owner = owner.map_or_else(|| "unknown".to_owned(), |owner| owner.to_string());
     tracing::warn!(
-        folder = dir.folder(),
+        folder = dir.directory(),
         owner,
         aside,
         "the partition's directory has another topic id or none; renaming it as a stray"
     );
-    folder::rename(disk, &dir.folder(), &aside).await?;
+    partition_dir::rename(disk, &dir.directory(), &aside).await?;
     Ok(true)
 }
 
-pub(super) async fn holds_segments(disk: &dyn Disk, dir: &LogDir) -> Result<bool, Error> {
-    match disk.list(&dir.folder()).await {
+pub(super) async fn holds_segments(disk: &dyn Disk, dir: &LogIdentity) -> Result<bool, Error> {
+    match disk.list(&dir.directory()).await {
         Ok(entries) => Ok(entries.iter().any(|entry| parse_segment_file_name(&entry.name).is_some())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(Error::io(&dir.folder(), error)),
+        Err(error) => Err(Error::io(&dir.directory(), error)),
     }
 }
 
 /// Reads the topic id from the directory's `partition.metadata`. `None` if the directory or the file is
 /// missing.
-pub(crate) async fn owner(disk: &dyn Disk, dir: &LogDir) -> Result<Option<Uuid>, Error> {
-    let path = format!("{}/{PARTITION_METADATA}", dir.folder());
-    let Some(bytes) = read_whole(disk, &path, IDENTITY_BYTES_MAX).await? else { return Ok(None) };
-    parse_partition_metadata(&bytes).map(Some).map_err(|damage| damage.at(&path))
+pub(crate) async fn owner(disk: &dyn Disk, dir: &LogIdentity) -> Result<Option<Uuid>, Error> {
+    let path = format!("{}/{PARTITION_METADATA}", dir.directory());
+    let Some(bytes) = read_small_file(disk, &path, METADATA_BYTES_MAX).await? else { return Ok(None) };
+    parse_partition_metadata(&bytes).map(Some).map_err(|corruption| corruption.at(&path))
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use cluster::replication::Fetched;
+use cluster::replication::FollowerFetch;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::AbortedTransaction;
 use reactor::host;
@@ -15,20 +15,20 @@ use super::{Partition, error_code};
 
 /// The parameters of a fetch for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ask {
+pub(crate) struct PartitionFetch {
     pub(crate) offset: i64,
     /// The caller's current leader epoch; -1 skips the check.
     pub(crate) leader_epoch: i32,
     /// The epoch of the caller's last batch; -1 skips the divergence check.
     pub(crate) last_fetched_epoch: i32,
     /// Set if the caller identifies itself as a follower.
-    pub(crate) follower: Option<Fetched>,
+    pub(crate) follower: Option<FollowerFetch>,
     /// A throttled follower gets the partition's offsets but no records.
     pub(crate) is_throttled: bool,
     /// Whether the isolation level is `read_committed`.
     pub(crate) committed: bool,
     /// A broker whose replica is closer to the consumer; -1 for none.
-    pub(crate) near: i32,
+    pub(crate) nearer_replica: i32,
 }
 
 /// The kind of reader, which determines the offset up to which it may read.
@@ -42,34 +42,34 @@ pub(crate) enum Reader {
 }
 
 /// The result of a read. A future is allocated only if the read needs the disk or the log is not open yet.
-pub(crate) enum Outcome {
-    Now(Found),
-    Later(LocalFuture<'static, Found>),
+pub(crate) enum ReadResult {
+    Now(FetchedData),
+    Later(LocalFuture<'static, FetchedData>),
 }
 
 /// The result of a fetch for one partition.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
+pub(crate) struct FetchedData {
     pub(crate) error: ErrorCode,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) log_start_offset: i64,
     /// The offset up to which followers can read.
     pub(crate) end_offset: i64,
-    pub(crate) diverging: Option<Diverging>,
+    pub(crate) diverging: Option<DivergingEpoch>,
     /// The preferred read replica; -1 for none.
-    pub(crate) preferred: i32,
+    pub(crate) preferred_replica: i32,
     /// The aborted transactions that overlap the records; only for `read_committed`.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
     pub(crate) parts: Vec<Bytes>,
     pub(crate) bytes: usize,
     /// More records are available than the size limits allow, so waiting would add nothing.
-    pub(crate) is_cut: bool,
+    pub(crate) is_limited: bool,
 }
 
 /// The epoch and offset at which the leader's log diverges from the caller's.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Diverging {
+pub(crate) struct DivergingEpoch {
     pub(crate) epoch: i32,
     pub(crate) end_offset: i64,
 }
@@ -84,8 +84,8 @@ struct Range {
     first: bool,
 }
 
-impl Found {
-    pub(crate) fn refused(error: ErrorCode) -> Self {
+impl FetchedData {
+    pub(crate) fn from_error(error: ErrorCode) -> Self {
         Self {
             error,
             high_watermark: -1,
@@ -93,42 +93,42 @@ impl Found {
             log_start_offset: -1,
             end_offset: -1,
             diverging: None,
-            preferred: -1,
+            preferred_replica: -1,
             aborted: None,
             parts: Vec::new(),
             bytes: 0,
-            is_cut: false,
+            is_limited: false,
         }
     }
 
-    fn nothing(partition: &Partition, log: &Log) -> Self {
+    fn without_records(partition: &Partition, log: &Log) -> Self {
         let high_watermark = partition.high_watermark(log);
         Self {
             high_watermark,
             last_stable_offset: log.last_stable_offset(high_watermark),
             log_start_offset: log.start_offset(),
             end_offset: partition.readable_end(log, Reader::Follower),
-            ..Self::refused(ErrorCode::NONE)
+            ..Self::from_error(ErrorCode::NONE)
         }
     }
 
     /// Whether this result completes a waiting fetch even without records.
     pub(crate) fn is_urgent(&self) -> bool {
-        self.error.is_err() || self.diverging.is_some() || self.preferred >= 0
+        self.error.is_err() || self.diverging.is_some() || self.preferred_replica >= 0
     }
 
     fn with_records(self, slices: Slices, aborted: Option<Vec<AbortedTransaction>>, range: Range) -> Self {
         // An empty result counts as limited only if other partitions left too small a share for one batch.
-        let had_room = slices.bytes > 0 || (!range.first && range.bytes_max > Some(0));
-        let is_cut = slices.next_offset < range.end && range.offset < range.end && had_room;
-        Self { is_cut, parts: slices.parts, bytes: slices.bytes, aborted, ..self }
+        let had_share = slices.bytes > 0 || (!range.first && range.bytes_max > Some(0));
+        let is_limited = slices.next_offset < range.end && range.offset < range.end && had_share;
+        Self { is_limited, parts: slices.parts, bytes: slices.bytes, aborted, ..self }
     }
 
     /// The offset up to which this fetch may read.
-    pub(crate) fn end_for(&self, ask: &Ask) -> i64 {
-        match ask.follower {
+    pub(crate) fn end_for(&self, fetch: &PartitionFetch) -> i64 {
+        match fetch.follower {
             Some(_) => self.end_offset,
-            None if ask.committed => self.last_stable_offset,
+            None if fetch.committed => self.last_stable_offset,
             None => self.high_watermark,
         }
     }
@@ -147,8 +147,8 @@ impl Partition {
     }
 
     /// Rejects a caller whose leader epoch differs from this one. -1 skips the check.
-    pub(crate) fn check_leader_epoch(&self, asked: i32) -> Result<(), ErrorCode> {
-        match asked {
+    pub(crate) fn check_leader_epoch(&self, requested: i32) -> Result<(), ErrorCode> {
+        match requested {
             -1 => Ok(()),
             older if older < self.leader_epoch.get() => Err(ErrorCode::FENCED_LEADER_EPOCH),
             newer if newer > self.leader_epoch.get() => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
@@ -163,114 +163,122 @@ impl Partition {
 
     /// Reads complete batches. If `first` is set, the first batch is returned regardless of its size.
     /// `bytes_max` is `None` if the request's limit is invalid, which fails the read if there are records.
-    pub(crate) fn read(self: &Rc<Self>, ask: Ask, bytes_max: Option<usize>, first: bool) -> Outcome {
+    pub(crate) fn read(
+        self: &Rc<Self>,
+        fetch: PartitionFetch,
+        bytes_max: Option<usize>,
+        first: bool,
+    ) -> ReadResult {
         let Some(log) = self.log() else {
-            return Outcome::Later(self.clone().open_and_read(ask, bytes_max, first));
+            return ReadResult::Later(self.clone().open_and_read(fetch, bytes_max, first));
         };
-        let found = self.check_read(&log, ask).unwrap_or_else(Found::refused);
-        if found.is_urgent() {
-            return Outcome::Now(found);
+        let fetched = self.check_read(&log, fetch).unwrap_or_else(FetchedData::from_error);
+        if fetched.is_urgent() {
+            return ReadResult::Now(fetched);
         }
-        let end = if ask.is_throttled { ask.offset } else { found.end_for(&ask) };
-        let range = Range { offset: ask.offset, end, bytes_max, first };
-        match read_log(&log, range, ask.follower.is_some()) {
-            Err(error) => Outcome::Now(Found::refused(error)),
-            Ok(ReadOutcome::Now(Ok(slices))) if !ask.committed || slices.bytes == 0 => {
-                Outcome::Now(found.with_records(slices, ask.committed.then(Vec::new), range))
+        let end = if fetch.is_throttled { fetch.offset } else { fetched.end_for(&fetch) };
+        let range = Range { offset: fetch.offset, end, bytes_max, first };
+        match read_log(&log, range, fetch.follower.is_some()) {
+            Err(error) => ReadResult::Now(FetchedData::from_error(error)),
+            Ok(ReadOutcome::Now(Ok(slices))) if !fetch.committed || slices.bytes == 0 => {
+                ReadResult::Now(fetched.with_records(slices, fetch.committed.then(Vec::new), range))
             }
             Ok(reading) => {
-                Outcome::Later(Box::pin(self.clone().finish_read(log, reading, ask, range, found)))
+                ReadResult::Later(Box::pin(self.clone().finish_read(log, reading, fetch, range, fetched)))
             }
         }
     }
 
     fn open_and_read(
         self: Rc<Self>,
-        ask: Ask,
+        fetch: PartitionFetch,
         bytes_max: Option<usize>,
         first: bool,
-    ) -> LocalFuture<'static, Found> {
+    ) -> LocalFuture<'static, FetchedData> {
         Box::pin(async move {
-            match self.opened().await.map(|_| self.read(ask, bytes_max, first)) {
-                Ok(Outcome::Now(found)) => found,
-                Ok(Outcome::Later(reading)) => reading.await,
-                Err(error) => Found::refused(error_code(&error)),
+            match self.opened().await.map(|_| self.read(fetch, bytes_max, first)) {
+                Ok(ReadResult::Now(fetched)) => fetched,
+                Ok(ReadResult::Later(reading)) => reading.await,
+                Err(error) => FetchedData::from_error(error_code(&error)),
             }
         })
     }
 
     /// Validates the fetch and builds its result without the records.
-    fn check_read(self: &Rc<Self>, log: &Log, ask: Ask) -> Result<Found, ErrorCode> {
-        self.check_leader_epoch(ask.leader_epoch)?;
-        if ask.last_fetched_epoch >= 0
-            && let diverging @ Some(_) = diverging(log, ask)?
+    fn check_read(self: &Rc<Self>, log: &Log, fetch: PartitionFetch) -> Result<FetchedData, ErrorCode> {
+        self.check_leader_epoch(fetch.leader_epoch)?;
+        if fetch.last_fetched_epoch >= 0
+            && let diverging @ Some(_) = diverging(log, fetch)?
         {
-            return Ok(Found { diverging, ..Found::nothing(self, log) });
+            return Ok(FetchedData { diverging, ..FetchedData::without_records(self, log) });
         }
         // Order: check divergence first, because a diverged follower's offset proves nothing.
-        if let Some(fetched) = ask.follower
-            && let Err(error) = self.serve_follower(log, fetched)
+        if let Some(fetched) = fetch.follower
+            && let Err(error) = self.record_follower_fetch(log, fetched)
         {
             // Kafka: a broker that is not a replica may have newer metadata than the leader, unless it sent
             // no epoch.
-            let is_stranger = error == ErrorCode::UNKNOWN_LEADER_EPOCH && ask.leader_epoch < 0;
-            return Err(if is_stranger { ErrorCode::NOT_LEADER_OR_FOLLOWER } else { error });
+            let is_unknown_replica = error == ErrorCode::UNKNOWN_LEADER_EPOCH && fetch.leader_epoch < 0;
+            return Err(if is_unknown_replica { ErrorCode::NOT_LEADER_OR_FOLLOWER } else { error });
         }
-        let is_nearer = ask.near >= 0 && self.has_follower_at(ask.near, ask.offset);
-        Ok(Found { preferred: if is_nearer { ask.near } else { -1 }, ..Found::nothing(self, log) })
+        let is_nearer = fetch.nearer_replica >= 0 && self.has_follower_at(fetch.nearer_replica, fetch.offset);
+        Ok(FetchedData {
+            preferred_replica: if is_nearer { fetch.nearer_replica } else { -1 },
+            ..FetchedData::without_records(self, log)
+        })
     }
 
     async fn finish_read(
         self: Rc<Self>,
         log: Rc<Log>,
         reading: ReadOutcome,
-        ask: Ask,
+        fetch: PartitionFetch,
         range: Range,
-        found: Found,
-    ) -> Found {
+        fetched: FetchedData,
+    ) -> FetchedData {
         let read = async {
             let slices = match reading {
                 ReadOutcome::Now(read) => read?,
                 ReadOutcome::Later(read) => read.await.inspect(|_| read_ahead(&log))?,
             };
             let aborted =
-                if ask.committed { Some(aborted_in(&log, ask.offset, &slices).await?) } else { None };
+                if fetch.committed { Some(aborted_in(&log, fetch.offset, &slices).await?) } else { None };
             Ok((slices, aborted))
         };
         let error = match read.await {
-            Ok((slices, aborted)) => return found.with_records(slices, aborted, range),
-            Err(error) => self.unreadable(&log, &error).await,
+            Ok((slices, aborted)) => return fetched.with_records(slices, aborted, range),
+            Err(error) => self.handle_read_error(&log, &error).await,
         };
-        if self.has_left(&log) {
-            return self.open_and_read(ask, range.bytes_max, range.first).await;
+        if self.is_log_replaced(&log) {
+            return self.open_and_read(fetch, range.bytes_max, range.first).await;
         }
-        Found::refused(error)
+        FetchedData::from_error(error)
     }
 
     /// Records a follower's fetch position, and proposes adding it to the ISR if it has caught up.
-    fn serve_follower(self: &Rc<Self>, log: &Log, fetched: Fetched) -> Result<(), ErrorCode> {
-        self.check_led()?;
+    fn record_follower_fetch(self: &Rc<Self>, log: &Log, fetched: FollowerFetch) -> Result<(), ErrorCode> {
+        self.check_leader()?;
         // A follower beyond the log end offset has different records, so it is not caught up.
-        if fetched.offset > log.end_offset() && !self.is_alone() {
+        if fetched.offset > log.end_offset() && !self.is_sole_replica() {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
-        if let Some(proposal) = self.fetched_by(log, fetched)? {
-            (self.home().cluster.propose_isr)(self.clone(), proposal);
+        if let Some(proposal) = self.update_follower_progress(log, fetched)? {
+            (self.log_dir().cluster.propose_isr)(self.clone(), proposal);
         }
         Ok(())
     }
 
     /// Returns the error code for a failed read. If the log is still open, also logs the failure and repairs
     /// corruption.
-    pub(crate) async fn unreadable(self: &Rc<Self>, log: &Rc<Log>, error: &Error) -> ErrorCode {
+    pub(crate) async fn handle_read_error(self: &Rc<Self>, log: &Rc<Log>, error: &Error) -> ErrorCode {
         let is_open = self.log().is_some_and(|now| Rc::ptr_eq(&now, log));
         let is_fault = matches!(error, Error::Io { .. } | Error::Short { .. } | Error::Corrupt { .. });
         if is_open {
-            self.repair_if_damaged(error);
+            self.repair_if_corrupt(error);
         }
-        let home = self.home();
+        let log_dir = self.log_dir();
         // If the entire log directory has failed, one line covers all its logs.
-        if is_open && is_fault && home.may_tell_of_shortage() && !home.fails().await {
+        if is_open && is_fault && log_dir.should_log_shortage() && !log_dir.probe_failed().await {
             tracing::error!(partition = %self.dir, %error, "records cannot be read");
         }
         error_code(error)
@@ -315,7 +323,7 @@ async fn aborted_in(log: &Rc<Log>, offset: i64, slices: &Slices) -> Result<Vec<A
 }
 
 /// Truncates `parts` to the leading complete batches that fit in `bytes_max`, and returns their size.
-pub(crate) fn keep(parts: &mut Vec<Bytes>, bytes_max: usize) -> usize {
+pub(crate) fn truncate_to_batches(parts: &mut Vec<Bytes>, bytes_max: usize) -> usize {
     // `part` is the first one that reaches beyond `kept`, and `skipped` the bytes before it.
     let (mut kept, mut part, mut skipped) = (0, 0, 0);
     while let Some(bytes) =
@@ -339,14 +347,14 @@ pub(crate) fn keep(parts: &mut Vec<Bytes>, bytes_max: usize) -> usize {
 fn batch_bytes(parts: &[Bytes], at: usize) -> Option<usize> {
     let mut left = at + 8;
     let mut length = [0; 4];
-    let mut found = 0;
+    let mut filled = 0;
     for part in parts {
         let rest = part.get(left..).unwrap_or_default();
         left = left.saturating_sub(part.len());
-        let taken = rest.len().min(length.len() - found);
-        length[found..found + taken].copy_from_slice(&rest[..taken]);
-        found += taken;
-        if found == length.len() {
+        let taken = rest.len().min(length.len() - filled);
+        length[filled..filled + taken].copy_from_slice(&rest[..taken]);
+        filled += taken;
+        if filled == length.len() {
             return Some(12 + u32::from_be_bytes(length) as usize);
         }
     }
@@ -354,15 +362,15 @@ fn batch_bytes(parts: &[Bytes], at: usize) -> Option<usize> {
 }
 
 /// Kafka: the logs diverge if the caller's last epoch ends here before its fetch offset (KIP-595).
-fn diverging(log: &Log, ask: Ask) -> Result<Option<Diverging>, ErrorCode> {
-    let Some((epoch, end_offset)) = log.end_offset_for_epoch(ask.last_fetched_epoch) else {
+fn diverging(log: &Log, fetch: PartitionFetch) -> Result<Option<DivergingEpoch>, ErrorCode> {
+    let Some((epoch, end_offset)) = log.end_offset_for_epoch(fetch.last_fetched_epoch) else {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     };
-    if ask.offset < log.start_offset() {
+    if fetch.offset < log.start_offset() {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
-    let parts = epoch < ask.last_fetched_epoch || end_offset < ask.offset;
-    Ok(parts.then_some(Diverging { epoch, end_offset }))
+    let has_diverged = epoch < fetch.last_fetched_epoch || end_offset < fetch.offset;
+    Ok(has_diverged.then_some(DivergingEpoch { epoch, end_offset }))
 }
 
 #[cfg(test)]
@@ -372,14 +380,14 @@ mod tests {
     use protocol::records::builder::BatchBuilder;
     use storage::cache::TailCache;
     use storage::disk::memory::{Executor, MemoryDisk};
-    use storage::log::{LogConfig, LogDir, Offsets, Stamp};
+    use storage::log::{LogConfig, LogIdentity, Offsets, Stamp};
 
     use super::*;
 
     #[test]
-    fn history_parts_only_where_the_log_still_has_it() {
+    fn divergence_is_reported_only_above_the_log_start() {
         let executor = Executor::new(1);
-        let dir = LogDir { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
+        let dir = LogIdentity { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
         let (disk, cache) = (Rc::new(MemoryDisk::new(1)), Rc::new(TailCache::new(1 << 20)));
         let log = executor.block_on(Log::open(disk, dir, LogConfig::default(), None, cache, 0)).unwrap();
         for leader_epoch in [3, 3, 5] {
@@ -390,23 +398,23 @@ mod tests {
         }
         executor.block_on(log.flush());
         log.delete_before(1, 0).unwrap();
-        let ask = Ask {
+        let fetch = PartitionFetch {
             offset: 1,
             leader_epoch: -1,
             last_fetched_epoch: 4,
             follower: None,
             is_throttled: false,
             committed: false,
-            near: -1,
+            nearer_replica: -1,
         };
-        let found = diverging(&log, ask).unwrap().unwrap();
-        assert_eq!((found.epoch, found.end_offset), (3, 2));
-        let below = diverging(&log, Ask { offset: 0, ..ask });
+        let fetched = diverging(&log, fetch).unwrap().unwrap();
+        assert_eq!((fetched.epoch, fetched.end_offset), (3, 2));
+        let below = diverging(&log, PartitionFetch { offset: 0, ..fetch });
         assert_eq!(below.map(drop), Err(ErrorCode::OFFSET_OUT_OF_RANGE));
     }
 
     #[test]
-    fn whole_batches_are_kept_wherever_the_parts_end() {
+    fn complete_batches_are_kept_wherever_the_parts_end() {
         let batch = |bytes: usize| {
             let mut raw = vec![7; bytes];
             raw[8..12].copy_from_slice(&((bytes - 12) as u32).to_be_bytes());
@@ -418,7 +426,11 @@ mod tests {
                 [(0, 0), (69, 0), (70, 70), (159, 70), (160, 160), (220, 160), (221, 221)]
             {
                 let mut parts: Vec<_> = all.chunks(step).map(Bytes::copy_from_slice).collect();
-                assert_eq!(keep(&mut parts, bytes_max), kept, "{bytes_max} bytes of parts of {step}");
+                assert_eq!(
+                    truncate_to_batches(&mut parts, bytes_max),
+                    kept,
+                    "{bytes_max} bytes of parts of {step}"
+                );
                 assert_eq!(parts.concat(), all[..kept]);
             }
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use protocol::records::batch::BatchView;
 use protocol::records::compression::Decompressor;
 use protocol::records::control::ControlRecord;
-use protocol::records::old::entries;
+use protocol::records::legacy::entries;
 use protocol::records::record::Record;
 use reactor::host;
 use storage::Error;
@@ -27,8 +27,8 @@ pub(crate) enum ReadError {
 }
 
 /// An item of an internal log.
-pub(crate) enum Found<'a> {
-    Record(Placed<'a>),
+pub(crate) enum LogItem<'a> {
+    Record(StoredRecord<'a>),
     /// A transaction's commit or abort marker.
     Marker {
         offset: i64,
@@ -38,33 +38,33 @@ pub(crate) enum Found<'a> {
 }
 
 /// A record with its offset, borrowed from the read buffer.
-pub(crate) struct Placed<'a> {
+pub(crate) struct StoredRecord<'a> {
     pub(crate) offset: i64,
     pub(crate) record: Record<'a>,
     /// The producer id, if the record is transactional.
-    pub(crate) in_transaction_of: Option<i64>,
+    pub(crate) transactional_producer: Option<i64>,
 }
 
 /// Passes every durable record and marker to `each`, in order, until it returns an error.
-pub(crate) async fn each_record<E: From<ReadError>>(
+pub(crate) async fn for_each_record<E: From<ReadError>>(
     log: &Rc<Log>,
-    mut each: impl FnMut(Found<'_>) -> Result<(), E>,
+    mut each: impl FnMut(LogItem<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut decompressor = Decompressor::new();
-    let each = async |batch: &BatchView<'_>| each_of_batch(batch, &mut decompressor, &mut each);
-    each_batch(log, log.start_offset(), i64::MAX, each).await
+    let each = async |batch: &BatchView<'_>| for_each_in_batch(batch, &mut decompressor, &mut each);
+    for_each_batch(log, log.start_offset(), i64::MAX, each).await
 }
 
 /// Passes the durable batches between `from` and `to` to `each`, until it returns an error. The first batch
 /// may start before `from`.
-pub(crate) async fn each_batch<E: From<ReadError>>(
+pub(crate) async fn for_each_batch<E: From<ReadError>>(
     log: &Rc<Log>,
     from: i64,
     to: i64,
     mut each: impl AsyncFnMut(&BatchView<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut offset = from;
-    let mut began_ns = host().now_ns();
+    let mut started_ns = host().now_ns();
     while offset < log.durable_offset().min(to) {
         let read = match log.read(offset, READ_BYTES, log.durable_offset(), true) {
             ReadOutcome::Now(slices) => slices,
@@ -80,9 +80,9 @@ pub(crate) async fn each_batch<E: From<ReadError>>(
             }
             offset = batch.next_offset();
             each(&batch).await?;
-            if host().now_ns() - began_ns > STEP_NS {
+            if host().now_ns() - started_ns > STEP_NS {
                 host().breathe().await;
-                began_ns = host().now_ns();
+                started_ns = host().now_ns();
             }
         }
         if offset == before {
@@ -92,29 +92,33 @@ pub(crate) async fn each_batch<E: From<ReadError>>(
     Ok(())
 }
 
-fn each_of_batch<E: From<ReadError>>(
+fn for_each_in_batch<E: From<ReadError>>(
     batch: &BatchView<'_>,
     decompressor: &mut Decompressor,
-    each: &mut impl FnMut(Found<'_>) -> Result<(), E>,
+    each: &mut impl FnMut(LogItem<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
-    let damaged = |why: String| ReadError::Batch { offset: batch.base_offset(), why };
+    let corrupt = |why: String| ReadError::Batch { offset: batch.base_offset(), why };
     let records = batch.records(decompressor, BATCH_BYTES_MAX);
-    for record in records.map_err(|error| damaged(error.to_string()))? {
-        let record = record.map_err(|error| damaged(error.to_string()))?;
+    for record in records.map_err(|error| corrupt(error.to_string()))? {
+        let record = record.map_err(|error| corrupt(error.to_string()))?;
         if batch.is_control() {
-            let control = ControlRecord::decode(&record).map_err(|error| damaged(error.to_string()))?;
+            let control = ControlRecord::decode(&record).map_err(|error| corrupt(error.to_string()))?;
             let is_commit = match control {
                 ControlRecord::Commit { .. } => true,
                 ControlRecord::Abort { .. } => false,
                 _ => continue,
             };
-            each(Found::Marker { offset: batch.base_offset(), producer_id: batch.producer_id(), is_commit })?;
+            each(LogItem::Marker {
+                offset: batch.base_offset(),
+                producer_id: batch.producer_id(),
+                is_commit,
+            })?;
             continue;
         }
-        each(Found::Record(Placed {
+        each(LogItem::Record(StoredRecord {
             offset: batch.offset_of(&record),
             record,
-            in_transaction_of: batch.is_transactional().then(|| batch.producer_id()),
+            transactional_producer: batch.is_transactional().then(|| batch.producer_id()),
         }))?;
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use cluster::data_dirs::member::is_suspended;
 use cluster::metadata::{Image, Partition as Registered};
-use cluster::replication::{Fetched, Leadership, Limits, Proposal, Verdict};
+use cluster::replication::{FollowerFetch, IsrProposal, Leadership, Limits, ProposalOutcome};
 use protocol::error_code::ErrorCode;
 use storage::Error;
 use storage::disk::LocalFuture;
@@ -14,10 +14,10 @@ use storage::log::Log;
 
 use super::waiters::{Wait, Waiters};
 use super::{Partition, error_code};
-use crate::patience::now_ms;
+use crate::timeout::now_ms;
 
 /// The state of a partition that has, or may get, other replicas.
-pub(crate) struct Replica {
+pub(crate) struct ReplicationState {
     role: RefCell<Role>,
     high_watermark: Cell<i64>,
     waiters: Rc<Waiters>,
@@ -33,11 +33,11 @@ enum Role {
     Leader(Option<Box<Leadership>>),
     Follower {
         /// The high watermark that the leader last reported.
-        leaders: i64,
+        leader_high_watermark: i64,
     },
 }
 
-impl Replica {
+impl ReplicationState {
     fn proposed_isr(&self) -> Option<Vec<i32>> {
         let Role::Leader(Some(leadership)) = &*self.role.borrow() else { return None };
         leadership.proposed().map(<[i32]>::to_vec)
@@ -55,130 +55,131 @@ impl Replica {
 
 impl Partition {
     /// Sets the initial role of a newly created partition.
-    pub(crate) fn take_role(
+    pub(crate) fn init_role(
         &self,
-        registered: &Registered,
+        metadata: &Registered,
         node_id: i32,
         image: &Rc<RefCell<Image>>,
         lag_max_ms: i64,
     ) {
-        self.is_led.set(registered.leader == node_id);
-        self.follower.follow_metadata(registered, node_id);
-        if !self.is_led.get() || registered.replicas.len() > 1 {
-            self.replicate(registered, image, lag_max_ms);
+        self.is_leader.set(metadata.leader == node_id);
+        self.follower.apply_metadata(metadata, node_id);
+        if !self.is_leader.get() || metadata.replicas.len() > 1 {
+            self.enable_replication(metadata, image, lag_max_ms);
         }
     }
 
     /// Applies a metadata change to the partition's replicas, ISR or leader.
-    pub(crate) fn follow(
+    pub(crate) fn apply_metadata(
         self: &Rc<Self>,
-        registered: &Registered,
+        metadata: &Registered,
         node_id: i32,
         image: &Rc<RefCell<Image>>,
         lag_max_ms: i64,
     ) {
-        let is_new_epoch = self.leader_epoch.replace(registered.leader_epoch) != registered.leader_epoch;
-        let is_led = registered.leader == node_id;
-        let was_led = self.is_led.replace(is_led);
-        self.follower.follow_metadata(registered, node_id);
-        if is_led
+        let is_new_epoch = self.leader_epoch.replace(metadata.leader_epoch) != metadata.leader_epoch;
+        let is_leader = metadata.leader == node_id;
+        let was_leader = self.is_leader.replace(is_leader);
+        self.follower.apply_metadata(metadata, node_id);
+        if is_leader
             && is_new_epoch
             && let Some(log) = self.log()
         {
             // Kafka: a leader epoch starts with the leadership, not with its first batch.
-            log.assign_epoch(registered.leader_epoch);
+            log.assign_epoch(metadata.leader_epoch);
         }
         let replica = self.replica.borrow().clone();
         let Some(replica) = replica else {
-            if !is_led || registered.replicas.len() > 1 {
-                self.replicate(registered, image, lag_max_ms);
+            if !is_leader || metadata.replicas.len() > 1 {
+                self.enable_replication(metadata, image, lag_max_ms);
                 self.configure_log();
             }
             return;
         };
         self.configure_log();
         let proposed = replica.proposed_isr();
-        if !is_led {
+        if !is_leader {
             // An existing follower keeps the leader's high watermark, which is still valid and is reported
             // only once.
-            if was_led {
-                *replica.role.borrow_mut() = Role::Follower { leaders: -1 };
+            if was_leader {
+                *replica.role.borrow_mut() = Role::Follower { leader_high_watermark: -1 };
             }
-        } else if is_new_epoch || !was_led {
+        } else if is_new_epoch || !was_leader {
             let log = self.log();
-            let leadership = log.map(|log| self.leadership(&log, registered, node_id));
+            let leadership = log.map(|log| self.leadership(&log, metadata, node_id));
             *replica.role.borrow_mut() = Role::Leader(leadership);
         } else if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut() {
-            leadership.follow(registered, now_ms());
+            leadership.apply_metadata(metadata, now_ms());
         }
-        if was_led && (!is_led || is_new_epoch) {
+        if was_leader && (!is_leader || is_new_epoch) {
             replica.waiters.fail(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        self.note_isr(&replica, &registered.isr, proposed.as_deref());
-        self.advance();
+        self.record_isr(&replica, &metadata.isr, proposed.as_deref());
+        self.advance_high_watermark();
     }
 
     /// Records the ISR and reports changes. A leader uses its own view, which an AlterPartition response may
     /// have put ahead of the metadata.
-    fn note_isr(&self, replica: &Replica, registered: &[i32], proposed: Option<&[i32]>) {
+    fn record_isr(&self, replica: &ReplicationState, metadata: &[i32], proposed: Option<&[i32]>) {
         let isr = match &*replica.role.borrow() {
             Role::Leader(Some(leadership)) => leadership.isr().to_vec(),
-            Role::Leader(None) | Role::Follower { .. } => registered.to_vec(),
+            Role::Leader(None) | Role::Follower { .. } => metadata.to_vec(),
         };
         let before = replica.isr.replace(isr);
-        if self.is_led.get() {
+        if self.is_leader.get() {
             self.report_isr_change(&before, &replica.isr.borrow(), proposed);
         }
     }
 
     /// Creates the replication state when the partition gets other replicas.
-    fn replicate(&self, registered: &Registered, image: &Rc<RefCell<Image>>, lag_max_ms: i64) {
+    fn enable_replication(&self, metadata: &Registered, image: &Rc<RefCell<Image>>, lag_max_ms: i64) {
         let log = self.log();
-        let role = match (self.is_led.get(), &log) {
-            (false, _) => Role::Follower { leaders: -1 },
+        let role = match (self.is_leader.get(), &log) {
+            (false, _) => Role::Follower { leader_high_watermark: -1 },
             (true, None) => Role::Leader(None),
-            (true, Some(log)) => Role::Leader(Some(self.leadership(log, registered, registered.leader))),
+            (true, Some(log)) => Role::Leader(Some(self.leadership(log, metadata, metadata.leader))),
         };
         // Until now this was the only replica, so everything durable was committed.
         let high_watermark = log.map_or(0, |log| log.durable_offset());
-        *self.replica.borrow_mut() = Some(Rc::new(Replica {
+        *self.replica.borrow_mut() = Some(Rc::new(ReplicationState {
             role: RefCell::new(role),
             high_watermark: Cell::new(high_watermark),
             waiters: Rc::default(),
-            isr: RefCell::new(registered.isr.to_vec()),
+            isr: RefCell::new(metadata.isr.to_vec()),
             image: image.clone(),
             lag_max_ms,
         }));
     }
 
-    fn leadership(&self, log: &Log, registered: &Registered, node_id: i32) -> Box<Leadership> {
+    fn leadership(&self, log: &Log, metadata: &Registered, node_id: i32) -> Box<Leadership> {
         // Keep the pending records: followers may have them from the previous leader, and their fetch offsets
         // will count.
         log.keep_appended();
-        Box::new(Leadership::begin(registered, node_id, log.end_offset(), now_ms()))
+        Box::new(Leadership::new(metadata, node_id, log.end_offset(), now_ms()))
     }
 
     /// Initializes replication once the log is open, and starts the leadership if this broker is the leader.
-    pub(super) fn begin_replica(&self, log: &Rc<Log>) {
+    pub(super) fn start_replication(&self, log: &Rc<Log>) {
         let Some(replica) = self.replica.borrow().clone() else { return };
         // The role may have changed while the log was being opened.
         self.configure_log();
-        let noted = self.home().high_watermarks.borrow().get(&self.dir.folder()).copied().unwrap_or(0);
-        let known = replica.high_watermark.get().max(noted);
+        let checkpointed =
+            self.log_dir().high_watermarks.borrow().get(&self.dir.directory()).copied().unwrap_or(0);
+        let known = replica.high_watermark.get().max(checkpointed);
         replica.high_watermark.set(known.clamp(log.start_offset(), log.durable_offset()));
-        let has_begun = !matches!(&*replica.role.borrow(), Role::Leader(None));
-        if !has_begun {
-            self.begin_to_lead(log);
+        let has_started = !matches!(&*replica.role.borrow(), Role::Leader(None));
+        if !has_started {
+            self.start_leadership(log);
         }
     }
 
     /// Starts the leadership at the log end offset, with no follower progress known.
-    pub(super) fn begin_to_lead(&self, log: &Log) {
+    pub(super) fn start_leadership(&self, log: &Log) {
         log.assign_epoch(self.leader_epoch.get());
         let Some(replica) = self.replica.borrow().clone() else { return };
         let image = replica.image.borrow();
-        let registered = image.topics.by_id(self.dir.topic_id).and_then(|topic| topic.partition(self.index));
-        let leadership = registered.map(|registered| self.leadership(log, registered, registered.leader));
+        let metadata = image.topics.by_id(self.dir.topic_id).and_then(|topic| topic.partition(self.index));
+        let leadership = metadata.map(|metadata| self.leadership(log, metadata, metadata.leader));
         if let Role::Leader(leading) = &mut *replica.role.borrow_mut() {
             *leading = leadership;
         }
@@ -197,19 +198,19 @@ impl Partition {
         let Some(replica) = self.replica.borrow().clone() else { return log.start_offset() };
         let (role, image) = (replica.role.borrow(), replica.image.borrow());
         let Role::Leader(Some(leadership)) = &*role else { return -1 };
-        let is_there = |id| image.brokers.get(&id).is_some_and(|broker| !broker.is_fenced);
-        leadership.low_watermark(log.saved_start_offset(), is_there)
+        let is_live = |id| image.brokers.get(&id).is_some_and(|broker| !broker.is_fenced);
+        leadership.low_watermark(log.saved_start_offset(), is_live)
     }
 
     /// Whether this follower has reached the high watermark that its leader last reported.
     pub(crate) fn has_caught_up(&self) -> bool {
         let (Some(replica), Some(log)) = (self.replica.borrow().clone(), self.log()) else { return false };
         let role = replica.role.borrow();
-        matches!(&*role, Role::Follower { leaders } if (0..=log.durable_offset()).contains(leaders))
+        matches!(&*role, Role::Follower { leader_high_watermark } if (0..=log.durable_offset()).contains(leader_high_watermark))
     }
 
     /// Starts a repair if a read error shows corruption or a lost file.
-    pub(crate) fn repair_if_damaged(self: &Rc<Self>, error: &Error) {
+    pub(crate) fn repair_if_corrupt(self: &Rc<Self>, error: &Error) {
         if matches!(error, Error::Corrupt { .. }) || self.log().is_some_and(|log| log.has_lost_file(error)) {
             self.repair();
         }
@@ -221,32 +222,36 @@ impl Partition {
         let Some(replica) = self.replica.borrow().clone() else { return };
         let is_only = matches!(&*replica.role.borrow(), Role::Leader(Some(it)) if it.isr().len() < 2);
         if !is_only {
-            (self.home().cluster.repair)(self.clone());
+            (self.log_dir().cluster.repair)(self.clone());
         }
     }
 
     /// Whether this is the partition's only replica.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn is_sole_replica(&self) -> bool {
         self.replica.borrow().is_none()
     }
 
     /// Fails with NOT_LEADER_OR_FOLLOWER unless this broker is the leader.
-    pub(crate) fn check_led(&self) -> Result<(), ErrorCode> {
-        if self.is_led.get() && !self.is_cut.get() { Ok(()) } else { Err(ErrorCode::NOT_LEADER_OR_FOLLOWER) }
+    pub(crate) fn check_leader(&self) -> Result<(), ErrorCode> {
+        if self.is_leader.get() && !self.is_truncating.get() {
+            Ok(())
+        } else {
+            Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+        }
     }
 
     /// Whether the ISR is large enough for acks=all (`min.insync.replicas`).
-    pub(crate) fn has_enough_in_sync(&self) -> bool {
+    pub(crate) fn has_min_isr(&self) -> bool {
         let Some(replica) = self.replica.borrow().clone() else { return true };
         let role = replica.role.borrow();
         match &*role {
-            Role::Leader(Some(leadership)) => leadership.has_enough(self.limits_of(&replica)),
+            Role::Leader(Some(leadership)) => leadership.has_min_isr(self.limits_of(&replica)),
             Role::Leader(None) => true,
             Role::Follower { .. } => false,
         }
     }
 
-    fn limits_of(&self, replica: &Replica) -> Limits {
+    fn limits_of(&self, replica: &ReplicationState) -> Limits {
         let isr_min = self.settings.borrow().config.min_insync_replicas;
         Limits { isr_min: usize::try_from(isr_min).unwrap_or(1), lag_max_ms: replica.lag_max_ms }
     }
@@ -259,7 +264,7 @@ impl Partition {
     }
 
     /// Resolves when the entire ISR has everything below `next_offset`, which is or will be durable here.
-    pub(crate) fn replicated(
+    pub(crate) fn wait_replicated(
         self: &Rc<Self>,
         log: &Rc<Log>,
         next_offset: i64,
@@ -278,16 +283,16 @@ impl Partition {
     }
 
     /// Like [`Log::durable`], but for the entire ISR. Call it with no await after the append.
-    pub(crate) fn kept(
+    pub(crate) fn wait_committed(
         self: &Rc<Self>,
         log: &Rc<Log>,
         next_offset: i64,
     ) -> LocalFuture<'static, Result<(), Error>> {
         let durable = log.durable(next_offset);
-        if self.is_alone() {
+        if self.is_sole_replica() {
             return Box::pin(durable);
         }
-        let replicated = self.replicated(log, next_offset);
+        let replicated = self.wait_replicated(log, next_offset);
         Box::pin(async move {
             durable.await?;
             replicated.await.map_err(|error| Error::Fenced(error.name().to_owned()))
@@ -295,7 +300,7 @@ impl Partition {
     }
 
     /// Recomputes the high watermark after followers or the local log have progressed.
-    pub(crate) fn advance(&self) {
+    pub(crate) fn advance_high_watermark(&self) {
         let Some(log) = self.log() else { return };
         let end = log.durable_offset();
         // Update the log even without replication, or its state of completed transactions would grow until
@@ -313,12 +318,12 @@ impl Partition {
                 leadership.high_watermark(before, end, limits, now_ms, is_awaited)
             }
             Role::Leader(None) => before,
-            Role::Follower { leaders } => (*leaders).min(end).max(before),
+            Role::Follower { leader_high_watermark } => (*leader_high_watermark).min(end).max(before),
         };
         // Invariant: consumers see only what is durable here, however far ahead followers are.
         assert!(now >= before, "the high watermark of {} fell from {before} to {now}", self.dir);
         assert!(
-            now <= end || self.check_led().is_err(),
+            now <= end || self.check_leader().is_err(),
             "the high watermark of {} is {now}, above the durable offset {end}",
             self.dir
         );
@@ -327,18 +332,18 @@ impl Partition {
             log.replicated_up_to(now);
             replica.waiters.advance(now);
         }
-        self.follow_leader_start(&log);
+        self.advance_log_start(&log);
         self.notify_offsets();
     }
 
     /// Applies the high watermark reported by the leader.
-    pub(super) fn hear_high_watermark(&self, high_watermark: i64) {
+    pub(super) fn set_leader_high_watermark(&self, high_watermark: i64) {
         if let Some(replica) = &*self.replica.borrow()
-            && let Role::Follower { leaders } = &mut *replica.role.borrow_mut()
+            && let Role::Follower { leader_high_watermark } = &mut *replica.role.borrow_mut()
         {
-            *leaders = high_watermark;
+            *leader_high_watermark = high_watermark;
         }
-        self.advance();
+        self.advance_high_watermark();
     }
 
     /// Adjusts the high watermark after the log was truncated or restarted at another offset.
@@ -346,15 +351,20 @@ impl Partition {
         if let Some(replica) = &*self.replica.borrow() {
             let start_offset = self.log().map_or(0, |log| log.start_offset());
             replica.high_watermark.set(replica.high_watermark.get().min(end_offset).max(start_offset));
-            if let Role::Follower { leaders } = &mut *replica.role.borrow_mut() {
+            if let Role::Follower { leader_high_watermark } = &mut *replica.role.borrow_mut() {
                 // Without an open log the follower must not count as caught up.
-                *leaders = if self.log().is_some() { (*leaders).min(end_offset) } else { -1 };
+                *leader_high_watermark =
+                    if self.log().is_some() { (*leader_high_watermark).min(end_offset) } else { -1 };
             }
         }
     }
 
     /// Records a follower's fetch. Returns an ISR expansion to propose if the follower has caught up.
-    pub(crate) fn fetched_by(&self, log: &Log, fetched: Fetched) -> Result<Option<Proposal>, ErrorCode> {
+    pub(crate) fn update_follower_progress(
+        &self,
+        log: &Log,
+        fetched: FollowerFetch,
+    ) -> Result<Option<IsrProposal>, ErrorCode> {
         let Some(replica) = self.replica.borrow().clone() else {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
         };
@@ -382,17 +392,17 @@ impl Partition {
             };
             leadership.expand(fetched.replica_id, replica.high_watermark.get(), may_join)
         };
-        self.advance();
+        self.advance_high_watermark();
         Ok(proposal)
     }
 
     /// Credits a follower as caught up until `fetched_ms`, for the session fetches that skipped this
     /// partition.
-    pub(super) fn follower_was_idle(&self, fetched: Fetched, fetched_ms: i64) {
+    pub(super) fn credit_idle_follower(&self, fetched: FollowerFetch, fetched_ms: i64) {
         if let Some(replica) = &*self.replica.borrow()
             && let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut()
         {
-            leadership.was_idle(fetched, fetched_ms);
+            leadership.record_idle_fetch(fetched, fetched_ms);
         }
     }
 
@@ -404,21 +414,21 @@ impl Partition {
     }
 
     /// Whether a broker has reported that the disk with its replica is full.
-    fn is_suspended_on(&self, replica: &Replica, broker_id: i32) -> bool {
+    fn is_suspended_on(&self, replica: &ReplicationState, broker_id: i32) -> bool {
         let image = replica.image.borrow();
-        let registered = || image.topics.by_id(self.dir.topic_id)?.partition(self.index);
-        registered().is_some_and(|registered| is_suspended(&image, registered, broker_id))
+        let metadata = || image.topics.by_id(self.dir.topic_id)?.partition(self.index);
+        metadata().is_some_and(|metadata| is_suspended(&image, metadata, broker_id))
     }
 
     /// Whether an ISR follower can serve a consumer at `offset`.
     pub(crate) fn has_follower_at(&self, replica_id: i32, offset: i64) -> bool {
         let Some(replica) = self.replica.borrow().clone() else { return false };
         let role = replica.role.borrow();
-        matches!(&*role, Role::Leader(Some(leadership)) if leadership.has_at(replica_id, offset))
+        matches!(&*role, Role::Leader(Some(leadership)) if leadership.isr_member_has_reached(replica_id, offset))
     }
 
     /// Returns an ISR shrink to propose if followers have lagged for too long.
-    pub(crate) fn shrink(&self) -> Option<Proposal> {
+    pub(crate) fn maybe_shrink_isr(&self) -> Option<IsrProposal> {
         let (replica, log) = (self.replica.borrow().clone()?, self.log()?);
         // Order: first credit the followers that were idle until the log grew.
         self.notify_offsets();
@@ -428,19 +438,19 @@ impl Partition {
     }
 
     /// Applies the controller's response to a proposed ISR change.
-    pub(crate) fn conclude(&self, proposal: &Proposal, verdict: Verdict) {
+    pub(crate) fn complete_isr_change(&self, proposal: &IsrProposal, verdict: ProposalOutcome) {
         let Some(replica) = self.replica.borrow().clone() else { return };
         let (proposed, before) = (replica.proposed_isr(), replica.isr.borrow().clone());
         if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut() {
-            leadership.conclude(proposal, verdict);
+            leadership.complete_proposal(proposal, verdict);
         }
-        self.note_isr(&replica, &before, proposed.as_deref());
-        self.advance();
+        self.record_isr(&replica, &before, proposed.as_deref());
+        self.advance_high_watermark();
     }
 
     /// Whether the high watermark has reached the start of this leader epoch. Until then it may be below what
     /// consumers have already seen.
-    pub(crate) fn knows_its_end(&self, log: &Log) -> bool {
+    pub(crate) fn is_high_watermark_current(&self, log: &Log) -> bool {
         let Some(replica) = self.replica.borrow().clone() else { return true };
         let role = replica.role.borrow();
         match &*role {
@@ -450,7 +460,7 @@ impl Partition {
     }
 
     /// Fails all waits for the high watermark, at shutdown or when the partition is removed.
-    pub(crate) fn end_replica(&self) {
+    pub(crate) fn stop_replication(&self) {
         if let Some(replica) = &*self.replica.borrow() {
             replica.waiters.fail(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }

@@ -7,11 +7,11 @@ use protocol::records::produced::Rules;
 use storage::log::LogConfig;
 use storage::retention::Limits;
 
-use super::home::Home;
+use super::log_dir::LogDir;
 use crate::config::Config;
 
 /// Kafka: has no such limit. Decompressed bytes are not kept in memory, so this only bounds the work.
-const UNPACKED_BYTES_MAX: usize = i32::MAX as usize;
+const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 /// A topic's settings as its partitions use them. Replaced entirely when one setting changes.
 #[derive(Clone, Debug)]
@@ -19,26 +19,26 @@ pub(crate) struct TopicSettings {
     pub(crate) config: TopicConfig,
     is_internal: bool,
     /// Whether consumers may be redirected to followers (KIP-392).
-    serves_near: bool,
+    allows_follower_fetch: bool,
     /// The rules by which produced batches are validated.
     pub(crate) rules: Rules,
 }
 
 impl TopicSettings {
     pub(crate) fn of(image: &Image, config: &Config, topic: &str) -> Self {
-        let serves_near = config.replication.serves_near;
+        let allows_follower_fetch = config.replication.is_rack_aware;
         let config = image.topic_config(topic, config.node_id, &config.statics);
         let rules = rules(&config);
-        Self { config, is_internal: is_internal_topic(topic), serves_near, rules }
+        Self { config, is_internal: is_internal_topic(topic), allows_follower_fetch, rules }
     }
 
     /// Whether consumers or followers are expected to read the log's tail. Caching the tails of other logs
     /// would only evict theirs.
-    pub(crate) fn is_read_as_it_grows(&self, is_led: bool, is_alone: bool) -> bool {
-        if self.is_internal { is_led && !is_alone } else { is_led || self.serves_near }
+    pub(crate) fn has_tail_readers(&self, is_leader: bool, is_sole_replica: bool) -> bool {
+        if self.is_internal { is_leader && !is_sole_replica } else { is_leader || self.allows_follower_fetch }
     }
 
-    pub(crate) fn log_config(&self, home: &Home, keeps_tail: bool) -> LogConfig {
+    pub(crate) fn log_config(&self, log_dir: &LogDir, keeps_tail: bool) -> LogConfig {
         LogConfig {
             segment_bytes: self.config.segment_bytes as u32,
             segment_ms: self.segment_ms(),
@@ -46,8 +46,8 @@ impl TopicSettings {
             segment_index_bytes: self.config.segment_index_bytes as u32,
             index_interval_bytes: self.config.index_interval_bytes as u32,
             is_compacted: self.config.cleanup_compact,
-            durability: home.durability,
-            producer_expiry_ms: home.producer_expiry_ms.get(),
+            durability: log_dir.durability,
+            producer_expiry_ms: log_dir.producer_expiry_ms.get(),
             file_delete_delay_ms: self.config.file_delete_delay_ms,
             keeps_tail,
         }
@@ -64,7 +64,7 @@ impl TopicSettings {
     }
 
     /// The retention limits.
-    pub(crate) fn limits(&self) -> Limits {
+    pub(crate) fn retention_limits(&self) -> Limits {
         if !self.config.cleanup_delete {
             return Limits::default();
         }
@@ -95,6 +95,6 @@ fn rules(config: &TopicConfig) -> Rules {
         codec,
         level,
         record_bytes_max: config.max_decompressed_message_bytes.max(0) as usize,
-        unpacked_bytes_max: UNPACKED_BYTES_MAX,
+        unpacked_bytes_max: DECOMPRESSED_BYTES_MAX,
     }
 }

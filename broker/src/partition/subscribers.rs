@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use cluster::replication::Fetched;
+use cluster::replication::FollowerFetch;
 
 use super::Partition;
 use super::read::Reader;
@@ -57,7 +57,7 @@ struct Subscriber {
     /// Cleared by a notification, so that the slot is listed once.
     is_armed: Cell<bool>,
     /// The position of a follower that was caught up when the partition was last visited.
-    caught_up: Cell<Option<Fetched>>,
+    caught_up: Cell<Option<FollowerFetch>>,
     /// This subscriber's index in [`Subscribers::list`].
     position: Cell<usize>,
 }
@@ -74,7 +74,7 @@ impl Subscription {
     }
 
     /// Until the next notification, every fetch of the session proves that this follower is caught up.
-    pub(crate) fn set_caught_up(&self, fetched: Fetched) {
+    pub(crate) fn set_caught_up(&self, fetched: FollowerFetch) {
         self.subscriber.caught_up.set(self.subscriber.is_armed.get().then_some(fetched));
     }
 }
@@ -175,7 +175,7 @@ impl Partition {
     /// Ends a follower's idle period: it was caught up at least until its session's last fetch.
     fn credit(&self, subscriber: &Subscriber) {
         if let Some(fetched) = subscriber.caught_up.take() {
-            self.follower_was_idle(fetched, subscriber.ready.fetched_ms.get());
+            self.credit_idle_follower(fetched, subscriber.ready.fetched_ms.get());
         }
     }
 }

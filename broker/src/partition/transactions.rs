@@ -15,17 +15,17 @@ use storage::Error;
 use storage::disk::LocalFuture;
 use storage::log::Log;
 
-use super::append::refusal_code;
+use super::append::append_error_code;
 use super::{Partition, error_code};
-use crate::patience::before;
-use crate::promise::begun;
+use crate::promise::spawn_task;
+use crate::timeout::with_deadline;
 
 /// How long a marker waits for replicas. Short, because it occupies one of the coordinator's connections.
 pub(crate) const MARKER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a marker waits for the local disk if there is no other replica.
-const MARKER_TIMEOUT_ALONE: Duration = Duration::from_secs(30);
+const SOLE_REPLICA_MARKER_TIMEOUT: Duration = Duration::from_secs(30);
 /// When this many markers are tracked, those that have been replicated and were never resent are dropped.
-const LATE_MARKERS_MAX: usize = 1_000;
+const PENDING_MARKERS_MAX: usize = 1_000;
 
 /// A transaction's commit or abort marker, as decided by its coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub(crate) struct Marker {
 
 impl Marker {
     /// The highest producer epoch whose records this marker ends.
-    pub(crate) fn ended(&self) -> ProducerEpoch {
+    pub(crate) fn ended_producer(&self) -> ProducerEpoch {
         ProducerEpoch { epoch: self.producer.epoch.saturating_sub(self.raises_epoch.into()), ..self.producer }
     }
 }
@@ -48,7 +48,7 @@ impl Marker {
 /// Appended markers that have not been reported as replicated yet, by producer id. If a coordinator resends
 /// one after a timeout, it waits for the original, so that retries do not fill the log.
 #[derive(Default)]
-pub(super) struct LateMarkers(RefCell<BTreeMap<i64, AppendedMarker>>);
+pub(super) struct PendingMarkers(RefCell<BTreeMap<i64, AppendedMarker>>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct AppendedMarker {
@@ -77,16 +77,17 @@ impl Partition {
         marker: Marker,
     ) -> LocalFuture<'static, Result<(), ErrorCode>> {
         if let Some(log) = self.log() {
-            return self.end_in(&log, &marker);
+            return self.end_transaction_in(&log, &marker);
         }
         let (this, deadline_ns) = (self.clone(), self.marker_deadline_ns());
-        Box::pin(begun(async move {
-            let opened = before(deadline_ns, this.opened()).await.ok_or(ErrorCode::REQUEST_TIMED_OUT)?;
-            this.end_in(&opened.map_err(|error| error_code(&error))?, &marker).await
+        Box::pin(spawn_task(async move {
+            let opened =
+                with_deadline(deadline_ns, this.opened()).await.ok_or(ErrorCode::REQUEST_TIMED_OUT)?;
+            this.end_transaction_in(&opened.map_err(|error| error_code(&error))?, &marker).await
         }))
     }
 
-    fn end_in(
+    fn end_transaction_in(
         self: &Rc<Self>,
         log: &Rc<Log>,
         marker: &Marker,
@@ -113,24 +114,24 @@ impl Partition {
         };
         // Order: register with no await after the append, or the offsets could belong to another batch by
         // then.
-        let kept = self.kept(log, appended.end_offset);
+        let committed = self.wait_committed(log, appended.end_offset);
         let (this, deadline_ns) = (self.clone(), self.marker_deadline_ns());
         Ok(Box::pin(async move {
-            let kept = before(deadline_ns, kept).await?;
-            let (mut late, producer_id) =
-                (this.late_markers.0.borrow_mut(), appended.marker.producer.producer_id);
-            if late.get(&producer_id) == Some(&appended) {
-                late.remove(&producer_id);
+            let committed = with_deadline(deadline_ns, committed).await?;
+            let (mut pending, producer_id) =
+                (this.pending_markers.0.borrow_mut(), appended.marker.producer.producer_id);
+            if pending.get(&producer_id) == Some(&appended) {
+                pending.remove(&producer_id);
             }
-            Some(kept)
+            Some(committed)
         }))
     }
 
     /// Checks that the marker may be appended. Kafka's coordinators retry all these errors except
     /// INVALID_PRODUCER_EPOCH.
     fn check_marker(&self, marker: &Marker) -> Result<(), ErrorCode> {
-        self.check_led()?;
-        if !self.has_enough_in_sync() {
+        self.check_leader()?;
+        if !self.has_min_isr() {
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
         if marker.raises_epoch && self.has_transaction_of(marker.producer) {
@@ -145,10 +146,11 @@ impl Partition {
 
     /// An earlier append of the same marker, if it is still the producer's last entry in the log.
     fn appended_before(&self, log: &Log, marker: &Marker) -> Option<AppendedMarker> {
-        let late = *self.late_markers.0.borrow().get(&marker.producer.producer_id)?;
+        let pending = *self.pending_markers.0.borrow().get(&marker.producer.producer_id)?;
         let is_open = log.producers().get(marker.producer.producer_id)?.transaction_start.is_some();
-        let is_in_log = late.leader_epoch == self.leader_epoch.get() && late.end_offset <= log.end_offset();
-        (late.marker == *marker && is_in_log && !is_open).then_some(late)
+        let is_in_log =
+            pending.leader_epoch == self.leader_epoch.get() && pending.end_offset <= log.end_offset();
+        (pending.marker == *marker && is_in_log && !is_open).then_some(pending)
     }
 
     fn append_new_marker(
@@ -160,23 +162,24 @@ impl Partition {
         let header = BatchHeader { producer_id, producer_epoch: epoch, ..BatchHeader::default() };
         let batch =
             control::end_transaction(header, host().wall_ms(), marker.is_commit, marker.coordinator_epoch);
-        let end_offset = self.append_own(log, &batch).map_err(|error| refusal_code(&error))?.last_offset + 1;
+        let end_offset =
+            self.append_internal(log, &batch).map_err(|error| append_error_code(&error))?.last_offset + 1;
         let appended = AppendedMarker { marker: *marker, leader_epoch: self.leader_epoch.get(), end_offset };
-        if !self.is_alone() {
-            let mut late = self.late_markers.0.borrow_mut();
-            if late.len() >= LATE_MARKERS_MAX {
+        if !self.is_sole_replica() {
+            let mut pending = self.pending_markers.0.borrow_mut();
+            if pending.len() >= PENDING_MARKERS_MAX {
                 let high_watermark = self.high_watermark(log);
-                late.retain(|_, it| {
+                pending.retain(|_, it| {
                     it.leader_epoch == appended.leader_epoch && it.end_offset > high_watermark
                 });
             }
-            late.insert(producer_id, appended);
+            pending.insert(producer_id, appended);
         }
         Ok(appended)
     }
 
     fn marker_deadline_ns(&self) -> u64 {
-        let timeout = if self.is_alone() { MARKER_TIMEOUT_ALONE } else { MARKER_TIMEOUT };
+        let timeout = if self.is_sole_replica() { SOLE_REPLICA_MARKER_TIMEOUT } else { MARKER_TIMEOUT };
         host().now_ns() + timeout.as_nanos() as u64
     }
 }
@@ -191,15 +194,15 @@ mod tests {
     use protocol::ids::Uuid;
     use protocol::records::builder::BatchBuilder;
     use reactor::{Pin, Plan};
-    use storage::log::LogDir;
+    use storage::log::LogIdentity;
 
     use super::*;
     use crate::config::{CommandLine, Config, Sources};
-    use crate::partition::home::{Cluster, Home, Place};
+    use crate::partition::log_dir::{ClusterHooks, DirLocation, LogDir};
     use crate::partition::settings::TopicSettings;
 
     /// A partition with a single replica.
-    fn alone() -> Rc<Partition> {
+    fn unreplicated_partition() -> Rc<Partition> {
         let sources = Sources {
             file: None,
             environment: Vec::new(),
@@ -210,23 +213,23 @@ mod tests {
             resolve: |_| None,
         };
         let config = Config::load(&sources).unwrap();
-        let nobody = Cluster {
+        let hooks = ClusterHooks {
             start_leader_epoch: |_| unreachable!(),
             propose_isr: |_, _| unreachable!(),
             repair: |_| unreachable!(),
         };
-        let place = Place { path: "data".into(), is_log_dir: true };
-        let home = Home::all(&config, &[place], &Rc::default(), nobody).remove(0);
+        let place = DirLocation { path: "data".into(), is_log_dir: true };
+        let log_dir = LogDir::for_all_dirs(&config, &[place], &Rc::default(), hooks).remove(0);
         let settings = TopicSettings::of(&Image::new("ours"), &config, "t");
-        let dir = LogDir { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
-        Rc::new(Partition::new(dir, 0, Rc::new(settings), None, home))
+        let dir = LogIdentity { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
+        Rc::new(Partition::new(dir, 0, Rc::new(settings), None, log_dir))
     }
 
     #[test]
-    fn nothing_stays_of_a_transaction_that_is_over_though_nobody_reads() {
+    fn completed_transaction_is_dropped_without_a_read() {
         let main = || -> LocalFuture<'static, ()> {
             Box::pin(async {
-                let partition = alone();
+                let partition = unreplicated_partition();
                 let log = partition.opened().await.unwrap();
                 let header = BatchHeader {
                     producer_id: 7,
@@ -236,7 +239,7 @@ mod tests {
                 };
                 let mut batch = BatchBuilder::new(header);
                 batch.append(0, None, Some(b"paid"), &[]).unwrap();
-                partition.append_own(&log, &batch.build().unwrap()).unwrap();
+                partition.append_internal(&log, &batch.build().unwrap()).unwrap();
                 let producer = ProducerEpoch { producer_id: 7, epoch: 1 };
                 let marker = Marker { producer, is_commit: true, coordinator_epoch: 0, raises_epoch: true };
                 let ended = partition.end_transaction(marker);
@@ -245,11 +248,11 @@ mod tests {
                 assert_eq!(log.producers().first_unstable_offset(), None);
             })
         };
-        let folder = env::temp_dir().join(format!("millstream-transactions-{}", process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let plan = Plan { pin: Pin::Off, ..Plan::new(1, vec![folder.clone()]) };
+        let directory = env::temp_dir().join(format!("millstream-transactions-{}", process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        let plan = Plan { pin: Pin::Off, ..Plan::new(1, vec![directory.clone()]) };
         let ran = reactor::start(plan, Arc::new(main)).unwrap().join();
-        fs::remove_dir_all(folder).unwrap();
+        fs::remove_dir_all(directory).unwrap();
         ran.unwrap();
     }
 }

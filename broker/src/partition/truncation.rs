@@ -15,34 +15,34 @@ use super::Partition;
 
 /// How a follower's log is truncated.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Cut {
+pub(crate) enum Truncation {
     /// Removes all records from this offset on.
     To(i64),
     /// Removes all records and restarts the log at this offset.
-    AnewAt(i64),
+    RestartAt(i64),
 }
 
 impl Partition {
     /// Truncates the log. Nothing is appended meanwhile, even if this broker becomes the leader.
-    pub(crate) async fn cut(self: &Rc<Self>, log: &Rc<Log>, cut: Cut) -> Result<(), Error> {
+    pub(crate) async fn truncate(self: &Rc<Self>, log: &Rc<Log>, truncate: Truncation) -> Result<(), Error> {
         // Invariant: a leader's log end offset and high watermark never decrease.
-        assert!(!self.is_led.get(), "only a follower truncates {}", self.dir);
-        self.is_cut.set(true);
+        assert!(!self.is_leader.get(), "only a follower truncates {}", self.dir);
+        self.is_truncating.set(true);
         self.generation.set(self.generation.get() + 1);
-        let done = match cut {
-            Cut::To(offset) => log.truncate(offset).await,
-            Cut::AnewAt(offset) => log.restart_at(offset).await,
+        let result = match truncate {
+            Truncation::To(offset) => log.truncate(offset).await,
+            Truncation::RestartAt(offset) => log.restart_at(offset).await,
         };
-        self.is_cut.set(false);
+        self.is_truncating.set(false);
         self.forget_offsets_from(log.end_offset());
         // Have the catalogue and the log start offset checkpoint rewritten promptly.
-        self.home().recovered.set(true);
-        if self.is_led.get() {
-            self.begin_to_lead(log);
+        self.log_dir().recovered.set(true);
+        if self.is_leader.get() {
+            self.start_leadership(log);
         }
-        done.inspect_err(|error| match error {
+        result.inspect_err(|error| match error {
             Error::Io { source, .. } if source.kind() == ErrorKind::NotFound => self.repair(),
-            error => self.repair_if_damaged(error),
+            error => self.repair_if_corrupt(error),
         })
     }
 
@@ -57,48 +57,48 @@ impl Partition {
             || (offset < high_watermark && self.settings.borrow().config.cleanup_compact);
         if may_be_compacted && !self.follower.is_electable.get() {
             tracing::warn!(%partition, offset, high_watermark, "the leader lacks committed records of a compacted log; fetching the entire log again");
-            return self.cut(log, Cut::AnewAt(0)).await;
+            return self.truncate(log, Truncation::RestartAt(0)).await;
         }
         if offset < high_watermark {
             tracing::warn!(%partition, from = end_offset, to = offset, high_watermark, "truncating committed records that the leader lacks");
         } else if offset < end_offset {
             tracing::info!(%partition, from = end_offset, to = offset, "truncating the log to match the leader");
         }
-        self.cut(log, Cut::To(offset)).await
+        self.truncate(log, Truncation::To(offset)).await
     }
 
     /// Lowers all state outside the log to the new end offset, since the offsets above it will hold different
     /// records.
     pub(super) fn forget_offsets_from(&self, end_offset: i64) {
-        self.follower.truncated();
+        self.follower.on_truncate();
         self.lower_high_watermark(end_offset);
         self.lower_checkpoints(end_offset);
         self.notify_all();
     }
 
     pub(super) fn lower_checkpoints(&self, end_offset: i64) {
-        let (home, folder) = (self.home(), self.dir.folder());
+        let (log_dir, directory) = (self.log_dir(), self.dir.directory());
         if self.cleaner_checkpoint() > end_offset {
-            home.cleaned.borrow_mut().remove(&folder);
+            log_dir.cleaner_checkpoints.borrow_mut().remove(&directory);
             self.has_stale_checkpoints.set(true);
         }
-        if let Some(noted) = home.high_watermarks.borrow_mut().get_mut(&folder)
-            && *noted > end_offset
+        if let Some(checkpointed) = log_dir.high_watermarks.borrow_mut().get_mut(&directory)
+            && *checkpointed > end_offset
         {
             // No log has this high watermark, so the next checkpoint sees a change and writes the file.
-            *noted = -1;
+            *checkpointed = -1;
             self.has_stale_checkpoints.set(true);
         }
     }
 
     /// The offset at which the compacted part of the log ends.
     pub(crate) fn cleaner_checkpoint(&self) -> i64 {
-        self.home().cleaned.borrow().get(&self.dir.folder()).copied().unwrap_or(0)
+        self.log_dir().cleaner_checkpoints.borrow().get(&self.dir.directory()).copied().unwrap_or(0)
     }
 
     /// A number that changes with every truncation; `None` during one.
     pub(crate) fn generation(&self) -> Option<u64> {
-        (!self.is_cut.get()).then(|| self.generation.get())
+        (!self.is_truncating.get()).then(|| self.generation.get())
     }
 
     pub(crate) fn has_stale_checkpoints(&self) -> bool {

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_reached_stays_so_when_the_rest_fails() {
+    fn completed_wait_is_unaffected_by_a_later_failure() {
         let waiters = Rc::<Waiters>::default();
         let (mut late, mut early) = (waiters.wait(8), waiters.wait(7));
         waiters.advance(7);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn fetches_that_came_and_went_leave_nothing_at_a_quiet_partition() {
+    fn dropped_waits_are_unregistered() {
         let waiters = Rc::<Waiters>::default();
         let mut staying = waiters.wait(1);
         for _ in 0..1000 {

@@ -2,20 +2,20 @@
 
 use super::scram::{self, Hash};
 use super::{oauthbearer, plain};
-use crate::config::sasl::{ClientLogin, Mechanism};
+use crate::config::sasl::{ClientCredentials, Mechanism};
 
 /// The state of a client's SASL exchange.
 #[derive(Debug)]
 pub(crate) enum Client {
     /// A mechanism that sends only an initial response.
-    Once,
+    SingleStep,
     Scram(scram::Client),
 }
 
 impl Client {
     /// Starts an exchange and returns the initial response. `nonce` must be printable and unpredictable.
-    pub(crate) fn new(login: &ClientLogin, nonce: String) -> (Self, Vec<u8>) {
-        let ClientLogin { mechanism, user, password, by_token } = login;
+    pub(crate) fn new(credentials: &ClientCredentials, nonce: String) -> (Self, Vec<u8>) {
+        let ClientCredentials { mechanism, user, password, is_delegation_token: by_token } = credentials;
         let scram = |hash| {
             let client = scram::Client::new(hash, user, password.clone(), *by_token, nonce);
             let first = client.first();
@@ -23,11 +23,11 @@ impl Client {
         };
         match mechanism {
             Mechanism::Plain => {
-                (Self::Once, plain::response(user, password.0.as_deref().unwrap_or_default()))
+                (Self::SingleStep, plain::response(user, password.0.as_deref().unwrap_or_default()))
             }
             // The bearer token is stored in the password field.
             Mechanism::OauthBearer | Mechanism::Gssapi => {
-                (Self::Once, oauthbearer::response(password.0.as_deref().unwrap_or_default().trim()))
+                (Self::SingleStep, oauthbearer::response(password.0.as_deref().unwrap_or_default().trim()))
             }
             Mechanism::ScramSha256 => scram(Hash::Sha256),
             Mechanism::ScramSha512 => scram(Hash::Sha512),
@@ -37,8 +37,10 @@ impl Client {
     /// Returns the response to a server challenge, or `None` when the exchange is complete.
     pub(crate) fn step(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match self {
-            Self::Once if challenge.is_empty() => Ok(None),
-            Self::Once => Err(format!("the server rejected the credentials: {}", String::from_utf8_lossy(challenge))),
+            Self::SingleStep if challenge.is_empty() => Ok(None),
+            Self::SingleStep => {
+                Err(format!("the server rejected the credentials: {}", String::from_utf8_lossy(challenge)))
+            }
             Self::Scram(client) => client.step(challenge).map_err(str::to_owned),
         }
     }

@@ -2,16 +2,16 @@
 
 use cluster::metadata::Security;
 
-use super::jwt::{Jwks, Unfit};
+use super::jwt::{Jwks, TokenError};
 use super::scram::{self, Credential, Hash};
 use super::{gssapi, oauthbearer, plain};
 use crate::config::sasl::{Gssapi, Mechanism, Sasl};
 
 /// Looks up a delegation token by id, returning its identity and SCRAM credential.
-type FindToken<'a> = dyn Fn(&str, Hash) -> Option<(Shown, Credential)> + 'a;
+type FindToken<'a> = dyn Fn(&str, Hash) -> Option<(Authenticated, Credential)> + 'a;
 
 /// Everything that a server-side mechanism may look up.
-pub(crate) struct Known<'a> {
+pub(crate) struct AuthContext<'a> {
     pub(crate) sasl: &'a Sasl,
     pub(crate) security: &'a Security,
     /// Finds a delegation token's owner and credential by token id.
@@ -19,7 +19,7 @@ pub(crate) struct Known<'a> {
     /// The identity provider's keys, if they are loaded.
     pub(crate) jwks: Option<&'a Jwks>,
     /// Called with the reason when a bearer token is rejected.
-    pub(crate) unfit: &'a dyn Fn(Unfit),
+    pub(crate) on_invalid_token: &'a dyn Fn(TokenError),
     pub(crate) now_ms: i64,
     /// A fresh, printable and unpredictable nonce.
     pub(crate) nonce: &'a str,
@@ -27,46 +27,46 @@ pub(crate) struct Known<'a> {
 
 /// The identity that a client has proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct Authenticated {
     pub(crate) user: String,
     pub(crate) by_token: bool,
     /// When the credential expires.
-    pub(crate) until_ms: Option<i64>,
+    pub(crate) expires_ms: Option<i64>,
 }
 
-impl Shown {
+impl Authenticated {
     pub(crate) fn user(name: &str) -> Self {
-        Self { user: name.to_owned(), by_token: false, until_ms: None }
+        Self { user: name.to_owned(), by_token: false, expires_ms: None }
     }
 }
 
 /// The result of a client message: a challenge, or the final response with the client's identity.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Step {
-    GoesOn(Vec<u8>),
-    Done(Vec<u8>, Shown),
+    Continue(Vec<u8>),
+    Done(Vec<u8>, Authenticated),
 }
 
 /// A failed authentication.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Refused {
+pub(crate) struct AuthFailure {
     /// The message for the client; `None` for a generic one.
     pub(crate) message: Option<String>,
     /// The cause, which is only logged.
     pub(crate) cause: Option<String>,
 }
 
-impl Refused {
-    pub(crate) fn plainly() -> Self {
+impl AuthFailure {
+    pub(crate) fn generic() -> Self {
         Self { message: None, cause: None }
     }
 
-    pub(crate) fn because(message: impl Into<String>) -> Self {
+    pub(crate) fn with_message(message: impl Into<String>) -> Self {
         Self { message: Some(message.into()), cause: None }
     }
 
     /// A failure whose cause is logged but hidden from the client.
-    pub(crate) fn privately(cause: impl Into<String>) -> Self {
+    pub(crate) fn with_hidden_cause(cause: impl Into<String>) -> Self {
         Self { message: None, cause: Some(cause.into()) }
     }
 }
@@ -98,26 +98,26 @@ impl Exchange {
 
     /// Whether [`AuthContext::on_invalid_token`] has been called, and the client only has to acknowledge the
     /// rejection.
-    pub(crate) fn has_refused_token(&self) -> bool {
-        matches!(self, Self::OauthBearer(server) if server.is_refused)
+    pub(crate) fn has_rejected_token(&self) -> bool {
+        matches!(self, Self::OauthBearer(server) if server.is_rejected)
     }
 
-    pub(crate) fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Refused> {
+    pub(crate) fn step(&mut self, message: &[u8], context: &AuthContext<'_>) -> Result<Step, AuthFailure> {
         match self {
             Self::Plain => {
-                plain::judge(message, &known.sasl.users).map(|shown| Step::Done(Vec::new(), shown))
+                plain::verify(message, &context.sasl.users).map(|identity| Step::Done(Vec::new(), identity))
             }
-            Self::Scram(server) => server.step(message, known),
-            Self::OauthBearer(server) => server.step(message, known),
-            Self::Gssapi(_) => Err(Refused::plainly()),
+            Self::Scram(server) => server.step(message, context),
+            Self::OauthBearer(server) => server.step(message, context),
+            Self::Gssapi(_) => Err(AuthFailure::generic()),
         }
     }
 
     /// Performs a step of a blocking mechanism.
-    pub(crate) fn step_aside(&mut self, message: &[u8], rules: &Gssapi) -> Result<Step, Refused> {
+    pub(crate) fn step_blocking(&mut self, message: &[u8], config: &Gssapi) -> Result<Step, AuthFailure> {
         match self {
-            Self::Gssapi(server) => server.step(message, rules),
-            _ => Err(Refused::plainly()),
+            Self::Gssapi(server) => server.step(message, config),
+            _ => Err(AuthFailure::generic()),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The GSSAPI mechanism (RFC 4752), which authenticates clients with Kerberos. Every step may block.
 
-use super::exchange::{Refused, Shown, Step};
+use super::exchange::{AuthFailure, Authenticated, Step};
 use crate::config::java_options::{JavaOptions, KRB5_FILE};
 use crate::config::sasl::Gssapi;
 
@@ -16,10 +16,10 @@ pub(crate) struct Server {
 #[derive(Default)]
 enum Stage {
     #[default]
-    Begins,
+    Initial,
     Accepting(Context),
     /// The client is authenticated. The server next offers no security layer.
-    Known(Context, String),
+    Established(Context, String),
     /// The offer was sent, and the client has to accept it.
     Offered(Context, String),
 }
@@ -48,45 +48,47 @@ pub(crate) fn select_configuration() {
 }
 
 /// Checks that the library and the keytab can be loaded.
-pub(crate) fn check(rules: &Gssapi) -> Result<(), String> {
-    Context::new(&rules.keytab, rules.principal.as_deref()).map(drop)
+pub(crate) fn check(config: &Gssapi) -> Result<(), String> {
+    Context::new(&config.keytab, config.principal.as_deref()).map(drop)
 }
 
 impl Server {
-    pub(crate) fn step(&mut self, message: &[u8], rules: &Gssapi) -> Result<Step, Refused> {
-        self.next(message, rules).map_err(Refused::privately)
+    pub(crate) fn step(&mut self, message: &[u8], config: &Gssapi) -> Result<Step, AuthFailure> {
+        self.next(message, config).map_err(AuthFailure::with_hidden_cause)
     }
 
-    fn next(&mut self, message: &[u8], rules: &Gssapi) -> Result<Step, String> {
+    fn next(&mut self, message: &[u8], config: &Gssapi) -> Result<Step, String> {
         match std::mem::take(&mut self.stage) {
-            Stage::Begins => self.accept(Context::new(&rules.keytab, rules.principal.as_deref())?, message),
+            Stage::Initial => {
+                self.accept(Context::new(&config.keytab, config.principal.as_deref())?, message)
+            }
             Stage::Accepting(context) => self.accept(context, message),
-            Stage::Known(context, client) => self.offer(context, client),
+            Stage::Established(context, client) => self.offer(context, client),
             Stage::Offered(mut context, client) => {
                 check_choice(&context.unwrap(message)?)?;
-                let user = match rules.default_realm.clone().or_else(|| context.default_realm()) {
-                    Some(realm) => rules.names.user_with_default_realm(&client, &realm)?,
-                    None => rules.names.user(&client)?,
+                let user = match config.default_realm.clone().or_else(|| context.default_realm()) {
+                    Some(realm) => config.names.user_with_default_realm(&client, &realm)?,
+                    None => config.names.user(&client)?,
                 };
-                Ok(Step::Done(Vec::new(), Shown::user(&user)))
+                Ok(Step::Done(Vec::new(), Authenticated::user(&user)))
             }
         }
     }
 
     fn accept(&mut self, mut context: Context, message: &[u8]) -> Result<Step, String> {
-        let Accepted { answer, client } = context.accept(message)?;
+        let Accepted { response, client } = context.accept(message)?;
         match client {
             None => self.stage = Stage::Accepting(context),
-            Some(client) if answer.is_empty() => return self.offer(context, client),
-            Some(client) => self.stage = Stage::Known(context, client),
+            Some(client) if response.is_empty() => return self.offer(context, client),
+            Some(client) => self.stage = Stage::Established(context, client),
         }
-        Ok(Step::GoesOn(answer))
+        Ok(Step::Continue(response))
     }
 
     fn offer(&mut self, mut context: Context, client: String) -> Result<Step, String> {
         let offer = context.wrap(&NO_LAYER)?;
         self.stage = Stage::Offered(context, client);
-        Ok(Step::GoesOn(offer))
+        Ok(Step::Continue(offer))
     }
 }
 
@@ -105,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn authorization_id_is_ignored_but_a_security_layer_is_refused() {
+    fn authorization_id_is_ignored_but_a_security_layer_is_rejected() {
         assert_eq!(check_choice(b"\x01\0\0\0kafka@broker"), Ok(()));
         assert!(check_choice(b"\x02\0\0\0").is_err() && check_choice(b"\x01").is_err());
     }

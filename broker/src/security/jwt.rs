@@ -19,12 +19,12 @@ use object::{Object, WrongType};
 #[derive(Debug, PartialEq)]
 pub(crate) struct Bearer {
     pub(crate) user: String,
-    pub(super) until_ms: i64,
+    pub(super) expires_ms: i64,
 }
 
 /// Why a token is rejected. It is logged, but never sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unfit {
+pub(crate) enum TokenError {
     #[error("the token is malformed")]
     Malformed,
     #[error("the token's claim or header `{0}` has an invalid type or value")]
@@ -56,81 +56,86 @@ pub(crate) enum Unfit {
     Nobody,
 }
 
-impl From<WrongType> for Unfit {
+impl From<WrongType> for TokenError {
     fn from(WrongType(member): WrongType) -> Self {
         Self::Invalid(member)
     }
 }
 
-pub(crate) fn judge(token: &str, keys: &Jwks, rules: &OauthBearer, now_ms: i64) -> Result<Bearer, Unfit> {
+pub(crate) fn validate(
+    token: &str,
+    keys: &Jwks,
+    config: &OauthBearer,
+    now_ms: i64,
+) -> Result<Bearer, TokenError> {
     let claims = verified_claims(token, keys)?;
-    let until_ms = expiry_ms(&claims, rules.clock_skew_ms, now_ms)?;
-    if claims.text("iss")? != Some(&rules.issuer) && !rules.allows_any_issuer {
-        return Err(Unfit::Issuer);
+    let expires_ms = expiry_ms(&claims, config.clock_skew_ms, now_ms)?;
+    if claims.text("iss")? != Some(&config.issuer) && !config.allows_any_issuer {
+        return Err(TokenError::Issuer);
     }
     // An empty list means that any audience was explicitly allowed.
-    if !rules.audience.is_empty()
-        && !audience(&claims)?.iter().any(|it| rules.audience.iter().any(|own| own == it))
+    if !config.audience.is_empty()
+        && !audience(&claims)?.iter().any(|it| config.audience.iter().any(|own| own == it))
     {
-        return Err(Unfit::Audience);
+        return Err(TokenError::Audience);
     }
     // RFC 7519, 4.1: these must be strings, whether or not they are used.
     claims.text("sub")?;
     claims.text("jti")?;
-    let user = claims.get(&rules.user_claim).and_then(Value::as_str).unwrap_or_default();
+    let user = claims.get(&config.user_claim).and_then(Value::as_str).unwrap_or_default();
     // Kafka: Java trims only ASCII, so `admin` followed by a no-break space is a different user from `admin`.
     let user = user.trim_matches(|char| char <= ' ');
-    if user.is_empty() { Err(Unfit::Nobody) } else { Ok(Bearer { user: user.to_owned(), until_ms }) }
+    if user.is_empty() { Err(TokenError::Nobody) } else { Ok(Bearer { user: user.to_owned(), expires_ms }) }
 }
 
 /// Verifies the token's signature with one of the keys and returns its claims (RFC 7515, 5.2).
-fn verified_claims(token: &str, keys: &Jwks) -> Result<Object, Unfit> {
-    let (signed, signature) = token.rsplit_once('.').ok_or(Unfit::Malformed)?;
-    let (header, claims) = signed.split_once('.').ok_or(Unfit::Malformed)?;
+fn verified_claims(token: &str, keys: &Jwks) -> Result<Object, TokenError> {
+    let (signed, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed)?;
+    let (header, claims) = signed.split_once('.').ok_or(TokenError::Malformed)?;
     let header = decode(header)?;
     // Critical extensions, unencoded payloads (RFC 7797) and nested tokens are not supported.
     if header.list("crit")?.is_some_and(|extensions| !extensions.is_empty()) {
-        return Err(Unfit::Invalid("crit"));
+        return Err(TokenError::Invalid("crit"));
     }
     if header.get("b64").is_some_and(|is_encoded| is_encoded.as_bool() != Some(true)) {
-        return Err(Unfit::Invalid("b64"));
+        return Err(TokenError::Invalid("b64"));
     }
     let is_nested = |kind: &str| ["jwt", "application/jwt"].iter().any(|it| it.eq_ignore_ascii_case(kind));
     if header.text("cty")?.is_some_and(is_nested) {
-        return Err(Unfit::Invalid("cty"));
+        return Err(TokenError::Invalid("cty"));
     }
-    let algorithm = header.text("alg")?.ok_or(Unfit::Malformed)?;
-    let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Unfit::Malformed)?;
+    let algorithm = header.text("alg")?.ok_or(TokenError::Malformed)?;
+    let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| TokenError::Malformed)?;
     keys.verify(&Selector::of(&header)?, algorithm, signed.as_bytes(), &signature)?;
     decode(claims)
 }
 
-fn decode(part: &str) -> Result<Object, Unfit> {
-    let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| Unfit::Malformed)?;
-    serde_json::from_slice(&bytes).map_err(|_| Unfit::Malformed)
+fn decode(part: &str) -> Result<Object, TokenError> {
+    let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed)?;
+    serde_json::from_slice(&bytes).map_err(|_| TokenError::Malformed)
 }
 
 /// Checks that the token is valid now, and returns its expiry time.
-fn expiry_ms(claims: &Object, skew_ms: i64, now_ms: i64) -> Result<i64, Unfit> {
-    let until_ms = claims.time_ms("exp")?.filter(|until_ms| now_ms.saturating_sub(skew_ms) < *until_ms);
-    let until_ms = until_ms.ok_or(Unfit::Expired)?;
+fn expiry_ms(claims: &Object, skew_ms: i64, now_ms: i64) -> Result<i64, TokenError> {
+    let expires_ms = claims.time_ms("exp")?.filter(|expires_ms| now_ms.saturating_sub(skew_ms) < *expires_ms);
+    let expires_ms = expires_ms.ok_or(TokenError::Expired)?;
     // Kafka: `iat` is required, but not compared with the clock.
-    if !(0..=until_ms).contains(&claims.time_ms("iat")?.ok_or(Unfit::Early)?) {
-        return Err(Unfit::Invalid("iat"));
+    if !(0..=expires_ms).contains(&claims.time_ms("iat")?.ok_or(TokenError::Early)?) {
+        return Err(TokenError::Invalid("iat"));
     }
-    let latest_ms = now_ms.saturating_add(skew_ms).min(until_ms);
+    let latest_ms = now_ms.saturating_add(skew_ms).min(expires_ms);
     if claims.time_ms("nbf")?.is_some_and(|from_ms| from_ms > latest_ms) {
-        return Err(Unfit::Early);
+        return Err(TokenError::Early);
     }
-    Ok(until_ms)
+    Ok(expires_ms)
 }
 
-fn audience(claims: &Object) -> Result<Vec<&str>, Unfit> {
+fn audience(claims: &Object) -> Result<Vec<&str>, TokenError> {
     let all = match claims.get("aud") {
         Some(Value::Array(all)) => all.iter().filter(|one| !one.is_null()).collect(),
         one => Vec::from_iter(one),
     };
-    all.into_iter().map(|one| one.as_str().ok_or(Unfit::Invalid("aud"))).collect()
+    all.into_iter().map(|one| one.as_str().ok_or(TokenError::Invalid("aud"))).collect()
 }
 
 #[cfg(test)]

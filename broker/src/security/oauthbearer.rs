@@ -1,17 +1,17 @@
 //! The OAUTHBEARER mechanism (RFC 7628). A client authenticates as the user named in a token from the
 //! identity provider.
 
-use super::exchange::{Known, Refused, Shown, Step};
-use super::jwt::{self, Unfit};
+use super::exchange::{AuthContext, AuthFailure, Authenticated, Step};
+use super::jwt::{self, TokenError};
 
 /// Separates the parts of a message. Sent alone, it acknowledges the server's error challenge.
 const SEPARATOR: char = '\u{1}';
 /// Kafka: the error challenge, after which the exchange has one more step.
-const REFUSED: &str = "{\"status\":\"invalid_token\"}";
+const INVALID_TOKEN: &str = "{\"status\":\"invalid_token\"}";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Server {
-    pub(super) is_refused: bool,
+    pub(super) is_rejected: bool,
 }
 
 pub(super) fn response(token: &str) -> Vec<u8> {
@@ -19,35 +19,35 @@ pub(super) fn response(token: &str) -> Vec<u8> {
 }
 
 impl Server {
-    pub(super) fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Refused> {
-        if self.is_refused {
-            return Err(Refused::because(REFUSED));
+    pub(super) fn step(&mut self, message: &[u8], context: &AuthContext<'_>) -> Result<Step, AuthFailure> {
+        if self.is_rejected {
+            return Err(AuthFailure::with_message(INVALID_TOKEN));
         }
-        let text = std::str::from_utf8(message).map_err(|_| Refused::plainly())?;
-        let (authorize, token) = parse(text).ok_or_else(Refused::plainly)?;
-        let rules = known.sasl.oauthbearer.as_ref().ok_or_else(Refused::plainly)?;
+        let text = std::str::from_utf8(message).map_err(|_| AuthFailure::generic())?;
+        let (authorization_id, token) = parse(text).ok_or_else(AuthFailure::generic)?;
+        let config = context.sasl.oauthbearer.as_ref().ok_or_else(AuthFailure::generic)?;
         // Without keys every token is rejected.
-        let judged = known.jwks.ok_or(Unfit::NoKeys);
-        let bearer = match judged.and_then(|keys| jwt::judge(token, keys, rules, known.now_ms)) {
+        let loaded_keys = context.jwks.ok_or(TokenError::NoKeys);
+        let bearer = match loaded_keys.and_then(|keys| jwt::validate(token, keys, config, context.now_ms)) {
             Ok(bearer) => bearer,
             Err(why) => {
-                (known.unfit)(why);
-                self.is_refused = true;
-                return Ok(Step::GoesOn(REFUSED.into()));
+                (context.on_invalid_token)(why);
+                self.is_rejected = true;
+                return Ok(Step::Continue(INVALID_TOKEN.into()));
             }
         };
-        if !authorize.is_empty() && authorize != bearer.user {
+        if !authorization_id.is_empty() && authorization_id != bearer.user {
             let message = format!(
-                "Authentication failed: Client requested an authorization id ({authorize}) that is different from the token's \
+                "Authentication failed: Client requested an authorization id ({authorization_id}) that is different from the token's \
                  principal name ({})",
                 bearer.user
             );
             let cause = format!("the authorization id differs from the token's user {}", bearer.user);
-            return Err(Refused { message: Some(message), cause: Some(cause) });
+            return Err(AuthFailure { message: Some(message), cause: Some(cause) });
         }
         Ok(Step::Done(
             Vec::new(),
-            Shown { user: bearer.user, by_token: false, until_ms: Some(bearer.until_ms) },
+            Authenticated { user: bearer.user, by_token: false, expires_ms: Some(bearer.expires_ms) },
         ))
     }
 }
@@ -55,12 +55,13 @@ impl Server {
 /// Parses the initial response into the authorization id and the token.
 fn parse(text: &str) -> Option<(&str, &str)> {
     let (header, pairs) = text.split_once(SEPARATOR)?;
-    let authorize = header.strip_prefix("n,")?.strip_suffix(',')?;
-    let authorize = if authorize.is_empty() { "" } else { authorize.strip_prefix("a=")? };
+    let authorization_id = header.strip_prefix("n,")?.strip_suffix(',')?;
+    let authorization_id =
+        if authorization_id.is_empty() { "" } else { authorization_id.strip_prefix("a=")? };
     let pairs = pairs.strip_suffix(SEPARATOR)?;
     let value = pairs.split(SEPARATOR).find_map(|pair| pair.strip_prefix("auth="))?;
     let (scheme, token) = value.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| (authorize, token.trim_start()))
+    scheme.eq_ignore_ascii_case("bearer").then(|| (authorization_id, token.trim_start()))
 }
 
 #[cfg(test)]

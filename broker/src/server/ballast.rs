@@ -13,23 +13,27 @@ use storage::format::BALLAST;
 
 const BYTES: u64 = 1 << 20;
 /// The ballast size on copy-on-write filesystems, where even overwriting needs free space.
-const COPYING_BYTES: u64 = 16 << 20;
+const COPY_ON_WRITE_BYTES: u64 = 16 << 20;
 /// Magic numbers of filesystems that never write in place: btrfs, bcachefs, ZFS.
-const COPYING: [u32; 3] = [0x9123_683e, 0xca45_1a4e, 0x2fc1_2fc1];
+const COPY_ON_WRITE: [u32; 3] = [0x9123_683e, 0xca45_1a4e, 0x2fc1_2fc1];
 
 /// Deletes the ballast if the disk is full, and otherwise makes sure that it exists.
-pub(super) fn look_after(dir: &Path) {
-    let looked = statfs(dir).map_err(io::Error::from).and_then(|facts| {
-        let is_copying = COPYING.contains(&(facts.f_type as u32));
-        let room = statvfs(dir)?;
-        keep(dir, if is_copying { COPYING_BYTES } else { BYTES }, room.f_bavail * room.f_frsize)
+pub(super) fn maintain(dir: &Path) {
+    let result = statfs(dir).map_err(io::Error::from).and_then(|facts| {
+        let is_copy_on_write = COPY_ON_WRITE.contains(&(facts.f_type as u32));
+        let space = statvfs(dir)?;
+        reserve_or_release(
+            dir,
+            if is_copy_on_write { COPY_ON_WRITE_BYTES } else { BYTES },
+            space.f_bavail * space.f_frsize,
+        )
     });
-    if let Err(error) = looked {
+    if let Err(error) = result {
         tracing::warn!(dir = %dir.display(), %error, "failed to maintain the ballast file, which reserves space for starting on a full disk");
     }
 }
 
-fn keep(dir: &Path, bytes: u64, free_bytes: u64) -> io::Result<()> {
+fn reserve_or_release(dir: &Path, bytes: u64, free_bytes: u64) -> io::Result<()> {
     let path = dir.join(BALLAST);
     if free_bytes >= 4 * bytes {
         let file = File::options().create(true).truncate(false).write(true).open(path)?;
@@ -51,15 +55,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_put_by_until_there_is_none() {
+    fn ballast_is_kept_until_the_disk_is_full() {
         let dir = std::env::temp_dir().join(format!("ballast-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         for _ in 0..2 {
-            keep(&dir, BYTES, 1 << 40).unwrap();
+            reserve_or_release(&dir, BYTES, 1 << 40).unwrap();
             assert_eq!(fs::metadata(dir.join(BALLAST)).unwrap().len(), BYTES);
         }
         for _ in 0..2 {
-            keep(&dir, BYTES, 4096).unwrap();
+            reserve_or_release(&dir, BYTES, 4096).unwrap();
             assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
         }
         fs::remove_dir_all(dir).unwrap();

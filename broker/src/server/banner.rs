@@ -5,14 +5,19 @@ use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 
 use cluster::metadata::SecurityProtocol;
-use reactor::Found;
+use reactor::Environment;
 
-use super::Listening;
+use super::BoundListener;
 use crate::config::Config;
 
 /// Prints the banner. Called once clients are accepted.
-pub(super) fn print(config: &Config, found: &Found, listening: &[Listening], http: Option<SocketAddr>) {
-    for complaint in found.complaints() {
+pub(super) fn print(
+    config: &Config,
+    found: &Environment,
+    listening: &[BoundListener],
+    http: Option<SocketAddr>,
+) {
+    for complaint in found.warnings() {
         tracing::warn!("{complaint}");
     }
     // Ignore errors: a closed pipe or a full disk is no reason to exit.
@@ -20,7 +25,7 @@ pub(super) fn print(config: &Config, found: &Found, listening: &[Listening], htt
 }
 
 /// `found` has one line per detected property of the host.
-fn text(config: &Config, found: &str, listening: &[Listening], http: Option<SocketAddr>) -> String {
+fn text(config: &Config, found: &str, listening: &[BoundListener], http: Option<SocketAddr>) -> String {
     let mut lines = vec![format!("Millstream {}", env!("CARGO_PKG_VERSION"))];
     lines.extend(found.lines().map(|line| format!("  {line}")));
     for (listening, listener) in listening.iter().zip(&config.listeners) {
@@ -55,7 +60,7 @@ mod tests {
     use super::*;
     use crate::config::{CommandLine, Sources};
 
-    fn shown(settings: &[&str], listening: &[Listening]) -> String {
+    fn banner(settings: &[&str], listening: &[BoundListener]) -> String {
         let settings = settings.iter().map(|it| (*it).to_owned()).collect();
         let command_line = CommandLine { settings, ..CommandLine::default() };
         let sources = Sources {
@@ -72,20 +77,20 @@ mod tests {
     }
 
     #[test]
-    fn what_was_found_and_what_to_try_are_said() {
-        let listening = Listening { addresses: vec![([0, 0, 0, 0], 4711).into()], core: None };
-        let said = shown(&["listeners=PLAINTEXT://:0"], &[listening]);
-        let lines: Vec<_> = said.lines().skip(1).collect();
+    fn banner_shows_host_listeners_and_a_command_to_try() {
+        let listening = BoundListener { addresses: vec![([0, 0, 0, 0], 4711).into()], core: None };
+        let output = banner(&["listeners=PLAINTEXT://:0"], &[listening]);
+        let lines: Vec<_> = output.lines().skip(1).collect();
         assert_eq!(lines[..2], ["  machine   Linux", "  reactor   ring"]);
         assert_eq!(
             lines[2..4],
             ["  listening 0.0.0.0:4711 (PLAINTEXT)", "  metrics   http://127.0.0.1:80/metrics"]
         );
-        assert!(lines[4].starts_with("Try:  echo hello | kcat -P -b here:4711 -t greetings"), "{said}");
+        assert!(lines[4].starts_with("Try:  echo hello | kcat -P -b here:4711 -t greetings"), "{output}");
 
-        let own = Listening { addresses: vec!["[::1]:4712".parse().unwrap()], core: Some(1) };
-        let said = shown(&["advertised.listeners=PLAINTEXT://[::1]:7"], &[own]);
-        assert!(said.contains("  listening [::1]:4712 (PLAINTEXT, core 1 alone)\n"), "{said}");
-        assert!(said.contains("-b [::1]:7 -t"), "{said}");
+        let own = BoundListener { addresses: vec!["[::1]:4712".parse().unwrap()], core: Some(1) };
+        let output = banner(&["advertised.listeners=PLAINTEXT://[::1]:7"], &[own]);
+        assert!(output.contains("  listening [::1]:4712 (PLAINTEXT, core 1 alone)\n"), "{output}");
+        assert!(output.contains("-b [::1]:7 -t"), "{output}");
     }
 }

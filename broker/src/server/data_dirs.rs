@@ -9,22 +9,23 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use cluster::data_dirs::{DataDir, Folder, MetadataLog, Owner, member, metadata_log};
+use cluster::data_dirs::{DataDir, MetadataLog, Owner, PartitionDir, member, metadata_log};
 use protocol::ids::Uuid;
 use storage::catalogue;
 use storage::checkpoint::{
     MetaProperties, parse_meta_properties, parse_partition_metadata, print_meta_properties,
 };
-use storage::data_dir::{FolderState, folder_name, folder_name_aside, parse_folder_name};
+use storage::data_dir::{PartitionDirState, parse_partition_dir_name, partition_dir_name, suffixed_dir_name};
 use storage::format::{
-    ASIDE, HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES, METADATA_LOG, PARTITION_METADATA, RECOVERY_POINTS,
+    HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES, METADATA_LOG, PARTITION_METADATA, RECOVERY_POINTS,
+    TEMP_SUFFIX,
 };
 
 use super::ServerError;
 use super::dir_lock::{DirLock, LockError, owner_hint};
 use crate::config::Config;
 use crate::controller::METADATA_NAME;
-use crate::partition::home::Place;
+use crate::partition::log_dir::DirLocation;
 
 /// The data directories as found at startup. They stay locked while this value lives.
 #[derive(Debug)]
@@ -42,20 +43,20 @@ pub(crate) struct DataDirs {
 
 impl DataDirs {
     /// The path and role of every directory.
-    pub(crate) fn places(&self) -> Vec<Place> {
-        let place = |(at, dir): (usize, &DataDir)| Place {
+    pub(crate) fn locations(&self) -> Vec<DirLocation> {
+        let location = |(at, dir): (usize, &DataDir)| DirLocation {
             path: PathBuf::from(&dir.path),
             is_log_dir: at < self.log_dirs,
         };
-        self.found.iter().enumerate().map(place).collect()
+        self.found.iter().enumerate().map(location).collect()
     }
 }
 
 /// One data directory while it is being inspected.
-struct Opened {
+struct OpenedDir {
     path: PathBuf,
     /// The device and inode numbers.
-    place: (u64, u64),
+    inode: (u64, u64),
     properties: Option<MetaProperties>,
     found: DataDir,
 }
@@ -68,14 +69,14 @@ pub(crate) fn prepare(config: &Config) -> Result<DataDirs, ServerError> {
     for path in &config.log_dirs {
         match open(path, &mut locks) {
             Ok(dir) => opened.push(dir),
-            Err(error) if error.is_passing => failures.push(error),
+            Err(error) if error.is_tolerable => failures.push(error),
             Err(error) => return Err(error.into()),
         }
     }
     check_distinct(&opened)?;
     let log_dirs = opened.len();
     let configured = match &config.metadata_log_dir {
-        Some(path) => Some(place_of(open(path, &mut locks)?, &mut opened)),
+        Some(path) => Some(find_or_add(open(path, &mut locks)?, &mut opened)),
         None => None,
     };
     let has_metadata_log = opened.iter().any(|dir| dir.found.has_metadata_log);
@@ -95,7 +96,7 @@ pub(crate) fn prepare(config: &Config) -> Result<DataDirs, ServerError> {
     }
     let mut found: Vec<DataDir> = opened.into_iter().map(|dir| dir.found).collect();
     if config.membership.is_some() {
-        set_rival_logs_aside(&mut found)?;
+        rename_duplicate_metadata_logs(&mut found)?;
     }
     let located = find_metadata_log(config, &found, log_dirs, configured);
     let metadata_log = match located.map_err(ServerError::DataDir)? {
@@ -126,15 +127,15 @@ pub(super) fn find_metadata_log(
 /// Renames all metadata logs if there are several, so that the log is fetched again. This happens when a disk
 /// returns after the log was fetched onto another one, and neither log then shows reliably which broker ran
 /// last.
-fn set_rival_logs_aside(dirs: &mut [DataDir]) -> Result<(), ServerError> {
+fn rename_duplicate_metadata_logs(dirs: &mut [DataDir]) -> Result<(), ServerError> {
     let ids: BTreeSet<Uuid> =
         dirs.iter().filter(|dir| dir.has_metadata_log).filter_map(|dir| dir.id).collect();
     for dir in dirs.iter_mut().filter(|dir| ids.len() > 1 && dir.has_metadata_log) {
         let path = Path::new(&dir.path);
-        let kept_as = path.join(folder_name_aside(METADATA_NAME, 0, FolderState::Stray, random_id()?));
+        let kept_as = path.join(suffixed_dir_name(METADATA_NAME, 0, PartitionDirState::Stray, random_id()?));
         let renamed =
             fs::rename(path.join(METADATA_LOG), &kept_as).and_then(|()| File::open(path)?.sync_all());
-        renamed.map_err(|error| trouble(path, "cannot rename the metadata log in", &error))?;
+        renamed.map_err(|error| dir_error(path, "cannot rename the metadata log in", &error))?;
         tracing::warn!(kept_as = %kept_as.display(), "found more than one metadata log; fetching it again");
         dir.has_metadata_log = false;
     }
@@ -142,41 +143,42 @@ fn set_rival_logs_aside(dirs: &mut [DataDir]) -> Result<(), ServerError> {
 }
 
 /// Why a data directory cannot be used.
-struct Unusable {
+struct DirError {
     text: String,
     /// Whether the broker may run on the other directories until this one is repaired.
-    is_passing: bool,
+    is_tolerable: bool,
 }
 
-impl From<Unusable> for ServerError {
-    fn from(unusable: Unusable) -> Self {
-        Self::DataDir(unusable.text)
+impl From<DirError> for ServerError {
+    fn from(error: DirError) -> Self {
+        Self::DataDir(error.text)
     }
 }
 
-fn trouble(path: &Path, what: &str, error: &dyn std::fmt::Display) -> Unusable {
-    Unusable { text: format!("{what} {}: {error}", path.display()), is_passing: true }
+fn dir_error(path: &Path, what: &str, error: &dyn std::fmt::Display) -> DirError {
+    DirError { text: format!("{what} {}: {error}", path.display()), is_tolerable: true }
 }
 
 /// Data directories hold records and credentials, so only their owner may access them.
 pub(crate) const OWNER_ONLY: u32 = 0o700;
 
-fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<Opened, Unusable> {
-    let made = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path);
-    made.map_err(|error| {
-        trouble(path, "cannot create data directory", &format!("{error}{}", owner_hint(path, &error)))
+fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<OpenedDir, DirError> {
+    let created = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path);
+    created.map_err(|error| {
+        dir_error(path, "cannot create data directory", &format!("{error}{}", owner_hint(path, &error)))
     })?;
-    let lock = DirLock::exclusive(path).map_err(|error| Unusable {
-        is_passing: !matches!(error, LockError::Held(_)),
-        ..trouble(path, "data directory", &error)
+    let lock = DirLock::exclusive(path).map_err(|error| DirError {
+        is_tolerable: !matches!(error, LockError::Held(_)),
+        ..dir_error(path, "data directory", &error)
     })?;
     // Keep the lock before anything can fail: closing the file would release the lock on the same directory
     // under another name.
     locks.push(lock);
-    let failed = |error| trouble(path, "cannot read data directory", &error);
+    let failed = |error| dir_error(path, "cannot read data directory", &error);
     let facts = fs::metadata(path).map_err(failed)?;
     let properties = read(path)?;
-    let fresh_id = random_id().map_err(|error| trouble(path, "cannot generate a directory id for", &error))?;
+    let fresh_id =
+        random_id().map_err(|error| dir_error(path, "cannot generate a directory id for", &error))?;
     let mut found = DataDir {
         path: path.display().to_string(),
         id: properties.as_ref().and_then(|properties| properties.directory_id),
@@ -188,61 +190,61 @@ fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<Opened, Unusable> {
         // A partition directory may be a symbolic link to another disk.
         let is_dir =
             entry.file_type().is_ok_and(|kind| kind.is_dir() || kind.is_symlink() && entry.path().is_dir());
-        take_in(&mut found, &entry.file_name().to_string_lossy(), is_dir, || owner(&entry.path()));
+        add_entry(&mut found, &entry.file_name().to_string_lossy(), is_dir, || owner(&entry.path()));
     }
-    Ok(Opened { path: path.to_owned(), place: (facts.dev(), facts.ino()), properties, found })
+    Ok(OpenedDir { path: path.to_owned(), inode: (facts.dev(), facts.ino()), properties, found })
 }
 
-fn read(dir: &Path) -> Result<Option<MetaProperties>, Unusable> {
+fn read(dir: &Path) -> Result<Option<MetaProperties>, DirError> {
     let path = dir.join(META_PROPERTIES);
     match fs::read(&path) {
         Ok(bytes) => match parse_meta_properties(&bytes) {
             Ok(found) => Ok(Some(found)),
-            Err(error) => Err(Unusable { is_passing: false, ..trouble(&path, "cannot parse", &error) }),
+            Err(error) => Err(DirError { is_tolerable: false, ..dir_error(&path, "cannot parse", &error) }),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(trouble(&path, "cannot read", &error)),
+        Err(error) => Err(dir_error(&path, "cannot read", &error)),
     }
 }
 
 /// Adds one directory entry to `found`.
-pub(super) fn take_in(found: &mut DataDir, name: &str, is_dir: bool, owner: impl FnOnce() -> Owner) {
-    match parse_folder_name(name) {
+pub(super) fn add_entry(found: &mut DataDir, name: &str, is_dir: bool, owner: impl FnOnce() -> Owner) {
+    match parse_partition_dir_name(name) {
         _ if !is_dir => {
             found.was_used |= catalogue::parse_file_name(name).is_some()
                 || [RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS].contains(&name);
         }
         _ if name == METADATA_LOG => found.has_metadata_log = true,
-        Some(folder) if folder.state == FolderState::InUse => {
-            let (topic, partition) = (folder.topic, folder.partition);
-            found.folders.push(Folder { topic, partition, owner: Owner::Unread });
+        Some(directory) if directory.state == PartitionDirState::InUse => {
+            let (topic, partition) = (directory.topic, directory.partition);
+            found.folders.push(PartitionDir { topic, partition, owner: Owner::Unread });
         }
-        Some(folder) if folder.state == FolderState::Future => {
-            let (topic, partition) = (folder.topic, folder.partition);
-            found.copies.push(Folder { topic, partition, owner: owner() });
+        Some(directory) if directory.state == PartitionDirState::Future => {
+            let (topic, partition) = (directory.topic, directory.partition);
+            found.copies.push(PartitionDir { topic, partition, owner: owner() });
         }
         _ => {}
     }
 }
 
-fn read_owners(dir: &mut Opened) {
-    for folder in &mut dir.found.folders {
-        folder.owner = owner(&dir.path.join(folder_name(&folder.topic, folder.partition)));
+fn read_owners(dir: &mut OpenedDir) {
+    for directory in &mut dir.found.folders {
+        directory.owner = owner(&dir.path.join(partition_dir_name(&directory.topic, directory.partition)));
     }
 }
 
-fn owner(folder: &Path) -> Owner {
-    let owner = fs::read(folder.join(PARTITION_METADATA)).ok();
+fn owner(directory: &Path) -> Owner {
+    let owner = fs::read(directory.join(PARTITION_METADATA)).ok();
     let owner = owner.and_then(|bytes| parse_partition_metadata(&bytes).ok());
     owner.map_or(Owner::Unknown, Owner::Topic)
 }
 
 /// Rejects a directory that is configured under two names. Locking does not catch this, because a process may
 /// take its own lock again.
-fn check_distinct(opened: &[Opened]) -> Result<(), ServerError> {
+fn check_distinct(opened: &[OpenedDir]) -> Result<(), ServerError> {
     let mut seen = BTreeMap::new();
     for dir in opened {
-        if let Some(other) = seen.insert(dir.place, &dir.found.path) {
+        if let Some(other) = seen.insert(dir.inode, &dir.found.path) {
             let text = format!("data directories {other} and {} are the same", dir.found.path);
             return Err(ServerError::DataDir(text));
         }
@@ -251,14 +253,14 @@ fn check_distinct(opened: &[Opened]) -> Result<(), ServerError> {
 }
 
 /// Returns the index of the metadata log's directory, adding it unless it is one of `opened`.
-fn place_of(metadata: Opened, opened: &mut Vec<Opened>) -> usize {
-    opened.iter().position(|dir| dir.place == metadata.place).unwrap_or_else(|| {
+fn find_or_add(metadata: OpenedDir, opened: &mut Vec<OpenedDir>) -> usize {
+    opened.iter().position(|dir| dir.inode == metadata.inode).unwrap_or_else(|| {
         opened.push(metadata);
         opened.len() - 1
     })
 }
 
-fn cluster_id(config: &Config, opened: &[Opened]) -> Result<String, ServerError> {
+fn cluster_id(config: &Config, opened: &[OpenedDir]) -> Result<String, ServerError> {
     let known = opened.iter().find_map(|dir| dir.properties.as_ref());
     match (known, &config.cluster_id) {
         (Some(known), Some(wanted)) if known.cluster_id != *wanted => {
@@ -277,7 +279,7 @@ fn cluster_id(config: &Config, opened: &[Opened]) -> Result<String, ServerError>
     }
 }
 
-fn check(dir: &Opened, cluster_id: &str, node_id: i32) -> Result<(), ServerError> {
+fn check(dir: &OpenedDir, cluster_id: &str, node_id: i32) -> Result<(), ServerError> {
     let Some(found) = &dir.properties else { return Ok(()) };
     let path = dir.path.display();
     if found.cluster_id != cluster_id {
@@ -297,14 +299,14 @@ fn write(dir: &DataDir, cluster_id: &str, node_id: i32) -> Result<(), ServerErro
         MetaProperties { cluster_id: cluster_id.to_owned(), node_id, directory_id: Some(dir.fresh_id) };
     let dir = Path::new(&dir.path);
     let path = dir.join(META_PROPERTIES);
-    let aside = dir.join(format!("{META_PROPERTIES}{ASIDE}"));
+    let aside = dir.join(format!("{META_PROPERTIES}{TEMP_SUFFIX}"));
     let written = File::create(&aside)
         .and_then(|mut file| {
             file.write_all(&print_meta_properties(&properties)).and_then(|()| file.sync_all())
         })
         .and_then(|()| fs::rename(&aside, &path))
         .and_then(|()| File::open(dir)?.sync_all());
-    written.map_err(|error| trouble(&path, "cannot write", &error).into())
+    written.map_err(|error| dir_error(&path, "cannot write", &error).into())
 }
 
 fn random_id() -> Result<Uuid, ServerError> {
@@ -320,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_under_two_names_is_refused() {
+    fn a_directory_under_two_names_is_rejected() {
         let root = std::env::temp_dir().join(format!("data-dirs-{}", std::process::id()));
         let names = [root.join("a"), root.join("b"), root.join("same")];
         fs::create_dir_all(&names[0]).unwrap();
@@ -330,10 +332,14 @@ mod tests {
             |name: &PathBuf| open(name, &mut locks).unwrap_or_else(|error| panic!("{}", error.text));
         let mut opened: Vec<_> = names[..2].iter().map(&mut open).collect();
         check_distinct(&opened).unwrap();
-        assert_eq!(place_of(open(&names[2]), &mut opened), 0, "the metadata log may share a directory with partitions");
+        assert_eq!(
+            find_or_add(open(&names[2]), &mut opened),
+            0,
+            "the metadata log may share a directory with partitions"
+        );
         opened.push(open(&names[2]));
-        let refused = check_distinct(&opened).unwrap_err().to_string();
-        assert!(refused.ends_with("same are the same") && refused.contains("/a and "), "{refused}");
+        let message = check_distinct(&opened).unwrap_err().to_string();
+        assert!(message.ends_with("same are the same") && message.contains("/a and "), "{message}");
         fs::remove_dir_all(root).unwrap();
     }
 }

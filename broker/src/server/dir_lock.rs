@@ -23,7 +23,7 @@ pub(crate) struct DirLock {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LockError {
     /// Another process holds the lock; its id, if the kernel reports one.
-    #[error("{}", held(*.0))]
+    #[error("{}", held_message(*.0))]
     Held(Option<i32>),
     #[error("cannot open {}: {source}{}", path.display(), owner_hint(path.parent().unwrap_or(path), source))]
     Open { path: PathBuf, source: io::Error },
@@ -31,7 +31,7 @@ pub(crate) enum LockError {
     Lock { path: PathBuf, source: io::Error },
 }
 
-fn held(by: Option<i32>) -> String {
+fn held_message(by: Option<i32>) -> String {
     match by {
         Some(pid) => format!("another broker runs on it, as process {pid}"),
         None => "another broker runs on it".to_owned(),
@@ -83,7 +83,7 @@ fn holder(file: &File) -> Option<i32> {
 
 impl LockError {
     /// Whether the lock file is missing, which means that no broker has ever run in the directory.
-    pub(crate) fn is_absence(&self) -> bool {
+    pub(crate) fn is_missing_file(&self) -> bool {
         matches!(self, Self::Open { source, .. } if source.kind() == ErrorKind::NotFound)
     }
 }

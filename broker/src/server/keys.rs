@@ -4,26 +4,26 @@
 use cluster::metadata::SecurityProtocol;
 
 use super::ServerError;
-use crate::config::sasl::ClientLogin;
+use crate::config::sasl::ClientCredentials;
 use crate::config::values::Values;
 use crate::config::{Config, HTTP, Listener};
-use crate::peer::{Credentials, OwnKey};
+use crate::peer::{ClientKey, Credentials};
 use crate::security::gssapi;
-use crate::shard::keys::{Keys, settings_towards_clients, ssl_settings};
-use crate::transport::key::Key;
+use crate::shard::tls_keys::{TlsKeys, server_ssl_settings, ssl_settings};
+use crate::transport::key::TlsKey;
 use crate::transport::stores::StoreError;
-use crate::transport::{sides, web};
+use crate::transport::{configs, web};
 
 #[derive(Clone, Default)]
 pub(super) struct AllKeys {
-    pub(super) of_listeners: Keys,
+    pub(super) of_listeners: TlsKeys,
     pub(super) to_brokers: Credentials,
     pub(super) to_controllers: Credentials,
 }
 
 impl AllKeys {
     /// The TLS client keys for connections to other nodes.
-    pub(super) fn own(&self) -> Vec<OwnKey> {
+    pub(super) fn client_keys(&self) -> Vec<ClientKey> {
         [&self.to_brokers, &self.to_controllers].iter().filter_map(|it| it.tls.clone()).collect()
     }
 
@@ -40,23 +40,27 @@ impl AllKeys {
     fn open(config: &mut Config, warnings: &mut Vec<String>) -> Result<Self, ServerError> {
         let of_listeners = of_listeners(config, warnings)?;
         for (listener, sasl) in &config.sasl {
-            let checked = sasl.gssapi.as_ref().map_or(Ok(()), |rules| gssapi::check(rules));
-            let refused = |why| ServerError::Keys {
+            let checked = sasl.gssapi.as_ref().map_or(Ok(()), |settings| gssapi::check(settings));
+            let key_error = |why| ServerError::Keys {
                 listener: listener.clone(),
                 source: StoreError::Setting("sasl.jaas.config", why),
             };
-            checked.map_err(refused)?;
-            if let Some(rules) = &sasl.oauthbearer {
-                web::check(&rules.jwks_url, &rules.https).map_err(refused)?;
+            checked.map_err(key_error)?;
+            if let Some(settings) = &sasl.oauthbearer {
+                web::check(&settings.jwks_url, &settings.https).map_err(key_error)?;
             }
         }
         let Some(membership) = &config.membership else {
             return Ok(Self { of_listeners, ..Self::default() });
         };
-        let between = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
-        let between = between.expect("the inter-broker listener is never skipped");
-        let to_brokers =
-            credentials(config, &between.name, between.protocol, "sasl.mechanism.inter.broker.protocol")?;
+        let inter_broker = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
+        let inter_broker = inter_broker.expect("the inter-broker listener is never skipped");
+        let to_brokers = credentials(
+            config,
+            &inter_broker.name,
+            inter_broker.protocol,
+            "sasl.mechanism.inter.broker.protocol",
+        )?;
         let (listener, protocol) = &membership.controller_listener;
         let to_controllers = credentials(config, listener, *protocol, "sasl.mechanism.controller.protocol")?;
         Ok(Self { of_listeners, to_brokers, to_controllers })
@@ -69,7 +73,7 @@ pub(crate) fn check(config: &mut Config) -> Result<(), ServerError> {
     AllKeys::open(config, &mut warnings)?;
     config.warnings.append(&mut warnings);
     if config.http_tls && config.http.is_some() {
-        let key = ssl_settings(&config.values, HTTP).and_then(Key::of_server);
+        let key = ssl_settings(&config.values, HTTP).and_then(TlsKey::for_server);
         key.map_err(|source| ServerError::Keys { listener: HTTP.to_owned(), source })?;
     }
     Ok(())
@@ -77,13 +81,14 @@ pub(crate) fn check(config: &mut Config) -> Result<(), ServerError> {
 
 /// Loads the listeners' keys. A listener with a JCEKS key is skipped if a plaintext listener exists and
 /// brokers do not need it.
-fn of_listeners(config: &mut Config, warnings: &mut Vec<String>) -> Result<Keys, ServerError> {
+fn of_listeners(config: &mut Config, warnings: &mut Vec<String>) -> Result<TlsKeys, ServerError> {
     let has_plaintext = config.listeners.iter().any(|it| it.protocol == SecurityProtocol::Plaintext);
     let between_brokers = config.membership.as_ref().map(|it| &it.inter_broker_listener);
-    let mut keys = Keys::new();
+    let mut keys = TlsKeys::new();
     let mut index = 0;
     while let Some(listener) = config.listeners.get(index) {
-        let key = listener.protocol.is_encrypted().then(|| of_listener(&config.values, listener, warnings));
+        let key =
+            listener.protocol.is_encrypted().then(|| load_listener_key(&config.values, listener, warnings));
         match key.transpose() {
             Ok(key) => {
                 keys.extend(key.map(|key| (index, key)));
@@ -101,8 +106,12 @@ fn of_listeners(config: &mut Config, warnings: &mut Vec<String>) -> Result<Keys,
     Ok(keys)
 }
 
-fn of_listener(values: &Values, listener: &Listener, warnings: &mut Vec<String>) -> Result<Key, StoreError> {
-    let key = Key::of_server(settings_towards_clients(values, listener)?)?;
+fn load_listener_key(
+    values: &Values,
+    listener: &Listener,
+    warnings: &mut Vec<String>,
+) -> Result<TlsKey, StoreError> {
+    let key = TlsKey::for_server(server_ssl_settings(values, listener)?)?;
     let name = &listener.name;
     if ssl_settings(values, name)?.client_auth != key.settings.client_auth {
         let name = name.to_lowercase();
@@ -110,8 +119,9 @@ fn of_listener(values: &Values, listener: &Listener, warnings: &mut Vec<String>)
             "SASL clients need no certificate unless `listener.name.{name}.ssl.client.auth` is set"
         ));
     }
-    let of_trust = sides::trust_warnings(&key.settings)?;
-    warnings.extend(of_trust.iter().map(|warning| format!("trust store of listener {name}: {warning}")));
+    let trust_warnings = configs::trust_warnings(&key.settings)?;
+    warnings
+        .extend(trust_warnings.iter().map(|warning| format!("trust store of listener {name}: {warning}")));
     Ok(key)
 }
 
@@ -124,10 +134,10 @@ fn credentials(
 ) -> Result<Credentials, ServerError> {
     let tls = protocol.is_encrypted().then(|| {
         let settings = ssl_settings(&config.values, listener)?;
-        OwnKey::read(listener, settings)
+        ClientKey::read(listener, settings)
     });
-    let refused = |source| ServerError::Keys { listener: listener.to_owned(), source };
-    let login = protocol.wants_login().then(|| ClientLogin::of_node(&config.values, listener, mechanism));
-    let login = login.transpose().map_err(|why| StoreError::Setting(mechanism, why));
-    Ok(Credentials { tls: tls.transpose().map_err(refused)?, login: login.map_err(refused)? })
+    let key_error = |source| ServerError::Keys { listener: listener.to_owned(), source };
+    let sasl = protocol.uses_sasl().then(|| ClientCredentials::of_node(&config.values, listener, mechanism));
+    let sasl = sasl.transpose().map_err(|why| StoreError::Setting(mechanism, why));
+    Ok(Credentials { tls: tls.transpose().map_err(key_error)?, sasl: sasl.map_err(key_error)? })
 }

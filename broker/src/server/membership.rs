@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::data_dirs::member::superseded;
-use cluster::data_dirs::reassigned::void_replicas;
-use cluster::data_dirs::{Assignment, DataDir, Judgement};
+use cluster::data_dirs::reassigned::stale_replicas;
+use cluster::data_dirs::{Assignment, DataDir, DirLayout};
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::catalogue;
@@ -18,45 +18,45 @@ use storage::disk::{Class, Disk, LocalFuture};
 
 use super::strays::{self, Obsolete};
 use super::{
-    Listening, ServerError, Start, accept, bind, clear_leftovers, end_with, forget_noted, judgement,
-    last_stops, prepare_logs, start_chores,
+    BoundListener, ServerError, Startup, accept, bind, clear_leftovers, exit_on_failure,
+    filter_checkpointed_offsets, placement, prepare_logs, start_periodic_tasks, take_shutdown_markers,
 };
 use crate::config::membership::Membership;
 use crate::controller::observer::{CatchUpError, Observer};
-use crate::controller::{ControllerError, Decided, Epochs, Node, removed_topics};
+use crate::controller::{CommittedRecords, ControllerError, Epochs, Node, removed_topics};
 use crate::shard::Shard;
-use crate::shard::catalogues::LastStop;
-use crate::shard::member::Member;
+use crate::shard::catalogues::LastShutdown;
+use crate::shard::member::ClusterMember;
 
 /// Starts a cluster member on core 0: binds the ports, fetches the metadata, registers, and accepts clients
 /// once it is unfenced.
-pub(super) async fn join(shard: &Rc<Shard>, start: &Start) -> Result<Vec<Listening>, ServerError> {
-    let rules = shard.config.membership.clone().expect("only a cluster member joins");
-    let timeout = Duration::from_millis(rules.registration_timeout_ms);
+pub(super) async fn join(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<BoundListener>, ServerError> {
+    let settings = shard.config.membership.clone().expect("only a cluster member joins");
+    let timeout = Duration::from_millis(settings.registration_timeout_ms);
     let listening = bind(shard).await?;
     let ports: Vec<u16> = listening.iter().map(|it| it.addresses[0].port()).collect();
     let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("the lock is not poisoned"));
     let found = &dirs[start.metadata_log];
-    let mut node = Node::of(&shard.config, &ports, &start.cluster_id, found.id.unwrap_or(found.fresh_id));
-    let (observer, replayed) = fetch_metadata(shard, start, &node, &rules).await?;
-    end_with(observer.failed());
-    let judged = judge(shard, start, &mut dirs).await?;
-    node.directory_ids = judged.ids;
-    let stops = last_stops(shard).await.map_err(storage)?;
-    let member = Member::new(shard.config.node_id, rules, observer.clone());
+    let mut node = Node::new(&shard.config, &ports, &start.cluster_id, found.id.unwrap_or(found.fresh_id));
+    let (observer, replayed) = fetch_metadata(shard, start, &node, &settings).await?;
+    exit_on_failure(observer.failed());
+    let placement = locate_replicas(shard, start, &mut dirs).await?;
+    node.directory_ids = placement.ids;
+    let stops = take_shutdown_markers(shard).await.map_err(storage)?;
+    let member = ClusterMember::new(shard.config.node_id, settings, observer.clone());
     let incarnation = Uuid::from_u64_pair(host().random(), host().random());
-    let introduction = node.introduction(incarnation, previous_epoch(&stops));
-    let broker_epoch = member.register(introduction).await.map_err(membership)?;
+    let registration = node.registration_request(incarnation, previous_epoch(&stops));
+    let broker_epoch = member.register(registration).await.map_err(membership)?;
     // Order: discard no replica before the metadata contains this registration. That proves the metadata to
     // be current, and the previous run can no longer join an ISR.
     let (newer, next_offset) =
         shard.catch_up(&observer, broker_epoch + 1, timeout).await.map_err(membership)?;
     let obsolete = obsolete(shard, [replayed, newer], observer.has_gap());
     load_logs(shard, stops, observer.epochs(), &obsolete).await?;
-    observer.note_applied(next_offset);
-    shard.take_membership(member.clone());
-    host().spawn(Class::Append, Box::pin(shard.clone().follow_metadata(member.clone())));
-    serve(shard, start, &member, judged.assignments).await?;
+    observer.set_applied(next_offset);
+    shard.set_member(member.clone());
+    host().spawn(Class::Append, Box::pin(shard.clone().apply_metadata_updates(member.clone())));
+    serve(shard, start, &member, placement.assignments).await?;
     Ok(listening)
 }
 
@@ -72,24 +72,24 @@ fn membership(error: impl std::fmt::Display) -> ServerError {
 /// replaced.
 async fn fetch_metadata(
     shard: &Rc<Shard>,
-    start: &Start,
+    start: &Startup,
     node: &Node,
-    rules: &Membership,
-) -> Result<(Rc<Observer>, Decided), ServerError> {
+    settings: &Membership,
+) -> Result<(Rc<Observer>, CommittedRecords), ServerError> {
     let metadata = |error: ControllerError| ServerError::Metadata(error.to_string());
-    let (home, timeout) =
-        (&shard.homes[start.metadata_log], Duration::from_millis(rules.registration_timeout_ms));
-    (start.ballast)(&home.place.path);
+    let (log_dir, timeout) =
+        (&shard.log_dirs[start.metadata_log], Duration::from_millis(settings.registration_timeout_ms));
+    (start.ballast)(&log_dir.location.path);
     let mut is_replaced = false;
     loop {
-        let opened = Observer::open(home, node, &rules.controllers, &start.keys.to_controllers).await;
+        let opened = Observer::open(log_dir, node, &settings.controllers, &start.keys.to_controllers).await;
         let observer = opened.map_err(metadata)?;
         // Order: before the first fetch, after which `quorum-state` records that Millstream ran last.
-        if !observer.is_ours() {
-            forget_catalogues(shard).await.map_err(storage)?;
+        if !observer.millstream_ran_last() {
+            delete_catalogues(shard).await.map_err(storage)?;
         }
-        observer.begin();
-        tracing::info!(controllers = ?rules.controllers.len(), "fetching the cluster's metadata from the controllers");
+        observer.start();
+        tracing::info!(controllers = ?settings.controllers.len(), "fetching the cluster's metadata from the controllers");
         match shard.catch_up(&observer, 0, timeout).await {
             Ok((replayed, _)) => return Ok((observer, replayed)),
             Err(CatchUpError::Diverged(why)) if !std::mem::replace(&mut is_replaced, true) => {
@@ -101,56 +101,60 @@ async fn fetch_metadata(
 }
 
 /// Determines where each replica is stored, and publishes that to every core.
-async fn judge(shard: &Rc<Shard>, start: &Start, dirs: &mut [DataDir]) -> Result<Judgement, ServerError> {
-    let log_dirs = start.places.iter().filter(|place| place.is_log_dir).count();
+async fn locate_replicas(
+    shard: &Rc<Shard>,
+    start: &Startup,
+    dirs: &mut [DataDir],
+) -> Result<DirLayout, ServerError> {
+    let log_dirs = start.locations.iter().filter(|place| place.is_log_dir).count();
     let image = shard.image.borrow().clone();
     tracing::info!(topics = image.topics.len(), "loaded the metadata");
     strays::recognize_reformatted(shard, &mut dirs[..log_dirs], &image).await.map_err(storage)?;
-    let judged = judgement::judge(shard, &mut dirs[..log_dirs], &image).await?;
+    let placement = placement::evaluate(shard, &mut dirs[..log_dirs], &image).await?;
     // Order: before the registration, after which nothing shows that these replicas' disk was absent.
     let superseded = superseded(&dirs[..log_dirs], &image, shard.config.node_id);
-    strays::set_superseded_aside(shard, dirs, superseded).await.map_err(storage)?;
-    judgement::settle(shard, dirs, &judged).await.map_err(storage)?;
-    Ok(judged)
+    strays::rename_superseded(shard, dirs, superseded).await.map_err(storage)?;
+    placement::apply(shard, dirs, &placement).await.map_err(storage)?;
+    Ok(placement)
 }
 
-fn obsolete(shard: &Shard, history: [Decided; 2], has_gap: bool) -> Obsolete {
+fn obsolete(shard: &Shard, history: [CommittedRecords; 2], has_gap: bool) -> Obsolete {
     let records = || history.iter().flat_map(|it| it.records.iter().map(|(_, record)| record));
-    let replicas = void_replicas(records(), has_gap, &shard.image.borrow(), shard.config.node_id);
+    let replicas = stale_replicas(records(), has_gap, &shard.image.borrow(), shard.config.node_id);
     Obsolete { topics: removed_topics(records()), replicas: Arc::new(replicas) }
 }
 
 async fn load_logs(
     shard: &Rc<Shard>,
-    stops: Vec<LastStop>,
+    stops: Vec<LastShutdown>,
     epochs: Epochs,
     obsolete: &Obsolete,
 ) -> Result<(), ServerError> {
-    strays::set_aside(shard, obsolete).await.map_err(storage)?;
+    strays::rename_unassigned(shard, obsolete).await.map_err(storage)?;
     prepare_logs(shard, stops, epochs).await.map_err(storage)?;
-    forget_noted(shard, obsolete.topics.keys().cloned().collect()).await;
+    filter_checkpointed_offsets(shard, obsolete.topics.keys().cloned().collect()).await;
     strays::forget(shard, obsolete).await;
     clear_leftovers(shard, &obsolete.topics).await
 }
 
 async fn serve(
     shard: &Rc<Shard>,
-    start: &Start,
-    member: &Member,
+    start: &Startup,
+    member: &ClusterMember,
     assignments: Vec<Assignment>,
 ) -> Result<(), ServerError> {
     shard.assign_to_dirs(assignments).await.map_err(membership)?;
     shard.resign_inherited_leaderships(member).await.map_err(membership)?;
     shard
         .on_every_core(|shard| {
-            shard.begin_replicas();
+            shard.start_replication();
             Box::pin(ready(()))
         })
         .await;
-    start_chores(shard).await;
-    shard.prepare_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
+    start_periodic_tasks(shard).await;
+    shard.load_security_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
     // Order: unfence last, because the controller assigns leaderships immediately.
-    member.serve().await.map_err(membership)?;
+    member.unfence().await.map_err(membership)?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         accept(shard);
         host().spawn(Class::Background, Box::pin(shard.clone().resume_moves()));
@@ -158,14 +162,14 @@ async fn serve(
     };
     start.is_open.store(true, Ordering::Release);
     shard.on_every_core(open).await;
-    shard.settle_left();
+    shard.spawn_commit_log_replay();
     Ok(())
 }
 
 /// The broker epoch of the last clean shutdown, or -1. Kafka: a shutdown is clean only if all directories
 /// have a marker with the same epoch.
-fn previous_epoch(stops: &[LastStop]) -> i64 {
-    let epochs: BTreeSet<Option<i64>> = stops.iter().map(LastStop::broker_epoch).collect();
+fn previous_epoch(stops: &[LastShutdown]) -> i64 {
+    let epochs: BTreeSet<Option<i64>> = stops.iter().map(LastShutdown::broker_epoch).collect();
     match epochs.into_iter().collect::<Vec<_>>()[..] {
         [Some(epoch)] => epoch,
         _ => -1,
@@ -173,9 +177,9 @@ fn previous_epoch(stops: &[LastStop]) -> i64 {
 }
 
 /// Deletes the catalogues, because Apache Kafka may have changed the logs since they were written.
-async fn forget_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
-    for home in &shard.homes {
-        let disk: &dyn Disk = &*home.disk;
+async fn delete_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
+    for log_dir in &shard.log_dirs {
+        let disk: &dyn Disk = &*log_dir.disk;
         for entry in disk.list("").await.map_err(|error| storage::Error::io("", error))? {
             if catalogue::parse_file_name(&entry.name).is_some() && !entry.is_dir {
                 disk.remove(&entry.name).await.map_err(|error| storage::Error::io(&entry.name, error))?;
@@ -188,18 +192,18 @@ async fn forget_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
 
 /// Starts this core's shutdown. A cluster member first hands its leaderships over, so that clients move to
 /// other brokers; then core 0 stops all cores.
-pub(super) fn begin_closing(shard: &Rc<Shard>) {
+pub(super) fn start_closing(shard: &Rc<Shard>) {
     let Some(member) = shard.member() else {
         // Before registration there is nothing to hand over.
         if shard.config.membership.is_none() || shard.core == 0 {
-            shard.begin_closing();
+            shard.start_closing();
         }
         return;
     };
-    let (shard, patience) = (shard.clone(), shard.config.shutdown_timeout() / 2);
+    let (shard, timeout) = (shard.clone(), shard.config.shutdown_timeout() / 2);
     let leaving = async move {
-        member.hand_over(patience).await;
-        shard.begin_closing();
+        member.controlled_shutdown(timeout).await;
+        shard.start_closing();
     };
     host().spawn(Class::Append, Box::pin(leaving));
 }

@@ -14,26 +14,26 @@ use protocol::ids::Uuid;
 use reactor::{Kind, Pin, Plan, host};
 use storage::Error;
 use storage::cache::TailCache;
-use storage::catalogue::{self, Entry, Known, RecoveryPoint};
+use storage::catalogue::{self, Entry, MergedCatalogue, RecoveryPoint};
 use storage::checkpoint::write_atomically;
 use storage::commit_log::{Frame, remove_marker};
 use storage::disk::Disk;
 use storage::format::UNSYNCED;
-use storage::log::{GivenUp, Log, LogDir};
+use storage::log::{DiscardedRange, Log, LogIdentity};
 use tokio::sync::OnceCell;
 
 use self::layout::Layout;
 pub(crate) use self::layout::NodeMetadata;
 use super::{ServerError, signals};
-use crate::partition::cuts;
+use crate::partition::recovery_report;
 use crate::shard::PartitionId;
-use crate::shard::catalogues::LastStop;
-use crate::shard::commit_logs::files::{Files, PartitionFrames};
+use crate::shard::catalogues::LastShutdown;
+use crate::shard::commit_logs::files::{LeftoverFiles, PartitionFrames};
 
 mod layout;
 
 /// Most logs open at a time. Each spends most of its time in fsyncs, which the device can merge.
-const LOGS_AT_ONCE: usize = 64;
+const CONCURRENT_LOGS_MAX: usize = 64;
 
 /// An offline recovery of one node's data directories. The caller holds their locks.
 pub(crate) struct Recovery {
@@ -62,7 +62,7 @@ pub(crate) struct Report {
 struct Replay {
     /// The index of the log's data directory.
     dir: usize,
-    log: LogDir,
+    log: LogIdentity,
     frames: Vec<Frame>,
     /// The data directories whose commit logs have these frames.
     sources: Vec<usize>,
@@ -76,7 +76,7 @@ struct Replayed {
 /// One data directory while its logs are replayed.
 struct OpenDir {
     disk: Rc<dyn Disk>,
-    catalogue: Known,
+    catalogue: MergedCatalogue,
     /// False if Apache Kafka may have changed the files since the catalogue was written.
     is_catalogue_current: bool,
     /// Set once the marker that makes the next start raise all leader epochs is durable.
@@ -85,7 +85,7 @@ struct OpenDir {
 
 impl Recovery {
     pub(crate) fn run(self) -> Result<Report, ServerError> {
-        signals::outlive_file_size_limit()?;
+        signals::survive_file_size_limit()?;
         let paths = self.dirs.iter().map(|dir| dir.0.clone()).collect();
         let plan = Plan { kind: self.reactor, pin: Pin::Off, ..Plan::new(1, paths) };
         let (recovery, (sender, receiver)) = (Arc::new(self), mpsc::channel());
@@ -101,7 +101,7 @@ impl Recovery {
         let (mut files, mut frames) = (Vec::new(), Vec::new());
         let mut layout = Layout::new(self.metadata.as_ref());
         for (dir, disk) in disks.iter().enumerate() {
-            let listed = Files::list(&**disk).await.map_err(self.failed(dir))?;
+            let listed = LeftoverFiles::list(&**disk).await.map_err(self.failed(dir))?;
             for file in &listed.names {
                 frames.extend(PartitionFrames::read(&**disk, dir, file).await.map_err(self.failed(dir))?);
             }
@@ -119,8 +119,8 @@ impl Recovery {
             let replayed = dirs[&replay.dir].replay(&mut replay, &layout, cache.clone()).await;
             (replay, replayed)
         });
-        for (replay, replayed) in replaying.buffer_unordered(LOGS_AT_ONCE).collect::<Vec<_>>().await {
-            let path = self.dirs[replay.dir].0.join(replay.log.folder());
+        for (replay, replayed) in replaying.buffer_unordered(CONCURRENT_LOGS_MAX).collect::<Vec<_>>().await {
+            let path = self.dirs[replay.dir].0.join(replay.log.directory());
             match replayed {
                 Ok(replayed) => report.add(&replayed),
                 Err(error) => report.fail(format!("{}: {error}", path.display()), &replay.sources),
@@ -137,10 +137,10 @@ impl Recovery {
     async fn open_dir(&self, dir: usize, disk: &Rc<dyn Disk>) -> Result<OpenDir, Error> {
         // Order: before any append. A shutdown that could not close every log leaves a clean shutdown marker,
         // with which the next start would trust the catalogue and not look for more records.
-        LastStop::take(&**disk).await?;
+        LastShutdown::take(&**disk).await?;
         // Only the metadata log shows whether Apache Kafka has changed the files since a catalogue was
         // written.
-        let since = self.metadata.as_ref().and_then(|metadata| metadata.epochs).map(|it| it.ours_since);
+        let since = self.metadata.as_ref().and_then(|metadata| metadata.epochs).map(|it| it.millstream_since);
         let mut catalogue = catalogue::read_all(&**disk, self.dirs[dir].1, since.unwrap_or(0)).await?;
         let is_outdated = catalogue.entries.is_empty() && !catalogue.outdated.is_empty();
         if is_outdated {
@@ -160,21 +160,21 @@ impl Recovery {
 /// Groups the frames by the log that they belong to. `found` is in the order of each directory's files.
 fn assign(found: Vec<PartitionFrames>, layout: &Layout<'_>, report: &mut Report) -> Vec<Replay> {
     let mut located = Vec::new();
-    for one in found {
-        match layout.locate(one.id, one.dir) {
-            Ok(Some(place)) => located.push((place, one)),
+    for partition in found {
+        match layout.locate(partition.id, partition.dir) {
+            Ok(Some(place)) => located.push((place, partition)),
             Ok(None) => {}
-            Err(why) => report.fail(format!("{}: {why}", layout.name(one.id)), &[one.dir]),
+            Err(why) => report.fail(format!("{}: {why}", layout.name(partition.id)), &[partition.dir]),
         }
     }
     // Order: as at startup, frames that a log left in another directory precede those in its own.
-    located.sort_by_key(|((dir, _), one)| (*dir == one.dir, one.number));
+    located.sort_by_key(|((dir, _), partition)| (*dir == partition.dir, partition.number));
     let mut replays: BTreeMap<(usize, PartitionId), Replay> = BTreeMap::new();
-    for ((dir, log), one) in located {
+    for ((dir, log), partition) in located {
         let new = || Replay { dir, log, frames: Vec::new(), sources: Vec::new() };
-        let replay = replays.entry((dir, one.id)).or_insert_with(new);
-        replay.frames.extend(one.frames);
-        replay.sources.push(one.dir);
+        let replay = replays.entry((dir, partition.id)).or_insert_with(new);
+        replay.frames.extend(partition.frames);
+        replay.sources.push(partition.dir);
     }
     replays.into_values().collect()
 }
@@ -209,11 +209,11 @@ impl OpenDir {
         let entry = self.entry(replay, layout);
         let log = Log::open(self.disk.clone(), dir.clone(), layout.config(dir), entry, cache, now_ms).await?;
         let end_offset = log.end_offset();
-        let given_up = log.replay(std::mem::take(&mut replay.frames), now_ms).await?;
-        for GivenUp { first_offset, last_offset, why } in &given_up {
+        let lost_records = log.replay(std::mem::take(&mut replay.frames), now_ms).await?;
+        for DiscardedRange { first_offset, last_offset, why } in &lost_records {
             tracing::error!(partition = %dir, first_offset, last_offset, "acknowledged records are given up: {why}");
         }
-        let is_incomplete = cuts::tell(&log) || !given_up.is_empty();
+        let is_incomplete = recovery_report::report(&log) || !lost_records.is_empty();
         if is_incomplete {
             // Order: before the commit logs are removed, after which nothing shows that these offsets were
             // used.

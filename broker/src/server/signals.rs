@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use reactor::Handle;
-use reactor::machine::no_thread;
+use reactor::runtime::thread_spawn_error;
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::low_level::emulate_default_handler;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -19,7 +19,7 @@ use crate::admin::systemd;
 const TERMINATED: i32 = 143;
 
 /// Handles SIGXFSZ, so that exceeding `ulimit -f` fails the write instead of killing the process.
-pub(crate) fn outlive_file_size_limit() -> io::Result<()> {
+pub(crate) fn survive_file_size_limit() -> io::Result<()> {
     signal_hook::flag::register(SIGXFSZ, Arc::default()).map(drop)
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn outlive_file_size_limit() -> io::Result<()> {
 pub(crate) fn stop_on_signal(
     cores: Arc<OnceLock<Handle>>,
     is_open: Arc<AtomicBool>,
-    patience: Duration,
+    timeout: Duration,
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut terminate, mut interrupt) = {
@@ -43,11 +43,11 @@ pub(crate) fn stop_on_signal(
                 let _ = emulate_default_handler(signal);
             }
             tracing::info!("stopping; a second signal stops at once");
-            systemd::stopping();
+            systemd::notify_stopping();
             super::stop(cores.wait());
-            if tokio::time::timeout(patience, wait(&mut terminate, &mut interrupt)).await.is_err() {
+            if tokio::time::timeout(timeout, wait(&mut terminate, &mut interrupt)).await.is_err() {
                 tracing::error!(
-                    ?patience,
+                    ?timeout,
                     "shutdown did not complete within shutdown_timeout_ms; exiting now, acknowledged \
                      records are safe"
                 );
@@ -55,7 +55,7 @@ pub(crate) fn stop_on_signal(
             std::process::exit(TERMINATED);
         });
     });
-    started.map(drop).map_err(no_thread)
+    started.map(drop).map_err(thread_spawn_error)
 }
 
 async fn wait(terminate: &mut Signal, interrupt: &mut Signal) -> i32 {

@@ -11,21 +11,21 @@ use protocol::ids::Uuid;
 use storage::checkpoint::{
     MetaProperties, parse_meta_properties, parse_partition_metadata, print_meta_properties,
 };
-use storage::data_dir::folder_name;
+use storage::data_dir::partition_dir_name;
 use storage::disk::LocalFuture;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::{META_PROPERTIES, PARTITION_METADATA};
 
 use super::keys::AllKeys;
-use super::{Listening, ServerError, Start, core, data_dirs, membership};
+use super::{BoundListener, ServerError, Startup, data_dirs, membership, run_core};
 use crate::config::{CommandLine, Config, Sources};
-use crate::partition::home::Place;
-use crate::shard::{self, Shard, here};
+use crate::partition::log_dir::DirLocation;
+use crate::shard::{self, Shard, current_shard};
 
 /// One run of a simulated broker.
 pub struct Broker {
-    start: Arc<Start>,
-    started: mpsc::Receiver<Result<Vec<Listening>, ServerError>>,
+    start: Arc<Startup>,
+    started: mpsc::Receiver<Result<Vec<BoundListener>, ServerError>>,
 }
 
 impl Broker {
@@ -37,12 +37,12 @@ impl Broker {
         disk: &MemoryDisk,
         random: &mut Random,
     ) -> Result<Self, String> {
-        let config = configured(settings, cores)?;
-        let (cluster_id, found) = look_at(disk, &config, random)?;
+        let config = load_config(settings, cores)?;
+        let (cluster_id, found) = prepare_disk(disk, &config, random)?;
         let (sender, started) = mpsc::channel();
-        let start = Start {
+        let start = Startup {
             cluster_id,
-            places: vec![Place { path: PathBuf::from(&found.path), is_log_dir: true }],
+            locations: vec![DirLocation { path: PathBuf::from(&found.path), is_log_dir: true }],
             dirs: Mutex::new(vec![found]),
             metadata_log: 0,
             keys: AllKeys::default(),
@@ -57,7 +57,7 @@ impl Broker {
 
     /// The main future of each core.
     pub fn core(&self) -> LocalFuture<'static, ()> {
-        Box::pin(core(self.start.clone()))
+        Box::pin(run_core(self.start.clone()))
     }
 
     /// Whether clients are accepted. Before that, a stop request must kill the broker instead.
@@ -67,19 +67,23 @@ impl Broker {
 
     /// The result of startup, once it is known. Returned only once.
     pub fn started(&self) -> Option<Result<(), String>> {
-        let told = self.started.try_recv().ok()?;
-        Some(told.map(drop).map_err(|error| error.to_string()))
+        let result = self.started.try_recv().ok()?;
+        Some(result.map(drop).map_err(|error| error.to_string()))
     }
 }
 
 /// Starts the shutdown of the core whose [`Here`] is installed.
 pub fn begin_closing() {
-    membership::begin_closing(&here());
+    membership::start_closing(&current_shard());
 }
 
 /// Queries a partition's end offset from its leader, as `/metrics` does for consumer lag. Runs on a core.
 pub async fn end_at_leader(topic: &str, partition: i32) -> Option<i64> {
-    here().ends_at_leaders(vec![(topic.into(), partition)]).await.pop().map(|(.., end_offset)| end_offset)
+    current_shard()
+        .remote_end_offsets(vec![(topic.into(), partition)])
+        .await
+        .pop()
+        .map(|(.., end_offset)| end_offset)
 }
 
 /// The partitions that fetches have visited, and the subscriptions that exist, over all cores. Runs on a
@@ -89,7 +93,11 @@ pub async fn fetch_counts() -> (u64, usize) {
         let subscriptions = shard.partitions.borrow().values().map(|it| it.subscriber_count()).sum();
         Box::pin(std::future::ready((shard.metrics.fetch_partition_visits.get(), subscriptions)))
     };
-    here().on_every_core(count).await.into_iter().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
+    current_shard()
+        .on_every_core(count)
+        .await
+        .into_iter()
+        .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
 }
 
 /// A core's thread-local state.
@@ -99,11 +107,11 @@ pub struct Here(Option<Rc<Shard>>);
 impl Here {
     /// Swaps this state with the thread's. Call it before and after running the core.
     pub fn swap(&mut self) {
-        shard::swap_here(&mut self.0);
+        shard::swap_current_shard(&mut self.0);
     }
 }
 
-fn configured(settings: Vec<String>, cores: usize) -> Result<Config, String> {
+fn load_config(settings: Vec<String>, cores: usize) -> Result<Config, String> {
     let command_line = CommandLine {
         data_dir: Some(PathBuf::from("simulated")),
         shards: Some(cores),
@@ -123,7 +131,11 @@ fn configured(settings: Vec<String>, cores: usize) -> Result<Config, String> {
 }
 
 /// The equivalent of [`data_dirs::prepare`] for an in-memory disk.
-fn look_at(disk: &MemoryDisk, config: &Config, random: &mut Random) -> Result<(String, DataDir), String> {
+fn prepare_disk(
+    disk: &MemoryDisk,
+    config: &Config,
+    random: &mut Random,
+) -> Result<(String, DataDir), String> {
     let mut new_id = || Uuid::from_random(Uuid::from_u64_pair(random.any(), random.any()).0);
     let properties = match disk.contents(META_PROPERTIES) {
         Some(bytes) => Some(parse_meta_properties(&bytes).map_err(|error| error.to_string())?),
@@ -135,19 +147,19 @@ fn look_at(disk: &MemoryDisk, config: &Config, random: &mut Random) -> Result<(S
         fresh_id: new_id(),
         ..DataDir::default()
     };
-    let owner = |folder: &str| {
-        let named = disk.contents(&format!("{folder}/{PARTITION_METADATA}"));
-        let named = named.and_then(|bytes| parse_partition_metadata(&bytes).ok());
-        named.map_or(Owner::Unknown, Owner::Topic)
+    let owner = |directory: &str| {
+        let topic_id = disk.contents(&format!("{directory}/{PARTITION_METADATA}"));
+        let topic_id = topic_id.and_then(|bytes| parse_partition_metadata(&bytes).ok());
+        topic_id.map_or(Owner::Unknown, Owner::Topic)
     };
     for name in disk.paths().iter().filter(|path| !path.contains('/')) {
-        data_dirs::take_in(&mut found, name, disk.contents(name).is_none(), || owner(name));
+        data_dirs::add_entry(&mut found, name, disk.contents(name).is_none(), || owner(name));
     }
     let cluster_id = properties.map(|it| it.cluster_id).or_else(|| config.cluster_id.clone());
     let cluster_id = cluster_id.unwrap_or_else(|| new_id().to_string());
     if !found.has_metadata_log {
-        for folder in &mut found.folders {
-            folder.owner = owner(&folder_name(&folder.topic, folder.partition));
+        for directory in &mut found.folders {
+            directory.owner = owner(&partition_dir_name(&directory.topic, directory.partition));
         }
     }
     let located = data_dirs::find_metadata_log(config, std::slice::from_ref(&found), 1, None)?;

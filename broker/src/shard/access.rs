@@ -1,7 +1,7 @@
 //! Authorization. Request handlers check here before they act or reveal anything. Without an authorizer
 //! everything is allowed, and a check costs almost nothing.
 
-use cluster::access::{Asker, Operation, Resource, ResourceType, Rule};
+use cluster::access::{Operation, RequestIdentity, Resource, ResourceType, Rule};
 use cluster::metadata::ResourceKind;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -11,51 +11,51 @@ use super::Shard;
 use super::connections::Caller;
 
 pub(crate) mod audit;
-pub(crate) mod rights;
+pub(crate) mod permissions;
 
 /// Authorizes the operations of one caller in one request.
 #[derive(Clone, Copy)]
-pub(crate) struct Rights<'a> {
+pub(crate) struct Permissions<'a> {
     shard: &'a Shard,
     caller: &'a Caller,
     api: ApiKey,
 }
 
 impl Shard {
-    pub(crate) fn rights<'a>(&'a self, caller: &'a Caller, api: ApiKey) -> Rights<'a> {
-        Rights { shard: self, caller, api }
+    pub(crate) fn permissions<'a>(&'a self, caller: &'a Caller, api: ApiKey) -> Permissions<'a> {
+        Permissions { shard: self, caller, api }
     }
 }
 
-impl Rights<'_> {
+impl Permissions<'_> {
     /// Authorizes an operation that the caller attempts.
-    pub(crate) fn allow(&self, wants: Operation, with: Resource<'_>) -> bool {
-        self.decide(wants, with, true)
+    pub(crate) fn allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.authorize(operation, resource, true)
     }
 
     /// Like [`Self::allow`], for a resource that the request did not name or can get in another way. A denial
     /// does not count as an attempt in the audit log.
-    pub(crate) fn show(&self, wants: Operation, with: Resource<'_>) -> bool {
-        self.decide(wants, with, false)
+    pub(crate) fn is_visible(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.authorize(operation, resource, false)
     }
 
     /// Like [`Self::allow`], for a topic as Produce and Fetch identify it, by name or id. Kafka: that a topic
     /// id is unknown is not a secret.
-    pub(crate) fn allow_topic(&self, wants: Operation, topic: TopicKey<'_>) -> bool {
+    pub(crate) fn allow_topic(&self, operation: Operation, topic: TopicKey<'_>) -> bool {
         if self.shard.config.authorizer.is_none() {
             return true;
         }
         match topic {
-            TopicKey::Name(name) => self.allow(wants, Resource::topic(&String::from_utf8_lossy(name))),
+            TopicKey::Name(name) => self.allow(operation, Resource::topic(&String::from_utf8_lossy(name))),
             TopicKey::Id(id) => {
                 let image = self.shard.image.borrow();
-                image.topics.by_id(id).is_none_or(|topic| self.allow(wants, Resource::topic(&topic.name)))
+                image.topics.by_id(id).is_none_or(|topic| self.allow(operation, Resource::topic(&topic.name)))
             }
         }
     }
 
     /// Like [`Self::allow`], for the configs of a resource. Returns the error code on denial.
-    pub(crate) fn allow_configs(&self, wants: Operation, kind: i8, name: &str) -> Result<(), ErrorCode> {
+    pub(crate) fn allow_configs(&self, operation: Operation, kind: i8, name: &str) -> Result<(), ErrorCode> {
         let (resource, error) = match ResourceKind::from_code(kind) {
             Some(ResourceKind::Topic) => (Resource::topic(name), ErrorCode::TOPIC_AUTHORIZATION_FAILED),
             Some(ResourceKind::Group) => (Resource::group(name), ErrorCode::GROUP_AUTHORIZATION_FAILED),
@@ -65,52 +65,63 @@ impl Rights<'_> {
             // An unknown resource type is rejected elsewhere.
             None => return Ok(()),
         };
-        if self.allow(wants, resource) { Ok(()) } else { Err(error) }
+        if self.allow(operation, resource) { Ok(()) } else { Err(error) }
     }
 
-    fn decide(&self, wants: Operation, with: Resource<'_>, is_attempt: bool) -> bool {
+    fn authorize(&self, operation: Operation, resource: Resource<'_>, is_attempt: bool) -> bool {
         if self.shard.config.authorizer.is_none() {
             return true;
         }
-        debug_assert!(rights::has(self.api, wants, with.kind), "{:?}: {wants:?} {with:?}", self.api);
-        let rule = self.rule(wants, with);
-        if self.shard.config.audit_log.takes(rule.allows(), is_attempt) {
-            self.audit(wants, with, rule);
+        debug_assert!(
+            permissions::is_required(self.api, operation, resource.kind),
+            "{:?}: {operation:?} {resource:?}",
+            self.api
+        );
+        let rule = self.matching_rule(operation, resource);
+        if self.shard.config.audit_log.logs(rule.allows(), is_attempt) {
+            self.audit(operation, resource, rule);
         }
         rule.allows()
     }
 
-    fn rule(&self, wants: Operation, with: Resource<'_>) -> Rule {
+    fn matching_rule(&self, operation: Operation, resource: Resource<'_>) -> Rule {
         let Some(authorizer) = &self.shard.config.authorizer else { return Rule::DefaultAllow };
         let identity = self.caller.identity.borrow();
-        let asker = Asker { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
-        authorizer.decide(&self.shard.image.borrow().security.acls, asker, wants, with)
+        let requester =
+            RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
+        authorizer.decide(&self.shard.image.borrow().security.acls, requester, operation, resource)
     }
 
     /// Whether the caller may perform the operation on at least one resource of this type.
-    pub(crate) fn allow_any(&self, wants: Operation, kind: ResourceType) -> bool {
+    pub(crate) fn allow_any(&self, operation: Operation, kind: ResourceType) -> bool {
         let Some(authorizer) = &self.shard.config.authorizer else { return true };
         let identity = self.caller.identity.borrow();
-        let asker = Asker { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
-        authorizer.allows_any(&self.shard.image.borrow().security.acls, asker, wants, kind)
+        let requester =
+            RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
+        authorizer.allows_any(&self.shard.image.borrow().security.acls, requester, operation, kind)
     }
 
     /// Whether the caller may do everything: it is a super user, or there is no authorizer.
-    pub(crate) fn are_all(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         let authorizer = self.shard.config.authorizer.as_ref();
         authorizer.is_none_or(|it| it.super_users.contains(&self.caller.identity.borrow().principal))
     }
 
     /// The caller's authorized operations on a resource, as the protocol's bit field.
-    pub(crate) fn operations(&self, with: Resource<'_>) -> i32 {
-        let may = |operation: &&Operation| self.rule(**operation, with).allows();
-        with.kind.operations().iter().filter(may).fold(0, |bits, operation| bits | 1 << operation.code())
+    pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
+        let is_allowed = |operation: &&Operation| self.matching_rule(**operation, resource).allows();
+        resource
+            .kind
+            .operations()
+            .iter()
+            .filter(is_allowed)
+            .fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
     /// Like [`Self::authorized_operations`], for the cluster; empty if the caller may not describe it.
     pub(crate) fn cluster_operations(&self) -> i32 {
         match self.allow(Operation::Describe, Resource::CLUSTER) {
-            true => self.operations(Resource::CLUSTER),
+            true => self.authorized_operations(Resource::CLUSTER),
             false => 0,
         }
     }
@@ -120,7 +131,7 @@ impl Rights<'_> {
 pub(crate) const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
 /// Returns Kafka's message for an authorization error code.
-pub(crate) fn refusal(error: ErrorCode) -> Option<String> {
+pub(crate) fn denial_message(error: ErrorCode) -> Option<String> {
     let what = match error {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic",
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group",

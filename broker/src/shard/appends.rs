@@ -14,16 +14,16 @@ use bytes::Bytes;
 use foldhash::HashMap;
 use protocol::error_code::ErrorCode;
 
-use super::setbacks::Setbacks;
-use super::spares::Spares;
-use super::{PartitionId, Shard, here};
-use crate::partition::append::{Appending, Outcome};
-use crate::patience::Timer;
+use super::retries::RetriableErrors;
+use super::vec_pool::VecPool;
+use super::{PartitionId, Shard, current_shard};
+use crate::partition::append::{AppendFuture, ProduceOutcome};
+use crate::timeout::Timer;
 
 mod batch;
 mod responders;
 
-pub(crate) use batch::Terms;
+pub(crate) use batch::ProduceParams;
 use batch::{Batch, Entry};
 use responders::{Origin, Responders};
 
@@ -31,16 +31,16 @@ use responders::{Origin, Responders};
 #[derive(Default)]
 pub(crate) struct Appends {
     /// Batches sent to other cores, by id. Each belongs to a [`Request`], which removes it.
-    remote: RefCell<HashMap<u64, Remote>>,
-    next_number: Cell<u64>,
+    remote: RefCell<HashMap<u64, RemoteBatch>>,
+    next_batch_id: Cell<u64>,
     responders: Responders,
-    spare_outcomes: Spares<Outcome>,
-    spare_cores: Spares<Vec<Entry>>,
-    spare_entries: Spares<Entry>,
-    spare_waits: Spares<Appending>,
+    outcome_pool: VecPool<ProduceOutcome>,
+    by_core_pool: VecPool<Vec<Entry>>,
+    entry_pool: VecPool<Entry>,
+    wait_pool: VecPool<AppendFuture>,
 }
 
-enum Remote {
+enum RemoteBatch {
     Waiting(Waker),
     /// The entries, and the nanoseconds that the other core spent on them if quotas are set.
     Returned(Vec<Entry>, u64),
@@ -49,22 +49,22 @@ enum Remote {
 impl Appends {
     /// Stores a batch that another core has returned. If the connection has closed, the request is gone and
     /// the batch is dropped.
-    fn deliver(&self, number: u64, entries: Vec<Entry>, spent_ns: u64) {
-        let returned = Remote::Returned(entries, spent_ns);
-        let before = self.remote.borrow_mut().get_mut(&number).map(|it| std::mem::replace(it, returned));
-        if let Some(Remote::Waiting(waker)) = before {
+    fn deliver(&self, batch_id: u64, entries: Vec<Entry>, spent_ns: u64) {
+        let returned = RemoteBatch::Returned(entries, spent_ns);
+        let previous = self.remote.borrow_mut().get_mut(&batch_id).map(|it| std::mem::replace(it, returned));
+        if let Some(RemoteBatch::Waiting(waker)) = previous {
             waker.wake();
         }
     }
 
-    fn poll_remote(&self, number: u64, context: &Context<'_>) -> Poll<(Vec<Entry>, u64)> {
+    fn poll_remote(&self, batch_id: u64, context: &Context<'_>) -> Poll<(Vec<Entry>, u64)> {
         let mut remote = self.remote.borrow_mut();
-        if let Some(Remote::Waiting(waker)) = remote.get_mut(&number) {
+        if let Some(RemoteBatch::Waiting(waker)) = remote.get_mut(&batch_id) {
             waker.clone_from(context.waker());
             return Poll::Pending;
         }
-        match remote.remove(&number) {
-            Some(Remote::Returned(entries, spent_ns)) => Poll::Ready((entries, spent_ns)),
+        match remote.remove(&batch_id) {
+            Some(RemoteBatch::Returned(entries, spent_ns)) => Poll::Ready((entries, spent_ns)),
             _ => unreachable!("a batch is awaited once"),
         }
     }
@@ -73,58 +73,58 @@ impl Appends {
 /// Collects a request's partitions, in request order.
 pub(crate) struct RequestBuilder<'a> {
     shard: &'a Rc<Shard>,
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<ProduceOutcome>,
     by_core: Vec<Vec<Entry>>,
 }
 
 impl<'a> RequestBuilder<'a> {
     pub(crate) fn new(shard: &'a Rc<Shard>) -> Self {
-        let mut by_core = shard.appends.spare_cores.take();
+        let mut by_core = shard.appends.by_core_pool.take();
         by_core.resize_with(shard.cores, Vec::new);
-        Self { shard, outcomes: shard.appends.spare_outcomes.take(), by_core }
+        Self { shard, outcomes: shard.appends.outcome_pool.take(), by_core }
     }
 
-    pub(crate) fn refuse(&mut self, error: ErrorCode) {
-        self.outcomes.push(Outcome::refused(error));
+    pub(crate) fn reject(&mut self, error: ErrorCode) {
+        self.outcomes.push(ProduceOutcome::rejected(error));
     }
 
     pub(crate) fn append(&mut self, id: PartitionId, records: Bytes) {
         let entries = &mut self.by_core[self.shard.owner(id)];
         if entries.is_empty() {
-            *entries = self.shard.appends.spare_entries.take();
+            *entries = self.shard.appends.entry_pool.take();
         }
         entries.push(Entry::new(self.outcomes.len(), id, records));
         // A placeholder, replaced later by the entry's outcome.
-        self.refuse(ErrorCode::UNKNOWN_SERVER_ERROR);
+        self.reject(ErrorCode::UNKNOWN_SERVER_ERROR);
     }
 
     /// The ordered part of the request: when this returns, all records are in their logs or in their cores'
     /// mailboxes.
-    pub(crate) fn start(self, terms: &Terms) -> Request {
+    pub(crate) fn start(self, params: &ProduceParams) -> Request {
         let Self { shard, outcomes, mut by_core } = self;
         let appends = &shard.appends;
         let own = std::mem::take(&mut by_core[shard.core]);
-        let first = appends.next_number.get();
+        let first = appends.next_batch_id.get();
         for (core, entries) in by_core.drain(..).enumerate().filter(|(_, entries)| !entries.is_empty()) {
-            let number = appends.next_number.replace(appends.next_number.get() + 1);
-            appends.remote.borrow_mut().insert(number, Remote::Waiting(Waker::noop().clone()));
-            let origin = Origin { core: shard.core, number, is_timed: shard.quotas.are_set() };
-            let terms = terms.clone();
-            shard.post(core, Box::new(move || responders::serve(&here(), origin, entries, &terms)));
+            let batch_id = appends.next_batch_id.replace(appends.next_batch_id.get() + 1);
+            appends.remote.borrow_mut().insert(batch_id, RemoteBatch::Waiting(Waker::noop().clone()));
+            let origin = Origin { core: shard.core, batch_id, is_timed: shard.quotas.are_set() };
+            let params = params.clone();
+            shard.post(core, Box::new(move || responders::serve(&current_shard(), origin, entries, &params)));
         }
-        appends.spare_cores.give(by_core);
+        appends.by_core_pool.put(by_core);
         let local = (!own.is_empty()).then(|| {
-            shard.mailbox.note_own_work();
-            Batch::append(shard, own, terms)
+            shard.mailbox.record_local_work();
+            Batch::append(shard, own, params)
         });
-        Request { shard: shard.clone(), outcomes, local, remote: first..appends.next_number.get() }
+        Request { shard: shard.clone(), outcomes, local, remote: first..appends.next_batch_id.get() }
     }
 }
 
 /// A Produce request whose appends have started.
 pub(crate) struct Request {
     shard: Rc<Shard>,
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<ProduceOutcome>,
     local: Option<Batch>,
     /// The ids of the remote batches that have not been collected yet.
     remote: Range<u64>,
@@ -133,36 +133,40 @@ pub(crate) struct Request {
 impl Request {
     /// Waits for one outcome per partition, in request order. A connection awaits its requests in order,
     /// which both `timer` and `retries` rely on. Other cores apply the deadline to their own batches.
-    pub(crate) async fn outcomes(&mut self, timer: &Timer, setbacks: &RefCell<Setbacks>) -> &[Outcome] {
+    pub(crate) async fn outcomes(
+        &mut self,
+        timer: &Timer,
+        retries: &RefCell<RetriableErrors>,
+    ) -> &[ProduceOutcome] {
         if let Some(batch) = &mut self.local {
             let entries = batch.finish(&self.shard, timer).await;
-            self.collect(entries, setbacks);
+            self.collect(entries, retries);
         }
         while !self.remote.is_empty() {
-            let (appends, number) = (&self.shard.appends, self.remote.start);
-            let (entries, spent_ns) = poll_fn(|context| appends.poll_remote(number, context)).await;
+            let (appends, batch_id) = (&self.shard.appends, self.remote.start);
+            let (entries, spent_ns) = poll_fn(|context| appends.poll_remote(batch_id, context)).await;
             self.remote.start += 1;
             self.shard.mailbox.add_spent_ns(spent_ns);
-            self.collect(entries, setbacks);
+            self.collect(entries, retries);
         }
         &self.outcomes
     }
 
-    fn collect(&mut self, mut entries: Vec<Entry>, setbacks: &RefCell<Setbacks>) {
-        let mut setbacks = setbacks.borrow_mut();
+    fn collect(&mut self, mut entries: Vec<Entry>, retries: &RefCell<RetriableErrors>) {
+        let mut retries = retries.borrow_mut();
         for Entry { position, id, outcome, .. } in entries.drain(..) {
-            self.outcomes[position] = setbacks.told(id, outcome);
+            self.outcomes[position] = retries.adjust_outcome(id, outcome);
         }
-        self.shard.appends.spare_entries.give(entries);
+        self.shard.appends.entry_pool.put(entries);
     }
 }
 
 impl Drop for Request {
     fn drop(&mut self) {
         let appends = &self.shard.appends;
-        for number in self.remote.clone() {
-            appends.remote.borrow_mut().remove(&number);
+        for batch_id in self.remote.clone() {
+            appends.remote.borrow_mut().remove(&batch_id);
         }
-        appends.spare_outcomes.give(std::mem::take(&mut self.outcomes));
+        appends.outcome_pool.put(std::mem::take(&mut self.outcomes));
     }
 }

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use cluster::data_dirs::Assignment;
 use cluster::data_dirs::member::{
-    Candidate, Stored, choose, denotes, next_assignment, replacement, suspended,
+    Candidate, ReplicaLocation, choose, denotes, next_assignment, replacement, suspended,
 };
-use cluster::metadata::Partition as Registered;
+use cluster::metadata::Partition as PartitionState;
 use cluster::metadata::topics::directory;
 use protocol::ids::Uuid;
 use reactor::host;
@@ -30,47 +30,47 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const LEAVE_INTERVAL_NS: u64 = 5_000_000_000;
 
 #[derive(Default)]
-pub(super) struct Assignments {
+pub(super) struct DirectoryAssignments {
     /// Replicas whose directory assignment has to change.
     pending: RefCell<BTreeSet<PartitionId>>,
     is_sending: Cell<bool>,
     /// How many replicas this core has placed in each directory since `pending` was last empty.
     placed: RefCell<BTreeMap<Uuid, usize>>,
     /// Followers that had no space for their leader's records. Cleared after each round.
-    refusing: RefCell<BTreeSet<PartitionId>>,
+    out_of_space: RefCell<BTreeSet<PartitionId>>,
     next_leave_ns: Cell<u64>,
     /// Whether a disk was full at the last check, in which case some replicas may be suspended.
     was_full: Cell<bool>,
     failures: FailureStreak,
-    replaced_lines: LogLimit,
-    suspended_lines: LogLimit,
+    replaced_log_limit: LogLimit,
+    suspended_log_limit: LogLimit,
 }
 
 /// The action that a replica's directory assignment requires.
-enum Need {
-    Nothing,
-    Assignment(Uuid),
+enum Action {
+    Keep,
+    Assign(Uuid),
     /// The replica's log directory is gone, and there is a leader to replicate from.
-    Replacement,
+    Replace,
     /// The replica is moving between log directories right now; check again in the next round.
-    AnotherLook,
+    Recheck,
 }
 
 impl Shard {
     /// Chooses a log directory for a new replica that the controller left unassigned.
-    pub(super) fn place_new_replica(&self, id: PartitionId, registered: &Registered) {
-        let is_new = registered.directory_of(self.config.node_id) == Some(directory::UNASSIGNED)
-            && !self.places.borrow().contains_key(&id)
+    pub(super) fn place_new_replica(&self, id: PartitionId, partition_state: &PartitionState) {
+        let is_new = partition_state.directory_of(self.config.node_id) == Some(directory::UNASSIGNED)
+            && !self.directory_overrides.borrow().contains_key(&id)
             && !self.partitions.borrow().contains_key(&id);
         if is_new && let Some(directory) = self.choose_directory() {
-            Arc::make_mut(&mut self.places.borrow_mut()).insert(id, directory);
+            Arc::make_mut(&mut self.directory_overrides.borrow_mut()).insert(id, directory);
         }
     }
 
-    pub(super) fn forget_place(&self, id: PartitionId) {
-        let mut places = self.places.borrow_mut();
-        if places.contains_key(&id) {
-            Arc::make_mut(&mut places).remove(&id);
+    pub(super) fn clear_directory_override(&self, id: PartitionId) {
+        let mut overrides = self.directory_overrides.borrow_mut();
+        if overrides.contains_key(&id) {
+            Arc::make_mut(&mut overrides).remove(&id);
         }
     }
 
@@ -78,23 +78,25 @@ impl Shard {
     /// other's latest choices.
     fn choose_directory(&self) -> Option<Uuid> {
         let mut placed = self.assignments.placed.borrow_mut();
-        let homes = self.homes.iter().cycle().skip(self.core).take(self.homes.len());
-        let candidates = homes.filter(|home| home.place.is_log_dir && !home.is_offline.get()).map(|home| {
-            let directory = home.directory_id.get();
-            Candidate {
-                directory,
-                is_full: home.is_full.get(),
-                placed: placed.get(&directory).copied().unwrap_or(0),
-            }
-        });
+        let rotated = self.log_dirs.iter().cycle().skip(self.core).take(self.log_dirs.len());
+        let candidates = rotated
+            .filter(|log_dir| log_dir.location.is_log_dir && !log_dir.is_offline.get())
+            .map(|log_dir| {
+                let directory = log_dir.directory_id.get();
+                Candidate {
+                    directory,
+                    is_full: log_dir.is_full.get(),
+                    placed: placed.get(&directory).copied().unwrap_or(0),
+                }
+            });
         let chosen = choose(&self.image.borrow(), self.config.node_id, candidates)?;
         *placed.entry(chosen).or_default() += 1;
         Some(chosen)
     }
 
     /// Queues a replica for AssignReplicasToDirs if its assignment has to change.
-    pub(super) fn review_assignment(self: &Rc<Self>, id: PartitionId) {
-        if matches!(self.need_of(id), Need::Nothing) {
+    pub(super) fn check_assignment(self: &Rc<Self>, id: PartitionId) {
+        if matches!(self.required_action(id), Action::Keep) {
             return;
         }
         self.assignments.pending.borrow_mut().insert(id);
@@ -105,63 +107,74 @@ impl Shard {
 
     /// Hands over the leaderships of replicas on a full disk, and makes them electable again once there is
     /// free space.
-    pub(super) fn review_full_disks(self: &Rc<Self>) {
+    pub(super) fn check_full_disks(self: &Rc<Self>) {
         let (state, now_ns) = (&self.assignments, host().now_ns());
-        let is_full = self.homes.iter().any(|home| home.stays_full());
-        if !self.has_replicas.get() || !(state.was_full.replace(is_full) || is_full) {
+        let is_full = self.log_dirs.iter().any(|log_dir| log_dir.stays_full());
+        if !self.is_replication_started.get() || !(state.was_full.replace(is_full) || is_full) {
             return;
         }
-        let refused: Vec<_> = self.homes.iter().flat_map(|home| home.refused.take()).collect();
-        if !refused.is_empty() && now_ns >= state.next_leave_ns.get() {
+        let rejected: Vec<_> =
+            self.log_dirs.iter().flat_map(|log_dir| log_dir.fetched_while_full.take()).collect();
+        if !rejected.is_empty() && now_ns >= state.next_leave_ns.get() {
             state.next_leave_ns.set(now_ns + LEAVE_INTERVAL_NS);
-            *state.refusing.borrow_mut() =
-                refused.into_iter().map(|(topic, index)| PartitionId { topic, index }).collect();
+            *state.out_of_space.borrow_mut() =
+                rejected.into_iter().map(|(topic, index)| PartitionId { topic, index }).collect();
         }
         for id in self.own_replicas() {
-            self.review_assignment(id);
+            self.check_assignment(id);
         }
     }
 
-    fn need_of(&self, id: PartitionId) -> Need {
+    fn required_action(&self, id: PartitionId) -> Action {
         let (image, node_id) = (self.image.borrow(), self.config.node_id);
-        let registered = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.index));
-        let Some(registered) = registered.filter(|_| image.names_directories()) else { return Need::Nothing };
-        let Some(assigned) = registered.directory_of(node_id) else { return Need::Nothing };
+        let partition_state = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.index));
+        let Some(partition_state) = partition_state.filter(|_| image.names_directories()) else {
+            return Action::Keep;
+        };
+        let Some(assigned) = partition_state.directory_of(node_id) else { return Action::Keep };
         let partition = self.partitions.borrow().get(&id).cloned();
-        if partition.as_ref().is_some_and(|it| it.is_given_up.get()) {
+        if partition.as_ref().is_some_and(|it| it.is_awaiting_repair.get()) {
             // From here on, the repair task manages the assignment.
-            self.forget_place(id);
-            return Need::Nothing;
+            self.clear_directory_override(id);
+            return Action::Keep;
         }
-        if partition.as_ref().and_then(|it| it.moving()).is_some_and(|it| it.is_decided()) {
-            self.forget_place(id);
-            return Need::AnotherLook;
+        if partition.as_ref().and_then(|it| it.current_move()).is_some_and(|it| it.is_decided()) {
+            self.clear_directory_override(id);
+            return Action::Recheck;
         }
-        let place = self.places.borrow().get(&id).copied();
-        match place {
-            Some(place) if place != assigned => return Need::Assignment(place),
-            Some(_) => self.forget_place(id),
+        let actual_directory = self.directory_overrides.borrow().get(&id).copied();
+        match actual_directory {
+            Some(actual_directory) if actual_directory != assigned => {
+                return Action::Assign(actual_directory);
+            }
+            Some(_) => self.clear_directory_override(id),
             None => {}
         }
-        let Some(home) = partition.map(|it| it.home()).or_else(|| self.home_of(id, registered)) else {
-            let can_copy = replacement(registered, node_id, Uuid::ZERO).is_some();
-            return if can_copy && self.is_gone(assigned) { Need::Replacement } else { Need::Nothing };
+        let Some(log_dir) = partition.map(|it| it.log_dir()).or_else(|| self.log_dir_of(id, partition_state))
+        else {
+            let can_replicate = replacement(partition_state, node_id, Uuid::ZERO).is_some();
+            return if can_replicate && self.is_directory_gone(assigned) {
+                Action::Replace
+            } else {
+                Action::Keep
+            };
         };
-        let stored = Stored {
-            directory: home.directory_id.get(),
-            is_full: home.stays_full(),
-            refuses_records: self.assignments.refusing.borrow().contains(&id),
+        let stored = ReplicaLocation {
+            directory: log_dir.directory_id.get(),
+            is_full: log_dir.stays_full(),
+            refuses_records: self.assignments.out_of_space.borrow().contains(&id),
         };
-        let next = next_assignment(&image, registered, node_id, stored).filter(|_| !home.is_offline.get());
-        next.map_or(Need::Nothing, Need::Assignment)
+        let next =
+            next_assignment(&image, partition_state, node_id, stored).filter(|_| !log_dir.is_offline.get());
+        next.map_or(Action::Keep, Action::Assign)
     }
 
     /// Whether the assigned directory is not among `log.dirs`. Kafka: while one of those is unreadable, it
     /// may be the assigned one.
-    fn is_gone(&self, assigned: Uuid) -> bool {
-        let mut log_dirs = self.homes.iter().filter(|home| home.place.is_log_dir);
+    fn is_directory_gone(&self, assigned: Uuid) -> bool {
+        let mut log_dirs = self.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir);
         log_dirs.clone().count() == self.config.log_dirs.len()
-            && !log_dirs.any(|home| denotes(assigned, home.directory_id.get()))
+            && !log_dirs.any(|log_dir| denotes(assigned, log_dir.directory_id.get()))
     }
 
     async fn send_assignments(self: Rc<Self>) {
@@ -176,7 +189,7 @@ impl Shard {
             // `round` and `sent` are both sorted like `pending`.
             let key = |it: &Assignment| PartitionId { topic: it.topic_id, index: it.partition };
             let repeated = round.iter().filter(|it| sent.binary_search(&key(it)).is_ok()).count();
-            self.report_repeats(repeated);
+            self.report_unrecorded(repeated);
             sent = round.iter().map(key).collect();
             // Order: no await since the round was built, or this request could overtake that of a repair or a
             // move.
@@ -185,12 +198,12 @@ impl Shard {
             }
             host().sleep(RETRY_DELAY).await;
         }
-        self.report_repeats(0);
+        self.report_unrecorded(0);
         state.placed.take();
         state.is_sending.set(false);
     }
 
-    fn report_repeats(&self, replicas: usize) {
+    fn report_unrecorded(&self, replicas: usize) {
         let (failures, now_ns) = (&self.assignments.failures, host().now_ns());
         self.metrics.membership.pending_assignments.set(replicas as u64);
         if replicas == 0 {
@@ -210,11 +223,11 @@ impl Shard {
     fn next_round(&self) -> Vec<Assignment> {
         let mut round = Vec::new();
         self.assignments.pending.borrow_mut().retain(|&id| {
-            let directory = match self.need_of(id) {
-                Need::Nothing => return false,
-                Need::AnotherLook => None,
-                Need::Assignment(directory) => Some(self.log_if_suspended(id, directory)),
-                Need::Replacement => self.replace(id),
+            let directory = match self.required_action(id) {
+                Action::Keep => return false,
+                Action::Recheck => None,
+                Action::Assign(directory) => Some(self.log_if_suspended(id, directory)),
+                Action::Replace => self.replacement_directory(id),
             };
             round.extend(directory.map(|directory| Assignment {
                 topic_id: id.topic,
@@ -223,17 +236,19 @@ impl Shard {
             }));
             true
         });
-        self.assignments.refusing.take();
+        self.assignments.out_of_space.take();
         round
     }
 
     fn log_if_suspended(&self, id: PartitionId, directory: Uuid) -> Uuid {
-        if let Some(home) = self.homes.iter().find(|home| suspended(home.directory_id.get()) == directory) {
+        if let Some(log_dir) =
+            self.log_dirs.iter().find(|log_dir| suspended(log_dir.directory_id.get()) == directory)
+        {
             self.metrics.membership.full_disk_handovers.add(1);
-            if let Some(others) = self.assignments.suspended_lines.admit(host().now_ns())
-                && let Some(partition) = self.log_dir(id)
+            if let Some(others) = self.assignments.suspended_log_limit.admit(host().now_ns())
+                && let Some(partition) = self.log_identity(id)
             {
-                let directory = home.place.path.display();
+                let directory = log_dir.location.path.display();
                 tracing::warn!(%directory, %partition, others, "the disk is full; leaving the partition to other replicas");
             }
         }
@@ -243,14 +258,18 @@ impl Shard {
     /// Returns the assignment that recreates a lost replica. The log is created only once the metadata shows
     /// the assignment; otherwise a startup could find a partial log and mistake it for the complete replica,
     /// moved here by hand.
-    fn replace(&self, id: PartitionId) -> Option<Uuid> {
-        let partition = self.log_dir(id)?;
-        for home in self.homes.iter().filter(|home| home.left.borrow().contains_key(&(id.topic, id.index))) {
-            home.discard(&partition);
+    fn replacement_directory(&self, id: PartitionId) -> Option<Uuid> {
+        let partition = self.log_identity(id)?;
+        for log_dir in self
+            .log_dirs
+            .iter()
+            .filter(|log_dir| log_dir.unreplayed.borrow().contains_key(&(id.topic, id.index)))
+        {
+            log_dir.discard(&partition);
         }
-        if let Some(others) = self.assignments.replaced_lines.admit(host().now_ns()) {
+        if let Some(others) = self.assignments.replaced_log_limit.admit(host().now_ns()) {
             tracing::info!(%partition, others, "the replica's data directory is gone; copying it from its leader");
         }
-        replacement(&self.registered(id)?, self.config.node_id, self.choose_directory()?)
+        replacement(&self.partition_state(id)?, self.config.node_id, self.choose_directory()?)
     }
 }

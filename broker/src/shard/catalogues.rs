@@ -11,16 +11,17 @@ use reactor::host;
 use storage::Error;
 use storage::catalogue::{self, Frame, Header, Seal};
 use storage::checkpoint::{
-    PartitionOffset, parse_clean_shutdown, print_clean_shutdown, print_offsets, read_whole, write_atomically,
+    PartitionOffset, parse_clean_shutdown, print_clean_shutdown, print_offsets, read_small_file,
+    write_atomically,
 };
-use storage::data_dir::folder_name;
+use storage::data_dir::partition_dir_name;
 use storage::disk::Disk;
 use storage::format::{CLEAN_SHUTDOWN, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS};
 
 use super::{PartitionId, Shard, retention, unsynced};
 use crate::controller::Epochs;
-use crate::partition::home::Home;
-use crate::partition::noted;
+use crate::partition::kafka_checkpoints;
+use crate::partition::log_dir::LogDir;
 
 /// A size limit far above that of Kafka's checkpoint files for any number of partitions that a broker can
 /// hold.
@@ -28,9 +29,9 @@ const CHECKPOINT_BYTES_MAX: usize = 64 << 20;
 
 /// The offsets of a closed log, for Kafka's checkpoint files.
 #[derive(Clone, Debug)]
-pub(crate) struct Closed {
+pub(crate) struct ClosedLog {
     /// The index of the log's log directory.
-    pub(crate) home: usize,
+    pub(crate) log_dir_index: usize,
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) start_offset: i64,
@@ -41,13 +42,13 @@ pub(crate) struct Closed {
 
 /// What the last shutdown left in one log directory.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LastStop {
+pub(crate) struct LastShutdown {
     /// The last process, Millstream or Apache Kafka, closed all logs.
-    was_in_order: bool,
+    was_clean: bool,
     seal: Option<Seal>,
 }
 
-impl LastStop {
+impl LastShutdown {
     /// The broker epoch of the run that shut down cleanly.
     pub(crate) fn broker_epoch(&self) -> Option<i64> {
         self.seal.as_ref().map(|seal| seal.broker_epoch)
@@ -56,23 +57,23 @@ impl LastStop {
     /// Reads the clean shutdown marker and removes it durably, so that a crash from now on is detected as
     /// one.
     pub(crate) async fn take(disk: &dyn Disk) -> Result<Self, Error> {
-        let Some(marker) = read_whole(disk, CLEAN_SHUTDOWN, CHECKPOINT_BYTES_MAX).await? else {
+        let Some(marker) = read_small_file(disk, CLEAN_SHUTDOWN, CHECKPOINT_BYTES_MAX).await? else {
             return Ok(Self::default());
         };
-        let points = read_whole(disk, RECOVERY_POINTS, CHECKPOINT_BYTES_MAX).await?;
+        let points = read_small_file(disk, RECOVERY_POINTS, CHECKPOINT_BYTES_MAX).await?;
         let seal =
             parse_clean_shutdown(&marker).map(|broker_epoch| seal(broker_epoch, &points.unwrap_or_default()));
         disk.remove(CLEAN_SHUTDOWN).await.map_err(|error| Error::io(CLEAN_SHUTDOWN, error))?;
         disk.sync_dir("").await.map_err(|error| Error::io("", error))?;
-        Ok(Self { was_in_order: true, seal })
+        Ok(Self { was_clean: true, seal })
     }
 }
 
-fn closed(at: usize, home: &Home, entry: &catalogue::Entry) -> Closed {
-    let folder = folder_name(&entry.topic, entry.partition);
-    let high_watermark = home.high_watermarks.borrow().get(&folder).copied();
-    Closed {
-        home: at,
+fn closed(dir_index: usize, log_dir: &LogDir, entry: &catalogue::Entry) -> ClosedLog {
+    let directory = partition_dir_name(&entry.topic, entry.partition);
+    let high_watermark = log_dir.high_watermarks.borrow().get(&directory).copied();
+    ClosedLog {
+        log_dir_index: dir_index,
         high_watermark: high_watermark.unwrap_or(entry.recovery.offset),
         topic: entry.topic.clone(),
         partition: entry.partition,
@@ -86,7 +87,7 @@ fn seal(broker_epoch: i64, recovery_points: &[u8]) -> Seal {
 }
 
 /// Ignores a full disk. It must not prevent startup, because only a running broker can free space.
-fn unless_full(written: Result<(), Error>) -> Result<(), Error> {
+fn ignore_disk_full(written: Result<(), Error>) -> Result<(), Error> {
     written.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
 }
 
@@ -96,21 +97,21 @@ impl Shard {
     /// Returns the indexes of the affected log directories.
     pub(crate) async fn gather_catalogues(&self, epochs: Epochs) -> Result<Vec<usize>, Error> {
         let mut gathered = Vec::new();
-        for (at, home) in self.homes.iter().enumerate() {
-            let files = home.disk.list("").await.map_err(|error| Error::io("", error))?;
+        for (dir_index, log_dir) in self.log_dirs.iter().enumerate() {
+            let files = log_dir.disk.list("").await.map_err(|error| Error::io("", error))?;
             let cores =
                 files.iter().filter(|it| !it.is_dir).filter_map(|it| catalogue::parse_file_name(&it.name));
             let core = self.cores as u32;
             if cores.max().is_none_or(|last| last == core - 1) {
                 continue;
             }
-            let directory_id = home.directory_id.get();
-            let known = catalogue::read_all(&*home.disk, directory_id, epochs.ours_since).await?;
+            let directory_id = log_dir.directory_id.get();
+            let known = catalogue::read_all(&*log_dir.disk, directory_id, epochs.millstream_since).await?;
             let (sequence, seal, epoch) = (known.next_sequence, known.seal, epochs.current);
             let frames: Vec<_> = known.entries.values().map(Frame::new).collect();
             let header = Header { core, sequence, directory_id, seal, epoch };
-            unless_full(catalogue::write(&*home.disk, &header, &frames).await)?;
-            gathered.push(at);
+            ignore_disk_full(catalogue::write(&*log_dir.disk, &header, &frames).await)?;
+            gathered.push(dir_index);
         }
         Ok(gathered)
     }
@@ -118,8 +119,12 @@ impl Shard {
     /// Writes this core's catalogues in the gathered directories. Call after every core has read the gathered
     /// file.
     pub(crate) async fn rewrite_catalogues(&self, gathered: &[usize]) -> Result<(), Error> {
-        for home in gathered.iter().map(|at| &self.homes[*at]) {
-            unless_full(self.write_catalogue(home, None).await.inspect_err(|_| home.changed.set(true)))?;
+        for log_dir in gathered.iter().map(|dir_index| &self.log_dirs[*dir_index]) {
+            ignore_disk_full(
+                self.write_catalogue(log_dir, None)
+                    .await
+                    .inspect_err(|_| log_dir.is_catalogue_dirty.set(true)),
+            )?;
         }
         Ok(())
     }
@@ -127,39 +132,46 @@ impl Shard {
     /// Loads the catalogue entries of this core's partitions. An unusable catalogue costs time but no data.
     pub(crate) async fn load_catalogues(
         self: &Rc<Self>,
-        stops: Vec<LastStop>,
+        shutdowns: Vec<LastShutdown>,
         epochs: Epochs,
     ) -> Result<(), Error> {
-        for (home, stop) in self.homes.iter().zip(stops) {
-            home.epoch.set(epochs.current);
-            home.was_in_order.set(stop.was_in_order);
-            let known = catalogue::read_all(&*home.disk, home.directory_id.get(), epochs.ours_since).await?;
-            for (file, damage) in &known.unusable {
-                tracing::warn!(file, %damage, "ignoring an unusable catalogue; the catalogue is rebuilt from the logs");
+        for (log_dir, shutdown) in self.log_dirs.iter().zip(shutdowns) {
+            log_dir.epoch.set(epochs.current);
+            log_dir.was_closed_cleanly.set(shutdown.was_clean);
+            let known =
+                catalogue::read_all(&*log_dir.disk, log_dir.directory_id.get(), epochs.millstream_since)
+                    .await?;
+            for (file, corruption) in &known.unusable {
+                tracing::warn!(file, %corruption, "ignoring an unusable catalogue; the catalogue is rebuilt from the logs");
             }
-            let is_clean = stop.seal.is_some() && known.seal == stop.seal;
-            home.sequence.set(known.next_sequence);
-            home.knows_all.set(is_clean);
-            *home.noted.borrow_mut() =
-                noted::read(&*home.disk, stop.was_in_order || epochs.kafka_ran_last()).await?;
-            self.load_cleaner_offsets(home).await?;
-            self.load_high_watermarks(home).await?;
+            let is_clean = shutdown.seal.is_some() && known.seal == shutdown.seal;
+            log_dir.sequence.set(known.next_sequence);
+            log_dir.is_catalogue_complete.set(is_clean);
+            *log_dir.checkpointed.borrow_mut() =
+                kafka_checkpoints::read(&*log_dir.disk, shutdown.was_clean || epochs.kafka_ran_last())
+                    .await?;
+            self.load_cleaner_offsets(log_dir).await?;
+            self.load_high_watermarks(log_dir).await?;
             // The first catalogue also marks the directory as used; see `cluster::data_dirs`.
             let is_first = known.cores.is_empty() && self.core == 0;
             for mut entry in known.entries.into_values() {
                 entry.is_clean &= is_clean;
-                if let Some(lies_in) = self.keeps(home, &entry) {
-                    lies_in.changed.set(lies_in.changed.get() || !Rc::ptr_eq(&lies_in, home));
-                    lies_in.know(entry);
+                if let Some(stored_in) = self.log_dir_for_entry(log_dir, &entry) {
+                    stored_in
+                        .is_catalogue_dirty
+                        .set(stored_in.is_catalogue_dirty.get() || !Rc::ptr_eq(&stored_in, log_dir));
+                    stored_in.update_entry(entry);
                 } else if self.config.membership.is_some() {
                     // Rewrite the catalogue: the replica may return to this directory and must not find the
                     // old entry.
                     let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
-                    home.changed.set(home.changed.get() || self.owner(id) == self.core);
+                    log_dir
+                        .is_catalogue_dirty
+                        .set(log_dir.is_catalogue_dirty.get() || self.owner(id) == self.core);
                 }
             }
             if is_first {
-                self.write_catalogue(home, None).await?;
+                self.write_catalogue(log_dir, None).await?;
             }
         }
         Ok(())
@@ -168,28 +180,28 @@ impl Shard {
     /// Returns the log directory to which a catalogue entry applies, if the partition is this core's and the
     /// entry was found in its assigned directory. The partition directory may have been moved since. Earlier
     /// versions also listed the metadata log, which is always opened without an entry.
-    fn keeps(&self, noted_in: &Home, entry: &catalogue::Entry) -> Option<Rc<Home>> {
+    fn log_dir_for_entry(&self, found_in: &LogDir, entry: &catalogue::Entry) -> Option<Rc<LogDir>> {
         let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
         if self.owner(id) != self.core {
             return None;
         }
         let image = self.image.borrow();
-        let registered = image.topics.by_id(id.topic)?.partition(id.index)?;
-        let lies_in = self.home_of(id, registered)?;
-        let said = registered.directory_of(self.config.node_id)?;
-        let belongs = if directory::is_reserved(said) { lies_in.directory_id.get() } else { said };
-        let id = noted_in.directory_id.get();
-        (belongs == id || belongs == suspended(id)).then_some(lies_in)
+        let partition_state = image.topics.by_id(id.topic)?.partition(id.index)?;
+        let stored_in = self.log_dir_of(id, partition_state)?;
+        let assigned = partition_state.directory_of(self.config.node_id)?;
+        let expected = if directory::is_reserved(assigned) { stored_in.directory_id.get() } else { assigned };
+        let id = found_in.directory_id.get();
+        (expected == id || expected == suspended(id)).then_some(stored_in)
     }
 
     /// Removes the catalogues of cores that no longer exist. Call after all other catalogues are written.
     pub(crate) async fn remove_stale_catalogues(&self) -> Result<(), Error> {
-        for home in &self.homes {
-            for entry in home.disk.list("").await.map_err(|error| Error::io("", error))? {
+        for log_dir in &self.log_dirs {
+            for entry in log_dir.disk.list("").await.map_err(|error| Error::io("", error))? {
                 let is_stale =
                     catalogue::parse_file_name(&entry.name).is_some_and(|core| core as usize >= self.cores);
                 if is_stale && !entry.is_dir {
-                    home.disk.remove(&entry.name).await.map_err(|error| Error::io(&entry.name, error))?;
+                    log_dir.disk.remove(&entry.name).await.map_err(|error| Error::io(&entry.name, error))?;
                 }
             }
         }
@@ -198,23 +210,23 @@ impl Shard {
 
     /// Rewrites the catalogues that have changed. A failure only makes the next startup slower.
     pub(crate) async fn checkpoint(self: &Rc<Self>) {
-        for home in self.homes.iter().filter(|home| !home.is_offline.get()) {
-            let Some(turn) = self.turn_to_note().await else { return };
-            if !self.collect(home) {
+        for log_dir in self.log_dirs.iter().filter(|log_dir| !log_dir.is_offline.get()) {
+            let Some(guard) = self.lock_checkpoints().await else { return };
+            if !self.update_catalogue_entries(log_dir) {
                 continue;
             }
-            if let Err(error) = self.write_catalogue(home, None).await
-                && !home.fails().await
+            if let Err(error) = self.write_catalogue(log_dir, None).await
+                && !log_dir.probe_failed().await
             {
-                home.changed.set(true);
-                if home.checkpoint_lines.admit(host().now_ns()).is_some() {
+                log_dir.is_catalogue_dirty.set(true);
+                if log_dir.checkpoint_lines.admit(host().now_ns()).is_some() {
                     tracing::warn!(%error, "failed to write the catalogue; the next start may take longer");
                 }
             }
-            drop(turn);
-            self.follow_log_starts(home).await;
+            drop(guard);
+            self.checkpoint_log_starts(log_dir).await;
         }
-        self.checkpoints.set(self.checkpoints.get() + 1);
+        self.checkpoint_count.set(self.checkpoint_count.get() + 1);
     }
 
     /// Runs [`Self::checkpoint`] on every core.
@@ -227,61 +239,61 @@ impl Shard {
     }
 
     /// Updates the entries of the open logs in a log directory. Returns whether anything changed.
-    fn collect(&self, home: &Rc<Home>) -> bool {
-        let mut changed = home.changed.replace(false);
+    fn update_catalogue_entries(&self, log_dir: &Rc<LogDir>) -> bool {
+        let mut changed = log_dir.is_catalogue_dirty.replace(false);
         for partition in self.partitions.borrow().values() {
-            if partition.is_at(home)
+            if partition.is_stored_in(log_dir)
                 && let Some(log) = partition.log()
             {
-                changed |= home.know(log.checkpoint());
-                partition.upkeep(&log);
+                changed |= log_dir.update_entry(log.checkpoint());
+                partition.maintain(&log);
             }
         }
         changed
     }
 
-    async fn write_catalogue(&self, home: &Home, seal: Option<Seal>) -> Result<(), Error> {
-        let sequence = home.sequence.get();
-        home.sequence.set(sequence + 1);
-        let (core, directory_id, epoch) = (self.core as u32, home.directory_id.get(), home.epoch.get());
+    async fn write_catalogue(&self, log_dir: &LogDir, seal: Option<Seal>) -> Result<(), Error> {
+        let sequence = log_dir.sequence.get();
+        log_dir.sequence.set(sequence + 1);
+        let (core, directory_id, epoch) = (self.core as u32, log_dir.directory_id.get(), log_dir.epoch.get());
         let header = Header { core, sequence, directory_id, seal, epoch };
-        let frames: Vec<_> = home.known.borrow().values().map(Frame::new).collect();
-        catalogue::write(&*home.disk, &header, &frames).await
+        let frames: Vec<_> = log_dir.entries.borrow().values().map(Frame::new).collect();
+        catalogue::write(&*log_dir.disk, &header, &frames).await
     }
 
     /// Opens, and so recovers, the logs that a crash left and that were not used since. The clean shutdown
     /// marker covers them too, and Apache Kafka, which then trusts every file, does not start on a segment
     /// with preallocated space after its content.
-    async fn open_what_a_crash_left(self: &Rc<Self>) {
-        for home in self.homes.iter().filter(|home| !home.was_in_order.get()) {
-            let is_left = |entry: &&catalogue::Entry| !entry.is_clean;
+    async fn recover_unopened_logs(self: &Rc<Self>) {
+        for log_dir in self.log_dirs.iter().filter(|log_dir| !log_dir.was_closed_cleanly.get()) {
+            let is_unclean = |entry: &&catalogue::Entry| !entry.is_clean;
             let id = |entry: &catalogue::Entry| PartitionId {
                 topic: Uuid(entry.topic_id),
                 index: entry.partition,
             };
-            let left: Vec<_> = home.known.borrow().values().filter(is_left).map(id).collect();
-            for id in left {
+            let unclean: Vec<_> = log_dir.entries.borrow().values().filter(is_unclean).map(id).collect();
+            for id in unclean {
                 if let Ok(partition) = self.partition(id) {
                     // A failure to open has already been logged.
                     let _ = partition.opened().await;
                 }
             }
-            retention::open_unknown(self, home).await;
+            retention::open_uncatalogued_logs(self, log_dir).await;
         }
     }
 
     /// Closes every log of this core and returns their final offsets.
-    pub(crate) async fn close_partitions(self: &Rc<Self>) -> Vec<Closed> {
-        self.end_noting().await;
-        self.end_following().await;
-        self.open_what_a_crash_left().await;
+    pub(crate) async fn close_partitions(self: &Rc<Self>) -> Vec<ClosedLog> {
+        self.finish_checkpoint_writes().await;
+        self.drain_replica_fetchers().await;
+        self.recover_unopened_logs().await;
         let partitions: Vec<_> = self.partitions.borrow().values().cloned().collect();
-        for home in &self.homes {
-            self.collect_high_watermarks(home);
+        for log_dir in &self.log_dirs {
+            self.collect_high_watermarks(log_dir);
         }
         for partition in partitions {
             match partition.close().await {
-                Ok(Some(entry)) => _ = partition.home().know(entry),
+                Ok(Some(entry)) => _ = partition.log_dir().update_entry(entry),
                 Ok(None) => {}
                 Err(error) => {
                     tracing::error!(topic = &*partition.topic, partition = partition.index, %error, "failed to close the log; the next start recovers it");
@@ -290,21 +302,22 @@ impl Shard {
         }
         self.close_commit_logs().await;
         let mut all = Vec::new();
-        for (at, home) in self.homes.iter().enumerate() {
+        for (dir_index, log_dir) in self.log_dirs.iter().enumerate() {
             all.extend(
-                home.known
+                log_dir
+                    .entries
                     .borrow()
                     .values()
                     .filter(|entry| entry.is_clean)
-                    .map(|entry| closed(at, home, entry)),
+                    .map(|entry| closed(dir_index, log_dir, entry)),
             );
-            all.extend(self.noted_alone(home).into_iter().map(|noted| Closed {
-                home: at,
-                topic: noted.topic,
-                partition: noted.partition,
-                start_offset: noted.start_offset,
-                end_offset: noted.recovery_point,
-                high_watermark: noted.recovery_point,
+            all.extend(self.logs_only_in_checkpoints(log_dir).into_iter().map(|checkpointed| ClosedLog {
+                log_dir_index: dir_index,
+                topic: checkpointed.topic,
+                partition: checkpointed.partition,
+                start_offset: checkpointed.start_offset,
+                end_offset: checkpointed.recovery_point,
+                high_watermark: checkpointed.recovery_point,
             }));
         }
         all
@@ -312,32 +325,33 @@ impl Shard {
 
     /// Completes a clean shutdown on core 0, after every log is closed. Writes Kafka's checkpoint files, then
     /// every core's sealed catalogue, and finally the clean shutdown marker.
-    pub(crate) async fn seal(self: &Rc<Self>, closed: &[Closed], broker_epoch: i64) -> Result<(), Error> {
+    pub(crate) async fn seal(self: &Rc<Self>, closed: &[ClosedLog], broker_epoch: i64) -> Result<(), Error> {
         self.save_cleaner_offsets().await?;
         let mut seals = Vec::new();
-        for (at, home) in self.homes.iter().enumerate() {
-            let of = |offset: fn(&Closed) -> i64| -> Vec<u8> {
-                let mine = closed.iter().filter(|one| one.home == at);
-                let entries: Vec<_> = mine
-                    .map(|one| PartitionOffset {
-                        topic: one.topic.clone(),
-                        partition: one.partition,
-                        offset: offset(one),
+        for (dir_index, log_dir) in self.log_dirs.iter().enumerate() {
+            let format_offsets = |offset: fn(&ClosedLog) -> i64| -> Vec<u8> {
+                let in_directory = closed.iter().filter(|log| log.log_dir_index == dir_index);
+                let entries: Vec<_> = in_directory
+                    .map(|log| PartitionOffset {
+                        topic: log.topic.clone(),
+                        partition: log.partition,
+                        offset: offset(log),
                     })
                     .collect();
                 print_offsets(&entries)
             };
-            let points = of(|one| one.end_offset);
+            let points = format_offsets(|log| log.end_offset);
             seals.push(seal(broker_epoch, &points));
-            write_atomically(&*home.disk, RECOVERY_POINTS, points).await?;
-            write_atomically(&*home.disk, HIGH_WATERMARKS, of(|one| one.high_watermark)).await?;
-            write_atomically(&*home.disk, LOG_STARTS, of(|one| one.start_offset)).await?;
+            write_atomically(&*log_dir.disk, RECOVERY_POINTS, points).await?;
+            write_atomically(&*log_dir.disk, HIGH_WATERMARKS, format_offsets(|log| log.high_watermark))
+                .await?;
+            write_atomically(&*log_dir.disk, LOG_STARTS, format_offsets(|log| log.start_offset)).await?;
         }
         let sealing = self.on_every_core(move |shard| {
             let (shard, seals) = (shard.clone(), seals.clone());
             Box::pin(async move {
-                for (home, seal) in shard.homes.iter().zip(seals) {
-                    shard.write_catalogue(home, Some(seal)).await?;
+                for (log_dir, seal) in shard.log_dirs.iter().zip(seals) {
+                    shard.write_catalogue(log_dir, Some(seal)).await?;
                 }
                 Ok::<(), Error>(())
             })
@@ -345,9 +359,9 @@ impl Shard {
         for sealed in sealing.await {
             sealed?;
         }
-        unsynced::end(&self.homes).await?;
-        for home in &self.homes {
-            write_atomically(&*home.disk, CLEAN_SHUTDOWN, print_clean_shutdown(broker_epoch)).await?;
+        unsynced::clear_marker(&self.log_dirs).await?;
+        for log_dir in &self.log_dirs {
+            write_atomically(&*log_dir.disk, CLEAN_SHUTDOWN, print_clean_shutdown(broker_epoch)).await?;
         }
         Ok(())
     }

@@ -15,154 +15,161 @@ use storage::Error;
 use storage::commit_log::{CommitLog, remove_marker};
 use storage::disk::Class;
 
-use self::files::{Files, PartitionFrames};
+use self::files::{LeftoverFiles, PartitionFrames};
 use super::{PartitionId, Shard};
-use crate::partition::home::Home;
+use crate::partition::log_dir::LogDir;
 
 pub(crate) mod files;
 
 /// How many logs a core replays concurrently. A log that a client requests is opened at once, in addition.
-const REPLAYS_AT_ONCE: usize = 32;
+const CONCURRENT_REPLAYS_MAX: usize = 32;
 
 impl Shard {
     /// Core 0 only, before any log is opened: gives every core the leftover frames of its partitions and a
     /// commit log of its own.
     pub(crate) async fn load_commit_logs(self: &Rc<Self>) -> Result<(), Error> {
         let mut all = Vec::new();
-        for home in &self.homes {
-            all.push(Files::list(&*home.disk).await?);
+        for log_dir in &self.log_dirs {
+            all.push(LeftoverFiles::list(&*log_dir.disk).await?);
         }
-        self.left_commit_logs.replace(all.clone());
+        self.leftover_commit_logs.replace(all.clone());
         let all = Arc::new(all);
         let reading = {
             let all = all.clone();
             self.on_every_core(move |shard| {
                 let (shard, all) = (shard.clone(), all.clone());
-                Box::pin(async move { shard.read_left(&all).await })
+                Box::pin(async move { shard.read_leftover_frames(&all).await })
             })
         };
         let mut by_owner: Vec<Vec<PartitionFrames>> = (0..self.cores).map(|_| Vec::new()).collect();
         for read in reading.await {
-            for found in read? {
-                by_owner[self.owner(found.id)].push(found);
+            for partition_frames in read? {
+                by_owner[self.owner(partition_frames.id)].push(partition_frames);
             }
         }
-        let taking = by_owner.into_iter().enumerate().map(|(core, found)| {
+        let distributing = by_owner.into_iter().enumerate().map(|(core, partition_frames)| {
             let all = all.clone();
             self.on(core, move |shard| {
-                shard.take_left(found);
-                shard.begin_commit_logs(&all);
+                shard.queue_leftover_frames(partition_frames);
+                shard.create_commit_logs(&all);
                 Box::pin(ready(()))
             })
         });
-        join_all(taking).await;
+        join_all(distributing).await;
         Ok(())
     }
 
     /// Reads this core's share of the leftover files.
-    async fn read_left(&self, all: &[Files]) -> Result<Vec<PartitionFrames>, Error> {
+    async fn read_leftover_frames(&self, all: &[LeftoverFiles]) -> Result<Vec<PartitionFrames>, Error> {
         let files = all.iter().enumerate().flat_map(|(dir, it)| it.names.iter().map(move |file| (dir, file)));
-        let mine = files.skip(self.core).step_by(self.cores);
-        let reading = mine.map(|(dir, file)| PartitionFrames::read(&*self.homes[dir].disk, dir, file));
-        let mut found = Vec::new();
+        let own_files = files.skip(self.core).step_by(self.cores);
+        let reading =
+            own_files.map(|(dir, file)| PartitionFrames::read(&*self.log_dirs[dir].disk, dir, file));
+        let mut partition_frames = Vec::new();
         for read in join_all(reading).await {
-            found.extend(read?);
+            partition_frames.extend(read?);
         }
-        Ok(found)
+        Ok(partition_frames)
     }
 
-    fn take_left(&self, found: Vec<PartitionFrames>) {
+    fn queue_leftover_frames(&self, partition_frames: Vec<PartitionFrames>) {
         // The log may have been moved to another directory since.
-        let home = |it: &PartitionFrames| self.home(it.id).unwrap_or_else(|| self.homes[it.dir].clone());
-        let mut found: Vec<_> = found.into_iter().map(|it| (home(&it), it)).collect();
+        let log_dir =
+            |it: &PartitionFrames| self.log_dir(it.id).unwrap_or_else(|| self.log_dirs[it.dir].clone());
+        let mut partition_frames: Vec<_> =
+            partition_frames.into_iter().map(|it| (log_dir(&it), it)).collect();
         // Order: sort the frames in the order written. A log that moved while the broker ran already had in
         // its segments all the frames that it left in the old directory.
-        found.sort_by_key(|(home, it)| (Rc::ptr_eq(home, &self.homes[it.dir]), it.number));
-        for (home, PartitionFrames { id, frames, .. }) in found {
-            home.left.borrow_mut().entry((id.topic, id.index)).or_default().extend(frames);
+        partition_frames
+            .sort_by_key(|(log_dir, it)| (Rc::ptr_eq(log_dir, &self.log_dirs[it.dir]), it.number));
+        for (log_dir, PartitionFrames { id, frames, .. }) in partition_frames {
+            log_dir.unreplayed.borrow_mut().entry((id.topic, id.index)).or_default().extend(frames);
         }
     }
 
-    fn begin_commit_logs(&self, all: &[Files]) {
+    fn create_commit_logs(&self, all: &[LeftoverFiles]) {
         let Some(mut limits) = self.config.commit_log_limits(self.core) else { return };
-        limits.unwritten_bytes /= self.homes.iter().filter(|home| home.place.is_log_dir).count().max(1);
-        for (home, files) in self.homes.iter().zip(all) {
-            let (disk, core, salt) = (home.disk.clone(), self.core as u32, host().random());
-            *home.commit_log.borrow_mut() =
+        limits.unwritten_bytes /=
+            self.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count().max(1);
+        for (log_dir, files) in self.log_dirs.iter().zip(all) {
+            let (disk, core, salt) = (log_dir.disk.clone(), self.core as u32, host().random());
+            *log_dir.commit_log.borrow_mut() =
                 Some(CommitLog::with_limits(disk, core, files.next_number, salt, limits));
         }
     }
 
     /// Core 0 only, once clients are served: runs [`Self::replay_leftover_commit_logs`] in the background.
-    pub(crate) fn settle_left(self: &Rc<Self>) {
+    pub(crate) fn spawn_commit_log_replay(self: &Rc<Self>) {
         let shard = self.clone();
-        let settling = async move {
-            shard.replay_left().await;
-            let asking = shard.on_every_core(|shard| {
-                Box::pin(ready(shard.homes.iter().any(|home| home.commit_log.borrow().is_some())))
+        let replay = async move {
+            shard.replay_leftover_commit_logs().await;
+            let has_commit_log = shard.on_every_core(|shard| {
+                Box::pin(ready(shard.log_dirs.iter().any(|log_dir| log_dir.commit_log.borrow().is_some())))
             });
             // If commit logs are enabled, a core may be about to create one and relies on the existing
             // marker.
-            if !asking.await.contains(&true) {
+            if !has_commit_log.await.contains(&true) {
                 shard.remove_commit_log_markers().await;
             }
         };
-        host().spawn(Class::Append, Box::pin(settling));
+        host().spawn(Class::Append, Box::pin(replay));
     }
 
     /// Core 0 only: opens every log that has frames in leftover commit logs, then removes those files. On
     /// failure they stay, and the shutdown, `millstream recover` or the next startup tries again.
-    pub(crate) async fn replay_left(self: &Rc<Self>) {
-        let all = self.left_commit_logs.borrow().clone();
+    pub(crate) async fn replay_leftover_commit_logs(self: &Rc<Self>) {
+        let all = self.leftover_commit_logs.borrow().clone();
         if all.iter().all(|files| files.names.is_empty()) {
             return;
         }
         let opening = self.on_every_core(|shard| {
             let shard = shard.clone();
-            Box::pin(async move { shard.open_left().await })
+            Box::pin(async move { shard.open_logs_to_replay().await })
         });
         let partitions: usize = opening.await.into_iter().sum();
         if partitions > 0 {
             return tracing::warn!(partitions, "failed to replay some logs; keeping earlier commit logs");
         }
-        for (home, files) in self.homes.iter().zip(&all) {
-            if let Err(error) = files.remove(&*home.disk).await {
-                let directory = home.place.path.display();
+        for (log_dir, files) in self.log_dirs.iter().zip(&all) {
+            if let Err(error) = files.remove(&*log_dir.disk).await {
+                let directory = log_dir.location.path.display();
                 return tracing::warn!(%directory, %error, "failed to remove the commit logs of earlier runs");
             }
         }
-        self.left_commit_logs.take();
+        self.leftover_commit_logs.take();
     }
 
     /// Opens this core's logs that have leftover frames. Returns how many of them could not replay their
     /// frames.
-    async fn open_left(self: &Rc<Self>) -> usize {
-        let mut left: Vec<(&Rc<Home>, (Uuid, i32))> = Vec::new();
-        for home in &self.homes {
-            left.extend(home.left.borrow().keys().map(|key| (home, *key)));
+    async fn open_logs_to_replay(self: &Rc<Self>) -> usize {
+        let mut leftover: Vec<(&Rc<LogDir>, (Uuid, i32))> = Vec::new();
+        for log_dir in &self.log_dirs {
+            leftover.extend(log_dir.unreplayed.borrow().keys().map(|key| (log_dir, *key)));
         }
-        let opening =
-            stream::iter(left).for_each_concurrent(REPLAYS_AT_ONCE, async |(home, (topic, index))| {
+        let opening = stream::iter(leftover).for_each_concurrent(
+            CONCURRENT_REPLAYS_MAX,
+            async |(log_dir, (topic, index))| {
                 match self.partition(PartitionId { topic, index }) {
                     // A failure to open has already been logged.
                     Ok(partition) => _ = partition.opened().await,
                     // The partition's log directory is missing, and may come back.
                     Err(ErrorCode::KAFKA_STORAGE_ERROR) => {}
                     // The topic was deleted, so drop its frames.
-                    Err(_) => _ = home.left.borrow_mut().remove(&(topic, index)),
+                    Err(_) => _ = log_dir.unreplayed.borrow_mut().remove(&(topic, index)),
                 }
-            });
+            },
+        );
         opening.await;
-        self.homes.iter().map(|home| home.left.borrow().len()).sum()
+        self.log_dirs.iter().map(|log_dir| log_dir.unreplayed.borrow().len()).sum()
     }
 
     /// Core 0 only, once no core will create another commit log: removes the marker that keeps Apache Kafka
     /// out from each log directory without a commit log.
     pub(crate) async fn remove_commit_log_markers(&self) {
-        for home in &self.homes {
-            if let Err(error) = remove_marker(&*home.disk).await {
+        for log_dir in &self.log_dirs {
+            if let Err(error) = remove_marker(&*log_dir.disk).await {
                 tracing::warn!(
-                    directory = %home.place.path.display(),
+                    directory = %log_dir.location.path.display(),
                     %error,
                     "failed to remove the commit log marker; run `millstream recover` before Apache Kafka"
                 );
@@ -173,8 +180,8 @@ impl Shard {
     /// Removes this core's commit logs after its logs are closed. A commit log with records that did not
     /// reach their segments stays for the next startup.
     pub(crate) async fn close_commit_logs(&self) {
-        for home in &self.homes {
-            let Some(commit_log) = home.commit_log.take() else { continue };
+        for log_dir in &self.log_dirs {
+            let Some(commit_log) = log_dir.commit_log.take() else { continue };
             match commit_log.remove().await {
                 Ok(true) => {}
                 Ok(false) => {

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cluster::access::Operation;
-use cluster::controller::{AlterConfigs, Command, Outcomes, Refused, Reply};
+use cluster::controller::{AlterConfigs, ApiError, Command, Outcomes, Reply};
 use cluster::metadata::{MetadataRecord, ResourceKind};
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
 
-use super::access::{Rights, refusal};
+use super::access::{Permissions, denial_message};
 use super::connections::Caller;
 use super::{PartitionId, Shard};
 use crate::loggers;
@@ -17,7 +17,7 @@ use crate::loggers;
 mod broker_changes;
 
 /// The result of altering one resource's configs.
-pub(crate) struct Altered {
+pub(crate) struct AlterConfigResult {
     pub(crate) resource_type: i8,
     pub(crate) resource_name: String,
     pub(crate) error: ErrorCode,
@@ -26,25 +26,25 @@ pub(crate) struct Altered {
 
 /// Which configs and quotas a set of metadata records changed.
 #[derive(Default)]
-pub(super) struct Changed {
+pub(super) struct ConfigChanges {
     topics: BTreeSet<String>,
     /// Broker configs changed; they are also the defaults of topic configs.
     brokers: bool,
     /// The changed broker configs, as resource name and config name.
-    set_for_brokers: BTreeSet<(String, String)>,
+    broker_keys: BTreeSet<(String, String)>,
     client_metrics: bool,
     quotas: bool,
 }
 
-impl Changed {
-    pub(super) fn note(&mut self, record: &MetadataRecord) {
+impl ConfigChanges {
+    pub(super) fn track(&mut self, record: &MetadataRecord) {
         self.quotas |= matches!(record, MetadataRecord::ClientQuota(_));
         let MetadataRecord::Config(record) = record else { return };
         match ResourceKind::from_code(record.resource_type) {
             Some(ResourceKind::Topic) => _ = self.topics.insert(record.resource_name.clone()),
             Some(ResourceKind::Broker) => {
                 self.brokers = true;
-                self.set_for_brokers.insert((record.resource_name.clone(), record.name.clone()));
+                self.broker_keys.insert((record.resource_name.clone(), record.name.clone()));
             }
             Some(ResourceKind::ClientMetrics) => self.client_metrics = true,
             _ => {}
@@ -58,25 +58,25 @@ impl Shard {
     pub(crate) fn alter_configs(
         self: &Rc<Self>,
         caller: &Caller,
-        rights: Rights<'_>,
+        permissions: Permissions<'_>,
         mut command: AlterConfigs,
-    ) -> LocalFuture<'static, Vec<Altered>> {
-        let denied = forbidden(rights, &mut command);
+    ) -> LocalFuture<'static, Vec<AlterConfigResult>> {
+        let denied = remove_unauthorized(permissions, &mut command);
         let checks = broker_changes::checks(&self.config, &self.image.borrow(), &command);
-        let altering: LocalFuture<'static, Vec<Altered>> = if checks.is_empty() {
+        let altering: LocalFuture<'static, Vec<AlterConfigResult>> = if checks.is_empty() {
             self.alter_allowed_configs(caller, command)
         } else {
             let (shard, caller) = (self.clone(), caller.clone());
             Box::pin(async move {
-                let mut refused = Vec::new();
-                for (at, check) in checks.into_iter().rev() {
-                    if let Err(Refused { code, message }) = check.run(shard.config.clone()).await {
-                        let resource = command.resources.remove(at);
-                        refused.push(Altered::of((resource.kind, resource.name), code, message));
+                let mut rejected = Vec::new();
+                for (index, check) in checks.into_iter().rev() {
+                    if let Err(ApiError { code, message }) = check.run(shard.config.clone()).await {
+                        let resource = command.resources.remove(index);
+                        rejected.push(AlterConfigResult::new((resource.kind, resource.name), code, message));
                     }
                 }
                 let mut altered = shard.alter_allowed_configs(&caller, command).await;
-                altered.extend(refused);
+                altered.extend(rejected);
                 altered
             })
         };
@@ -91,16 +91,16 @@ impl Shard {
         self: &Rc<Self>,
         caller: &Caller,
         command: AlterConfigs,
-    ) -> LocalFuture<'static, Vec<Altered>> {
-        let asked: Vec<(i8, String)> =
+    ) -> LocalFuture<'static, Vec<AlterConfigResult>> {
+        let requested: Vec<(i8, String)> =
             command.resources.iter().map(|resource| (resource.kind, resource.name.clone())).collect();
         let validate_only = command.validate_only;
         let is_logger = |kind| ResourceKind::from_code(kind) == Some(ResourceKind::BrokerLogger);
         let levels = command.resources.iter().map(|it| is_logger(it.kind).then(|| it.changes.clone()));
         let levels: Vec<_> = levels.collect();
         let deciding: LocalFuture<'static, _> = if self.config.membership.is_some() {
-            let asking = self.ask_controller_for_configs(caller, command);
-            Box::pin(async move { Ok(Reply::AlterConfigs(asking.await)) })
+            let forwarding = self.validate_and_forward_configs(caller, command);
+            Box::pin(async move { Ok(Reply::AlterConfigs(forwarding.await)) })
         } else {
             self.decide(Command::AlterConfigs(command))
         };
@@ -110,8 +110,12 @@ impl Shard {
                 Ok(other) => unreachable!("unexpected reply to AlterConfigs: {other:?}"),
                 Err(error) => {
                     tracing::error!(%error, "failed to alter configs");
-                    let altered = asked.into_iter().map(|asked| {
-                        Altered::of(asked, ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string()))
+                    let altered = requested.into_iter().map(|requested| {
+                        AlterConfigResult::new(
+                            requested,
+                            ErrorCode::KAFKA_STORAGE_ERROR,
+                            Some(error.to_string()),
+                        )
                     });
                     return altered.collect();
                 }
@@ -121,9 +125,9 @@ impl Shard {
                 Some(levels) => outcome.and_then(|()| loggers::alter(&levels, validate_only)),
                 None => outcome,
             });
-            let altered = asked.into_iter().zip(outcomes).map(|(asked, outcome)| match outcome {
-                Ok(()) => Altered::of(asked, ErrorCode::NONE, None),
-                Err(refused) => Altered::of(asked, refused.code, refused.message),
+            let altered = requested.into_iter().zip(outcomes).map(|(requested, outcome)| match outcome {
+                Ok(()) => AlterConfigResult::new(requested, ErrorCode::NONE, None),
+                Err(rejected) => AlterConfigResult::new(requested, rejected.code, rejected.message),
             });
             altered.collect()
         })
@@ -131,57 +135,58 @@ impl Shard {
 
     /// Validates the changes and forwards them to the controller. Kafka: its controllers accept any broker
     /// config and do not handle loggers, so the broker checks those first.
-    fn ask_controller_for_configs(
+    fn validate_and_forward_configs(
         self: &Rc<Self>,
         caller: &Caller,
         mut command: AlterConfigs,
     ) -> LocalFuture<'static, Outcomes> {
-        let mut outcomes = command.screen(&self.image.borrow(), self.config.node_id, &self.config.statics);
+        let mut outcomes =
+            command.prevalidate(&self.image.borrow(), self.config.node_id, &self.config.statics);
         for (outcome, resource) in outcomes.iter_mut().zip(&command.resources).filter(|(it, _)| it.is_ok()) {
-            *outcome = broker_changes::refuse_static(resource);
+            *outcome = broker_changes::reject_static(resource);
         }
         let resources = std::mem::take(&mut command.resources).into_iter().enumerate();
-        let (places, resources): (Vec<usize>, _) = resources
-            .filter(|(at, it)| outcomes[*at].is_ok() && it.kind != ResourceKind::BrokerLogger.code())
+        let (indexes, resources): (Vec<usize>, _) = resources
+            .filter(|(index, it)| outcomes[*index].is_ok() && it.kind != ResourceKind::BrokerLogger.code())
             .unzip();
         let forwarding = self.forward_configs(AlterConfigs { resources, ..command }, caller);
         Box::pin(async move {
-            for (at, outcome) in places.into_iter().zip(forwarding.await) {
-                outcomes[at] = outcome;
+            for (index, outcome) in indexes.into_iter().zip(forwarding.await) {
+                outcomes[index] = outcome;
             }
             outcomes
         })
     }
 
     /// Applies changed configs on this core. Group coordinators read their configs from the image.
-    pub(super) fn follow(&self, changed: &Changed) {
+    pub(super) fn apply_config_changes(&self, changed: &ConfigChanges) {
         if changed.quotas {
-            self.follow_quotas();
+            self.reload_quotas();
         }
         let image = self.image.borrow();
         if changed.client_metrics {
-            self.follow_subscriptions(&image);
+            self.reload_subscriptions(&image);
         }
         if changed.brokers {
             if self.core == 0 {
-                broker_changes::log_ignored(&image, self.config.node_id, &changed.set_for_brokers);
+                broker_changes::log_ignored(&image, self.config.node_id, &changed.broker_keys);
             }
-            self.live.set(self.config.live_now(&image));
-            *self.connection_limits.borrow_mut() = self.config.connection_limits_now(&image);
-            self.follow_live();
+            self.live.set(self.config.current_dynamic(&image));
+            *self.connection_limits.borrow_mut() = self.config.current_connection_limits(&image);
+            self.apply_live_settings();
             self.topic_settings.borrow_mut().clear();
             for (id, partition) in self.partitions.borrow().iter() {
                 partition.apply_settings(self.settings_of(&image, id.topic, &partition.topic));
             }
-            super::chores::expire_producers(self);
+            super::periodic::expire_producers(self);
             return;
         }
         let partitions = self.partitions.borrow();
         for topic in changed.topics.iter().filter_map(|name| image.topics.by_name(name)) {
             self.topic_settings.borrow_mut().remove(&topic.id);
-            for registered in topic.partitions() {
+            for partition_state in topic.partitions() {
                 if let Some(partition) =
-                    partitions.get(&PartitionId { topic: topic.id, index: registered.index })
+                    partitions.get(&PartitionId { topic: topic.id, index: partition_state.index })
                 {
                     partition.apply_settings(self.settings_of(&image, topic.id, &topic.name));
                 }
@@ -191,11 +196,11 @@ impl Shard {
 }
 
 impl Shard {
-    fn follow_live(&self) {
+    fn apply_live_settings(&self) {
         let live = self.live.get();
-        self.cleaning.follow(live.log_cleaner);
-        for home in &self.homes {
-            home.producer_expiry_ms.set(live.producer_id_expiration_ms);
+        self.log_cleaner.apply_settings(live.log_cleaner);
+        for log_dir in &self.log_dirs {
+            log_dir.producer_expiry_ms.set(live.producer_id_expiration_ms);
         }
         // Connection limits may have risen. Only core 0 has waiting connections.
         self.admit_waiting();
@@ -204,25 +209,25 @@ impl Shard {
 
 /// Removes the resources that the caller may not alter, and returns their results. Duplicates stay for the
 /// controller to reject.
-fn forbidden(rights: Rights<'_>, command: &mut AlterConfigs) -> Vec<Altered> {
+fn remove_unauthorized(permissions: Permissions<'_>, command: &mut AlterConfigs) -> Vec<AlterConfigResult> {
     let mut counts: BTreeMap<(i8, String), usize> = BTreeMap::new();
     command.resources.iter().for_each(|it| *counts.entry((it.kind, it.name.clone())).or_default() += 1);
     let mut denied = Vec::new();
     command.resources.retain(|it| {
-        let asked = (it.kind, it.name.clone());
-        let refused = match counts[&asked] {
-            1 => rights.allow_configs(Operation::AlterConfigs, it.kind, &it.name).err(),
+        let requested = (it.kind, it.name.clone());
+        let rejected = match counts[&requested] {
+            1 => permissions.allow_configs(Operation::AlterConfigs, it.kind, &it.name).err(),
             _ => None,
         };
-        denied.extend(refused.map(|error| Altered::of(asked, error, refusal(error))));
-        refused.is_none()
+        denied.extend(rejected.map(|error| AlterConfigResult::new(requested, error, denial_message(error))));
+        rejected.is_none()
     });
     denied
 }
 
-impl Altered {
-    fn of(asked: (i8, String), error: ErrorCode, message: Option<String>) -> Self {
-        let (resource_type, resource_name) = asked;
+impl AlterConfigResult {
+    fn new(requested: (i8, String), error: ErrorCode, message: Option<String>) -> Self {
+        let (resource_type, resource_name) = requested;
         Self { resource_type, resource_name, error, message }
     }
 }

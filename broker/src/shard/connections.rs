@@ -14,11 +14,11 @@ use protocol::ids::Uuid;
 use reactor::{Conn, Socket, host};
 use storage::disk::Class;
 
-use super::quotas::Account;
-use super::reads::LeftWaiting;
-use super::setbacks::Setbacks;
-use crate::patience::Timer;
-use crate::security::login::Login;
+use super::fetch::ConnectionFetchState;
+use super::quotas::ConnectionQuota;
+use super::retries::RetriableErrors;
+use crate::security::auth_state::AuthState;
+use crate::timeout::Timer;
 use crate::transport::failure::HandshakeLog;
 use crate::transport::tls::{Session, Tls};
 
@@ -35,14 +35,14 @@ pub(crate) struct Connection {
     /// When bytes were last sent or received.
     pub(crate) active_ns: Cell<u64>,
     /// The number of requests that were read and whose responses are not written yet.
-    pub(crate) under_way: Cell<usize>,
+    pub(crate) in_flight: Cell<usize>,
 }
 
 impl Connection {
     /// Detaches the socket and its TLS session, if any, so that another core can take over the connection.
     pub(crate) fn release(&self) -> io::Result<(Socket, Option<Session>)> {
         match &self.tls {
-            Some(tls) => tls.depart().map(|(socket, session)| (socket, Some(session))),
+            Some(tls) => tls.detach().map(|(socket, session)| (socket, Some(session))),
             None => self.conn.release().map(|socket| (socket, None)),
         }
     }
@@ -55,13 +55,13 @@ pub(crate) struct Caller {
     /// The listener that the client connected to. Responses give brokers' addresses on the same listener.
     pub(crate) listener: Arc<str>,
     /// What the connection keeps from its last fetch.
-    pub(crate) left_waiting: Rc<LeftWaiting>,
+    pub(crate) fetch_state: Rc<ConnectionFetchState>,
     /// The number of this connection's requests in flight that change committed offsets.
     pub(crate) offset_writes: Rc<Cell<usize>>,
-    pub(crate) introduction: Rc<RefCell<Introduction>>,
+    pub(crate) client_info: Rc<RefCell<ClientInfo>>,
     pub(crate) identity: Rc<RefCell<Identity>>,
-    pub(crate) account: Rc<Account>,
-    pub(crate) setbacks: Rc<RefCell<Setbacks>>,
+    pub(crate) quota_state: Rc<ConnectionQuota>,
+    pub(crate) retries: Rc<RefCell<RetriableErrors>>,
     /// Times out this connection's Produce and Fetch requests, which are awaited one at a time.
     pub(crate) timer: Rc<Timer>,
 }
@@ -72,19 +72,23 @@ pub(crate) struct Identity {
     pub(crate) principal: Arc<Principal>,
     /// The client authenticated with a delegation token, and so may not request further tokens.
     pub(crate) by_token: bool,
-    pub(crate) login: Login,
+    pub(crate) authentication: AuthState,
 }
 
 impl Identity {
     /// The identity of a client that has not authenticated.
     pub(crate) fn anonymous() -> Self {
-        Self { principal: Arc::new(Principal::anonymous()), by_token: false, login: Login::NotAsked }
+        Self {
+            principal: Arc::new(Principal::anonymous()),
+            by_token: false,
+            authentication: AuthState::NotRequired,
+        }
     }
 }
 
 /// What a client has reported about itself. It moves with the connection to another core.
 #[derive(Debug, Default)]
-pub(crate) struct Introduction {
+pub(crate) struct ClientInfo {
     /// The client software's name and version, separated by a space.
     pub(crate) software: Option<Box<str>>,
     /// The client instance id under which it pushes its metrics.
@@ -99,10 +103,10 @@ impl Caller {
 
     /// Returns the attributes that client metrics subscriptions match on, and stores `instance_id` for the
     /// connection.
-    pub(super) fn client(&self, client_id: &[u8], instance_id: Uuid) -> Client {
-        let mut introduction = self.introduction.borrow_mut();
-        introduction.instance_id = instance_id;
-        let software = introduction.software.as_deref().and_then(|software| software.split_once(' '));
+    pub(super) fn telemetry_client(&self, client_id: &[u8], instance_id: Uuid) -> Client {
+        let mut client_info = self.client_info.borrow_mut();
+        client_info.instance_id = instance_id;
+        let software = client_info.software.as_deref().and_then(|software| software.split_once(' '));
         let (name, version) = software.unwrap_or(UNKNOWN_SOFTWARE);
         Client {
             instance_id,
@@ -121,41 +125,41 @@ const UNKNOWN_SOFTWARE: (&str, &str) = ("unknown", "unknown");
 /// The open connections of this core.
 #[derive(Default)]
 pub(crate) struct Connections {
-    next: Cell<u64>,
+    next_id: Cell<u64>,
     open: RefCell<BTreeMap<u64, Rc<Connection>>>,
     /// The number of throttled connections that are held open before being closed.
-    kept_out: Rc<Cell<usize>>,
+    throttled: Rc<Cell<usize>>,
     pub(crate) handshake_log: HandshakeLog,
 }
 
 /// Throttled connections use file descriptors, so any beyond this number are closed at once.
-const KEPT_OUT_MAX: usize = 100;
+const THROTTLED_MAX: usize = 100;
 
 impl Connections {
     pub(crate) fn add(&self, connection: Rc<Connection>) -> u64 {
-        let number = self.next.get();
-        self.next.set(number + 1);
-        self.open.borrow_mut().insert(number, connection);
-        number
+        let id = self.next_id.get();
+        self.next_id.set(id + 1);
+        self.open.borrow_mut().insert(id, connection);
+        id
     }
 
     /// Holds a refused connection open for `time_ms` without serving it, then closes it.
-    pub(crate) fn keep_out(&self, socket: Socket, time_ms: i64) {
-        let kept_out = self.kept_out.clone();
-        if kept_out.get() >= KEPT_OUT_MAX {
+    pub(crate) fn close_after_delay(&self, socket: Socket, time_ms: i64) {
+        let throttled = self.throttled.clone();
+        if throttled.get() >= THROTTLED_MAX {
             return;
         }
-        kept_out.set(kept_out.get() + 1);
-        let keeping = async move {
+        throttled.set(throttled.get() + 1);
+        let closing = async move {
             host().sleep(Duration::from_millis(time_ms.unsigned_abs())).await;
-            kept_out.set(kept_out.get() - 1);
+            throttled.set(throttled.get() - 1);
             drop(socket);
         };
-        host().spawn(Class::Background, Box::pin(keeping));
+        host().spawn(Class::Background, Box::pin(closing));
     }
 
-    pub(crate) fn remove(&self, number: u64) {
-        self.open.borrow_mut().remove(&number);
+    pub(crate) fn remove(&self, id: u64) {
+        self.open.borrow_mut().remove(&id);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -171,9 +175,10 @@ impl Connections {
 
     /// Closes the connections whose authentication has been pending since before `before_ns`, even if they
     /// are active.
-    pub(crate) fn close_unknown(&self, before_ns: u64) {
+    pub(crate) fn close_unauthenticated(&self, before_ns: u64) {
         for connection in self.open.borrow().values() {
-            let since_ns = connection.caller.identity.borrow().login.owed_since_ns(connection.opened_ns);
+            let since_ns =
+                connection.caller.identity.borrow().authentication.pending_since_ns(connection.opened_ns);
             if since_ns.is_some_and(|since_ns| since_ns < before_ns) {
                 connection.conn.close();
             }
@@ -181,19 +186,22 @@ impl Connections {
     }
 
     /// Closes the given connections, if they are still open.
-    pub(crate) fn close(&self, numbers: &[u64]) {
+    pub(crate) fn close(&self, ids: &[u64]) {
         let open = self.open.borrow();
-        numbers.iter().filter_map(|number| open.get(number)).for_each(|connection| connection.conn.close());
+        ids.iter().filter_map(|id| open.get(id)).for_each(|connection| connection.conn.close());
     }
 
     /// Releases the subscriptions of connections that have stopped fetching without a session.
-    pub(crate) fn forget_left_waiting(&self, now_ns: u64) {
-        self.open.borrow().values().for_each(|connection| connection.caller.left_waiting.forget_old(now_ns));
+    pub(crate) fn expire_fetch_state(&self, now_ns: u64) {
+        self.open
+            .borrow()
+            .values()
+            .for_each(|connection| connection.caller.fetch_state.release_if_idle(now_ns));
     }
 
     /// Whether any request is in flight.
     pub(crate) fn are_busy(&self) -> bool {
-        self.open.borrow().values().any(|connection| connection.under_way.get() > 0)
+        self.open.borrow().values().any(|connection| connection.in_flight.get() > 0)
     }
 
     pub(crate) fn close_all(&self) {

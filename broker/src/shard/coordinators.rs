@@ -17,7 +17,7 @@ use storage::disk::LocalFuture;
 
 use super::{PartitionId, Shard};
 use crate::config::Config;
-use crate::coordinator::{Answered, Coordinator, Question};
+use crate::coordinator::{CommandBuilder, Coordinator, CoordinatorResult};
 use crate::log_limit::LogLimit;
 
 /// A state machine that clients look up by a key: a group id or a transactional id.
@@ -30,12 +30,12 @@ pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
 
     /// How long a response may wait for replication. With `None` it waits until the write is replicated or
     /// leadership is lost.
-    fn patience(_config: &Config) -> Option<Duration> {
+    fn replication_timeout(_config: &Config) -> Option<Duration> {
         None
     }
 
     /// Called when a coordinator is created, to start its background tasks.
-    fn begun(_shard: &Rc<Shard>, _id: PartitionId, _coordinator: &Rc<Coordinator<Self>>) {}
+    fn on_created(_shard: &Rc<Shard>, _id: PartitionId, _coordinator: &Rc<Coordinator<Self>>) {}
 }
 
 /// The coordinators of one kind on one core, each created on first use.
@@ -66,7 +66,7 @@ impl<M: Machine + 'static> Coordinators<M> {
     }
 
     /// Closes and removes the coordinators for which `is_lost` returns true. They can be created again later.
-    pub(crate) fn forget(&self, is_lost: impl Fn(PartitionId) -> bool) {
+    pub(crate) fn unload(&self, is_lost: impl Fn(PartitionId) -> bool) {
         let lost: Vec<_> = {
             let mut running = self.running.borrow_mut();
             let ids: Vec<_> = running.keys().copied().filter(|id| is_lost(*id)).collect();
@@ -77,18 +77,18 @@ impl<M: Machine + 'static> Coordinators<M> {
 }
 
 /// How soon to retry pausing a coordinator that is still loading.
-const PATIENCE: Duration = Duration::from_millis(10);
+const PAUSE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Waits until a coordinator is paused, so that its log can move.
-pub(super) async fn rest<M: Machine + 'static>(coordinator: Option<&Rc<Coordinator<M>>>) {
-    while coordinator.is_some_and(|coordinator| !coordinator.rest()) {
-        host().sleep(PATIENCE).await;
+pub(super) async fn pause<M: Machine + 'static>(coordinator: Option<&Rc<Coordinator<M>>>) {
+    while coordinator.is_some_and(|coordinator| !coordinator.pause()) {
+        host().sleep(PAUSE_RETRY_INTERVAL).await;
     }
 }
 
 impl Shard {
     /// Returns the internal topic's partition for a group id or transactional id, if the topic exists.
-    pub(crate) fn partition_of<M: Coordinated>(&self, name: &str) -> Option<PartitionId> {
+    pub(crate) fn coordinator_partition<M: Coordinated>(&self, name: &str) -> Option<PartitionId> {
         let image = self.image.borrow();
         let topic = image.topics.by_name(&M::topic(&self.config).name)?;
         let count = i32::try_from(topic.partitions().len()).ok().filter(|count| *count > 0)?;
@@ -97,46 +97,46 @@ impl Shard {
 
     /// Submits a request to the coordinator for `name`, on its core. Requests from one core are decided in
     /// submission order.
-    pub(crate) fn ask<M: Coordinated>(
+    pub(crate) fn submit_to_coordinator<M: Coordinated>(
         self: &Rc<Self>,
         name: &str,
-        question: Question<M>,
-    ) -> LocalFuture<'static, Answered<M>> {
-        let Some(id) = self.partition_of::<M>(name) else {
+        build_command: CommandBuilder<M>,
+    ) -> LocalFuture<'static, CoordinatorResult<M>> {
+        let Some(id) = self.coordinator_partition::<M>(name) else {
             return Box::pin(ready(Err(ErrorCode::NOT_COORDINATOR)));
         };
         self.on(self.owner(id), move |shard| match shard.coordinator::<M>(id) {
-            Some(coordinator) => coordinator.ask(question),
+            Some(coordinator) => coordinator.submit(build_command),
             None => Box::pin(ready(Err(ErrorCode::NOT_COORDINATOR))),
         })
     }
 
     /// Submits the same request to all coordinators on all cores.
-    pub(crate) fn ask_all<M: Coordinated>(
+    pub(crate) fn submit_to_all_coordinators<M: Coordinated>(
         self: &Rc<Self>,
-        question: impl Fn() -> Question<M> + Clone + Send + 'static,
-    ) -> LocalFuture<'static, Vec<Answered<M>>> {
+        build_command: impl Fn() -> CommandBuilder<M> + Clone + Send + 'static,
+    ) -> LocalFuture<'static, Vec<CoordinatorResult<M>>> {
         let shard = self.clone();
         Box::pin(async move {
-            let asked = shard.on_every_core(move |shard| {
+            let pending = shard.on_every_core(move |shard| {
                 let coordinators = shard.own_coordinators::<M>();
-                let asked: Vec<_> =
-                    coordinators.iter().map(|coordinator| coordinator.ask(question())).collect();
+                let pending: Vec<_> =
+                    coordinators.iter().map(|coordinator| coordinator.submit(build_command())).collect();
                 Box::pin(async move {
-                    let mut answers = Vec::with_capacity(asked.len());
-                    for answer in asked {
-                        answers.push(answer.await);
+                    let mut responses = Vec::with_capacity(pending.len());
+                    for response in pending {
+                        responses.push(response.await);
                     }
-                    answers
+                    responses
                 })
             });
-            asked.await.into_iter().flatten().collect()
+            pending.await.into_iter().flatten().collect()
         })
     }
 
     /// Creates the coordinators' internal topic, as Kafka does on the first FindCoordinator request.
-    pub(crate) fn create_topic_of<M: Coordinated>(self: &Rc<Self>) -> LocalFuture<'static, ()> {
-        self.create_internal(M::topic(&self.config))
+    pub(crate) fn create_coordinator_topic<M: Coordinated>(self: &Rc<Self>) -> LocalFuture<'static, ()> {
+        self.create_internal_topic(M::topic(&self.config))
     }
 
     /// Returns a coordinator of this core, creating it on first use.
@@ -151,11 +151,12 @@ impl Shard {
         if self.is_closing() {
             return None;
         }
-        let partition = self.partition(id).ok().filter(|partition| partition.check_led().is_ok())?;
-        let (settings, patience) = (coordinators.settings.clone(), M::patience(&self.config));
-        let coordinator = Coordinator::new(partition, settings, patience, self.image.clone());
+        let partition = self.partition(id).ok().filter(|partition| partition.check_leader().is_ok())?;
+        let (settings, replication_timeout) =
+            (coordinators.settings.clone(), M::replication_timeout(&self.config));
+        let coordinator = Coordinator::new(partition, settings, replication_timeout, self.image.clone());
         coordinators.running.borrow_mut().insert(id, coordinator.clone());
-        M::begun(self, id, &coordinator);
+        M::on_created(self, id, &coordinator);
         Some(coordinator)
     }
 

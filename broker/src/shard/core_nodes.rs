@@ -14,14 +14,15 @@ impl Shard {
     /// Returns `None` if the caller is to see ordinary brokers instead of cores.
     pub(crate) fn core_nodes(&self, caller: &Caller) -> Option<CoreNodes<'_>> {
         let mut own = self.config.listeners.iter().filter(|listener| listener.core.is_some());
-        let is_told = self.config.core_nodes && own.any(|listener| listener.name == *caller.listener);
-        is_told.then_some(CoreNodes(self))
+        let is_advertised = self.config.core_nodes && own.any(|listener| listener.name == *caller.listener);
+        is_advertised.then_some(CoreNodes(self))
     }
 }
 
 impl CoreNodes<'_> {
     pub(crate) fn id(&self, core: usize) -> i32 {
-        self.0.config.node_id * IDS_PER_BROKER + i32::try_from(core).expect("the number of cores fits into an i32")
+        self.0.config.node_id * IDS_PER_BROKER
+            + i32::try_from(core).expect("the number of cores fits into an i32")
     }
 
     /// Returns a core's endpoint, if this broker is registered and unfenced.
@@ -38,7 +39,10 @@ impl CoreNodes<'_> {
 
     /// Replaces this broker's id in `nodes` with the node id of the core that owns the partition.
     pub(crate) fn replace<'n>(&self, id: PartitionId, nodes: impl IntoIterator<Item = &'n mut i32>) {
-        let here = self.id(self.0.owner(id));
-        nodes.into_iter().filter(|node| **node == self.0.config.node_id).for_each(|node| *node = here);
+        let core_node_id = self.id(self.0.owner(id));
+        nodes
+            .into_iter()
+            .filter(|node| **node == self.0.config.node_id)
+            .for_each(|node| *node = core_node_id);
     }
 }

@@ -8,7 +8,7 @@
 use foldhash::{HashMap, HashMapExt};
 use protocol::error_code::ErrorCode;
 
-use super::reads::fetcher::Fetcher;
+use super::fetch::fetcher::Fetcher;
 
 /// A session unused for this long may be evicted for any new session; one older than this may be evicted for
 /// a larger one.
@@ -32,7 +32,7 @@ struct Session {
 
 /// A request for a new session.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Opening {
+pub(crate) struct NewSession {
     pub(crate) uses_ids: bool,
     /// The request is from a broker that is authorized to replicate.
     pub(crate) is_follower: bool,
@@ -40,20 +40,20 @@ pub(crate) struct Opening {
 }
 
 /// Returns the core that stores the session with this id, if it exists.
-pub(crate) fn home(session_id: i32, cores: usize) -> usize {
+pub(crate) fn session_core(session_id: i32, cores: usize) -> usize {
     session_id.rem_euclid(cores as i32) as usize
 }
 
 /// One core's sessions. The caller releases every fetcher that is returned to it.
 #[derive(Debug)]
-pub(crate) struct Sessions {
+pub(crate) struct FetchSessionCache {
     core: usize,
     cores: usize,
     slots: usize,
     open: HashMap<i32, Session>,
 }
 
-impl Sessions {
+impl FetchSessionCache {
     pub(crate) fn new(core: usize, cores: usize, slots: usize) -> Self {
         Self { core, cores, slots, open: HashMap::new() }
     }
@@ -63,11 +63,11 @@ impl Sessions {
     /// that adds nothing.
     pub(crate) fn open(
         &mut self,
-        opening: Opening,
+        new_session: NewSession,
         mut new_id: impl FnMut() -> i32,
         now_ms: i64,
     ) -> Option<(i32, Option<Box<Fetcher>>)> {
-        let Opening { uses_ids, is_follower, partitions } = opening;
+        let NewSession { uses_ids, is_follower, partitions } = new_session;
         let is_full = self.open.len() >= self.slots;
         let evicted =
             if is_full { self.close(self.evictable(is_follower, partitions, now_ms)?) } else { None };
@@ -119,7 +119,7 @@ impl Sessions {
     #[must_use]
     pub(crate) fn put_back(&mut self, id: i32, fetcher: Box<Fetcher>) -> Option<Box<Fetcher>> {
         let Some(session) = self.open.get_mut(&id) else { return Some(fetcher) };
-        session.partitions = fetcher.members.len();
+        session.partitions = fetcher.partitions.len();
         session.fetcher.replace(fetcher)
     }
 
@@ -135,10 +135,10 @@ impl Sessions {
         let idle = longest_idle.filter(|(_, session)| session.used_ms + EVICTABLE_AFTER_MS <= now_ms);
         let is_new = |session: &Session| session.used_ms - session.created_ms <= EVICTABLE_AFTER_MS;
         let is_evictable = |session: &Session| !is_new(session) || (is_follower && !session.is_follower);
-        let worth = |session: &Session| (session.is_follower, session.partitions);
+        let priority = |session: &Session| (session.is_follower, session.partitions);
         let evictable = self.open.iter().filter(|(_, session)| is_evictable(session));
-        let smallest = evictable.min_by_key(|(id, session)| (worth(session), **id));
-        let smaller = smallest.filter(|(_, session)| worth(session) < (is_follower, partitions));
+        let smallest = evictable.min_by_key(|(id, session)| (priority(session), **id));
+        let smaller = smallest.filter(|(_, session)| priority(session) < (is_follower, partitions));
         idle.or(smaller).map(|(id, _)| *id)
     }
 }
@@ -151,22 +151,22 @@ fn next_epoch(epoch: i32) -> i32 {
 mod tests {
     use super::*;
 
-    fn consumer(partitions: usize) -> Opening {
-        Opening { uses_ids: false, is_follower: false, partitions }
+    fn consumer(partitions: usize) -> NewSession {
+        NewSession { uses_ids: false, is_follower: false, partitions }
     }
 
-    fn open(sessions: &mut Sessions, opening: Opening, id: i32, now_ms: i64) -> Option<i32> {
-        sessions.open(opening, || id, now_ms).map(|(id, _)| id)
+    fn open(sessions: &mut FetchSessionCache, new_session: NewSession, id: i32, now_ms: i64) -> Option<i32> {
+        sessions.open(new_session, || id, now_ms).map(|(id, _)| id)
     }
 
-    fn with_session_7(slots: usize, partitions: usize) -> Sessions {
-        let mut sessions = Sessions::new(0, 1, slots);
+    fn with_session_7(slots: usize, partitions: usize) -> FetchSessionCache {
+        let mut sessions = FetchSessionCache::new(0, 1, slots);
         assert_eq!(open(&mut sessions, consumer(partitions), 7, 0), Some(7));
         sessions
     }
 
     #[test]
-    fn a_wrong_epoch_or_id_is_refused_and_the_session_stays() {
+    fn wrong_epoch_or_id_is_rejected_and_the_session_stays() {
         let mut sessions = with_session_7(10, 1);
         assert_eq!(sessions.advance(7, 5, false, 0), Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
         assert_eq!(sessions.advance(99, 1, false, 0), Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
@@ -175,23 +175,23 @@ mod tests {
     }
 
     #[test]
-    fn an_id_tells_the_core_of_its_session() {
+    fn session_id_encodes_its_core() {
         for core in 0..3 {
-            let mut sessions = Sessions::new(core, 3, 100);
+            let mut sessions = FetchSessionCache::new(core, 3, 100);
             for mut random in [-5, 0, 1, 2, 100, i32::MAX - 9] {
                 let next = || {
                     random += 1;
                     random
                 };
                 let (id, _) = sessions.open(consumer(1), next, 0).unwrap();
-                assert_eq!((home(id, 3), id > 0), (core, true));
+                assert_eq!((session_core(id, 3), id > 0), (core, true));
             }
         }
-        assert_eq!(home(-1, 3), 2);
+        assert_eq!(session_core(-1, 3), 2);
     }
 
     #[test]
-    fn a_full_cache_gives_no_session_until_one_is_old_and_then_returns_its_fetcher() {
+    fn full_cache_evicts_only_an_idle_session_and_returns_its_fetcher() {
         let mut sessions = with_session_7(1, 1);
         assert!(sessions.put_back(7, Fetcher::detached()).is_none());
         assert_eq!(open(&mut sessions, consumer(1), 8, 1000), None);
@@ -208,9 +208,13 @@ mod tests {
     }
 
     #[test]
-    fn a_small_session_that_is_not_new_makes_way_for_a_larger_one() {
+    fn old_small_session_is_evicted_for_a_larger_one() {
         let mut sessions = with_session_7(1, 2);
-        assert_eq!(open(&mut sessions, consumer(3), 8, 1000), None, "the existing session is too new to evict");
+        assert_eq!(
+            open(&mut sessions, consumer(3), 8, 1000),
+            None,
+            "the existing session is too new to evict"
+        );
         let now_ms = EVICTABLE_AFTER_MS + 1;
         assert!(sessions.advance(7, 1, false, now_ms).is_ok());
         assert_eq!(open(&mut sessions, consumer(2), 8, now_ms), None, "the existing session is not smaller");
@@ -221,7 +225,7 @@ mod tests {
     #[test]
     fn a_follower_displaces_a_consumer_and_is_not_displaced_by_one() {
         let mut sessions = with_session_7(1, 3);
-        assert_eq!(open(&mut sessions, Opening { is_follower: true, ..consumer(1) }, 8, 1), Some(8));
+        assert_eq!(open(&mut sessions, NewSession { is_follower: true, ..consumer(1) }, 8, 1), Some(8));
         let now_ms = 2 * EVICTABLE_AFTER_MS;
         assert!(sessions.advance(8, 1, false, now_ms).is_ok());
         assert_eq!(open(&mut sessions, consumer(3), 9, now_ms), None);

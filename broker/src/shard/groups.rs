@@ -27,7 +27,7 @@ impl Coordinated for Groups {
         &shard.groups
     }
 
-    fn patience(config: &Config) -> Option<Duration> {
+    fn replication_timeout(config: &Config) -> Option<Duration> {
         Some(config.replication.commit_timeout)
     }
 }
@@ -35,12 +35,12 @@ impl Coordinated for Groups {
 impl Shard {
     /// Handles a deleted topic by removing its committed offsets, or by unloading all groups if it is
     /// `__consumer_offsets`.
-    pub(super) fn groups_lose_topic(self: &Rc<Self>, name: &str, id: Uuid) {
+    pub(super) fn notify_groups_of_deleted_topic(self: &Rc<Self>, name: &str, id: Uuid) {
         if name == OFFSETS_TOPIC {
-            return self.groups.forget(|_| true);
+            return self.groups.unload(|_| true);
         }
-        let gone = || Command::TopicsDeleted(vec![(name.to_owned(), id)]);
-        self.groups.all().iter().for_each(|coordinator| coordinator.tell(gone()));
+        let command = || Command::TopicsDeleted(vec![(name.to_owned(), id)]);
+        self.groups.all().iter().for_each(|coordinator| coordinator.notify(command()));
     }
 
     /// Called when this broker becomes a partition's leader. In `__share_group_state` that would make it a
@@ -58,13 +58,13 @@ impl Shard {
         }
     }
 
-    pub(crate) fn measure_groups(&self) -> GroupMetrics {
+    pub(crate) fn group_metrics(&self) -> GroupMetrics {
         let mut metrics = GroupMetrics::default();
         for coordinator in self.groups.all() {
-            let measured = coordinator.measure();
-            metrics.parked += measured.parked;
-            metrics.loading += usize::from(measured.is_loading);
-            measured.machine.iter().for_each(|groups| metrics.add(groups));
+            let stats = coordinator.stats();
+            metrics.parked += stats.parked;
+            metrics.loading += usize::from(stats.is_loading);
+            stats.machine.iter().for_each(|groups| metrics.add(groups));
         }
         metrics
     }

@@ -12,58 +12,58 @@ use reactor::{Job, host};
 use storage::disk::{Class, LocalFuture};
 
 use super::timed::timed;
-use super::{Shard, here};
+use super::{Shard, current_shard};
 use crate::promise::{Promise, Promised, promise};
 
 /// The work's result, and the nanoseconds that the other core spent on it if quotas are set.
-type Answer = (Box<dyn Any + Send>, u64);
+type WorkResult = (Box<dyn Any + Send>, u64);
 
 /// The results that this core is waiting for, by the id sent with the work.
 #[derive(Default)]
 pub(crate) struct Mailbox {
-    next: Cell<u64>,
-    waiting: RefCell<HashMap<u64, Promise<Answer>>>,
-    asked: Cell<Asked>,
+    next_id: Cell<u64>,
+    waiting: RefCell<HashMap<u64, Promise<WorkResult>>>,
+    cores_used: Cell<CoresUsed>,
     spent_ns: Cell<u64>,
 }
 
 /// Which cores were given work since the last [`Mailbox::take_cores_used`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum CoresUsed {
     #[default]
-    Nobody,
+    Unused,
     /// Exactly one other core, which was asleep.
     Woken(usize),
     /// This core, a core that was awake, or several cores.
-    Others,
+    Mixed,
 }
 
-impl Asked {
+impl CoresUsed {
     fn and(self, core: usize, woken: bool) -> Self {
         match self {
-            Self::Nobody if woken => Self::Woken(core),
+            Self::Unused if woken => Self::Woken(core),
             Self::Woken(before) if before == core => self,
-            _ => Self::Others,
+            _ => Self::Mixed,
         }
     }
 }
 
 impl Mailbox {
-    fn expect(&self) -> (u64, Promised<Answer>) {
-        let number = self.next.get();
-        self.next.set(number + 1);
+    fn register(&self) -> (u64, Promised<WorkResult>) {
+        let id = self.next_id.get();
+        self.next_id.set(id + 1);
         let (promise, promised) = promise();
-        self.waiting.borrow_mut().insert(number, promise);
-        (number, promised)
+        self.waiting.borrow_mut().insert(id, promise);
+        (id, promised)
     }
 
-    pub(crate) fn take_asked(&self) -> Asked {
-        self.asked.take()
+    pub(crate) fn take_cores_used(&self) -> CoresUsed {
+        self.cores_used.take()
     }
 
     /// Records that the request being handled has work on this core.
-    pub(super) fn note_own_work(&self) {
-        self.asked.set(Asked::Others);
+    pub(super) fn record_local_work(&self) {
+        self.cores_used.set(CoresUsed::Mixed);
     }
 
     pub(super) fn add_spent_ns(&self, spent_ns: u64) {
@@ -75,9 +75,9 @@ impl Mailbox {
         self.spent_ns.take()
     }
 
-    fn deliver(&self, number: u64, answer: Answer) {
-        let promise = self.waiting.borrow_mut().remove(&number);
-        promise.expect("each result is awaited exactly once").fulfil(answer);
+    fn deliver(&self, id: u64, result: WorkResult) {
+        let promise = self.waiting.borrow_mut().remove(&id);
+        promise.expect("each result is awaited exactly once").fulfil(result);
     }
 }
 
@@ -89,38 +89,38 @@ impl Shard {
         F: FnOnce(&Rc<Self>) -> LocalFuture<'static, R> + Send + 'static,
     {
         if core == self.core {
-            self.mailbox.note_own_work();
+            self.mailbox.record_local_work();
             return work(self);
         }
-        let (number, promised) = self.mailbox.expect();
+        let (id, promised) = self.mailbox.register();
         let from = self.core;
         let is_timed = self.quotas.are_set();
         self.post(
             core,
             Box::new(move || {
-                let began_ns = if is_timed { host().now_ns() } else { 0 };
-                let running = work(&here());
-                let spent_ns = Cell::new(if is_timed { host().now_ns() - began_ns } else { 0 });
+                let started_ns = if is_timed { host().now_ns() } else { 0 };
+                let running = work(&current_shard());
+                let spent_ns = Cell::new(if is_timed { host().now_ns() - started_ns } else { 0 });
                 host().spawn(
                     Class::Append,
                     Box::pin(async move {
-                        let given = if is_timed {
+                        let output = if is_timed {
                             timed(running, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
                         } else {
                             running.await
                         };
-                        let answer: Answer = (Box::new(given), spent_ns.get());
-                        host().send(from, Box::new(move || here().mailbox.deliver(number, answer)));
+                        let result: WorkResult = (Box::new(output), spent_ns.get());
+                        host().send(from, Box::new(move || current_shard().mailbox.deliver(id, result)));
                     }),
                 );
             }),
         );
         Box::pin(async move {
-            let (given, spent_ns) = promised.await;
+            let (output, spent_ns) = promised.await;
             if spent_ns > 0 {
-                here().mailbox.add_spent_ns(spent_ns);
+                current_shard().mailbox.add_spent_ns(spent_ns);
             }
-            *given.downcast::<R>().expect("the result has the work's return type")
+            *output.downcast::<R>().expect("the result has the work's return type")
         })
     }
 
@@ -128,7 +128,7 @@ impl Shard {
     pub(super) fn post(&self, core: usize, job: Job) {
         self.metrics.hops.add(1);
         let woken = host().send(core, job);
-        self.mailbox.asked.set(self.mailbox.asked.get().and(core, woken));
+        self.mailbox.cores_used.set(self.mailbox.cores_used.get().and(core, woken));
     }
 
     /// Runs `work` on every core and waits for all results.
@@ -138,11 +138,11 @@ impl Shard {
         F: Fn(&Rc<Self>) -> LocalFuture<'static, R> + Clone + Send + 'static,
     {
         let running: Vec<_> = (0..self.cores).map(|core| self.on(core, work.clone())).collect();
-        let mut answers = Vec::with_capacity(running.len());
-        for answer in running {
-            answers.push(answer.await);
+        let mut results = Vec::with_capacity(running.len());
+        for result in running {
+            results.push(result.await);
         }
-        answers
+        results
     }
 }
 
@@ -151,11 +151,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_core_that_had_to_be_woken_is_told_from_all_else() {
-        assert_eq!(Asked::Nobody.and(1, true), Asked::Woken(1));
-        assert_eq!(Asked::Woken(1).and(1, false), Asked::Woken(1), "more work for a core that was just woken");
-        assert_eq!(Asked::Woken(1).and(2, true), Asked::Others);
-        assert_eq!(Asked::Nobody.and(1, false), Asked::Others, "the core was already awake");
-        assert_eq!(Asked::Others.and(1, true), Asked::Others);
+    fn single_woken_core_is_distinguished_from_other_cases() {
+        assert_eq!(CoresUsed::Unused.and(1, true), CoresUsed::Woken(1));
+        assert_eq!(
+            CoresUsed::Woken(1).and(1, false),
+            CoresUsed::Woken(1),
+            "more work for a core that was just woken"
+        );
+        assert_eq!(CoresUsed::Woken(1).and(2, true), CoresUsed::Mixed);
+        assert_eq!(CoresUsed::Unused.and(1, false), CoresUsed::Mixed, "the core was already awake");
+        assert_eq!(CoresUsed::Mixed.and(1, true), CoresUsed::Mixed);
     }
 }

@@ -30,35 +30,35 @@ mod inherited;
 mod metadata;
 mod requests;
 
-use alter_partition::Proposals;
+use alter_partition::IsrProposals;
 use forward::Forwarder;
-use heartbeats::Health;
+use heartbeats::HeartbeatHealth;
 use requests::RequestQueue;
 
 /// This broker as a member of a cluster with remote controllers. Corresponds to Kafka's
 /// `BrokerLifecycleManager` and its channels to the controller.
-pub(crate) struct Member {
+pub(crate) struct ClusterMember {
     node_id: i32,
-    rules: Membership,
+    config: Membership,
     pub(super) observer: Rc<Observer>,
     broker_epoch: Cell<i64>,
     /// The state that the next heartbeat requests.
-    wish: Cell<Wish>,
+    target: Cell<TargetState>,
     /// The response to the last accepted heartbeat.
-    heard: RefCell<BrokerHeartbeatResponse>,
-    health: Health,
+    last_response: RefCell<BrokerHeartbeatResponse>,
+    health: HeartbeatHealth,
     /// The ids of the failed log directories.
     offline_dirs: RefCell<Vec<Uuid>>,
     /// Wakes the heartbeat task before its next heartbeat is due.
-    pause: RefCell<Option<Promise<()>>>,
+    heartbeat_waker: RefCell<Option<Promise<()>>>,
     /// The queue for this broker's own requests to the controller.
-    asking: RequestQueue,
-    forwarding: Forwarder,
-    proposals: Proposals,
+    requests: RequestQueue,
+    forwarder: Forwarder,
+    proposals: IsrProposals,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wish {
+enum TargetState {
     /// Stay fenced, and so lead nothing yet.
     Fenced,
     /// Become unfenced, only in order to be fenced again; see `inherited.rs`.
@@ -68,29 +68,29 @@ enum Wish {
     ShutDown,
 }
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The short polling interval used, as in Kafka, while a starting broker catches up and during a controlled
 /// shutdown.
-const HASTE: Duration = Duration::from_millis(10);
-const RETRY: Duration = Duration::from_millis(100);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The backoff after a failure that an election does not fix.
-const SLOW_RETRY: Duration = Duration::from_millis(500);
+const SLOW_RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-impl Member {
-    pub(crate) fn new(node_id: i32, rules: Membership, observer: Rc<Observer>) -> Rc<Self> {
+impl ClusterMember {
+    pub(crate) fn new(node_id: i32, config: Membership, observer: Rc<Observer>) -> Rc<Self> {
         let channel = || ControllerChannel::new(observer.active().clone(), node_id.to_string());
         Rc::new(Self {
             node_id,
-            rules,
+            config,
             broker_epoch: Cell::new(-1),
-            wish: Cell::new(Wish::Fenced),
-            heard: RefCell::new(BrokerHeartbeatResponse { is_fenced: true, ..Default::default() }),
-            health: Health::default(),
+            target: Cell::new(TargetState::Fenced),
+            last_response: RefCell::new(BrokerHeartbeatResponse { is_fenced: true, ..Default::default() }),
+            health: HeartbeatHealth::default(),
             offline_dirs: RefCell::default(),
-            pause: RefCell::default(),
-            asking: RequestQueue::new(channel()),
-            forwarding: Forwarder::new(channel()),
-            proposals: Proposals::default(),
+            heartbeat_waker: RefCell::default(),
+            requests: RequestQueue::new(channel()),
+            forwarder: Forwarder::new(channel()),
+            proposals: IsrProposals::default(),
             observer,
         })
     }
@@ -101,168 +101,183 @@ impl Member {
         request: BrokerRegistrationRequest,
     ) -> Result<i64, ControllerError> {
         let mut channel = ControllerChannel::new(self.observer.active().clone(), self.node_id.to_string());
-        let (began_ns, failures) = (host().now_ns(), FailureStreak::default());
+        let (started_ns, failures) = (host().now_ns(), FailureStreak::default());
         let mut has_logged = false;
         let broker_epoch = loop {
-            let answered: Result<BrokerRegistrationResponse, _> = channel.ask(&request, PATIENCE).await;
-            let (error, cause) = match answered {
-                Ok(answer) if answer.error_code == 0 => break answer.broker_epoch,
-                Ok(answer) => (ErrorCode(answer.error_code), refusal(answer.error_code)),
+            let result: Result<BrokerRegistrationResponse, _> = channel.send(&request, REQUEST_TIMEOUT).await;
+            let (error, cause) = match result {
+                Ok(response) if response.error_code == 0 => break response.broker_epoch,
+                Ok(response) => (ErrorCode(response.error_code), describe_error(response.error_code)),
                 Err(error) => (ErrorCode::NOT_CONTROLLER, error.to_string()),
             };
-            let is_taken = error == ErrorCode::DUPLICATE_BROKER_REGISTRATION;
-            if !is_taken && !matches!(error, ErrorCode::NOT_CONTROLLER | ErrorCode::REQUEST_TIMED_OUT) {
+            let is_duplicate = error == ErrorCode::DUPLICATE_BROKER_REGISTRATION;
+            if !is_duplicate && !matches!(error, ErrorCode::NOT_CONTROLLER | ErrorCode::REQUEST_TIMED_OUT) {
                 return Err(ControllerError::Registration(cause));
             }
-            let waited_ms = (host().now_ns() - began_ns) / 1_000_000;
-            if waited_ms >= self.rules.registration_timeout_ms {
-                return Err(self.timed_out(&cause));
+            let waited_ms = (host().now_ns() - started_ns) / 1_000_000;
+            if waited_ms >= self.config.registration_timeout_ms {
+                return Err(self.registration_timeout(&cause));
             }
             if !std::mem::replace(&mut has_logged, true) {
                 tracing::info!(why = cause, "broker is not registered yet; trying again");
             }
             // After a crash, the last run's session has to expire first.
-            let is_routine = is_taken && waited_ms < self.rules.session_timeout_ms;
+            let is_routine = is_duplicate && waited_ms < self.config.session_timeout_ms;
             if !is_routine && failures.failed(host().now_ns()).is_some() {
                 tracing::warn!(cause, waited_ms, "failed to register with the controller; retrying");
             }
-            host().sleep(if is_taken || failures.is_lasting() { SLOW_RETRY } else { RETRY }).await;
+            host()
+                .sleep(if is_duplicate || failures.is_lasting() { SLOW_RETRY_BACKOFF } else { RETRY_BACKOFF })
+                .await;
         };
         self.broker_epoch.set(broker_epoch);
         tracing::info!(broker_epoch, "registered with the cluster");
-        host().spawn(Class::Append, Box::pin(self.clone().live()));
+        host().spawn(Class::Append, Box::pin(self.clone().run_heartbeats()));
         Ok(broker_epoch)
     }
 
-    fn timed_out(&self, cause: &str) -> ControllerError {
-        let timeout_ms = self.rules.registration_timeout_ms;
+    fn registration_timeout(&self, cause: &str) -> ControllerError {
+        let timeout_ms = self.config.registration_timeout_ms;
         ControllerError::Registration(format!(
             "initial.broker.registration.timeout.ms ({timeout_ms} ms) has passed: {cause}"
         ))
     }
 
     /// Sends heartbeats until the controller allows the broker to shut down.
-    async fn live(self: Rc<Self>) {
+    async fn run_heartbeats(self: Rc<Self>) {
         let mut channel = ControllerChannel::new(self.observer.active().clone(), self.node_id.to_string());
-        let interval = Duration::from_millis(self.rules.heartbeat_interval_ms);
-        let (soon, mut pause) = (HASTE.max(interval / 20), Duration::ZERO);
-        while !self.may_go() {
-            let (wish, request) = (self.wish.get(), self.heartbeat());
-            let answered: Result<BrokerHeartbeatResponse, _> = channel.ask(&request, PATIENCE).await;
-            let accepted = answered.map_err(|error| error.to_string()).and_then(|answer| {
-                if answer.error_code == 0 { Ok(answer) } else { Err(refusal(answer.error_code)) }
+        let interval = Duration::from_millis(self.config.heartbeat_interval_ms);
+        let (short_delay, mut heartbeat_waker) = (FAST_POLL_INTERVAL.max(interval / 20), Duration::ZERO);
+        while !self.may_shut_down() {
+            let (target, request) = (self.target.get(), self.heartbeat_request());
+            let result: Result<BrokerHeartbeatResponse, _> = channel.send(&request, REQUEST_TIMEOUT).await;
+            let accepted = result.map_err(|error| error.to_string()).and_then(|response| {
+                if response.error_code == 0 { Ok(response) } else { Err(describe_error(response.error_code)) }
             });
-            pause = match accepted {
-                Ok(answer) => {
-                    let is_delayed = wish == Wish::Serving && self.observer.delay().is_some();
+            heartbeat_waker = match accepted {
+                Ok(response) => {
+                    let is_delayed =
+                        target == TargetState::Serving && self.observer.staleness_reason().is_some();
                     self.health.succeeded(
                         request.current_metadata_offset,
                         is_delayed,
-                        pause,
+                        heartbeat_waker,
                         host().now_ns(),
                     );
-                    self.observer.metrics().membership.is_fenced.set(answer.is_fenced);
-                    let is_settled = wish != Wish::ShutDown && answer.is_fenced == request.want_fence;
-                    *self.heard.borrow_mut() = answer;
-                    if is_settled { interval } else { soon }
+                    self.observer.metrics().membership.is_fenced.set(response.is_fenced);
+                    let is_settled =
+                        target != TargetState::ShutDown && response.is_fenced == request.want_fence;
+                    *self.last_response.borrow_mut() = response;
+                    if is_settled { interval } else { short_delay }
                 }
                 Err(cause) => {
                     let is_lasting =
                         self.health.failed(cause, &self.observer.metrics().membership, host().now_ns());
-                    if is_lasting { soon.max(interval / 4) } else { soon }
+                    if is_lasting { short_delay.max(interval / 4) } else { short_delay }
                 }
             };
             // The target state may have changed while the heartbeat was in flight.
-            if self.wish.get() == wish {
-                self.rest(pause).await;
+            if self.target.get() == target {
+                self.sleep(heartbeat_waker).await;
             }
         }
     }
 
-    fn heartbeat(&self) -> BrokerHeartbeatRequest {
-        let (wish, session_timeout) = (self.wish.get(), Duration::from_millis(self.rules.session_timeout_ms));
-        let want_fence = match wish {
-            Wish::Fenced => true,
-            Wish::Serving => {
-                self.health.wants_fence(self.observer.delay().as_deref(), session_timeout, host().now_ns())
-            }
-            Wish::Resigning | Wish::ShutDown => false,
+    fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
+        let (target, session_timeout) =
+            (self.target.get(), Duration::from_millis(self.config.session_timeout_ms));
+        let want_fence = match target {
+            TargetState::Fenced => true,
+            TargetState::Serving => self.health.wants_fence(
+                self.observer.staleness_reason().as_deref(),
+                session_timeout,
+                host().now_ns(),
+            ),
+            TargetState::Resigning | TargetState::ShutDown => false,
         };
         BrokerHeartbeatRequest {
             broker_id: self.node_id,
             broker_epoch: self.broker_epoch.get(),
             current_metadata_offset: self.observer.applied_offset(),
             want_fence,
-            want_shut_down: wish == Wish::ShutDown,
+            want_shut_down: target == TargetState::ShutDown,
             offline_log_dirs: self.offline_dirs.borrow().clone(),
             ..BrokerHeartbeatRequest::default()
         }
     }
 
     /// Records whether the applied metadata shows this broker as fenced.
-    fn note_fenced(&self, is_fenced: bool) {
-        if self.wish.get() == Wish::Serving {
-            self.health.note_fenced(is_fenced, &self.observer.metrics().membership, host().now_ns());
+    fn record_fenced(&self, is_fenced: bool) {
+        if self.target.get() == TargetState::Serving {
+            self.health.record_fenced(is_fenced, &self.observer.metrics().membership, host().now_ns());
         }
     }
 
-    async fn rest(&self, pause: Duration) {
+    async fn sleep(&self, heartbeat_waker: Duration) {
         let (promise, promised) = promise();
-        *self.pause.borrow_mut() = Some(promise);
-        crate::patience::within(pause, promised).await;
+        *self.heartbeat_waker.borrow_mut() = Some(promise);
+        crate::timeout::with_timeout(heartbeat_waker, promised).await;
     }
 
     /// Makes the next heartbeat due now.
-    fn stir(&self) {
-        let pause = self.pause.borrow_mut().take();
-        if let Some(pause) = pause {
-            pause.fulfil(());
+    fn wake_heartbeats(&self) {
+        let waker = self.heartbeat_waker.borrow_mut().take();
+        if let Some(waker) = waker {
+            waker.fulfil(());
         }
     }
 
     /// Requests to be unfenced, and waits until the broker is unfenced and caught up.
-    pub(crate) async fn serve(&self) -> Result<(), ControllerError> {
-        let may_serve = || !self.heard.borrow().is_fenced && self.heard.borrow().is_caught_up;
-        self.wish_until(Wish::Serving, may_serve).await
+    pub(crate) async fn unfence(&self) -> Result<(), ControllerError> {
+        let may_serve = || !self.last_response.borrow().is_fenced && self.last_response.borrow().is_caught_up;
+        self.request_state(TargetState::Serving, may_serve).await
     }
 
-    async fn wish_until(&self, wish: Wish, is_granted: impl Fn() -> bool) -> Result<(), ControllerError> {
-        self.wish.set(wish);
-        self.stir();
-        let deadline_ns = host().now_ns() + self.rules.registration_timeout_ms * 1_000_000;
-        while !is_granted() {
+    async fn request_state(
+        &self,
+        target: TargetState,
+        is_reached: impl Fn() -> bool,
+    ) -> Result<(), ControllerError> {
+        self.target.set(target);
+        self.wake_heartbeats();
+        let deadline_ns = host().now_ns() + self.config.registration_timeout_ms * 1_000_000;
+        while !is_reached() {
             if host().now_ns() > deadline_ns {
-                let cause = self.health.failure().or_else(|| self.observer.delay());
-                let refusal = match wish {
-                    Wish::Fenced => "the controller has not revoked the leaderships of the previous run",
+                let cause = self.health.failure().or_else(|| self.observer.staleness_reason());
+                let default_cause = match target {
+                    TargetState::Fenced => {
+                        "the controller has not revoked the leaderships of the previous run"
+                    }
                     _ => "the controller keeps it fenced",
                 };
-                return Err(self.timed_out(cause.as_deref().unwrap_or(refusal)));
+                return Err(self.registration_timeout(cause.as_deref().unwrap_or(default_cause)));
             }
-            host().sleep(HASTE).await;
+            host().sleep(FAST_POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    fn may_go(&self) -> bool {
-        self.wish.get() == Wish::ShutDown && self.heard.borrow().should_shut_down
+    fn may_shut_down(&self) -> bool {
+        self.target.get() == TargetState::ShutDown && self.last_response.borrow().should_shut_down
     }
 
     /// Performs a controlled shutdown: waits up to `timeout` for the controller to move this broker's
     /// leaderships.
-    pub(crate) async fn hand_over(&self, patience: Duration) {
-        if !self.rules.hands_over || self.heard.borrow().is_fenced {
+    pub(crate) async fn controlled_shutdown(&self, timeout: Duration) {
+        if !self.config.controlled_shutdown || self.last_response.borrow().is_fenced {
             return;
         }
-        self.wish.set(Wish::ShutDown);
-        self.stir();
-        let deadline_ns = host().now_ns() + patience.as_nanos() as u64;
-        while !self.may_go() {
+        self.target.set(TargetState::ShutDown);
+        self.wake_heartbeats();
+        let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+        while !self.may_shut_down() {
             if host().now_ns() >= deadline_ns {
-                tracing::warn!("controlled shutdown timed out before all leaderships were moved; stopping all the same");
+                tracing::warn!(
+                    "controlled shutdown timed out before all leaderships were moved; stopping all the same"
+                );
                 return;
             }
-            host().sleep(HASTE).await;
+            host().sleep(FAST_POLL_INTERVAL).await;
         }
     }
 
@@ -271,26 +286,26 @@ impl Member {
     }
 
     /// Reports failed log directories with an immediate heartbeat.
-    fn lose_dirs(&self, dirs: &[Uuid]) {
+    fn report_offline_dirs(&self, dirs: &[Uuid]) {
         self.offline_dirs.borrow_mut().extend(dirs);
-        self.stir();
+        self.wake_heartbeats();
     }
 }
 
 impl Shard {
     /// Installs the cluster membership after this broker has registered.
-    pub(crate) fn take_membership(self: &Rc<Self>, member: Rc<Member>) {
+    pub(crate) fn set_member(self: &Rc<Self>, member: Rc<ClusterMember>) {
         *self.member.borrow_mut() = Some(member);
-        self.is_in_office.set(true);
+        self.is_registered.set(true);
         self.allocate_producer_ids();
     }
 
     /// Returns the cluster membership. It exists only on core 0, and only with remote controllers.
-    pub(crate) fn member(&self) -> Option<Rc<Member>> {
+    pub(crate) fn member(&self) -> Option<Rc<ClusterMember>> {
         self.member.borrow().clone()
     }
 }
 
-fn refusal(error_code: i16) -> String {
+fn describe_error(error_code: i16) -> String {
     format!("the controller responded with {}{}", ErrorCode(error_code).name(), advice(ErrorCode(error_code)))
 }

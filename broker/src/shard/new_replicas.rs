@@ -21,14 +21,14 @@ pub(super) struct NewReplicas {
 
 impl NewReplicas {
     /// Queues the replica if the record that was just applied assigns one to this core.
-    pub(super) fn note(&self, shard: &Rc<Shard>, record: &MetadataRecord) {
+    pub(super) fn on_record(&self, shard: &Rc<Shard>, record: &MetadataRecord) {
         let (topic, index) = match record {
             MetadataRecord::Partition(it) => (it.topic_id, it.partition_id),
             MetadataRecord::PartitionChange(it) if it.replicas.is_some() => (it.topic_id, it.partition_id),
             _ => return,
         };
         let id = PartitionId { topic, index };
-        let is_serving_member = shard.config.membership.is_some() && shard.has_replicas.get();
+        let is_serving_member = shard.config.membership.is_some() && shard.is_replication_started.get();
         if !is_serving_member || shard.owner(id) != shard.core || !shard.has_replica(id) {
             return;
         }
@@ -47,7 +47,7 @@ async fn create_directories(shard: Rc<Shard>) {
     while let Some(id) = shard.new_replicas.next().filter(|_| !shard.is_closing()) {
         // The partition may have been deleted or reassigned meanwhile.
         let Ok(partition) = shard.partition(id) else { continue };
-        if partition.home().is_full.get() {
+        if partition.log_dir().is_full.get() {
             continue;
         }
         let Ok(log) = partition.opened().await else { continue };
@@ -55,7 +55,7 @@ async fn create_directories(shard: Rc<Shard>) {
             tracing::debug!(partition = %partition.dir(), %error, "failed to create a new replica's directory");
         }
         // An append may have left maintenance work while the log was busy.
-        partition.upkeep(&log);
+        partition.maintain(&log);
         host().breathe().await;
     }
     shard.new_replicas.is_creating.set(false);

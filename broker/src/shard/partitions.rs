@@ -6,18 +6,18 @@ use std::rc::Rc;
 use cluster::controller::is_internal_topic;
 use cluster::data_dirs::member::denotes;
 use cluster::metadata::topics::directory;
-use cluster::metadata::{Image, NO_LEADER, Partition as Registered};
+use cluster::metadata::{Image, NO_LEADER, Partition as PartitionState};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::leader_hint::CurrentLeader;
 use protocol::topic_key::TopicKey;
 use reactor::host;
 use storage::disk::Class;
-use storage::log::LogDir;
+use storage::log::LogIdentity;
 
 use super::{PartitionId, Shard};
 use crate::partition::Partition;
-use crate::partition::home::Home;
+use crate::partition::log_dir::LogDir;
 use crate::partition::settings::TopicSettings;
 use crate::promise::{Promised, promise};
 
@@ -37,18 +37,18 @@ impl Shard {
     }
 
     /// Returns a partition's state in the metadata image.
-    pub(super) fn registered(&self, id: PartitionId) -> Option<Registered> {
+    pub(super) fn partition_state(&self, id: PartitionId) -> Option<PartitionState> {
         self.image.borrow().topics.by_id(id.topic)?.partition(id.index).cloned()
     }
 
     /// Returns the identity of a partition's log, if the image has its topic.
-    pub(crate) fn log_dir(&self, id: PartitionId) -> Option<LogDir> {
+    pub(crate) fn log_identity(&self, id: PartitionId) -> Option<LogIdentity> {
         let topic = self.image.borrow().topics.by_id(id.topic)?.name.to_string();
-        Some(LogDir { topic, partition: id.index, topic_id: id.topic })
+        Some(LogIdentity { topic, partition: id.index, topic_id: id.topic })
     }
 
     /// Looks up a partition as Produce and Fetch identify it, by topic name or id.
-    pub(crate) fn find(&self, topic: TopicKey<'_>, index: i32) -> Result<PartitionId, ErrorCode> {
+    pub(crate) fn find_partition(&self, topic: TopicKey<'_>, index: i32) -> Result<PartitionId, ErrorCode> {
         match topic {
             TopicKey::Name(name) => match std::str::from_utf8(name) {
                 Ok(name) => self.partition_id(name, index),
@@ -80,31 +80,32 @@ impl Shard {
     pub(crate) fn partition(&self, id: PartitionId) -> Result<Rc<Partition>, ErrorCode> {
         assert_eq!(self.owner(id), self.core, "a partition is accessed only on the core that owns it");
         if let Some(partition) = self.partitions.borrow().get(&id) {
-            let is_offline = partition.home().is_offline.get();
+            let is_offline = partition.log_dir().is_offline.get();
             return if is_offline { Err(ErrorCode::KAFKA_STORAGE_ERROR) } else { Ok(partition.clone()) };
         }
-        let partition = Rc::new(self.make(id)?);
+        let partition = Rc::new(self.create_partition(id)?);
         self.partitions.borrow_mut().insert(id, partition.clone());
         Ok(partition)
     }
 
-    fn make(&self, id: PartitionId) -> Result<Partition, ErrorCode> {
+    fn create_partition(&self, id: PartitionId) -> Result<Partition, ErrorCode> {
         let image = self.image.borrow();
         // Kafka: the topic existed when the request arrived, so a lookup by id gets the same error as one by
         // name.
         let topic = image.topics.by_id(id.topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        let registered = topic.partition(id.index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        let dir = LogDir { topic: topic.name.to_string(), partition: id.index, topic_id: id.topic };
+        let partition_state = topic.partition(id.index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        let dir = LogIdentity { topic: topic.name.to_string(), partition: id.index, topic_id: id.topic };
         let settings = self.settings_of(&image, id.topic, &topic.name);
-        if self.config.membership.is_some() && !registered.replicas.contains(&self.config.node_id) {
+        if self.config.membership.is_some() && !partition_state.replicas.contains(&self.config.node_id) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        let home = self.home_of(id, registered).ok_or_else(|| self.why_away(registered))?;
-        let known = home.known.borrow().get(&dir.folder()).cloned();
-        let partition = Partition::new(dir, registered.leader_epoch, settings, known, home);
+        let log_dir =
+            self.log_dir_of(id, partition_state).ok_or_else(|| self.offline_error(partition_state))?;
+        let known = log_dir.entries.borrow().get(&dir.directory()).cloned();
+        let partition = Partition::new(dir, partition_state.leader_epoch, settings, known, log_dir);
         if self.config.membership.is_some() {
-            partition.take_role(
-                registered,
+            partition.init_role(
+                partition_state,
                 self.config.node_id,
                 &self.image,
                 self.config.replication.lag_max_ms,
@@ -115,10 +116,10 @@ impl Shard {
 
     /// Returns the error for a replica whose log directory is unavailable. Kafka: a directory that failed at
     /// runtime gives a storage error; a replica that startup did not find merely has no leader.
-    fn why_away(&self, registered: &Registered) -> ErrorCode {
-        let directory = registered.directory_of(self.config.node_id);
-        let has_failed = self.homes.iter().any(|home| Some(home.directory_id.get()) == directory);
-        match registered.leader {
+    fn offline_error(&self, partition_state: &PartitionState) -> ErrorCode {
+        let directory = partition_state.directory_of(self.config.node_id);
+        let has_failed = self.log_dirs.iter().any(|log_dir| Some(log_dir.directory_id.get()) == directory);
+        match partition_state.leader {
             NO_LEADER if !has_failed => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             _ => ErrorCode::KAFKA_STORAGE_ERROR,
         }
@@ -135,8 +136,8 @@ impl Shard {
     }
 
     /// Returns a partition's current leader, for a client that sent its request to the wrong broker.
-    pub(crate) fn leader(&self, topic: TopicKey<'_>, index: i32) -> Option<CurrentLeader> {
-        let id = self.find(topic, index).ok()?;
+    pub(crate) fn current_leader(&self, topic: TopicKey<'_>, index: i32) -> Option<CurrentLeader> {
+        let id = self.find_partition(topic, index).ok()?;
         let image = self.image.borrow();
         let partition = image.topics.by_id(id.topic)?.partition(id.index)?;
         Some(CurrentLeader { leader_id: partition.leader, leader_epoch: partition.leader_epoch })
@@ -156,55 +157,56 @@ impl Shard {
     }
 
     /// Like [`Shard::log_dir_of`], looking the partition up in the image.
-    pub(crate) fn home(&self, id: PartitionId) -> Option<Rc<Home>> {
+    pub(crate) fn log_dir(&self, id: PartitionId) -> Option<Rc<LogDir>> {
         let image = self.image.borrow();
-        self.home_of(id, image.topics.by_id(id.topic)?.partition(id.index)?)
+        self.log_dir_of(id, image.topics.by_id(id.topic)?.partition(id.index)?)
     }
 
     /// Returns the log directory that stores a partition; `None` if that directory is missing or offline.
-    pub(super) fn home_of(&self, id: PartitionId, registered: &Registered) -> Option<Rc<Home>> {
-        let found = self.places.borrow().get(&id).copied();
-        let directory = found.or_else(|| registered.directory_of(self.config.node_id))?;
-        let home = match directory {
+    pub(super) fn log_dir_of(&self, id: PartitionId, partition_state: &PartitionState) -> Option<Rc<LogDir>> {
+        let found = self.directory_overrides.borrow().get(&id).copied();
+        let directory = found.or_else(|| partition_state.directory_of(self.config.node_id))?;
+        let log_dir = match directory {
             // These are used with a single log directory, and by metadata versions without directory
             // assignments.
             directory::MIGRATING | directory::UNASSIGNED => {
-                let log_dirs = self.homes.iter().filter(|home| home.place.is_log_dir).count().max(1);
-                self.homes.get(id.index.unsigned_abs() as usize % log_dirs)
+                let log_dir_count =
+                    self.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count().max(1);
+                self.log_dirs.get(id.index.unsigned_abs() as usize % log_dir_count)
             }
-            _ => self.homes.iter().find(|home| denotes(directory, home.directory_id.get())),
+            _ => self.log_dirs.iter().find(|log_dir| denotes(directory, log_dir.directory_id.get())),
         };
-        home.filter(|home| !home.is_offline.get()).cloned()
+        log_dir.filter(|log_dir| !log_dir.is_offline.get()).cloned()
     }
 
     /// Detaches all partitions, opened or not, of a topic that is about to be removed, so that no request
     /// reaches them.
-    pub(super) fn take_out(self: &Rc<Self>, topic: Uuid) -> Vec<Rc<Partition>> {
+    pub(super) fn detach_topic(self: &Rc<Self>, topic: Uuid) -> Vec<Rc<Partition>> {
         let indexes: Vec<i32> = match self.image.borrow().topics.by_id(topic) {
             Some(topic) => topic.partitions().iter().map(|partition| partition.index).collect(),
             None => return Vec::new(),
         };
         let ids = indexes.into_iter().map(|index| PartitionId { topic, index });
-        let mine = ids.filter(|id| self.owner(*id) == self.core);
-        let taken = mine.filter_map(|id| self.take_out_one(id)).collect();
+        let owned = ids.filter(|id| self.owner(*id) == self.core);
+        let detached = owned.filter_map(|id| self.detach_partition(id)).collect();
         self.topic_settings.borrow_mut().remove(&topic);
-        taken
+        detached
     }
 
     /// Detaches one partition. Returns `None` if its log directory has failed or is gone.
-    pub(super) fn take_out_one(&self, id: PartitionId) -> Option<Rc<Partition>> {
+    pub(super) fn detach_partition(&self, id: PartitionId) -> Option<Rc<Partition>> {
         let partition = self.partition(id);
         self.partitions.borrow_mut().remove(&id);
-        self.follow_nobody(id);
-        self.forget_place(id);
+        self.stop_fetching(id);
+        self.clear_directory_override(id);
         let partition = partition.ok()?;
-        partition.forget();
+        partition.remove_from_catalogue();
         partition.notify_all();
         Some(partition)
     }
 
     /// Deletes a detached partition. Resolves when its directory has been moved away.
-    pub(super) fn delete(&self, partition: Rc<Partition>) -> Promised<()> {
+    pub(super) fn delete_partition(&self, partition: Rc<Partition>) -> Promised<()> {
         let (promise, promised) = promise();
         host().spawn(
             Class::Append,

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::controller::{AllocateProducerIds, Command, PRODUCER_IDS_PER_BLOCK, Refused, Reply};
+use cluster::controller::{AllocateProducerIds, ApiError, Command, PRODUCER_IDS_PER_BLOCK, Reply};
 use protocol::error_code::ErrorCode;
 use reactor::host;
 use storage::disk::Class;
@@ -15,11 +15,11 @@ use storage::disk::Class;
 use super::Shard;
 use crate::controller::ControllerError;
 use crate::log_limit::LogLimit;
-use crate::patience::before;
 use crate::promise::{Promise, promise};
+use crate::timeout::with_deadline;
 
 /// How long a producer waits for a block from a remote controller before it gets a retriable error.
-const WAIT_NS: u64 = 500_000_000;
+const BLOCK_TIMEOUT_NS: u64 = 500_000_000;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The allocated blocks of producer ids. Used only on core 0.
@@ -43,7 +43,7 @@ impl ProducerIds {
     }
 
     /// Stores the outcome of an allocation and wakes the producers that wait for it.
-    fn allocated(&self, block: Result<Range<i64>, ControllerError>) {
+    fn complete_allocation(&self, block: Result<Range<i64>, ControllerError>) {
         let outcome = block.map(|block| self.blocks.borrow_mut().push_back(block));
         if let Err(error) = &outcome
             && let Some(suppressed) = self.warnings.admit(host().now_ns())
@@ -65,7 +65,7 @@ impl Shard {
 
     async fn take_producer_id(self: Rc<Self>) -> Result<i64, ControllerError> {
         let (ids, is_member) = (&self.producer_ids, self.config.membership.is_some());
-        let deadline_ns = host().now_ns() + WAIT_NS;
+        let deadline_ns = host().now_ns() + BLOCK_TIMEOUT_NS;
         loop {
             let id = ids.take();
             if id.is_none() || (is_member && ids.in_stock() < PRODUCER_IDS_PER_BLOCK) {
@@ -77,8 +77,8 @@ impl Shard {
             let (promise, allocated) = promise();
             ids.waiting.borrow_mut().push(promise);
             let outcome =
-                if is_member { before(deadline_ns, allocated).await } else { Some(allocated.await) };
-            outcome.ok_or_else(|| Refused {
+                if is_member { with_deadline(deadline_ns, allocated).await } else { Some(allocated.await) };
+            outcome.ok_or_else(|| ApiError {
                 code: ErrorCode::REQUEST_TIMED_OUT,
                 message: Some("no producer id is in stock, and the controller has sent none".to_owned()),
             })??;
@@ -98,7 +98,7 @@ impl Shard {
                 let block = shard.request_block().await;
                 let is_retried = block.is_err() && shard.config.membership.is_some() && !shard.is_closing();
                 shard.producer_ids.is_allocating.set(is_retried);
-                shard.producer_ids.allocated(block);
+                shard.producer_ids.complete_allocation(block);
                 if !is_retried {
                     return;
                 }

@@ -14,9 +14,9 @@ use storage::Error;
 use storage::disk::{Class, LocalFuture};
 
 use super::Shard;
-use super::configs::Changed;
-use super::quotas::Mutator;
-use crate::controller::{Controller, ControllerError, Decided, Node, Quorum};
+use super::configs::ConfigChanges;
+use super::quotas::MutationQuota;
+use crate::controller::{CommittedRecords, Controller, ControllerError, Node, QuorumStatus};
 use crate::partition::Partition;
 use crate::partition::decision::{Decision, topic_is_deleted};
 use crate::promise::{Promised, promise};
@@ -24,7 +24,7 @@ use crate::promise::{Promised, promise};
 impl Shard {
     /// Installs the local controller on core 0, reports the replicas' log directories to it, and registers
     /// and unfences this broker.
-    pub(crate) async fn take_office(
+    pub(crate) async fn start_local_controller(
         self: &Rc<Self>,
         controller: Rc<Controller>,
         node: &Node,
@@ -36,7 +36,7 @@ impl Shard {
         // one does not.
         self.assign_to_dirs(assignments).await?;
         let end_offset = controller.end_offset();
-        controller.start_upkeep();
+        controller.start_maintenance();
         let incarnation = Uuid::from_u64_pair(host().random(), host().random());
         let registration = node.registration(incarnation, end_offset);
         let registering = self.decide(Command::RegisterBroker(registration));
@@ -48,7 +48,7 @@ impl Shard {
             unreachable!("unexpected reply to UnfenceBroker")
         };
         unfenced?;
-        self.is_in_office.set(true);
+        self.is_registered.set(true);
         Ok(())
     }
 
@@ -66,7 +66,7 @@ impl Shard {
             let request = AssignReplicasToDirsRequest {
                 broker_id: self.config.node_id,
                 broker_epoch: self.broker_epoch(),
-                directories: by_directory(assignments),
+                directories: group_by_directory(assignments),
             };
             let reply = self.decide(Command::AssignReplicasToDirs(request)).await?;
             let Reply::AssignReplicasToDirs(assigned) = reply else {
@@ -81,7 +81,7 @@ impl Shard {
             return Ok(());
         }
         self.on_every_core(|shard| {
-            shard.places.take();
+            shard.directory_overrides.take();
             Box::pin(std::future::ready(()))
         })
         .await;
@@ -89,7 +89,7 @@ impl Shard {
     }
 
     /// Stops the local controller and closes the metadata log.
-    pub(crate) async fn leave_office(&self) {
+    pub(crate) async fn stop_local_controller(&self) {
         let controller = self.controller.borrow_mut().take();
         let Some(controller) = controller else { return };
         if let Err(error) = controller.close().await {
@@ -103,14 +103,14 @@ impl Shard {
         self: &Rc<Self>,
         command: Command,
     ) -> LocalFuture<'static, Result<Reply, ControllerError>> {
-        self.decide_within(command, None)
+        self.decide_with_quota(command, None)
     }
 
     /// Like [`Shard::decide`], subject to a client's controller mutation quota.
-    pub(crate) fn decide_within(
+    pub(crate) fn decide_with_quota(
         self: &Rc<Self>,
         command: Command,
-        mutator: Option<Mutator>,
+        mutation_quota: Option<MutationQuota>,
     ) -> LocalFuture<'static, Result<Reply, ControllerError>> {
         self.on(0, move |shard| {
             let (shard, (promise, promised)) = (shard.clone(), promise());
@@ -118,42 +118,50 @@ impl Shard {
             // one.
             host().spawn(
                 Class::Append,
-                Box::pin(async move { promise.fulfil(shard.decide_in_turn(command, mutator).await) }),
+                Box::pin(
+                    async move { promise.fulfil(shard.decide_and_publish(command, mutation_quota).await) },
+                ),
             );
             Box::pin(promised)
         })
     }
 
     /// Returns the status of the metadata quorum. Callable on any core.
-    pub(crate) fn quorum(self: &Rc<Self>) -> LocalFuture<'static, Result<Quorum, ControllerError>> {
+    pub(crate) fn quorum_status(
+        self: &Rc<Self>,
+    ) -> LocalFuture<'static, Result<QuorumStatus, ControllerError>> {
         self.on(0, |shard| {
             let controller = shard.controller.borrow();
-            let quorum = controller.as_ref().map(|it| it.quorum()).ok_or(ControllerError::Closed);
-            Box::pin(std::future::ready(quorum))
+            let quorum_status = controller.as_ref().map(|it| it.quorum()).ok_or(ControllerError::Closed);
+            Box::pin(std::future::ready(quorum_status))
         })
     }
 
     /// Like [`Shard::decide`], for a partition whose log is unusable until this returns. If the topic is
     /// being deleted, this does not wait for the controller's lock, whose holder would be waiting for the
     /// log.
-    pub(super) async fn decide_for(self: &Rc<Self>, partition: &Rc<Partition>, command: Command) -> Decision {
+    pub(super) async fn decide_for_partition(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        command: Command,
+    ) -> Decision {
         if self.image.borrow().topics.by_id(partition.dir().topic_id).is_none() {
             return Err(topic_is_deleted());
         }
         let expected = partition.expect_decision();
         let (deciding, partition) = (self.decide(command), partition.clone());
-        let telling = async move {
-            let decided = deciding.await;
-            partition.tell_decision(decided.map_err(|error| Error::Fenced(format!("metadata: {error}"))));
+        let notifying = async move {
+            let result = deciding.await;
+            partition.complete_decision(result.map_err(|error| Error::Fenced(format!("metadata: {error}"))));
         };
-        host().spawn(Class::Append, Box::pin(telling));
+        host().spawn(Class::Append, Box::pin(notifying));
         expected.await
     }
 
-    async fn decide_in_turn(
+    async fn decide_and_publish(
         self: Rc<Self>,
         command: Command,
-        mutator: Option<Mutator>,
+        mutation_quota: Option<MutationQuota>,
     ) -> Result<Reply, ControllerError> {
         if let Some(member) = self.member() {
             return member.decide(command).await;
@@ -161,20 +169,20 @@ impl Shard {
         let controller = self.controller.borrow().clone().ok_or(ControllerError::Closed)?;
         // Hold the lock until all cores have applied the records, so that a recreated topic never finds
         // directories that are being deleted.
-        let _turn = controller.turn().await;
-        let mut mutations = self.mutations(mutator.as_ref());
+        let _guard = controller.lock().await;
+        let mut mutations = self.take_mutation_budget(mutation_quota.as_ref());
         let deciding = controller.decide(command, &mut mutations).await;
-        self.keep_mutations(mutator, mutations);
-        let (reply, decided) = deciding?;
-        if let Some(decided) = decided {
-            self.publish(decided).await;
+        self.store_mutation_budget(mutation_quota, mutations);
+        let (reply, committed) = deciding?;
+        if let Some(committed) = committed {
+            self.publish(committed).await;
         }
         Ok(reply)
     }
 
-    pub(super) async fn publish(self: &Rc<Self>, decided: Decided) {
+    pub(super) async fn publish(self: &Rc<Self>, committed: CommittedRecords) {
         self.on_every_core(move |shard| {
-            let removed = shard.apply(&decided);
+            let removed = shard.apply_records(&committed);
             Box::pin(async move {
                 for removed in removed {
                     removed.await;
@@ -185,15 +193,15 @@ impl Shard {
     }
 
     /// Like `publish`, for records whose effects an earlier run has already carried out.
-    pub(crate) async fn publish_replayed(self: &Rc<Self>, replayed: Decided) {
+    pub(crate) async fn publish_replayed(self: &Rc<Self>, replayed: CommittedRecords) {
         self.on_every_core(move |shard| {
             shard.kraft_version.set(replayed.kraft_version);
-            let mut changed = Changed::default();
-            for (at, record) in replayed.records.iter() {
-                shard.apply_one(record, *at);
-                changed.note(record);
+            let mut changed = ConfigChanges::default();
+            for (offset, record) in replayed.records.iter() {
+                shard.apply_record(record, *offset);
+                changed.track(record);
             }
-            shard.follow(&changed);
+            shard.apply_config_changes(&changed);
             Box::pin(std::future::ready(()))
         })
         .await;
@@ -201,57 +209,57 @@ impl Shard {
 
     /// Applies records to this core's image and partitions. Returns futures that resolve when the directories
     /// of removed partitions are moved away.
-    fn apply(self: &Rc<Self>, decided: &Decided) -> Vec<Promised<()>> {
-        self.kraft_version.set(decided.kraft_version);
-        let (mut gone, mut changed) = (Vec::new(), Changed::default());
-        for (at, record) in decided.records.iter() {
-            gone.extend(self.take_out_reassigned(record));
-            gone.extend(self.apply_one(record, *at));
-            self.follow_record(record);
-            self.new_replicas.note(self, record);
-            changed.note(record);
+    fn apply_records(self: &Rc<Self>, committed: &CommittedRecords) -> Vec<Promised<()>> {
+        self.kraft_version.set(committed.kraft_version);
+        let (mut detached, mut changed) = (Vec::new(), ConfigChanges::default());
+        for (offset, record) in committed.records.iter() {
+            detached.extend(self.detach_reassigned(record));
+            detached.extend(self.apply_record(record, *offset));
+            self.update_replica_for_record(record);
+            self.new_replicas.on_record(self, record);
+            changed.track(record);
         }
-        self.follow(&changed);
-        gone.into_iter().map(|partition| self.delete(partition)).collect()
+        self.apply_config_changes(&changed);
+        detached.into_iter().map(|partition| self.delete_partition(partition)).collect()
     }
 
     /// Applies one record to the image. Returns the partitions that it removes.
-    fn apply_one(self: &Rc<Self>, record: &MetadataRecord, at: i64) -> Vec<Rc<Partition>> {
-        self.reads.note_record(self, record);
+    fn apply_record(self: &Rc<Self>, record: &MetadataRecord, offset: i64) -> Vec<Rc<Partition>> {
+        self.fetches.on_metadata_record(self, record);
         // Detach the partitions while the image still has them.
-        let gone = match record {
+        let detached = match record {
             MetadataRecord::RemoveTopic(removed) => {
                 let name = self.image.borrow().topics.by_id(removed.topic_id).map(|topic| topic.name.clone());
                 if let Some(name) = name {
-                    self.groups_lose_topic(&name, removed.topic_id);
-                    self.transactions_lose_topic(&name);
+                    self.notify_groups_of_deleted_topic(&name, removed.topic_id);
+                    self.notify_transactions_of_deleted_topic(&name);
                 }
-                self.take_out(removed.topic_id)
+                self.detach_topic(removed.topic_id)
             }
             _ => Vec::new(),
         };
-        if let Err(error) = self.image.borrow_mut().apply(record, at) {
+        if let Err(error) = self.image.borrow_mut().apply(record, offset) {
             if self.config.membership.is_some() {
                 // Kafka: log the fault and continue with the rest of the metadata.
                 tracing::error!(%error, "failed to apply a metadata record that this version does not understand; skipping it");
-                return gone;
+                return detached;
             }
             // The controller applied the same record to an identical image, so the two have diverged.
             panic!("failed to apply the metadata record at offset {}: {}", error.offset, error.reason);
         }
-        gone
+        detached
     }
 }
 
 /// Groups sorted assignments by directory and topic, as AssignReplicasToDirs requires.
-pub(super) fn by_directory(assignments: &[Assignment]) -> Vec<DirectoryData> {
-    let topic = |of: &[Assignment]| TopicData {
-        topic_id: of[0].topic_id,
-        partitions: of.iter().map(|it| PartitionData { partition_index: it.partition }).collect(),
+pub(super) fn group_by_directory(assignments: &[Assignment]) -> Vec<DirectoryData> {
+    let topic = |group: &[Assignment]| TopicData {
+        topic_id: group[0].topic_id,
+        partitions: group.iter().map(|it| PartitionData { partition_index: it.partition }).collect(),
     };
-    let directory = |of: &[Assignment]| DirectoryData {
-        id: of[0].directory,
-        topics: of.chunk_by(|a, b| a.topic_id == b.topic_id).map(topic).collect(),
+    let directory = |group: &[Assignment]| DirectoryData {
+        id: group[0].directory,
+        topics: group.chunk_by(|a, b| a.topic_id == b.topic_id).map(topic).collect(),
     };
     assignments.chunk_by(|a, b| a.directory == b.directory).map(directory).collect()
 }

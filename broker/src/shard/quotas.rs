@@ -17,7 +17,7 @@ use cluster::quota::{self, Holder, Limit, Mutations, QuotaType, Rate, TokenBucke
 use reactor::host;
 
 use super::connections::Caller;
-use super::{Shard, here};
+use super::{Shard, current_shard};
 use crate::config::quotas::Windows;
 use crate::metrics::quotas::{QuotaMetrics, Throttled};
 
@@ -25,7 +25,7 @@ use crate::metrics::quotas::{QuotaMetrics, Throttled};
 /// metered. Users cannot be invented and are always metered.
 const METERS_MAX: usize = 20_000;
 /// The fraction of a quota window's volume that all cores together may leave unreported.
-const UNTOLD_MAX: f64 = 0.05;
+const UNREPORTED_FRACTION_MAX: f64 = 0.05;
 
 /// One core's quota state.
 pub(crate) struct Quotas {
@@ -44,21 +44,21 @@ pub(crate) struct Quotas {
 struct Meter {
     rate: RefCell<Rate>,
     /// Usage on this core that has not been reported to the other cores.
-    untold: Cell<f64>,
+    unreported: Cell<f64>,
 }
 
 /// A connection's quota state.
 #[derive(Default)]
-pub(crate) struct Account {
+pub(crate) struct ConnectionQuota {
     /// No request of the connection is handled until this time.
     muted_until_ns: Cell<u64>,
     /// CPU time spent on the connection that has not been counted against its quota yet.
     spent_ns: Cell<u64>,
-    limits: RefCell<Option<Rc<Limits>>>,
+    limits: RefCell<Option<Rc<ClientLimits>>>,
 }
 
 /// The quotas that apply to a client, cached until a quota changes.
-struct Limits {
+struct ClientLimits {
     version: u64,
     principal: Arc<Principal>,
     client_id: Box<[u8]>,
@@ -67,20 +67,20 @@ struct Limits {
 
 /// A client's quota for creating and deleting partitions.
 #[derive(Clone, Debug)]
-pub(crate) struct Mutator {
+pub(crate) struct MutationQuota {
     limit: Limit,
     is_strict: bool,
 }
 
-impl Account {
+impl ConnectionQuota {
     /// Returns how much longer the connection stays muted.
     pub(crate) fn muted_for(&self) -> Option<Duration> {
         let until_ns = self.muted_until_ns.get();
-        let left_ns = if until_ns == 0 { 0 } else { until_ns.saturating_sub(host().now_ns()) };
-        if left_ns == 0 {
+        let remaining_ns = if until_ns == 0 { 0 } else { until_ns.saturating_sub(host().now_ns()) };
+        if remaining_ns == 0 {
             self.muted_until_ns.set(0);
         }
-        (left_ns > 0).then(|| Duration::from_nanos(left_ns))
+        (remaining_ns > 0).then(|| Duration::from_nanos(remaining_ns))
     }
 
     pub(crate) fn mute(&self, time_ms: i32) {
@@ -91,12 +91,12 @@ impl Account {
         self.muted_until_ns.set(self.muted_until_ns.get().max(until_ns));
     }
 
-    pub(crate) fn spend(&self, time_ns: u64) {
+    pub(crate) fn add_cpu_time(&self, time_ns: u64) {
         self.spent_ns.set(self.spent_ns.get() + time_ns);
     }
 
     /// Discards the accumulated CPU time, for work that is exempt from quotas.
-    pub(crate) fn forgive(&self) {
+    pub(crate) fn discard_cpu_time(&self) {
         self.spent_ns.set(0);
     }
 }
@@ -118,9 +118,9 @@ impl Quotas {
         self.are_set.get()
     }
 
-    fn meter(&self, of: QuotaType, holder: &Holder) -> Option<Rc<Meter>> {
+    fn meter(&self, quota_type: QuotaType, holder: &Holder) -> Option<Rc<Meter>> {
         let mut meters = self.meters.borrow_mut();
-        let key = (of, holder.clone());
+        let key = (quota_type, holder.clone());
         if let Some(meter) = meters.get(&key) {
             return Some(meter.clone());
         }
@@ -129,14 +129,14 @@ impl Quotas {
     }
 
     /// Adds usage that another core reported.
-    fn hear(&self, of: QuotaType, holder: &Holder, amount: f64) {
-        if let Some(meter) = self.meter(of, holder) {
+    fn add_remote_usage(&self, quota_type: QuotaType, holder: &Holder, amount: f64) {
+        if let Some(meter) = self.meter(quota_type, holder) {
             meter.rate.borrow_mut().count(amount, self.windows.clients, now());
         }
     }
 
     /// Drops the meters and buckets that have been idle for long.
-    pub(super) fn forget_idle(&self) {
+    pub(super) fn remove_idle(&self) {
         let (window, now) = (self.windows.clients, now());
         let is_used =
             |meter: &Rc<Meter>| Rc::strong_count(meter) > 1 || !meter.rate.borrow().is_idle(window, now);
@@ -144,57 +144,64 @@ impl Quotas {
         self.buckets.borrow_mut().retain(|_, bucket| !bucket.is_full_at(self.windows.mutations, now));
     }
 
-    pub(super) fn measure(&self) -> QuotaMetrics {
+    pub(super) fn metrics(&self) -> QuotaMetrics {
         self.throttled.borrow().clone()
     }
 }
 
 impl Shard {
     /// Reloads the quotas after they were set, changed or removed.
-    pub(super) fn follow_quotas(&self) {
+    pub(super) fn reload_quotas(&self) {
         let quotas = &self.quotas;
         quotas.are_set.set(quota::are_set(&self.image.borrow().security.quotas));
         quotas.version.set(quotas.version.get() + 1);
     }
 
     /// Records usage against a client's quota. Returns the throttle time in milliseconds.
-    pub(crate) fn take_quota(&self, caller: &Caller, client_id: &[u8], of: QuotaType, amount: f64) -> i32 {
+    pub(crate) fn record_quota_usage(
+        &self,
+        caller: &Caller,
+        client_id: &[u8],
+        quota_type: QuotaType,
+        amount: f64,
+    ) -> i32 {
         let limits = self.limits(caller, client_id);
-        let Some((limit, meter)) = &limits.by_type[of as usize] else { return 0 };
+        let Some((limit, meter)) = &limits.by_type[quota_type as usize] else { return 0 };
         let (window, now) = (self.quotas.windows.clients, now());
         let mut rate = meter.rate.borrow_mut();
-        let wait_ms = match of {
+        let throttle_ms = match quota_type {
             QuotaType::Fetch => rate.take_if_within(amount, limit.rate, window, now),
             _ => rate.take(amount, limit.rate, window, now),
         };
         drop(rate);
         // A throttled fetch returns no records, so it uses no quota.
-        if of != QuotaType::Fetch || wait_ms == 0 {
-            self.tell_others(of, limit, meter, amount);
+        if quota_type != QuotaType::Fetch || throttle_ms == 0 {
+            self.share_usage(quota_type, limit, meter, amount);
         }
         // Kafka: the request quota never throttles for longer than one sample window.
-        let wait_ms = if of == QuotaType::Request { wait_ms.min(window.sample_ms) } else { wait_ms };
-        i32::try_from(wait_ms).unwrap_or(i32::MAX)
+        let throttle_ms =
+            if quota_type == QuotaType::Request { throttle_ms.min(window.sample_ms) } else { throttle_ms };
+        i32::try_from(throttle_ms).unwrap_or(i32::MAX)
     }
 
     /// Records the CPU time spent on a connection against its request quota. Returns the throttle time.
-    pub(crate) fn take_time(&self, caller: &Caller, client_id: &[u8]) -> i32 {
+    pub(crate) fn record_request_time(&self, caller: &Caller, client_id: &[u8]) -> i32 {
         // The request quota is in percent of a second.
-        let percent = caller.account.spent_ns.take() as f64 / 1e7;
-        self.take_quota(caller, client_id, QuotaType::Request, percent)
+        let percent = caller.quota_state.spent_ns.take() as f64 / 1e7;
+        self.record_quota_usage(caller, client_id, QuotaType::Request, percent)
     }
 
     /// Records the bytes that a fetch is about to return, and its CPU time. Returns the throttle time; a
     /// throttled fetch must return no records.
-    pub(crate) fn take_fetched(&self, caller: &Caller, client_id: &[u8], bytes: usize) -> i32 {
-        let time_ms = self.take_time(caller, client_id);
-        let bytes_ms = self.take_quota(caller, client_id, QuotaType::Fetch, bytes as f64);
-        let (of, wait_ms) =
+    pub(crate) fn record_fetch_usage(&self, caller: &Caller, client_id: &[u8], bytes: usize) -> i32 {
+        let time_ms = self.record_request_time(caller, client_id);
+        let bytes_ms = self.record_quota_usage(caller, client_id, QuotaType::Fetch, bytes as f64);
+        let (quota_type, throttle_ms) =
             if time_ms > bytes_ms { (QuotaType::Request, time_ms) } else { (QuotaType::Fetch, bytes_ms) };
-        if wait_ms > 0 {
-            self.note_throttled(caller, client_id, of, wait_ms);
+        if throttle_ms > 0 {
+            self.record_throttled(caller, client_id, quota_type, throttle_ms);
         }
-        wait_ms
+        throttle_ms
     }
 
     /// The most bytes that one fetch may return. A larger response would exceed the quota forever.
@@ -206,18 +213,23 @@ impl Shard {
 
     /// Returns the client's controller mutation quota, if it has one. `is_strict` means that the request's
     /// version supports the throttling error.
-    pub(crate) fn mutator(&self, caller: &Caller, client_id: &[u8], is_strict: bool) -> Option<Mutator> {
+    pub(crate) fn mutation_quota(
+        &self,
+        caller: &Caller,
+        client_id: &[u8],
+        is_strict: bool,
+    ) -> Option<MutationQuota> {
         if !self.quotas.are_set() {
             return None;
         }
         let limits = self.limits(caller, client_id);
         let (limit, _) = limits.by_type[QuotaType::ControllerMutation as usize].as_ref()?;
-        Some(Mutator { limit: limit.clone(), is_strict })
+        Some(MutationQuota { limit: limit.clone(), is_strict })
     }
 
     /// Takes out the client's remaining mutation budget. Core 0 calls this just before deciding the command.
-    pub(super) fn mutations(&self, mutator: Option<&Mutator>) -> Mutations {
-        let Some(Mutator { limit, is_strict }) = mutator else { return Mutations::unlimited() };
+    pub(super) fn take_mutation_budget(&self, quota: Option<&MutationQuota>) -> Mutations {
+        let Some(MutationQuota { limit, is_strict }) = quota else { return Mutations::unlimited() };
         let (window, now) = (self.quotas.windows.mutations, now());
         let bucket = self.quotas.buckets.borrow_mut().remove(&limit.holder);
         let mut bucket = bucket.unwrap_or_else(|| TokenBucket::new(limit.rate, window, now));
@@ -226,63 +238,73 @@ impl Shard {
     }
 
     /// Stores the remaining mutation budget after the command is decided.
-    pub(super) fn keep_mutations(&self, mutator: Option<Mutator>, mutations: Mutations) {
-        if let (Some(mutator), Some(bucket)) = (mutator, mutations.into_bucket()) {
-            self.quotas.buckets.borrow_mut().insert(mutator.limit.holder, bucket);
+    pub(super) fn store_mutation_budget(&self, quota: Option<MutationQuota>, mutations: Mutations) {
+        if let (Some(quota), Some(bucket)) = (quota, mutations.into_bucket()) {
+            self.quotas.buckets.borrow_mut().insert(quota.limit.holder, bucket);
         }
     }
 
     /// Counts a throttled request in the metrics.
-    pub(crate) fn note_throttled(&self, caller: &Caller, client_id: &[u8], of: QuotaType, time_ms: i32) {
+    pub(crate) fn record_throttled(
+        &self,
+        caller: &Caller,
+        client_id: &[u8],
+        quota_type: QuotaType,
+        time_ms: i32,
+    ) {
         let limits = self.limits(caller, client_id);
-        let holder = limits.by_type[of as usize].as_ref().map(|(limit, _)| &limit.holder);
+        let holder = limits.by_type[quota_type as usize].as_ref().map(|(limit, _)| &limit.holder);
         let throttled = Throttled { times: 1, time_ms: u64::from(time_ms.unsigned_abs()) };
-        self.quotas.throttled.borrow_mut().add(of, holder, throttled);
+        self.quotas.throttled.borrow_mut().add(quota_type, holder, throttled);
     }
 
-    fn limits(&self, caller: &Caller, client_id: &[u8]) -> Rc<Limits> {
-        let mut known = caller.account.limits.borrow_mut();
+    fn limits(&self, caller: &Caller, client_id: &[u8]) -> Rc<ClientLimits> {
+        let mut cached = caller.quota_state.limits.borrow_mut();
         let identity = caller.identity.borrow();
-        let is_current = |it: &&Rc<Limits>| {
+        let is_current = |it: &&Rc<ClientLimits>| {
             it.version == self.quotas.version.get()
                 && *it.client_id == *client_id
                 && Arc::ptr_eq(&it.principal, &identity.principal)
         };
-        if let Some(limits) = known.as_ref().filter(is_current) {
+        if let Some(limits) = cached.as_ref().filter(is_current) {
             return limits.clone();
         }
         let limits = Rc::new(self.find_limits(&identity.principal, client_id));
-        *known = Some(limits.clone());
+        *cached = Some(limits.clone());
         limits
     }
 
-    fn find_limits(&self, principal: &Arc<Principal>, client_id: &[u8]) -> Limits {
+    fn find_limits(&self, principal: &Arc<Principal>, client_id: &[u8]) -> ClientLimits {
         let image = self.image.borrow();
         let id = String::from_utf8_lossy(client_id);
-        let by_type = QuotaType::ALL.map(|of| {
-            let limit = quota::find(&image.security.quotas, of, &principal.name, &id)?;
-            let meter = match of {
+        let by_type = QuotaType::ALL.map(|quota_type| {
+            let limit = quota::find(&image.security.quotas, quota_type, &principal.name, &id)?;
+            let meter = match quota_type {
                 // Mutations use token buckets on core 0 instead of meters.
                 QuotaType::ControllerMutation => Rc::default(),
-                _ => self.quotas.meter(of, &limit.holder)?,
+                _ => self.quotas.meter(quota_type, &limit.holder)?,
             };
             Some((limit, meter))
         });
         let (principal, client_id) = (principal.clone(), client_id.into());
-        Limits { version: self.quotas.version.get(), principal, client_id, by_type }
+        ClientLimits { version: self.quotas.version.get(), principal, client_id, by_type }
     }
 
     /// Reports usage to the other cores once enough has accumulated to matter.
-    fn tell_others(&self, of: QuotaType, limit: &Limit, meter: &Meter, amount: f64) {
-        let untold = meter.untold.get() + amount;
-        let untold_max = self.quotas.windows.clients.volume(limit.rate) * UNTOLD_MAX / self.cores as f64;
-        if self.cores == 1 || untold < untold_max {
-            return meter.untold.set(untold);
+    fn share_usage(&self, quota_type: QuotaType, limit: &Limit, meter: &Meter, amount: f64) {
+        let unreported = meter.unreported.get() + amount;
+        let unreported_max =
+            self.quotas.windows.clients.volume(limit.rate) * UNREPORTED_FRACTION_MAX / self.cores as f64;
+        if self.cores == 1 || unreported < unreported_max {
+            return meter.unreported.set(unreported);
         }
-        meter.untold.set(0.0);
+        meter.unreported.set(0.0);
         for core in (0..self.cores).filter(|core| *core != self.core) {
             let holder = limit.holder.clone();
-            host().send(core, Box::new(move || here().quotas.hear(of, &holder, untold)));
+            host().send(
+                core,
+                Box::new(move || current_shard().quotas.add_remote_usage(quota_type, &holder, unreported)),
+            );
         }
     }
 }

@@ -14,36 +14,36 @@ use std::time::Duration;
 
 use cluster::data_dirs::Assignment;
 use cluster::metadata::topics::directory;
-use cluster::metadata::{NO_LEADER, Partition as Registered};
+use cluster::metadata::{NO_LEADER, Partition as PartitionState};
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::disk::Class;
 
-use super::{PartitionId, Shard, here};
+use super::{PartitionId, Shard, current_shard};
 use crate::log_limit::FailureStreak;
 use crate::partition::Partition;
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for the metadata to show an assignment before sending it again.
-const TELL_EVERY: Duration = Duration::from_millis(500);
+const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts repairing a replica. The repair proceeds only once another broker can supply the records.
 pub(crate) fn repair(partition: Rc<Partition>) {
-    if !partition.is_given_up.replace(true) {
+    if !partition.is_awaiting_repair.replace(true) {
         let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
-        let repair = Repair { shard: here(), id, partition, failures: FailureStreak::default() };
+        let repair = Repair { shard: current_shard(), id, partition, failures: FailureStreak::default() };
         repair.shard.metrics.replication.repairs.add(1);
-        host().spawn(Class::Background, Box::pin(async move { _ = repair.begin().await }));
+        host().spawn(Class::Background, Box::pin(async move { _ = repair.start().await }));
     }
 }
 
 impl Shard {
     /// Makes a repaired replica electable again if it is back in the ISR.
-    pub(super) fn end_repair(
+    pub(super) fn finish_repair(
         self: &Rc<Self>,
         id: PartitionId,
         partition: &Rc<Partition>,
-        registered: &Registered,
+        partition_state: &PartitionState,
     ) {
         let repair = Repair {
             shard: self.clone(),
@@ -51,8 +51,8 @@ impl Shard {
             partition: partition.clone(),
             failures: FailureStreak::default(),
         };
-        if repair.is_back_in_sync(registered) {
-            host().spawn(Class::Background, Box::pin(repair.end()));
+        if repair.is_back_in_sync(partition_state) {
+            host().spawn(Class::Background, Box::pin(repair.finish()));
         }
     }
 }
@@ -65,68 +65,68 @@ struct Repair {
 }
 
 impl Repair {
-    async fn begin(&self) -> Option<()> {
+    async fn start(&self) -> Option<()> {
         let (dir, node_id) = (self.partition.dir(), self.shard.config.node_id);
         tracing::warn!(partition = %dir, "the replica is corrupt and is taken offline; its files are kept until another broker leads");
-        if self.registered()?.directory_of(node_id) != Some(self.in_repair()) {
+        if self.partition_state()?.directory_of(node_id) != Some(self.in_repair()) {
             self.assign(Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0)).await?;
         }
-        while [node_id, NO_LEADER].contains(&self.registered()?.leader) {
-            host().sleep(LOOK_EVERY).await;
+        while [node_id, NO_LEADER].contains(&self.partition_state()?.leader) {
+            host().sleep(LEADER_POLL_INTERVAL).await;
         }
         self.assign(self.in_repair()).await?;
-        while let Err(error) = self.partition.begin_anew().await {
+        while let Err(error) = self.partition.recreate().await {
             if self.failures.failed(host().now_ns()).is_some() {
                 tracing::error!(partition = %dir, %error, "failed to remove the corrupt replica; retrying");
             }
-            host().sleep(TELL_EVERY).await;
-            self.registered()?;
+            host().sleep(RESEND_INTERVAL).await;
+            self.partition_state()?;
         }
         tracing::warn!(partition = %dir, "discarded the corrupt replica; replicating it again from the leader");
-        self.partition.is_given_up.set(false);
-        self.shard.end_repair(self.id, &self.partition, &self.registered()?);
+        self.partition.is_awaiting_repair.set(false);
+        self.shard.finish_repair(self.id, &self.partition, &self.partition_state()?);
         Some(())
     }
 
-    async fn end(self) {
-        while self.registered().is_some_and(|it| self.is_back_in_sync(&it)) {
+    async fn finish(self) {
+        while self.partition_state().is_some_and(|it| self.is_back_in_sync(&it)) {
             // The leader may have added this replica to the ISR because of a late fetch from before the
             // repair.
             if self.partition.has_caught_up() {
-                self.tell(self.partition.home().directory_id.get()).await;
+                self.send_assignment(self.partition.log_dir().directory_id.get()).await;
             }
-            host().sleep(TELL_EVERY).await;
+            host().sleep(RESEND_INTERVAL).await;
         }
     }
 
-    fn is_back_in_sync(&self, registered: &Registered) -> bool {
+    fn is_back_in_sync(&self, partition_state: &PartitionState) -> bool {
         let node_id = self.shard.config.node_id;
-        registered.directory_of(node_id) == Some(self.in_repair())
-            && registered.isr.contains(&node_id)
-            && !self.partition.is_given_up.get()
+        partition_state.directory_of(node_id) == Some(self.in_repair())
+            && partition_state.isr.contains(&node_id)
+            && !self.partition.is_awaiting_repair.get()
     }
 
     fn in_repair(&self) -> Uuid {
-        directory::in_repair(self.partition.home().directory_id.get())
+        directory::in_repair(self.partition.log_dir().directory_id.get())
     }
 
     /// Returns the partition's metadata; `None` if this broker no longer hosts the replica or is shutting
     /// down.
-    fn registered(&self) -> Option<Registered> {
+    fn partition_state(&self) -> Option<PartitionState> {
         let is_here = Rc::ptr_eq(self.shard.partitions.borrow().get(&self.id)?, &self.partition);
-        self.shard.registered(self.id).filter(|_| is_here && !self.shard.is_closing())
+        self.shard.partition_state(self.id).filter(|_| is_here && !self.shard.is_closing())
     }
 
     /// Sends the assignment repeatedly until the metadata shows it.
     async fn assign(&self, directory: Uuid) -> Option<()> {
-        while self.registered()?.directory_of(self.shard.config.node_id) != Some(directory) {
-            self.tell(directory).await;
-            host().sleep(TELL_EVERY).await;
+        while self.partition_state()?.directory_of(self.shard.config.node_id) != Some(directory) {
+            self.send_assignment(directory).await;
+            host().sleep(RESEND_INTERVAL).await;
         }
         Some(())
     }
 
-    async fn tell(&self, directory: Uuid) {
+    async fn send_assignment(&self, directory: Uuid) {
         let assignment = Assignment { topic_id: self.id.topic, partition: self.id.index, directory };
         if let Err(error) = self.shard.assign_to_dirs(vec![assignment]).await
             && self.failures.failed(host().now_ns()).is_some()

@@ -14,8 +14,8 @@ use crate::partition::Partition;
 /// Counts of this broker's replicas by role and health.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReplicaCounts {
-    pub(super) led: usize,
-    pub(super) followed: usize,
+    pub(super) leaders: usize,
+    pub(super) followers: usize,
     pub(super) under_replicated: usize,
     pub(super) under_min_isr: usize,
 }
@@ -23,10 +23,10 @@ pub(super) struct ReplicaCounts {
 impl Shard {
     /// Starts replication once the logs are available: every replica of this core becomes a leader or a
     /// follower.
-    pub(crate) fn begin_replicas(self: &Rc<Self>) {
-        self.has_replicas.set(true);
+    pub(crate) fn start_replication(self: &Rc<Self>) {
+        self.is_replication_started.set(true);
         for id in self.own_replicas() {
-            self.follow_partition(id);
+            self.update_replica_role(id);
         }
     }
 
@@ -47,7 +47,7 @@ impl Shard {
     }
 
     /// Updates the partition that a newly applied metadata record affects.
-    pub(super) fn follow_record(self: &Rc<Self>, record: &MetadataRecord) {
+    pub(super) fn update_replica_for_record(self: &Rc<Self>, record: &MetadataRecord) {
         let id = match record {
             MetadataRecord::PartitionChange(it) => PartitionId { topic: it.topic_id, index: it.partition_id },
             MetadataRecord::Partition(it) if self.config.membership.is_some() => {
@@ -55,7 +55,7 @@ impl Shard {
             }
             // Kafka: a broker is fenced after it has left the ISR, and until then the high watermark waits
             // for it.
-            MetadataRecord::BrokerRegistrationChange(_) if self.has_replicas.get() => {
+            MetadataRecord::BrokerRegistrationChange(_) if self.is_replication_started.get() => {
                 return self.shrink_isrs();
             }
             _ => return,
@@ -64,56 +64,62 @@ impl Shard {
             return;
         }
         if self.config.membership.is_some() {
-            if self.has_replicas.get() {
-                self.follow_partition(id);
+            if self.is_replication_started.get() {
+                self.update_replica_role(id);
             }
             return;
         }
         // On a single node, only update the leader epoch of a partition that is already in use.
         let partition = self.partitions.borrow().get(&id).cloned();
-        if let Some((partition, registered)) = partition.zip(self.registered(id)) {
-            partition.leader_epoch.set(registered.leader_epoch);
+        if let Some((partition, partition_state)) = partition.zip(self.partition_state(id)) {
+            partition.leader_epoch.set(partition_state.leader_epoch);
         }
     }
 
-    fn follow_partition(self: &Rc<Self>, id: PartitionId) {
+    fn update_replica_role(self: &Rc<Self>, id: PartitionId) {
         let node_id = self.config.node_id;
-        let Some(registered) = self.registered(id).filter(|it| it.replicas.contains(&node_id)) else {
+        let Some(partition_state) = self.partition_state(id).filter(|it| it.replicas.contains(&node_id))
+        else {
             return;
         };
-        self.place_new_replica(id, &registered);
-        self.review_assignment(id);
-        let is_led = registered.leader == node_id;
-        if is_led {
+        self.place_new_replica(id, &partition_state);
+        self.check_assignment(id);
+        let is_leader = partition_state.leader == node_id;
+        if is_leader {
             self.warn_if_share_state(id);
         }
-        let known = self.partitions.borrow().get(&id).cloned();
-        let partition = match known {
+        let existing = self.partitions.borrow().get(&id).cloned();
+        let partition = match existing {
             Some(partition) => {
-                if partition.leader_epoch.get() != registered.leader_epoch {
-                    self.verifying.note_new_leader(id);
-                    self.follow_coordinator(id, false);
+                if partition.leader_epoch.get() != partition_state.leader_epoch {
+                    self.txn_verifier.record_leader_change(id);
+                    self.update_coordinator(id, false);
                 }
-                partition.follow(&registered, node_id, &self.image, self.config.replication.lag_max_ms);
+                partition.apply_metadata(
+                    &partition_state,
+                    node_id,
+                    &self.image,
+                    self.config.replication.lag_max_ms,
+                );
                 partition
             }
             // A partition that this broker leads is created on first use.
-            None if is_led && !self.is_coordinated(id) => return,
+            None if is_leader && !self.is_coordinator_partition(id) => return,
             None => {
                 // This fails if the partition's log directory has failed or is gone.
                 let Ok(partition) = self.partition(id) else { return };
                 partition
             }
         };
-        self.end_repair(id, &partition, &registered);
-        let leader = (!is_led && registered.leader != NO_LEADER).then_some(registered.leader);
-        self.follow_leader(id, &partition, leader);
-        self.follow_coordinator(id, is_led);
+        self.finish_repair(id, &partition, &partition_state);
+        let leader = (!is_leader && partition_state.leader != NO_LEADER).then_some(partition_state.leader);
+        self.set_fetch_leader(id, &partition, leader);
+        self.update_coordinator(id, is_leader);
     }
 
     /// Detaches the replica of this core, opened or not, that a record reassigns away from this broker. Call
     /// before the record is applied, while the image still has the replica's directory.
-    pub(super) fn take_out_reassigned(self: &Rc<Self>, record: &MetadataRecord) -> Option<Rc<Partition>> {
+    pub(super) fn detach_reassigned(self: &Rc<Self>, record: &MetadataRecord) -> Option<Rc<Partition>> {
         let (topic, index, replicas) = match record {
             MetadataRecord::PartitionChange(it) => (it.topic_id, it.partition_id, it.replicas.as_ref()?),
             MetadataRecord::Partition(it) => (it.topic_id, it.partition_id, &it.replicas),
@@ -124,10 +130,10 @@ impl Shard {
         if is_kept || self.owner(id) != self.core || !self.has_replica(id) {
             return None;
         }
-        let (dir, partition) = (self.log_dir(id)?, self.take_out_one(id));
+        let (dir, partition) = (self.log_identity(id)?, self.detach_partition(id));
         tracing::info!(partition = %dir, "partition was moved to other brokers; deleting the local replica");
-        self.follow_coordinator(id, false);
-        self.homes.iter().for_each(|home| home.discard(&dir));
+        self.update_coordinator(id, false);
+        self.log_dirs.iter().for_each(|log_dir| log_dir.discard(&dir));
         partition
     }
 
@@ -142,10 +148,10 @@ impl Shard {
                     continue;
                 }
                 if it.leader != node_id {
-                    counts.followed += usize::from(it.leader != NO_LEADER && it.replicas.contains(&node_id));
+                    counts.followers += usize::from(it.leader != NO_LEADER && it.replicas.contains(&node_id));
                     continue;
                 }
-                counts.led += 1;
+                counts.leaders += 1;
                 if it.isr.len() < it.replicas.len() {
                     counts.under_replicated += 1;
                     let isr_min = self.settings_of(&image, topic.id, &topic.name).config.min_insync_replicas;
@@ -159,37 +165,37 @@ impl Shard {
 
     /// The controller id to report to clients. Kafka: with dedicated controllers this is any broker, which
     /// forwards requests to them.
-    pub(crate) fn told_controller(&self) -> i32 {
+    pub(crate) fn advertised_controller_id(&self) -> i32 {
         let node_id = self.config.node_id;
         if self.config.membership.is_none() {
             return node_id;
         }
         let image = self.image.borrow();
-        let is_there = |id: &i32| image.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
+        let is_unfenced = |id: &i32| image.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
         Some(node_id)
-            .filter(is_there)
-            .or_else(|| image.brokers.keys().copied().find(is_there))
+            .filter(is_unfenced)
+            .or_else(|| image.brokers.keys().copied().find(is_unfenced))
             .unwrap_or(NO_LEADER)
     }
 
     /// Returns the preferred read replica for a consumer in `rack`: another broker of the ISR in that rack.
     /// `None` if this broker is in the rack itself or is not the leader.
-    pub(crate) fn nearer(&self, id: PartitionId, rack: &str) -> Option<i32> {
+    pub(crate) fn preferred_read_replica(&self, id: PartitionId, rack: &str) -> Option<i32> {
         let image = self.image.borrow();
         let partition = image.topics.by_id(id.topic)?.partition(id.index)?;
-        let is_near = |id: &i32| {
+        let is_in_rack = |id: &i32| {
             image
                 .brokers
                 .get(id)
                 .is_some_and(|broker| !broker.is_fenced && broker.rack.as_deref() == Some(rack))
         };
-        if partition.leader != self.config.node_id || is_near(&partition.leader) {
+        if partition.leader != self.config.node_id || is_in_rack(&partition.leader) {
             return None;
         }
-        partition.isr.iter().copied().find(is_near)
+        partition.isr.iter().copied().find(is_in_rack)
     }
 
-    fn is_coordinated(&self, id: PartitionId) -> bool {
+    fn is_coordinator_partition(&self, id: PartitionId) -> bool {
         let image = self.image.borrow();
         let topic = image.topics.by_id(id.topic);
         topic.is_some_and(|topic| [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&&*topic.name))
@@ -197,17 +203,17 @@ impl Shard {
 
     /// Loads or unloads the group or transaction coordinator of a partition, which runs on the partition's
     /// leader.
-    pub(super) fn follow_coordinator(self: &Rc<Self>, id: PartitionId, is_led: bool) {
-        if !self.is_coordinated(id) {
+    pub(super) fn update_coordinator(self: &Rc<Self>, id: PartitionId, is_leader: bool) {
+        if !self.is_coordinator_partition(id) {
             return;
         }
         let is_groups = {
             let image = self.image.borrow();
             image.topics.by_id(id.topic).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)
         };
-        match (is_led, is_groups) {
-            (false, true) => self.groups.forget(|of| of == id),
-            (false, false) => self.transactions.forget(|of| of == id),
+        match (is_leader, is_groups) {
+            (false, true) => self.groups.unload(|other| other == id),
+            (false, false) => self.transactions.unload(|other| other == id),
             // Order: load before the first request, because the coordinator's state must expire on time.
             (true, true) => drop(self.coordinator::<Groups>(id)),
             (true, false) => drop(self.coordinator::<Transactions>(id)),

@@ -14,13 +14,13 @@ use storage::catalogue::Entry;
 use storage::data_dir::list_partitions;
 use storage::disk::Class;
 use storage::log::SegmentInfo;
-use storage::retention::due;
+use storage::retention::deletable_segments;
 
 use super::{PartitionId, Shard};
-use crate::partition::home::Home;
+use crate::partition::log_dir::LogDir;
 
 /// How many logs are evaluated before yielding to other tasks.
-const LOGS_AT_ONCE: usize = 16;
+const LOGS_PER_STEP: usize = 16;
 
 pub(super) fn start(shard: &Rc<Shard>) {
     let shard = shard.clone();
@@ -28,12 +28,12 @@ pub(super) fn start(shard: &Rc<Shard>) {
         Class::Background,
         Box::pin(async move {
             host().sleep(Duration::from_millis(shard.config.log_initial_task_delay_ms)).await;
-            for home in shard.homes.iter().filter(|home| !home.knows_all.get()) {
-                open_unknown(&shard, home).await;
+            for log_dir in shard.log_dirs.iter().filter(|log_dir| !log_dir.is_catalogue_complete.get()) {
+                open_uncatalogued_logs(&shard, log_dir).await;
             }
             while !shard.is_closing() {
-                for home in &shard.homes {
-                    check(&shard, home).await;
+                for log_dir in &shard.log_dirs {
+                    apply_retention(&shard, log_dir).await;
                 }
                 check_replica_files(&shard).await;
                 host().sleep(Duration::from_millis(shard.config.log_retention_check_interval_ms)).await;
@@ -43,18 +43,18 @@ pub(super) fn start(shard: &Rc<Shard>) {
 }
 
 /// Applies retention to the logs of a log directory, in the order of their directory names.
-async fn check(shard: &Rc<Shard>, home: &Rc<Home>) {
-    let mut folder = None;
+async fn apply_retention(shard: &Rc<Shard>, log_dir: &Rc<LogDir>) {
+    let mut directory = None;
     loop {
-        let (overdue, last) = overdue_after(shard, home, folder.as_deref());
+        let (overdue, last) = overdue_after(shard, log_dir, directory.as_deref());
         for id in overdue {
             let Ok(partition) = shard.partition(id) else { continue };
-            partition.expire().await;
+            partition.enforce_retention().await;
         }
         if last.is_none() || shard.is_closing() {
             return;
         }
-        folder = last;
+        directory = last;
         host().breathe().await;
     }
 }
@@ -62,12 +62,13 @@ async fn check(shard: &Rc<Shard>, home: &Rc<Home>) {
 /// Checks that the files of open replicas still exist. Otherwise a replica whose files were removed would
 /// stay in the ISR until it is read.
 async fn check_replica_files(shard: &Shard) {
-    let replicas: Vec<_> = shard.partitions.borrow().values().filter(|it| !it.is_alone()).cloned().collect();
+    let replicas: Vec<_> =
+        shard.partitions.borrow().values().filter(|it| !it.is_sole_replica()).cloned().collect();
     for partition in replicas.iter().take_while(|_| !shard.is_closing()) {
-        if let Some(log) = partition.log().filter(|_| !partition.is_given_up.get())
+        if let Some(log) = partition.log().filter(|_| !partition.is_awaiting_repair.get())
             && let Err(error) = log.check_files().await
         {
-            partition.unreadable(&log, &error).await;
+            partition.handle_read_error(&log, &error).await;
         }
         host().breathe().await;
     }
@@ -75,16 +76,20 @@ async fn check_replica_files(shard: &Shard) {
 
 /// Evaluates the next few logs after the given directory name. Returns those with segments to delete, and the
 /// last name checked.
-fn overdue_after(shard: &Shard, home: &Home, folder: Option<&str>) -> (Vec<PartitionId>, Option<String>) {
-    let known = home.known.borrow();
-    let from = folder.map_or(Bound::Unbounded, Bound::Excluded);
+fn overdue_after(
+    shard: &Shard,
+    log_dir: &LogDir,
+    directory: Option<&str>,
+) -> (Vec<PartitionId>, Option<String>) {
+    let known = log_dir.entries.borrow();
+    let from = directory.map_or(Bound::Unbounded, Bound::Excluded);
     let (mut overdue, mut last) = (Vec::new(), None);
-    for (folder, entry) in known.range::<str, _>((from, Bound::Unbounded)).take(LOGS_AT_ONCE) {
+    for (directory, entry) in known.range::<str, _>((from, Bound::Unbounded)).take(LOGS_PER_STEP) {
         let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
         if is_overdue(shard, id, entry) {
             overdue.push(id);
         }
-        last = Some(folder);
+        last = Some(directory);
     }
     (overdue, last.cloned())
 }
@@ -99,26 +104,36 @@ fn is_overdue(shard: &Shard, id: PartitionId, entry: &Entry) -> bool {
             (segments, entry.log_start_offset, entry.recovery.offset)
         }
     };
-    due(&segments, start_offset, high_watermark, &settings.limits(), host().wall_ms()).segments > 0
+    deletable_segments(
+        &segments,
+        start_offset,
+        high_watermark,
+        &settings.retention_limits(),
+        host().wall_ms(),
+    )
+    .segments
+        > 0
 }
 
 /// Opens the logs that are in no catalogue, which can happen after an unclean shutdown. Opening adds them to
 /// the catalogue.
-pub(super) async fn open_unknown(shard: &Rc<Shard>, home: &Rc<Home>) {
-    let folders = match list_partitions(&*home.disk).await {
+pub(super) async fn open_uncatalogued_logs(shard: &Rc<Shard>, log_dir: &Rc<LogDir>) {
+    let directories = match list_partitions(&*log_dir.disk).await {
         Ok(listing) => listing.partitions,
-        Err(error) => return tracing::warn!(%error, "failed to list the data directory; logs missing from its catalogue are not opened"),
+        Err(error) => {
+            return tracing::warn!(%error, "failed to list the data directory; logs missing from its catalogue are not opened");
+        }
     };
-    for (name, folder) in folders {
-        if home.known.borrow().contains_key(&name) {
+    for (name, directory) in directories {
+        if log_dir.entries.borrow().contains_key(&name) {
             continue;
         }
-        let Ok(id) = shard.partition_id(&folder.topic, folder.partition) else { continue };
+        let Ok(id) = shard.partition_id(&directory.topic, directory.partition) else { continue };
         if shard.owner(id) != shard.core {
             continue;
         }
         if let Ok(partition) = shard.partition(id)
-            && partition.is_at(home)
+            && partition.is_stored_in(log_dir)
         {
             // A failure to open has already been logged.
             let _ = partition.opened().await;

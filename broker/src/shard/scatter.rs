@@ -17,34 +17,34 @@ impl Shard {
     /// sent, in order, when this returns.
     pub(crate) fn scatter<W, R>(
         self: &Rc<Self>,
-        asked: Vec<(PartitionId, W)>,
+        items: Vec<(PartitionId, W)>,
         run: Work<W, R>,
     ) -> LocalFuture<'static, Vec<R>>
     where
         W: Send + 'static,
         R: Send + 'static,
     {
-        let count = asked.len();
+        let count = items.len();
         let mut by_core: Vec<Vec<(usize, PartitionId, W)>> = Vec::new();
         by_core.resize_with(self.cores, Vec::new);
-        for (at, (id, work)) in asked.into_iter().enumerate() {
-            by_core[self.owner(id)].push((at, id, work));
+        for (position, (id, work)) in items.into_iter().enumerate() {
+            by_core[self.owner(id)].push((position, id, work));
         }
         let parts = by_core.into_iter().enumerate().filter(|(_, works)| !works.is_empty());
-        let begun = parts.map(|(core, works)| self.on(core, move |shard| run_all(shard, works, run)));
-        Box::pin(gather(count, begun.collect()))
+        let started = parts.map(|(core, works)| self.on(core, move |shard| run_all(shard, works, run)));
+        Box::pin(gather(count, started.collect()))
     }
 }
 
 /// One core's results, with their positions in the input.
 type Running<R> = LocalFuture<'static, Vec<(usize, R)>>;
 
-async fn gather<R>(count: usize, begun: Vec<Running<R>>) -> Vec<R> {
+async fn gather<R>(count: usize, started: Vec<Running<R>>) -> Vec<R> {
     let mut results: Vec<Option<R>> = Vec::new();
     results.resize_with(count, || None);
-    for core in begun {
-        for (at, result) in core.await {
-            results[at] = Some(result);
+    for core in started {
+        for (position, result) in core.await {
+            results[position] = Some(result);
         }
     }
     results.into_iter().map(|result| result.expect("each piece of work has run")).collect()
@@ -55,11 +55,12 @@ fn run_all<W, R: 'static>(
     works: Vec<(usize, PartitionId, W)>,
     run: Work<W, R>,
 ) -> LocalFuture<'static, Vec<(usize, R)>> {
-    let running: Vec<_> = works.into_iter().map(|(at, id, work)| (at, run(shard, id, work))).collect();
+    let running: Vec<_> =
+        works.into_iter().map(|(position, id, work)| (position, run(shard, id, work))).collect();
     Box::pin(async move {
         let mut results = Vec::with_capacity(running.len());
-        for (at, result) in running {
-            results.push((at, result.await));
+        for (position, result) in running {
+            results.push((position, result.await));
         }
         results
     })

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use cluster::client_metrics::{self, Subscription, Wanted};
+use cluster::client_metrics::{self, ClientSubscription, Subscription};
 use cluster::metadata::{Image, Overrides, ResourceKind};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -14,21 +14,21 @@ use storage::disk::LocalFuture;
 use super::Shard;
 use super::connections::Caller;
 use crate::metrics::Snapshot;
-use crate::promise::aside;
+use crate::promise::offload;
 use crate::telemetry;
 
 impl Shard {
     /// Returns the metrics that a client should push (GetTelemetrySubscriptions).
-    pub(crate) fn ask_for_metrics(
+    pub(crate) fn telemetry_subscription(
         self: &Rc<Self>,
         caller: &Caller,
         client_id: &[u8],
         instance_id: Uuid,
-    ) -> LocalFuture<'static, Result<Wanted, ErrorCode>> {
-        let (client, peer) = (caller.client(client_id, instance_id), caller.peer);
+    ) -> LocalFuture<'static, Result<ClientSubscription, ErrorCode>> {
+        let (client, peer) = (caller.telemetry_client(client_id, instance_id), caller.peer);
         self.on(self.core_of_client(instance_id), move |shard| {
-            let wanted = shard.telemetry.borrow_mut().ask(&client, peer, now_ms());
-            Box::pin(std::future::ready(wanted))
+            let subscription = shard.telemetry.borrow_mut().get_subscription(&client, peer, now_ms());
+            Box::pin(std::future::ready(subscription))
         })
     }
 
@@ -38,18 +38,18 @@ impl Shard {
         client_id: &[u8],
         push: PushTelemetryRequest,
     ) -> LocalFuture<'static, ErrorCode> {
-        let (client, peer) = (caller.client(client_id, push.client_instance_id), caller.peer);
+        let (client, peer) = (caller.telemetry_client(client_id, push.client_instance_id), caller.peer);
         self.on(self.core_of_client(client.instance_id), move |shard| {
             let shard = shard.clone();
             let bytes_max = shard.config.telemetry_max_bytes;
             let admitted = shard.telemetry.borrow_mut().admit(&client, peer, &push, bytes_max, now_ms());
             Box::pin(async move {
                 match admitted {
-                    Err(refused) => refused,
+                    Err(error) => error,
                     Ok(()) if push.metrics.is_empty() => ErrorCode::NONE,
                     Ok(()) => {
-                        let read = aside(move || telemetry::read(&push, &client.id, bytes_max)).await;
-                        shard.telemetry.borrow_mut().take_in(client.instance_id, read)
+                        let read = offload(move || telemetry::read(&push, &client.id, bytes_max)).await;
+                        shard.telemetry.borrow_mut().store(client.instance_id, read)
                     }
                 }
             })
@@ -57,16 +57,17 @@ impl Shard {
     }
 
     /// Records the close of a connection over which a client may have pushed metrics.
-    pub(crate) fn client_left(self: &Rc<Self>, caller: &Caller) {
-        let (id, peer) = (caller.introduction.borrow().instance_id, caller.peer);
+    pub(crate) fn on_telemetry_disconnect(self: &Rc<Self>, caller: &Caller) {
+        let (id, peer) = (caller.client_info.borrow().instance_id, caller.peer);
         if !id.is_zero() {
-            let left = move || super::here().telemetry.borrow_mut().left(id, peer, now_ms());
-            host().send(self.core_of_client(id), Box::new(left));
+            let notify =
+                move || super::current_shard().telemetry.borrow_mut().on_disconnect(id, peer, now_ms());
+            host().send(self.core_of_client(id), Box::new(notify));
         }
     }
 
-    pub(super) fn measure_clients(&self, snapshot: &mut Snapshot) {
-        snapshot.clients = self.telemetry.borrow().measure();
+    pub(super) fn collect_client_metrics(&self, snapshot: &mut Snapshot) {
+        snapshot.clients = self.telemetry.borrow().snapshot();
         snapshot.values.extend(snapshot.clients.values());
     }
 
@@ -74,14 +75,18 @@ impl Shard {
         client_metrics::hash(instance_id).unsigned_abs() as usize % self.cores
     }
 
-    pub(super) fn follow_subscriptions(&self, image: &Image) {
+    pub(super) fn reload_subscriptions(&self, image: &Image) {
         let all = image.configs.iter().filter(|(kind, ..)| *kind == ResourceKind::ClientMetrics);
         let read = |(_, subscription, set): (_, &str, &Overrides)| match Subscription::of(set) {
             Ok(read) => Some(read),
             // Apache Kafka accepts patterns with lookahead or lookbehind, which are not supported here.
             Err(error) => {
                 if self.core == 0 {
-                    tracing::warn!(subscription, error = error.0, "invalid client metrics subscription; its metrics are not requested from any client");
+                    tracing::warn!(
+                        subscription,
+                        error = error.0,
+                        "invalid client metrics subscription; its metrics are not requested from any client"
+                    );
                 }
                 None
             }

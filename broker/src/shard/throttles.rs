@@ -10,18 +10,18 @@ use std::cell::Cell;
 use cluster::metadata::ResourceKind;
 use reactor::host;
 
-use super::{PartitionId, Shard, here};
+use super::{PartitionId, Shard, current_shard};
 
 /// This broker's role for a throttled replica.
 #[derive(Clone, Copy)]
-pub(crate) enum Side {
+pub(crate) enum ThrottleSide {
     Leader,
     Follower,
 }
 
-impl Side {
+impl ThrottleSide {
     /// Returns the names of the broker's rate config and of the topic's replica list config.
-    fn settings(self) -> (&'static str, &'static str) {
+    fn config_names(self) -> (&'static str, &'static str) {
         match self {
             Self::Leader => ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),
             Self::Follower => {
@@ -36,42 +36,46 @@ impl Side {
 pub(super) struct Throttle {
     /// The bytes that may be replicated right now; negative after an overshoot.
     credit_bytes: Cell<f64>,
-    since_ns: Cell<u64>,
+    refilled_ns: Cell<u64>,
 }
 
 /// How many seconds of credit may accumulate. An empty fetch takes half a second, whose credit must not be
 /// lost.
-const SAVED_SECONDS_MAX: f64 = 1.0;
+const BURST_SECONDS_MAX: f64 = 1.0;
 
 impl Throttle {
     /// Refills the bucket at `rate` bytes per second, subtracts `bytes` and returns the remaining credit.
     fn take(&self, bytes: usize, rate: f64) -> f64 {
         let now_ns = host().now_ns();
-        let passed_s = now_ns.saturating_sub(self.since_ns.replace(now_ns)) as f64 / 1e9;
-        let saved = (self.credit_bytes.get() + rate * passed_s).min(rate * SAVED_SECONDS_MAX);
-        self.credit_bytes.set(saved - bytes as f64);
+        let elapsed_s = now_ns.saturating_sub(self.refilled_ns.replace(now_ns)) as f64 / 1e9;
+        let credit = (self.credit_bytes.get() + rate * elapsed_s).min(rate * BURST_SECONDS_MAX);
+        self.credit_bytes.set(credit - bytes as f64);
         self.credit_bytes.get()
     }
 }
 
 impl Shard {
     /// Whether the replica on broker `follower` has to wait for its next records.
-    pub(crate) fn is_throttled(&self, side: Side, id: PartitionId, follower: i32) -> bool {
-        self.rate(side, id, follower).is_some_and(|rate| self.throttles[side as usize].take(0, rate) <= 0.0)
+    pub(crate) fn is_throttled(&self, side: ThrottleSide, id: PartitionId, follower: i32) -> bool {
+        self.throttle_rate(side, id, follower)
+            .is_some_and(|rate| self.throttles[side as usize].take(0, rate) <= 0.0)
     }
 
     /// Counts replicated bytes against the throttle, on every core.
-    pub(crate) fn count_throttled(&self, side: Side, id: PartitionId, follower: i32, bytes: usize) {
-        let Some(rate) = (bytes > 0).then(|| self.rate(side, id, follower)).flatten() else { return };
+    pub(crate) fn count_throttled(&self, side: ThrottleSide, id: PartitionId, follower: i32, bytes: usize) {
+        let Some(rate) = (bytes > 0).then(|| self.throttle_rate(side, id, follower)).flatten() else {
+            return;
+        };
         self.throttles[side as usize].take(bytes, rate);
         for core in (0..self.cores).filter(|core| *core != self.core) {
-            host().send(core, Box::new(move || _ = here().throttles[side as usize].take(bytes, rate)));
+            host()
+                .send(core, Box::new(move || _ = current_shard().throttles[side as usize].take(bytes, rate)));
         }
     }
 
     /// Returns the rate in bytes per second, if the replica is throttled.
-    fn rate(&self, side: Side, id: PartitionId, follower: i32) -> Option<f64> {
-        let (image, (rate, replicas)) = (self.image.borrow(), side.settings());
+    fn throttle_rate(&self, side: ThrottleSide, id: PartitionId, follower: i32) -> Option<f64> {
+        let (image, (throttle_rate, replicas)) = (self.image.borrow(), side.config_names());
         let topic = image.topics.by_id(id.topic)?;
         if topic.partition(id.index)?.isr.contains(&follower) {
             return None;
@@ -80,7 +84,7 @@ impl Shard {
         let node_id = self.config.node_id.to_string();
         let this = format!("{}:{node_id}", id.index);
         replicas.split(',').map(str::trim).find(|one| *one == "*" || *one == this)?;
-        let of = |broker: &str| image.configs.of(ResourceKind::Broker, broker)?.get(rate);
+        let of = |broker: &str| image.configs.of(ResourceKind::Broker, broker)?.get(throttle_rate);
         of(&node_id).or_else(|| of(""))?.trim().parse().ok()
     }
 }

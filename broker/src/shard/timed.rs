@@ -9,9 +9,9 @@ use reactor::host;
 pub(crate) async fn timed<T>(future: impl Future<Output = T>, spent: impl Fn(u64)) -> T {
     let mut future = pin!(future);
     poll_fn(|context| {
-        let began_ns = host().now_ns();
+        let started_ns = host().now_ns();
         let polled = future.as_mut().poll(context);
-        spent(host().now_ns() - began_ns);
+        spent(host().now_ns() - started_ns);
         polled
     })
     .await

@@ -39,11 +39,11 @@ impl Coordinated for Transactions {
         &shard.transactions
     }
 
-    fn patience(_config: &Config) -> Option<Duration> {
+    fn replication_timeout(_config: &Config) -> Option<Duration> {
         Some(REPLICATION_TIMEOUT)
     }
 
-    fn begun(shard: &Rc<Shard>, _id: PartitionId, coordinator: &Rc<Coordinator<Self>>) {
+    fn on_created(shard: &Rc<Shard>, _id: PartitionId, coordinator: &Rc<Coordinator<Self>>) {
         let writing = markers::write_markers(shard.clone(), coordinator.clone());
         host().spawn(Class::Append, Box::pin(writing));
     }
@@ -51,12 +51,12 @@ impl Coordinated for Transactions {
 
 /// Writes a transaction marker, on the partition's core. In `__consumer_offsets` it also completes the
 /// transaction's offset commits.
-pub(crate) fn end_transaction(
+pub(crate) fn write_marker(
     shard: &Rc<Shard>,
     id: PartitionId,
     marker: Marker,
 ) -> LocalFuture<'static, Result<(), ErrorCode>> {
-    shard.verifying.note_end(id, marker.ended());
+    shard.txn_verifier.record_txn_end(id, marker.ended_producer());
     let partition = match shard.partition(id) {
         Ok(partition) => partition,
         Err(error) => return Box::pin(ready(Err(error))),
@@ -74,8 +74,8 @@ pub(crate) fn end_transaction(
         let written = written.await;
         // A leader change is routine and not worth logging.
         if let Some(error) = written.err().filter(|error| *error != ErrorCode::NOT_LEADER_OR_FOLLOWER) {
-            shard.metrics.coordinators.markers_refused.add(1);
-            shard.marker_health.refused(&partition.topic, id.index, &marker, error);
+            shard.metrics.coordinators.markers_rejected.add(1);
+            shard.marker_health.rejected(&partition.topic, id.index, &marker, error);
         }
         written
     })
@@ -83,19 +83,19 @@ pub(crate) fn end_transaction(
 
 impl Shard {
     /// Unloads all transaction coordinators if the deleted topic is `__transaction_state`.
-    pub(super) fn transactions_lose_topic(&self, name: &str) {
+    pub(super) fn notify_transactions_of_deleted_topic(&self, name: &str) {
         if name == TRANSACTIONS_TOPIC {
-            self.transactions.forget(|_| true);
+            self.transactions.unload(|_| true);
         }
     }
 
-    pub(super) fn measure_transactions(&self) -> [Value; 7] {
+    pub(super) fn transaction_metrics(&self) -> [Value; 7] {
         let (mut counts, mut loading) = (Counts::default(), 0);
         for coordinator in self.transactions.all() {
-            let measured = coordinator.measure();
-            loading += u64::from(measured.is_loading);
-            let Some(machine) = measured.machine else { continue };
-            let Counts { ids, open, ending, tally } = machine.counts();
+            let stats = coordinator.stats();
+            loading += u64::from(stats.is_loading);
+            let Some(state_machine) = stats.machine else { continue };
+            let Counts { ids, open, ending, tally } = state_machine.counts();
             counts.ids += ids;
             counts.open += open;
             counts.ending += ending;
@@ -128,14 +128,14 @@ impl Shard {
     }
 
     /// Handles InitProducerId for a transactional id.
-    pub(crate) async fn introduce(
+    pub(crate) async fn init_transactional_producer(
         self: &Rc<Self>,
         mut request: InitProducerId,
     ) -> Result<ProducerEpoch, ErrorCode> {
         loop {
-            let asked = request.clone();
-            let question = Box::new(move |ticket| Command::InitProducerId(ticket, asked));
-            match self.ask::<Transactions>(&request.id, question).await? {
+            let attempt = request.clone();
+            let build_command = Box::new(move |ticket| Command::InitProducerId(ticket, attempt));
+            match self.submit_to_coordinator::<Transactions>(&request.id, build_command).await? {
                 Reply::InitProducerId(outcome) => return outcome,
                 Reply::NeedsProducerId => request.fresh_producer_id = Some(self.fresh_producer_id().await?),
                 other => unreachable!("unexpected reply to InitProducerId: {other:?}"),
@@ -146,9 +146,9 @@ impl Shard {
     /// Handles EndTxn. Returns the producer id and epoch that the producer continues with.
     pub(crate) async fn end_txn(self: &Rc<Self>, mut request: EndTxn) -> Result<ProducerEpoch, ErrorCode> {
         loop {
-            let asked = request.clone();
-            let question = Box::new(move |ticket| Command::EndTxn(ticket, asked));
-            match self.ask::<Transactions>(&request.id, question).await? {
+            let attempt = request.clone();
+            let build_command = Box::new(move |ticket| Command::EndTxn(ticket, attempt));
+            match self.submit_to_coordinator::<Transactions>(&request.id, build_command).await? {
                 Reply::EndTxn(outcome) => return outcome,
                 Reply::NeedsProducerId => request.fresh_producer_id = Some(self.fresh_producer_id().await?),
                 other => unreachable!("unexpected reply to EndTxn: {other:?}"),
@@ -165,8 +165,8 @@ impl Shard {
 
     pub(crate) async fn add_partitions(self: &Rc<Self>, request: AddPartitions) -> ErrorCode {
         let id = request.id.clone();
-        let question = Box::new(move |ticket| Command::AddPartitions(ticket, request));
-        match self.ask::<Transactions>(&id, question).await {
+        let build_command = Box::new(move |ticket| Command::AddPartitions(ticket, request));
+        match self.submit_to_coordinator::<Transactions>(&id, build_command).await {
             Ok(Reply::AddPartitions(error)) | Err(error) => error,
             Ok(other) => unreachable!("unexpected reply to AddPartitions: {other:?}"),
         }
@@ -175,8 +175,8 @@ impl Shard {
     /// Verifies that partitions are part of the producer's transaction. Returns one error code per partition.
     pub(crate) async fn verify_partitions(self: &Rc<Self>, request: AddPartitions) -> Vec<ErrorCode> {
         let (id, count) = (request.id.clone(), request.partitions.len());
-        let question = Box::new(move |ticket| Command::VerifyPartitions(ticket, request));
-        match self.ask::<Transactions>(&id, question).await {
+        let build_command = Box::new(move |ticket| Command::VerifyPartitions(ticket, request));
+        match self.submit_to_coordinator::<Transactions>(&id, build_command).await {
             Ok(Reply::VerifyPartitions(errors)) => errors,
             Ok(other) => unreachable!("unexpected reply to VerifyPartitions: {other:?}"),
             Err(error) => vec![error; count],

@@ -9,20 +9,20 @@
 use std::rc::Rc;
 
 use storage::Error;
-use storage::checkpoint::{read_whole, write_atomically};
+use storage::checkpoint::{read_small_file, write_atomically};
 use storage::disk::Disk;
 use storage::format::UNSYNCED;
 use storage::log::Durability;
 
-use crate::partition::home::Home;
+use crate::partition::log_dir::LogDir;
 
 /// The size limit for reading the marker file, which is empty.
 const BYTES_MAX: usize = 4096;
 
 /// At startup, returns whether an earlier run left its marker behind.
-pub(crate) async fn left_behind(homes: &[Rc<Home>]) -> Result<bool, Error> {
-    for home in homes {
-        if is_marked(&*home.disk).await? {
+pub(crate) async fn has_leftover_marker(log_dirs: &[Rc<LogDir>]) -> Result<bool, Error> {
+    for log_dir in log_dirs {
+        if is_marked(&*log_dir.disk).await? {
             return Ok(true);
         }
     }
@@ -31,23 +31,23 @@ pub(crate) async fn left_behind(homes: &[Rc<Home>]) -> Result<bool, Error> {
 
 /// Sets or clears the marker for this run. Call after leader epochs were raised for a leftover marker, and
 /// before any record is served.
-pub(crate) async fn begin(homes: &[Rc<Home>]) -> Result<(), Error> {
-    for home in homes {
-        mark(&*home.disk, home.durability == Durability::Written).await?;
+pub(crate) async fn mark_run(log_dirs: &[Rc<LogDir>]) -> Result<(), Error> {
+    for log_dir in log_dirs {
+        mark(&*log_dir.disk, log_dir.durability == Durability::Written).await?;
     }
     Ok(())
 }
 
 /// Removes the marker at a clean shutdown, when every log is closed and therefore synced.
-pub(crate) async fn end(homes: &[Rc<Home>]) -> Result<(), Error> {
-    for home in homes {
-        mark(&*home.disk, false).await?;
+pub(crate) async fn clear_marker(log_dirs: &[Rc<LogDir>]) -> Result<(), Error> {
+    for log_dir in log_dirs {
+        mark(&*log_dir.disk, false).await?;
     }
     Ok(())
 }
 
 async fn is_marked(disk: &dyn Disk) -> Result<bool, Error> {
-    Ok(read_whole(disk, UNSYNCED, BYTES_MAX).await?.is_some())
+    Ok(read_small_file(disk, UNSYNCED, BYTES_MAX).await?.is_some())
 }
 
 async fn mark(disk: &dyn Disk, may_lose: bool) -> Result<(), Error> {
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_marker_is_there_from_a_start_that_may_lose_to_a_stop_that_did_not() {
+    fn marker_exists_from_unsynced_start_until_clean_shutdown() {
         let disk = MemoryDisk::new(1);
         let run = |may_lose: bool, expected: bool| {
             let disk = disk.clone();

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use protocol::primitives::{DecodeError, Reader};
 
 use crate::metrics::clients::Series;
-use crate::metrics::exposition::{escaped, name};
+use crate::metrics::exposition::{escape_label_value, name};
 
 /// The decoded result of one push.
 #[derive(Debug, Default)]
 pub(crate) struct Pushed {
     pub(crate) series: Vec<Series>,
-    pub(crate) left_out: usize,
+    pub(crate) dropped: usize,
 }
 
 /// The bytes are not valid OTLP metrics.
@@ -37,97 +37,110 @@ const SERIES_BYTES_MAX: usize = 8 << 10;
 const LABELS_MAX: usize = 32;
 
 /// The prefix of the broker's own metric names, which clients may not use.
-const OWN_NAMES: &str = "millstream_";
+const RESERVED_PREFIX: &str = "millstream_";
 /// The suffix of a counter's name.
 const TOTAL: &str = "_total";
 
 /// Decodes a push. `client` holds the labels that identify the sender.
 pub(crate) fn read(bytes: &[u8], client: &[(&str, String)]) -> Result<Pushed, Malformed> {
     let client = client.iter().map(|(name, value)| (Cow::Borrowed(*name), Cow::Borrowed(value.as_str())));
-    let mut reading = Reading { client: client.collect(), series: BTreeMap::new(), bytes: 0, left_out: 0 };
+    let mut decoder = Decoder { client: client.collect(), series: BTreeMap::new(), bytes: 0, dropped: 0 };
     for resource in messages(bytes, 1) {
-        reading.resource(resource?)?;
+        decoder.resource(resource?)?;
     }
-    let Reading { series, left_out, .. } = reading;
+    let Decoder { series, dropped, .. } = decoder;
     let series = series.into_iter().map(|((name, labels), value)| Series {
         name: name.into(),
         labels: labels.into(),
         value,
     });
-    Ok(Pushed { series: series.collect(), left_out })
+    Ok(Pushed { series: series.collect(), dropped })
 }
 
 type Attributes<'a> = Vec<(Cow<'a, str>, Cow<'a, str>)>;
 
-struct Reading<'a> {
+struct Decoder<'a> {
     client: Attributes<'a>,
     /// Values by name and labels, so that duplicates collapse.
     series: BTreeMap<(String, String), f64>,
     bytes: usize,
-    left_out: usize,
+    dropped: usize,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> Decoder<'a> {
     /// Reads a `ResourceMetrics` message.
     fn resource(&mut self, bytes: &'a [u8]) -> Result<(), Malformed> {
-        let mut about = Attributes::new();
+        let mut resource_attributes = Attributes::new();
         for resource in messages(bytes, 1) {
-            about = attributes(resource?, 1)?;
+            resource_attributes = attributes(resource?, 1)?;
         }
         for scope in messages(bytes, 2) {
             for metric in messages(scope?, 2) {
-                self.metric(metric?, &about)?;
+                self.metric(metric?, &resource_attributes)?;
             }
         }
         Ok(())
     }
 
-    fn metric(&mut self, bytes: &'a [u8], about: &Attributes<'a>) -> Result<(), Malformed> {
-        let mut called = String::new();
+    fn metric(&mut self, bytes: &'a [u8], resource_attributes: &Attributes<'a>) -> Result<(), Malformed> {
+        let mut metric_name = String::new();
         for text in messages(bytes, 1) {
-            called = name(&String::from_utf8_lossy(text?));
+            metric_name = name(&String::from_utf8_lossy(text?));
         }
         for field in Fields::of(bytes) {
             match field? {
-                (5, Field::Bytes(gauge)) => self.points(gauge, &called, about)?,
-                (7, Field::Bytes(sum)) => self.sum(sum, &called, about)?,
+                (5, Field::Bytes(gauge)) => self.points(gauge, &metric_name, resource_attributes)?,
+                (7, Field::Bytes(sum)) => self.sum(sum, &metric_name, resource_attributes)?,
                 // Histogram and summary types, which Kafka's clients do not send.
-                (9..=11, Field::Bytes(_)) => self.left_out += 1,
+                (9..=11, Field::Bytes(_)) => self.dropped += 1,
                 _ => {}
             }
         }
         Ok(())
     }
 
-    fn sum(&mut self, bytes: &'a [u8], called: &str, about: &Attributes<'a>) -> Result<(), Malformed> {
+    fn sum(
+        &mut self,
+        bytes: &'a [u8],
+        metric_name: &str,
+        resource_attributes: &Attributes<'a>,
+    ) -> Result<(), Malformed> {
         if number(bytes, 2)? != CUMULATIVE {
-            self.left_out += messages(bytes, 1).count();
+            self.dropped += messages(bytes, 1).count();
             return Ok(());
         }
         let is_monotonic = number(bytes, 3)? != 0;
-        if is_monotonic && !called.ends_with(TOTAL) {
-            return self.points(bytes, &format!("{called}{TOTAL}"), about);
+        if is_monotonic && !metric_name.ends_with(TOTAL) {
+            return self.points(bytes, &format!("{metric_name}{TOTAL}"), resource_attributes);
         }
-        self.points(bytes, called, about)
+        self.points(bytes, metric_name, resource_attributes)
     }
 
-    fn points(&mut self, bytes: &'a [u8], called: &str, about: &Attributes<'a>) -> Result<(), Malformed> {
+    fn points(
+        &mut self,
+        bytes: &'a [u8],
+        metric_name: &str,
+        resource_attributes: &Attributes<'a>,
+    ) -> Result<(), Malformed> {
         for point in messages(bytes, 1) {
             let point = point?;
             let mut value = None;
             for field in Fields::of(point) {
                 match field? {
                     (4, Field::Number(bits)) => value = Some(f64::from_bits(bits)),
-                    (6, Field::Number(whole)) => value = Some(whole as i64 as f64),
+                    (6, Field::Number(integer)) => value = Some(integer as i64 as f64),
                     _ => {}
                 }
             }
-            let own = attributes(point, 7)?;
+            let point_attributes = attributes(point, 7)?;
             match value {
-                Some(value) if self.has_room(called, &own, about) && can_be_said(called, value) => {
-                    self.add(called, &own, about, value);
+                Some(value)
+                    if self.is_within_limits(metric_name, &point_attributes, resource_attributes)
+                        && is_exportable(metric_name, value) =>
+                {
+                    self.add(metric_name, &point_attributes, resource_attributes, value);
                 }
-                _ => self.left_out += 1,
+                _ => self.dropped += 1,
             }
         }
         Ok(())
@@ -135,34 +148,47 @@ impl<'a> Reading<'a> {
 
     /// Checks the limits before anything is allocated, because one long attribute may apply to thousands of
     /// points.
-    fn has_room(&self, called: &str, own: &Attributes<'a>, about: &Attributes<'a>) -> bool {
-        let all = || self.client.iter().chain(own).chain(about);
-        let bytes = called.len() + all().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+    fn is_within_limits(
+        &self,
+        metric_name: &str,
+        point_attributes: &Attributes<'a>,
+        resource_attributes: &Attributes<'a>,
+    ) -> bool {
+        let all = || self.client.iter().chain(point_attributes).chain(resource_attributes);
+        let bytes = metric_name.len() + all().map(|(name, value)| name.len() + value.len()).sum::<usize>();
         all().count() <= LABELS_MAX
             && bytes <= SERIES_BYTES_MAX
             && self.bytes + bytes <= BYTES_MAX
             && self.series.len() < SERIES_MAX
     }
 
-    fn add(&mut self, called: &str, own: &Attributes<'a>, about: &Attributes<'a>, value: f64) {
+    fn add(
+        &mut self,
+        metric_name: &str,
+        point_attributes: &Attributes<'a>,
+        resource_attributes: &Attributes<'a>,
+        value: f64,
+    ) {
         let mut labels = BTreeMap::new();
         // Order: the first label of a name wins. A client cannot override its identity labels, and a point's
         // attributes take precedence over the resource's.
-        for (label, text) in self.client.iter().chain(own).chain(about) {
+        for (label, text) in self.client.iter().chain(point_attributes).chain(resource_attributes) {
             labels.entry(name(label)).or_insert(text);
         }
         labels.remove("");
-        let labels: Vec<String> =
-            labels.into_iter().map(|(label, text)| format!("{label}=\"{}\"", escaped(text))).collect();
+        let labels: Vec<String> = labels
+            .into_iter()
+            .map(|(label, text)| format!("{label}=\"{}\"", escape_label_value(text)))
+            .collect();
         let labels = labels.join(",");
-        self.bytes += called.len() + labels.len();
-        self.series.insert((called.to_owned(), labels), value);
+        self.bytes += metric_name.len() + labels.len();
+        self.series.insert((metric_name.to_owned(), labels), value);
     }
 }
 
-fn can_be_said(called: &str, value: f64) -> bool {
-    let is_a_total = !called.ends_with(TOTAL) || value >= 0.0;
-    !called.is_empty() && !called.starts_with(OWN_NAMES) && is_a_total
+fn is_exportable(metric_name: &str, value: f64) -> bool {
+    let is_a_total = !metric_name.ends_with(TOTAL) || value >= 0.0;
+    !metric_name.is_empty() && !metric_name.starts_with(RESERVED_PREFIX) && is_a_total
 }
 
 /// Reads a message's `KeyValue` fields, stopping at one more than `LABELS_MAX`.
@@ -189,7 +215,7 @@ fn value(bytes: &[u8]) -> Result<Option<Cow<'_, str>>, Malformed> {
         value = match field? {
             (1, Field::Bytes(text)) => Some(String::from_utf8_lossy(text)),
             (2, Field::Number(flag)) => Some(Cow::Borrowed(if flag == 0 { "false" } else { "true" })),
-            (3, Field::Number(whole)) => Some(Cow::Owned((whole as i64).to_string())),
+            (3, Field::Number(integer)) => Some(Cow::Owned((integer as i64).to_string())),
             (4, Field::Number(bits)) => Some(Cow::Owned(f64::from_bits(bits).to_string())),
             _ => value,
         };

@@ -63,7 +63,7 @@ impl Certificate {
         X509Certificate::from_der(&self.der).expect("it was parsed before").1
     }
 
-    pub(super) fn is_for(&self, key: &dyn SigningKey) -> bool {
+    pub(super) fn matches_key(&self, key: &dyn SigningKey) -> bool {
         key.public_key().is_some_and(|public| *public == *self.fields().public_key().raw)
     }
 

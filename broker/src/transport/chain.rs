@@ -58,7 +58,8 @@ impl TrustStore {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<Verified, String> {
-        let certificate = Certificate::parse(leaf).ok_or("the peer's certificate is not a well-formed X.509 certificate")?;
+        let certificate = Certificate::parse(leaf)
+            .ok_or("the peer's certificate is not a well-formed X.509 certificate")?;
         let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         certificate.check_validity(now_s)?;
         certificate.check_handshake_key()?;
@@ -98,9 +99,9 @@ impl<'a> Search<'a> {
         let (store, intermediates) = (self.store, self.intermediates);
         for anchor in store.trusted.iter().filter(is_issuer) {
             self.steps_left = self.steps_left.checked_sub(1)?;
-            let whole = [path, &[anchor]].concat();
-            match self.check_issuers(&whole).and_then(|()| self.validate(&whole)) {
-                Ok(()) => return Some(whole),
+            let full_path = [path, &[anchor]].concat();
+            match self.check_issuers(&full_path).and_then(|()| self.validate(&full_path)) {
+                Ok(()) => return Some(full_path),
                 Err(reason) if self.reasons.contains(&reason) || self.reasons.len() == REASONS_MAX => {}
                 Err(reason) => self.reasons.push(reason),
             }
@@ -108,8 +109,8 @@ impl<'a> Search<'a> {
         let is_new = |it: &&Certificate| path.iter().all(|used| used.der != it.der);
         for issuer in intermediates.iter().filter(is_issuer).filter(is_new) {
             self.steps_left = self.steps_left.checked_sub(1)?;
-            if let Some(whole) = self.extend(&[path, &[issuer]].concat()) {
-                return Some(whole);
+            if let Some(full_path) = self.extend(&[path, &[issuer]].concat()) {
+                return Some(full_path);
             }
         }
         None
@@ -150,7 +151,7 @@ impl<'a> Search<'a> {
             {
                 leaf.x509.validate_path(&[], &leaf.x509, self.now_s, is_host)
             }
-            Err(error) if error.is_about_form() && self.is_valid_for_webpki(path) => Ok(()),
+            Err(error) if error.is_extension_error() && self.is_valid_for_webpki(path) => Ok(()),
             validated => validated,
         };
         validated.map_err(|error| {

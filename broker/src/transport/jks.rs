@@ -22,7 +22,7 @@ pub(crate) struct KeyEntry {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum JksError {
-    Damaged,
+    Corrupt,
     Password,
     /// A JCEKS key, which is encrypted with a proprietary cipher or is a serialized Java object.
     Jceks,
@@ -44,10 +44,10 @@ impl JavaStore {
 
     /// As in Java, the checksum is not verified without a password.
     pub(crate) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Self, JksError> {
-        let mut rest = bytes.get(JKS.len()..).ok_or(JksError::Damaged)?;
+        let mut rest = bytes.get(JKS.len()..).ok_or(JksError::Corrupt)?;
         let version = number(&mut rest)?;
         if !matches!(version, 1 | 2) {
-            return Err(JksError::Damaged);
+            return Err(JksError::Corrupt);
         }
         let mut store = Self::default();
         for _ in 0..number(&mut rest)? {
@@ -75,7 +75,7 @@ impl JavaStore {
             }
             TRUSTED_CERTIFICATE => self.trusted.push(certificate(rest, version)?),
             SECRET_KEY => return Err(JksError::Jceks),
-            _ => return Err(JksError::Damaged),
+            _ => return Err(JksError::Corrupt),
         }
         Ok(())
     }
@@ -84,12 +84,12 @@ impl JavaStore {
 impl KeyEntry {
     /// JKS stores a salt, the key XORed with a chain of SHA-1 hashes that starts from it, and a checksum.
     pub(crate) fn decrypt(&self, password: &str) -> Result<PrivateKeyDer<'static>, JksError> {
-        let encrypted = EncryptedKey::parse(&self.protected_key).ok_or(JksError::Damaged)?;
+        let encrypted = EncryptedKey::parse(&self.protected_key).ok_or(JksError::Corrupt)?;
         if encrypted.oids() != [KEY_PROTECTOR] {
             return Err(JksError::Jceks);
         }
-        let (salt, rest) = encrypted.data.split_first_chunk::<SHA1_OUTPUT_LEN>().ok_or(JksError::Damaged)?;
-        let (key, checksum) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(JksError::Damaged)?;
+        let (salt, rest) = encrypted.data.split_first_chunk::<SHA1_OUTPUT_LEN>().ok_or(JksError::Corrupt)?;
+        let (key, checksum) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(JksError::Corrupt)?;
         let (password, mut key, mut pad) = (utf16(password), key.to_vec(), salt.to_vec());
         for block in key.chunks_mut(SHA1_OUTPUT_LEN) {
             pad = sha1(&[&password, &pad]);
@@ -110,7 +110,7 @@ fn certificate(rest: &mut &[u8], version: u32) -> Result<CertificateDer<'static>
 }
 
 fn string<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], JksError> {
-    let length = rest.try_get_u16().map_err(|_| JksError::Damaged)?;
+    let length = rest.try_get_u16().map_err(|_| JksError::Corrupt)?;
     take(rest, length.into())
 }
 
@@ -120,11 +120,11 @@ fn blob<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], JksError> {
 }
 
 fn number(rest: &mut &[u8]) -> Result<u32, JksError> {
-    rest.try_get_u32().map_err(|_| JksError::Damaged)
+    rest.try_get_u32().map_err(|_| JksError::Corrupt)
 }
 
 fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], JksError> {
-    rest.split_off(..length).ok_or(JksError::Damaged)
+    rest.split_off(..length).ok_or(JksError::Corrupt)
 }
 
 fn utf16(password: &str) -> Vec<u8> {

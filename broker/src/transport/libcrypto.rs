@@ -107,7 +107,7 @@ impl X509 {
                 );
             }
             lc::X509_STORE_CTX_set_time_posix(context.get(), 0, now_s);
-            lc::X509_STORE_CTX_set_verify_cb(context.get(), Some(excuse_anchor));
+            lc::X509_STORE_CTX_set_verify_cb(context.get(), Some(ignore_anchor_errors));
             if lc::X509_verify_cert(context.get()) == 1 {
                 return Ok(());
             }
@@ -119,8 +119,8 @@ impl X509 {
 
 /// A verification callback that ignores a trust anchor's validity period and unknown extensions, as RFC 5280
 /// and Java do.
-unsafe extern "C" fn excuse_anchor(is_ok: c_int, context: *mut lc::X509_STORE_CTX) -> c_int {
-    const EXCUSED: [c_int; 3] = [
+unsafe extern "C" fn ignore_anchor_errors(is_ok: c_int, context: *mut lc::X509_STORE_CTX) -> c_int {
+    const IGNORED: [c_int; 3] = [
         lc::X509_V_ERR_CERT_HAS_EXPIRED,
         lc::X509_V_ERR_CERT_NOT_YET_VALID,
         lc::X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION,
@@ -132,7 +132,7 @@ unsafe extern "C" fn excuse_anchor(is_ok: c_int, context: *mut lc::X509_STORE_CT
     };
     // These errors arise only after the chain was found to end in the anchor.
     let is_anchor = depth > 0 && depth as usize + 1 == length;
-    c_int::from(is_ok == 1 || (is_anchor && EXCUSED.contains(&code)))
+    c_int::from(is_ok == 1 || (is_anchor && IGNORED.contains(&code)))
 }
 
 impl PathError {
@@ -142,7 +142,7 @@ impl PathError {
     }
 
     /// Whether an extension is malformed, or an authorityKeyIdentifier does not match the issuer.
-    pub(super) fn is_about_form(&self) -> bool {
+    pub(super) fn is_extension_error(&self) -> bool {
         matches!(
             self.code,
             lc::X509_V_ERR_INVALID_EXTENSION

@@ -97,11 +97,11 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
         rest = &rest[at + BEGIN.len()..];
         // Limit the label, which appears in error messages: if its dashes are missing, it would include the
         // key.
-        let begun = rest.split_once(DASHES).filter(|(label, _)| label.len() <= LABEL_BYTES_MAX);
-        let (label, behind) = begun.ok_or("a BEGIN line lacks its closing dashes")?;
+        let header = rest.split_once(DASHES).filter(|(label, _)| label.len() <= LABEL_BYTES_MAX);
+        let (label, after) = header.ok_or("a BEGIN line lacks its closing dashes")?;
         let end = format!("-----END {label}-----");
-        let (body, behind) = behind.split_once(&*end).ok_or_else(|| format!("`{end}` is missing"))?;
-        rest = behind;
+        let (body, after) = after.split_once(&*end).ok_or_else(|| format!("`{end}` is missing"))?;
+        rest = after;
         if body.contains(':') {
             return Err(format!(
                 "its {label} is encrypted in OpenSSL's old form: convert it with `openssl pkcs8 -topk8`"
@@ -122,15 +122,15 @@ mod tests {
 
     /// A corrupt file gives an error and never a panic.
     #[test]
-    fn files_with_any_bytes_in_them_are_read_or_refused() {
+    fn mutated_files_are_read_or_rejected() {
         #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
-        let whole =
+        let original =
             std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/tls/server_encrypted.pem"));
-        let whole = whole.unwrap();
+        let original = original.unwrap();
         let mut random = Random::new(1);
-        let (mut read, mut refused) = (0, 0);
+        let (mut read, mut rejected) = (0, 0);
         for _ in 0..300 {
-            let mut bytes = whole.clone();
+            let mut bytes = original.clone();
             for _ in 0..random.any() % 4 {
                 let at = random.any() as usize % bytes.len();
                 match random.any() % 3 {
@@ -143,9 +143,9 @@ mod tests {
             let _ = certificates(&text);
             match private_key(&text, Some("geheim")) {
                 Ok(_) => read += 1,
-                Err(_) => refused += 1,
+                Err(_) => rejected += 1,
             }
         }
-        assert!(read > 50 && refused > 50, "{read} read, {refused} rejected");
+        assert!(read > 50 && rejected > 50, "{read} read, {rejected} rejected");
     }
 }

@@ -51,7 +51,7 @@ fn has_id_of(certificate: &CertificateBag, key: &PrivateKeyBag) -> bool {
 
 fn has_public_key_of(certificate: &CertificateBag, key: &PrivateKeyBag) -> bool {
     let Ok(key) = any_supported_type(&private_key(key)) else { return false };
-    Certificate::parse(certificate.cert.as_der()).is_some_and(|it| it.is_for(&*key))
+    Certificate::parse(certificate.cert.as_der()).is_some_and(|it| it.matches_key(&*key))
 }
 
 fn private_key(key: &PrivateKeyBag) -> PrivateKeyDer<'static> {

@@ -52,30 +52,32 @@ pub(crate) enum ClientAuth {
 
 impl SslSettings {
     /// `get` returns a setting's configured or default value.
-    pub(crate) fn of(said: impl Fn(&str) -> Option<String>) -> Result<Self, (&'static str, String)> {
-        let said = |name: &str| said(name).filter(|text| !text.is_empty());
+    pub(crate) fn from_settings(
+        get: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, (&'static str, String)> {
+        let get = |name: &str| get(name).filter(|text| !text.is_empty());
         let list = |name: &str| -> Vec<String> {
-            let text = said(name).unwrap_or_default();
+            let text = get(name).unwrap_or_default();
             text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect()
         };
         const CLIENT_AUTH: &str = "ssl.client.auth";
         const RULES: &str = "ssl.principal.mapping.rules";
-        let rules = said(RULES).unwrap_or_default();
+        let rules = get(RULES).unwrap_or_default();
         Ok(Self {
             key_store: Store {
-                location: said("ssl.keystore.location").map(PathBuf::from),
-                password: Secret(said("ssl.keystore.password")),
-                key: Secret(said("ssl.keystore.key")),
-                certificates: Secret(said("ssl.keystore.certificate.chain")),
+                location: get("ssl.keystore.location").map(PathBuf::from),
+                password: Secret(get("ssl.keystore.password")),
+                key: Secret(get("ssl.keystore.key")),
+                certificates: Secret(get("ssl.keystore.certificate.chain")),
             },
             trust_store: Store {
-                location: said("ssl.truststore.location").map(PathBuf::from),
-                password: Secret(said("ssl.truststore.password")),
+                location: get("ssl.truststore.location").map(PathBuf::from),
+                password: Secret(get("ssl.truststore.password")),
                 key: Secret::default(),
-                certificates: Secret(said("ssl.truststore.certificates")),
+                certificates: Secret(get("ssl.truststore.certificates")),
             },
-            key_password: Secret(said("ssl.key.password")),
-            client_auth: match said(CLIENT_AUTH).map(|it| it.trim().to_lowercase()).as_deref() {
+            key_password: Secret(get("ssl.key.password")),
+            client_auth: match get(CLIENT_AUTH).map(|it| it.trim().to_lowercase()).as_deref() {
                 Some("required") => ClientAuth::Required,
                 Some("requested") => ClientAuth::Requested,
                 Some("none") | None => ClientAuth::None,
@@ -83,7 +85,7 @@ impl SslSettings {
             },
             protocols: list("ssl.enabled.protocols"),
             cipher_suites: list("ssl.cipher.suites"),
-            checks_host_name: said("ssl.endpoint.identification.algorithm").is_some(),
+            checks_host_name: get("ssl.endpoint.identification.algorithm").is_some(),
             names: CertificateNames::parse(&rules).map_err(|message| (RULES, message))?,
         })
     }

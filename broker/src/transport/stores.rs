@@ -172,7 +172,7 @@ impl StoreFile<'_> {
 
     fn java_error(&self, error: &JksError, password_setting: &str) -> StoreError {
         match error {
-            JksError::Damaged => self.error("it is a corrupt or truncated Java key store"),
+            JksError::Corrupt => self.error("it is a corrupt or truncated Java key store"),
             JksError::Password => self.error(&format!("it cannot be opened: is `{password_setting}` right?")),
             JksError::Jceks => {
                 let (path, converted) = (self.path.display(), self.path.with_extension("p12"));
@@ -217,7 +217,7 @@ fn certified(
     let key = any_supported_type(&key.map_err(explain)?).map_err(|_| {
         explain("its private key is corrupt, or does not belong to its certificate".to_owned())
     })?;
-    let own = certificates.iter().position(|it| it.is_for(&*key));
+    let own = certificates.iter().position(|it| it.matches_key(&*key));
     let own =
         own.ok_or_else(|| explain(format!("its private key does not belong to {leaf} or any other in it")))?;
     let mut chain = vec![certificates.remove(own)];
@@ -248,7 +248,7 @@ mod tests {
 
     use super::*;
     use crate::transport::settings::{Secret, Store};
-    use crate::transport::{sides, subject};
+    use crate::transport::{configs, subject};
 
     fn file(name: &str) -> PathBuf {
         PathBuf::from(format!("{}/tests/fixtures/tls/{name}", env!("CARGO_MANIFEST_DIR")))
@@ -281,12 +281,12 @@ mod tests {
             let settings = settings(name, store, key);
             let identity = identity(&settings).unwrap().unwrap();
             assert_eq!(subject(&identity.cert[0]).unwrap(), "CN=localhost,O=Mill,C=DE", "{name}");
-            assert!(sides::server(&settings).is_ok(), "{name}");
+            assert!(configs::server(&settings).is_ok(), "{name}");
         }
     }
 
     #[test]
-    fn what_cannot_be_read_is_told_with_its_remedy() {
+    fn errors_name_a_remedy() {
         for (name, store, key, why) in [
             ("formats/server.jceks", Some("changeit"), None, "keytool -importkeystore -srckeystore"),
             ("server.jks", Some("wrong"), None, "is `ssl.keystore.password` right?"),
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_may_stand_in_the_settings_on_one_line() {
+    fn inline_keys_may_be_on_one_line() {
         #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
         let text = std::fs::read_to_string(file("alice.pem")).unwrap().replace('\n', " ");
         let key_store = Store {

@@ -12,11 +12,11 @@ use rustls::{ClientConfig, ClientConnection, Connection, NamedGroup};
 
 use super::certificate::Purpose;
 use super::chain::TrustStore;
+use super::configs::{self, ServerConfigs};
 use super::failure::explain;
 use super::settings::{ClientAuth, Secret, SslSettings, Store};
-use super::sides::{self, ServerSide};
 use super::stores;
-use super::trust::Servers;
+use super::trust::ServerVerifier;
 
 const VERSIONS: [&str; 2] = ["TLSv1.3", "TLSv1.2"];
 const ACCEPTED: &str = "accepted";
@@ -41,7 +41,7 @@ fn requiring(trusted: &str) -> SslSettings {
 }
 
 /// Runs a handshake. Returns the negotiated group, or the first error of either side.
-fn shake_hands(client: Arc<ClientConfig>, server: &ServerSide, host: &str) -> Result<NamedGroup, String> {
+fn handshake(client: Arc<ClientConfig>, server: &ServerConfigs, host: &str) -> Result<NamedGroup, String> {
     let mut client = ClientConnection::new(client, host.to_owned().try_into().unwrap()).unwrap();
     let (mut hello, mut acceptor) = (Vec::new(), Acceptor::default());
     client.write_tls(&mut hello).unwrap();
@@ -51,11 +51,11 @@ fn shake_hands(client: Arc<ClientConfig>, server: &ServerSide, host: &str) -> Re
     let server = accepted.into_connection(config).map_err(|(error, _)| explain(&error))?;
     let (mut from, mut to) = (Connection::from(server), Connection::from(client));
     while from.is_handshaking() || to.is_handshaking() {
-        let mut flight = Vec::new();
+        let mut records = Vec::new();
         while from.wants_write() {
-            from.write_tls(&mut flight).unwrap();
+            from.write_tls(&mut records).unwrap();
         }
-        let mut rest = &*flight;
+        let mut rest = &*records;
         while !rest.is_empty() {
             to.read_tls(&mut rest).unwrap();
             to.process_new_packets().map_err(|error| explain(&error))?;
@@ -68,10 +68,10 @@ fn shake_hands(client: Arc<ClientConfig>, server: &ServerSide, host: &str) -> Re
 /// `expected` is a part of the error, or [`ACCEPTED`].
 #[track_caller]
 fn check(client: &SslSettings, server: &SslSettings, host: &str, expected: &str) {
-    let side = sides::server(server).unwrap();
+    let side = configs::server(server).unwrap();
     for version in VERSIONS {
-        let config = sides::client(&SslSettings { protocols: vec![version.to_owned()], ..client.clone() });
-        let outcome = shake_hands(config.unwrap(), &side, host).err().unwrap_or(ACCEPTED.to_owned());
+        let config = configs::client(&SslSettings { protocols: vec![version.to_owned()], ..client.clone() });
+        let outcome = handshake(config.unwrap(), &side, host).err().unwrap_or(ACCEPTED.to_owned());
         assert!(outcome.contains(expected), "{version}: {outcome}\n{client:?}\n{server:?}");
     }
 }
@@ -80,14 +80,14 @@ fn check(client: &SslSettings, server: &SslSettings, host: &str, expected: &str)
 /// certificates.
 #[track_caller]
 fn check_both_sides(rows: &[(&str, &str, &str)]) {
-    for (shown, trusted, expected) in rows {
-        check(&settings(shown, "root"), &requiring(trusted), "localhost", expected);
-        check(&settings("plain", trusted), &settings(shown, "root"), "localhost", expected);
+    for (presented, trusted, expected) in rows {
+        check(&settings(presented, "root"), &requiring(trusted), "localhost", expected);
+        check(&settings("plain", trusted), &settings(presented, "root"), "localhost", expected);
     }
 }
 
 #[test]
-fn only_a_ca_vouches_for_others() {
+fn only_a_ca_may_sign_certificates() {
     check_both_sides(&[
         ("shop", "shop", ACCEPTED),
         ("by_shop", "shop", "\"CN=shop\" is not a CA"),
@@ -127,7 +127,7 @@ fn certificates_that_java_accepts_are_accepted() {
 }
 
 #[test]
-fn harmless_slips_in_extensions_are_tolerated() {
+fn harmless_mistakes_in_extensions_are_tolerated() {
     check_both_sides(&[
         ("sloppy_path_length", "sloppy_root", ACCEPTED),
         ("sloppy_serial", "sloppy_root", ACCEPTED),
@@ -142,7 +142,7 @@ fn harmless_slips_in_extensions_are_tolerated() {
 }
 
 #[test]
-fn usages_constraints_expiry_and_strength_count() {
+fn usage_constraints_expiry_and_strength_are_enforced() {
     check_both_sides(&[
         ("no_signature", "root", "lacks digitalSignature"),
         ("unknown_critical", "root", "unhandled critical extension"),
@@ -159,9 +159,9 @@ fn usages_constraints_expiry_and_strength_count() {
         ("sha1", "root", "is signed with ecdsa-with-SHA1"),
         ("by_weak_root", "weak_root", "RSA with 1024 bits"),
     ]);
-    for shown in ["server_only", "by_server_ca"] {
-        check(&settings(shown, "root"), &requiring("root"), "localhost", "lacks clientAuth");
-        check(&settings("plain", "root"), &settings(shown, "root"), "localhost", ACCEPTED);
+    for presented in ["server_only", "by_server_ca"] {
+        check(&settings(presented, "root"), &requiring("root"), "localhost", "lacks clientAuth");
+        check(&settings("plain", "root"), &settings(presented, "root"), "localhost", ACCEPTED);
     }
 }
 
@@ -172,13 +172,13 @@ fn cas_of_one_name_are_all_tried() {
         ["root", "next_root"].map(|name| std::fs::read_to_string(store(name).location.unwrap()).unwrap());
     let trust_store = Store { certificates: Secret(Some(text.concat())), ..Store::default() };
     let server = SslSettings { trust_store, ..requiring("root") };
-    for shown in ["v1", "by_next_root"] {
-        check(&settings(shown, "root"), &server, "localhost", ACCEPTED);
+    for presented in ["v1", "by_next_root"] {
+        check(&settings(presented, "root"), &server, "localhost", ACCEPTED);
     }
 }
 
 #[test]
-fn key_is_shown_with_the_ca_that_signed_it_not_with_its_namesake() {
+fn chain_has_the_signing_ca_not_another_of_the_same_name() {
     check_both_sides(&[("renewed_ca.p12", "root", ACCEPTED)]);
 }
 
@@ -188,7 +188,7 @@ fn malformed_certificate_in_a_trust_store_is_reported() {
     let root = std::fs::read_to_string(store("root").location.unwrap()).unwrap();
     let text = root + "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n";
     let trust_store = Store { certificates: Secret(Some(text)), ..Store::default() };
-    let warnings = sides::trust_warnings(&SslSettings { trust_store, ..requiring("root") }).unwrap();
+    let warnings = configs::trust_warnings(&SslSettings { trust_store, ..requiring("root") }).unwrap();
     assert!(matches!(&warnings[..], [only] if only.contains("number 2 is malformed")), "{warnings:?}");
 }
 
@@ -223,67 +223,67 @@ fn trust_stores_are_read_in_every_format() {
 
 #[test]
 fn common_name_is_the_host_only_without_dns_names() {
-    const REFUSED: &str = "is not valid for host";
+    const REJECTED: &str = "is not valid for host";
     let client = SslSettings { checks_host_name: true, ..settings("plain", "root") };
-    for (shown, host, expected) in [
+    for (presented, host, expected) in [
         ("plain", "localhost", ACCEPTED),
         ("v1", "LOCALHOST", ACCEPTED),
-        ("plain", "elsewhere", REFUSED),
-        ("plain", "127.0.0.1", REFUSED),
-        ("other_dns_name", "localhost", REFUSED),
+        ("plain", "elsewhere", REJECTED),
+        ("plain", "127.0.0.1", REJECTED),
+        ("other_dns_name", "localhost", REJECTED),
         ("other_dns_name", "kafka.example.org", ACCEPTED),
         ("address_only", "localhost", ACCEPTED),
         ("address_only", "127.0.0.1", ACCEPTED),
-        ("address_only", "127.0.0.2", REFUSED),
+        ("address_only", "127.0.0.2", REJECTED),
         ("in_mill", "kafka.example.org", ACCEPTED),
-        ("single_label", "localhost", REFUSED),
+        ("single_label", "localhost", REJECTED),
     ] {
-        check(&client, &settings(shown, "root"), host, expected);
+        check(&client, &settings(presented, "root"), host, expected);
     }
 }
 
 #[test]
-fn certificate_without_its_key_authenticates_nobody() {
+fn certificate_without_its_key_is_rejected() {
     let identity = |name| stores::identity(&settings(name, "root")).unwrap().unwrap();
     let stolen =
         Arc::new(SingleCertAndKey::from(CertifiedKey::new(identity("v1").cert, identity("shop").key)));
     for version in VERSIONS {
         let client = SslSettings { protocols: vec![version.to_owned()], ..settings("v1", "root") };
-        let mut client = Arc::unwrap_or_clone(sides::client(&client).unwrap());
+        let mut client = Arc::unwrap_or_clone(configs::client(&client).unwrap());
         client.client_auth_cert_resolver = stolen.clone();
-        let error = shake_hands(client.into(), &sides::server(&requiring("root")).unwrap(), "localhost");
+        let error = handshake(client.into(), &configs::server(&requiring("root")).unwrap(), "localhost");
         assert!(error.unwrap_err().contains("BadSignature"), "{version}");
     }
 }
 
 #[test]
 fn p384_is_accepted_but_not_preferred() {
-    let server = sides::server(&settings("plain", "root")).unwrap();
+    let server = configs::server(&settings("plain", "root")).unwrap();
     let agreed = |kx_groups: &[&'static dyn SupportedKxGroup]| {
-        let provider = CryptoProvider { kx_groups: kx_groups.to_vec(), ..sides::good_ciphers() };
+        let provider = CryptoProvider { kx_groups: kx_groups.to_vec(), ..configs::default_provider() };
         let trusted = stores::trusted(&settings("plain", "root"), Purpose::Server).unwrap().unwrap();
         let store = TrustStore::new(&trusted, Purpose::Server).unwrap();
-        let verifier = Arc::new(Servers::new(store, true, provider.signature_verification_algorithms));
+        let verifier = Arc::new(ServerVerifier::new(store, true, provider.signature_verification_algorithms));
         let builder =
             ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
         let client =
             builder.unwrap().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
-        shake_hands(client.into(), &server, "localhost").unwrap()
+        handshake(client.into(), &server, "localhost").unwrap()
     };
     assert_eq!(agreed(&[kx_group::SECP384R1]), NamedGroup::secp384r1);
     assert_eq!(agreed(&[kx_group::X25519, kx_group::SECP384R1]), NamedGroup::X25519);
 }
 
 #[test]
-fn doubtful_cas_are_named_at_the_start() {
-    let warnings = |trusted| sides::trust_warnings(&requiring(trusted)).unwrap().join("\n");
+fn doubtful_cas_cause_startup_warnings() {
+    let warnings = |trusted| configs::trust_warnings(&requiring(trusted)).unwrap().join("\n");
     assert!(warnings("weak_root").contains("RSA with 1024 bits"));
     assert!(warnings("v1_root").contains("can sign for any user"));
     assert_eq!(warnings("root") + &warnings("v1"), "");
 }
 
 #[test]
-fn store_that_is_given_twice_is_refused() {
+fn store_that_is_given_twice_is_rejected() {
     let text = Secret(Some("text".to_owned()));
     let mut both = settings("plain", "root");
     (both.key_store.key, both.trust_store.certificates) = (text.clone(), text);

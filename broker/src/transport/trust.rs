@@ -18,44 +18,44 @@ use super::settings::ClientAuth;
 
 /// Verifies client certificates on a server.
 #[derive(Debug)]
-pub(super) struct Clients {
+pub(super) struct ClientVerifier {
     store: TrustStore,
     /// The trusted subjects, sent to clients so that they can choose a certificate.
     subjects: Vec<DistinguishedName>,
     auth: ClientAuth,
-    signatures: Signatures,
+    signatures: SignatureVerifier,
 }
 
 /// Verifies the server's certificate on a client.
 #[derive(Debug)]
-pub(super) struct Servers {
+pub(super) struct ServerVerifier {
     store: TrustStore,
     checks_host_name: bool,
-    signatures: Signatures,
+    signatures: SignatureVerifier,
 }
 
 /// Verifies handshake signatures by the bare public key, because rustls parses only version 3 of X.509.
 #[derive(Debug)]
-struct Signatures(WebPkiSupportedAlgorithms);
+struct SignatureVerifier(WebPkiSupportedAlgorithms);
 
-impl Clients {
+impl ClientVerifier {
     pub(super) fn new(store: TrustStore, auth: ClientAuth, algorithms: WebPkiSupportedAlgorithms) -> Self {
         let subjects = store.certificates().iter().map(|it| it.fields().subject().as_raw().to_vec().into());
-        Self { subjects: subjects.collect(), store, auth, signatures: Signatures(algorithms) }
+        Self { subjects: subjects.collect(), store, auth, signatures: SignatureVerifier(algorithms) }
     }
 }
 
-impl Servers {
+impl ServerVerifier {
     pub(super) fn new(
         store: TrustStore,
         checks_host_name: bool,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Self {
-        Self { store, checks_host_name, signatures: Signatures(algorithms) }
+        Self { store, checks_host_name, signatures: SignatureVerifier(algorithms) }
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.auth == ClientAuth::Required
     }
@@ -97,7 +97,7 @@ impl ClientCertVerifier for Clients {
     }
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -136,7 +136,7 @@ impl ServerCertVerifier for Servers {
     }
 }
 
-impl Signatures {
+impl SignatureVerifier {
     /// The supported schemes, except ML-DSA, whose certificates are not accepted.
     fn schemes(&self) -> Vec<SignatureScheme> {
         use SignatureScheme::{ML_DSA_44, ML_DSA_65, ML_DSA_87};

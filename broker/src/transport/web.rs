@@ -12,21 +12,21 @@ use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector, TcpConnector};
 use ureq::{Agent, Body};
 
+use super::configs;
 use super::settings::SslSettings;
-use super::sides;
 use connector::TlsConnector;
 
 const BYTES_MAX: u64 = 1 << 20;
 
 /// Reads a `file:`, `http:` or `https:` URL. If `https` has no trust store, the system's is used.
-pub(crate) fn read(url: &str, https: &SslSettings, patience: Duration) -> Result<Vec<u8>, String> {
+pub(crate) fn read(url: &str, https: &SslSettings, timeout: Duration) -> Result<Vec<u8>, String> {
     if let Some(path) = url.strip_prefix("file:") {
         // Accept `file:///path`, whose host part is empty.
         let path = path.strip_prefix("//").unwrap_or(path);
         return std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"));
     }
-    let answer = agent(url, https, patience).get(url).call();
-    body(url, answer)
+    let response = agent(url, https, timeout).get(url).call();
+    body(url, response)
 }
 
 /// Opens the stores that reading `url` needs, without connecting.
@@ -34,7 +34,7 @@ pub(crate) fn check(url: &str, https: &SslSettings) -> Result<(), String> {
     let stores = [&https.trust_store, &https.key_store];
     if is_https(url) && stores.iter().any(|store| store.location.is_some() || store.certificates.0.is_some())
     {
-        sides::client(https).map_err(|error| format!("HTTPS to {}: {error}", without_secrets(url)))?;
+        configs::client(https).map_err(|error| format!("HTTPS to {}: {error}", without_secrets(url)))?;
     }
     Ok(())
 }
@@ -45,16 +45,16 @@ pub(crate) fn post_form(
     https: &SslSettings,
     (name, password): (&str, &str),
     form: &[(&str, String)],
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<u8>, String> {
     let credentials = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
     let form = form.iter().map(|(name, value)| (*name, value.as_str()));
-    body(url, agent(url, https, patience).post(url).header("Authorization", credentials).send_form(form))
+    body(url, agent(url, https, timeout).post(url).header("Authorization", credentials).send_form(form))
 }
 
-fn agent(url: &str, https: &SslSettings, patience: Duration) -> Agent {
+fn agent(url: &str, https: &SslSettings, timeout: Duration) -> Agent {
     // A redirect must not lead from HTTPS to HTTP, where anybody on the path could substitute keys.
-    let config = Agent::config_builder().timeout_global(Some(patience)).https_only(is_https(url)).build();
+    let config = Agent::config_builder().timeout_global(Some(timeout)).https_only(is_https(url)).build();
     let tcp = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
     Agent::with_parts(config, tcp.chain(TlsConnector(https.clone())), DefaultResolver::default())
 }
@@ -63,8 +63,8 @@ fn is_https(url: &str) -> bool {
     url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"))
 }
 
-fn body(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8>, String> {
-    let said = |error: ureq::Error| {
+fn body(url: &str, response: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8>, String> {
+    let describe = |error: ureq::Error| {
         let shown = without_secrets(url);
         match error {
             // Do not print these two errors, because they quote the URL with its secrets.
@@ -73,7 +73,7 @@ fn body(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8
             error => format!("cannot read {shown}: {error}"),
         }
     };
-    answer.map_err(said)?.body_mut().with_config().limit(BYTES_MAX).read_to_vec().map_err(said)
+    response.map_err(describe)?.body_mut().with_config().limit(BYTES_MAX).read_to_vec().map_err(describe)
 }
 
 /// The URL without user, password and query, for messages.

@@ -15,8 +15,8 @@ use protocol::messages::{
 };
 use protocol::records::compression::Codec;
 
-use super::started::{Folder, Started};
-use super::wire::{self, Heard, Wire};
+use super::started::{StartedBroker, TestDir};
+use super::wire::{self, Received, Wire};
 use super::{RESOURCES, SETTINGS, allow};
 
 const APPLICATION: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
@@ -26,17 +26,17 @@ const DENY: i8 = 2;
 struct Setup {
     admin: Wire,
     application: Wire,
-    _broker: Started,
-    _folder: Folder,
+    _broker: StartedBroker,
+    _directory: TestDir,
 }
 
 impl Setup {
     fn new(name: &str, operations: &[&str]) -> Self {
-        let folder = Folder::new(name);
-        let broker = Started::on(&folder, SETTINGS);
+        let directory = TestDir::new(name);
+        let broker = StartedBroker::on(&directory, SETTINGS);
         let address = broker.listening()[0];
         let (admin, application) = (Wire::connect(address), Wire::connect_from(APPLICATION, address));
-        let mut setup = Self { admin, application, _broker: broker, _folder: folder };
+        let mut setup = Self { admin, application, _broker: broker, _directory: directory };
         let of_admin = RESOURCES[2..].iter().map(|of| allow(Ipv4Addr::LOCALHOST, ("ALL", of)));
         let of_application = operations.iter().map(|operation| allow(APPLICATION, (operation, "TOPIC")));
         setup.create_acls(of_admin.chain(of_application).collect());
@@ -44,20 +44,20 @@ impl Setup {
     }
 
     fn create_acls(&mut self, creations: Vec<AclCreation>) {
-        let made: CreateAclsResponse = self.admin.ask(3, &CreateAclsRequest { creations });
-        assert!(made.results.iter().all(|result| result.error_code == 0), "{made:?}");
+        let created: CreateAclsResponse = self.admin.call(3, &CreateAclsRequest { creations });
+        assert!(created.results.iter().all(|result| result.error_code == 0), "{created:?}");
     }
 
     fn response<A: Message>(&mut self, version: i16) -> A {
-        match self.application.hear(Duration::from_secs(30)) {
-            Heard::Frame(frame) => wire::answer(&frame, version).1,
+        match self.application.receive(Duration::from_secs(30)) {
+            Received::Frame(frame) => wire::decode_response(&frame, version).1,
             other => panic!("{}: {other:?}", A::NAME),
         }
     }
 }
 
 #[test]
-fn a_topic_that_is_being_created_is_not_deleted_without_the_right() {
+fn a_topic_being_created_is_not_deleted_without_permission() {
     let mut setup = Setup::new("access-delete", &["CREATE", "DESCRIBE"]);
     for name in (0..5).map(|number| format!("orders-{number}")) {
         let topic = CreatableTopic {
@@ -72,8 +72,8 @@ fn a_topic_that_is_being_created_is_not_deleted_without_the_right() {
         setup.application.send(&[wire::frame(7, 1, &create), wire::frame(5, 2, &delete)].concat()).unwrap();
         assert_eq!(setup.response::<CreateTopicsResponse>(7).topics[0].error_code, 0);
         let error = ErrorCode(setup.response::<DeleteTopicsResponse>(5).responses[0].error_code);
-        let refusals = [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::TOPIC_AUTHORIZATION_FAILED];
-        assert!(refusals.contains(&error), "{error}");
+        let expected_errors = [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::TOPIC_AUTHORIZATION_FAILED];
+        assert!(expected_errors.contains(&error), "{error}");
     }
 }
 
@@ -83,18 +83,18 @@ fn an_id_that_cannot_be_authorized_does_not_reach_the_controller() {
     let topics = vec![DeleteTopicState { name: None, topic_id: Uuid([7; 16]) }];
     // The controller would return REQUEST_TIMED_OUT.
     let request = DeleteTopicsRequest { topics, timeout_ms: 0, ..Default::default() };
-    let response: DeleteTopicsResponse = setup.application.ask(6, &request);
+    let response: DeleteTopicsResponse = setup.application.call(6, &request);
     assert_eq!(ErrorCode(response.responses[0].error_code), ErrorCode::UNKNOWN_TOPIC_ID);
 }
 
 #[test]
-fn a_waiting_fetch_gets_no_records_after_its_right_is_revoked() {
+fn a_waiting_fetch_gets_no_records_after_its_permission_is_revoked() {
     let mut setup = Setup::new("access-waiting-fetch", &["READ"]);
     setup.admin.create_topic("orders", 1);
     let fetch = wire::fetch_request("orders", 0, 0, 1 << 20);
     let fetch = FetchRequest { min_bytes: 1, max_wait_ms: 60_000, ..fetch };
     setup.application.send(&wire::frame(12, 1, &fetch)).unwrap();
-    assert!(matches!(setup.application.hear(Duration::from_millis(200)), Heard::Silence));
+    assert!(matches!(setup.application.receive(Duration::from_millis(200)), Received::TimedOut));
     setup.create_acls(vec![AclCreation { permission_type: DENY, ..allow(APPLICATION, ("READ", "TOPIC")) }]);
     assert_eq!(setup.admin.produce("orders", 0, &wire::batch_of(Codec::None, b"secret")).error_code, 0);
     let partition = setup.response::<FetchResponse>(12).responses.remove(0).partitions.remove(0);
@@ -108,18 +108,18 @@ fn an_invalid_fetch_does_not_reveal_whether_a_topic_exists() {
     setup.admin.create_topic("orders", 1);
     for topic in ["orders", "absent"] {
         let fetch = FetchRequest { isolation_level: 9, ..wire::fetch_request(topic, 0, 0, 1 << 20) };
-        let response: FetchResponse = setup.application.ask(12, &fetch);
+        let response: FetchResponse = setup.application.call(12, &fetch);
         let errors = [response.error_code, response.responses[0].partitions[0].error_code].map(ErrorCode);
         assert_eq!(errors, [ErrorCode::NONE, ErrorCode::TOPIC_AUTHORIZATION_FAILED], "{topic}");
     }
 }
 
 #[test]
-fn an_election_is_refused_with_a_response_in_version_0() {
+fn an_unauthorized_election_gets_a_response_in_version_0() {
     let mut setup = Setup::new("access-election", &[]);
     let topics = vec![TopicPartitions { topic: "orders".to_owned(), partitions: vec![0] }];
     let request = ElectLeadersRequest { topic_partitions: Some(topics), ..Default::default() };
-    let response: ElectLeadersResponse = setup.application.ask(0, &request);
+    let response: ElectLeadersResponse = setup.application.call(0, &request);
     let error = ErrorCode(response.replica_election_results[0].partition_result[0].error_code);
     assert_eq!(error, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
 }

@@ -17,26 +17,28 @@ pub(crate) const TRANSACTION: &str = "transfer";
 const MEMBERS: &str = "members";
 const TIMEOUT_MS: i32 = 10_000;
 /// A producer id that was never allocated.
-const NOBODY: i64 = 1 << 40;
+const UNKNOWN_PRODUCER_ID: i64 = 1 << 40;
 
 /// Sends a request and returns the response's debug output.
-type Ask = dyn Fn(&mut Wire, u8) -> String;
+type SendProbe = dyn Fn(&mut Wire, u8) -> String;
 
 /// A request that is sent by callers with different permissions.
-pub(crate) struct Question {
+pub(crate) struct Probe {
     pub(crate) api: &'static str,
     /// Takes a connection and the caller's number.
-    pub(crate) ask: Box<Ask>,
+    pub(crate) send: Box<SendProbe>,
 }
 
-fn question<Q: Message + 'static, A: Message + Debug + 'static>(
+fn probe<Q: Message + 'static, A: Message + Debug + 'static>(
     version: i16,
-    make: impl Fn(u8) -> Q + 'static,
-) -> Question {
+    build_request: impl Fn(u8) -> Q + 'static,
+) -> Probe {
     let api = Q::KEY.and_then(ApiKey::from_i16).expect("a request").name();
-    Question {
+    Probe {
         api,
-        ask: Box::new(move |wire, caller| format!("{:?}", wire.ask::<Q, A>(version, &make(caller)))),
+        send: Box::new(move |wire, caller| {
+            format!("{:?}", wire.call::<Q, A>(version, &build_request(caller)))
+        }),
     }
 }
 
@@ -45,26 +47,26 @@ fn s(text: &str) -> String {
 }
 
 /// Creates the resources that the requests refer to.
-pub(crate) fn prepare(home: &mut Wire) {
-    home.create_topic(TOPIC, 1);
+pub(crate) fn prepare(admin: &mut Wire) {
+    admin.create_topic(TOPIC, 1);
     for (key, key_type) in [(GROUP, 0), (TRANSACTION, 1)] {
-        let asked = FindCoordinatorRequest { key: s(key), key_type, ..Default::default() };
-        let found: FindCoordinatorResponse = home.ask(3, &asked);
+        let request = FindCoordinatorRequest { key: s(key), key_type, ..Default::default() };
+        let found: FindCoordinatorResponse = admin.call(3, &request);
         assert_eq!(found.error_code, 0);
     }
-    let committed: OffsetCommitResponse = home.ask(8, &offset_commit());
+    let committed: OffsetCommitResponse = admin.call(8, &offset_commit());
     assert_eq!(committed.topics[0].partitions[0].error_code, 0);
-    let joined: ConsumerGroupHeartbeatResponse = home.ask(1, &heartbeat(MEMBERS, 0));
+    let joined: ConsumerGroupHeartbeatResponse = admin.call(1, &heartbeat(MEMBERS, 0));
     assert_eq!(joined.error_code, 0);
-    let asked = InitProducerIdRequest {
+    let request = InitProducerIdRequest {
         transactional_id: Some(s(TRANSACTION)),
         transaction_timeout_ms: 600_000,
         producer_id: -1,
         producer_epoch: -1,
         ..Default::default()
     };
-    let me: InitProducerIdResponse = home.ask(4, &asked);
-    let added: AddPartitionsToTxnResponse = home.ask(3, &add_partitions(me.producer_id));
+    let producer: InitProducerIdResponse = admin.call(4, &request);
+    let added: AddPartitionsToTxnResponse = admin.call(3, &add_partitions(producer.producer_id));
     assert_eq!(added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, 0);
 }
 
@@ -108,17 +110,17 @@ fn add_partitions(producer_id: i64) -> AddPartitionsToTxnRequest {
 }
 
 /// At least one probe for each API.
-pub(crate) fn all() -> Vec<Question> {
-    let mut all = of_readers_and_writers();
-    all.extend(of_groups());
-    all.extend(of_transactions());
-    all.extend(of_topics());
-    all.extend(of_settings());
-    all.extend(of_operators());
+pub(crate) fn all() -> Vec<Probe> {
+    let mut all = data_probes();
+    all.extend(group_probes());
+    all.extend(transaction_probes());
+    all.extend(topic_probes());
+    all.extend(config_probes());
+    all.extend(admin_probes());
     all
 }
 
-fn of_readers_and_writers() -> Vec<Question> {
+fn data_probes() -> Vec<Probe> {
     let transactional = || {
         let mut request = produce_request(TOPIC, 0, Some(&transactional_batch()), -1);
         request.transactional_id = Some(s(TRANSACTION));
@@ -137,17 +139,15 @@ fn of_readers_and_writers() -> Vec<Question> {
         OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic] }
     };
     vec![
-        question::<_, ProduceResponse>(9, |_| {
-            produce_request(TOPIC, 0, Some(&batch_of(Codec::None, b"x")), -1)
-        }),
-        question::<_, ProduceResponse>(9, move |_| transactional()),
-        question::<_, FetchResponse>(12, |_| fetch_request(TOPIC, 0, 0, 1 << 20)),
-        question::<_, FetchResponse>(12, |_| FetchRequest {
+        probe::<_, ProduceResponse>(9, |_| produce_request(TOPIC, 0, Some(&batch_of(Codec::None, b"x")), -1)),
+        probe::<_, ProduceResponse>(9, move |_| transactional()),
+        probe::<_, FetchResponse>(12, |_| fetch_request(TOPIC, 0, 0, 1 << 20)),
+        probe::<_, FetchResponse>(12, |_| FetchRequest {
             replica_id: 7,
             ..fetch_request(TOPIC, 0, 0, 1 << 20)
         }),
-        question::<_, ListOffsetsResponse>(7, list_offsets),
-        question::<_, OffsetForLeaderEpochResponse>(4, epochs),
+        probe::<_, ListOffsetsResponse>(7, list_offsets),
+        probe::<_, OffsetForLeaderEpochResponse>(4, epochs),
     ]
 }
 
@@ -165,7 +165,7 @@ fn transactional_batch() -> Vec<u8> {
     batch.build().expect("one record fits")
 }
 
-fn of_groups() -> Vec<Question> {
+fn group_probes() -> Vec<Probe> {
     let fetch = |_| {
         let group = offset_fetch_request::OffsetFetchRequestGroup {
             group_id: s(GROUP),
@@ -177,7 +177,7 @@ fn of_groups() -> Vec<Question> {
     let coordinator = |key: &'static str, key_type| {
         move |_| FindCoordinatorRequest { key: s(key), key_type, ..Default::default() }
     };
-    let forget = |_| {
+    let delete_offsets = |_| {
         let partitions = vec![offset_delete_request::OffsetDeleteRequestPartition { partition_index: 9 }];
         let topic = offset_delete_request::OffsetDeleteRequestTopic { name: s(TOPIC), partitions };
         OffsetDeleteRequest { group_id: s(GROUP), topics: vec![topic] }
@@ -189,43 +189,43 @@ fn of_groups() -> Vec<Question> {
         ..Default::default()
     };
     vec![
-        question::<_, OffsetCommitResponse>(8, |_| offset_commit()),
-        question::<_, OffsetFetchResponse>(8, fetch),
-        question::<_, FindCoordinatorResponse>(3, coordinator(GROUP, 0)),
-        question::<_, FindCoordinatorResponse>(3, coordinator(TRANSACTION, 1)),
-        question::<_, JoinGroupResponse>(9, join),
-        question::<_, SyncGroupResponse>(3, |_| SyncGroupRequest {
+        probe::<_, OffsetCommitResponse>(8, |_| offset_commit()),
+        probe::<_, OffsetFetchResponse>(8, fetch),
+        probe::<_, FindCoordinatorResponse>(3, coordinator(GROUP, 0)),
+        probe::<_, FindCoordinatorResponse>(3, coordinator(TRANSACTION, 1)),
+        probe::<_, JoinGroupResponse>(9, join),
+        probe::<_, SyncGroupResponse>(3, |_| SyncGroupRequest {
             group_id: s(GROUP),
             member_id: s("nobody"),
             ..Default::default()
         }),
-        question::<_, HeartbeatResponse>(4, |_| HeartbeatRequest {
+        probe::<_, HeartbeatResponse>(4, |_| HeartbeatRequest {
             group_id: s(GROUP),
             member_id: s("nobody"),
             ..Default::default()
         }),
-        question::<_, LeaveGroupResponse>(2, |_| LeaveGroupRequest {
+        probe::<_, LeaveGroupResponse>(2, |_| LeaveGroupRequest {
             group_id: s(GROUP),
             member_id: s("nobody"),
             ..Default::default()
         }),
-        question::<_, DescribeGroupsResponse>(5, |_| DescribeGroupsRequest {
+        probe::<_, DescribeGroupsResponse>(5, |_| DescribeGroupsRequest {
             groups: vec![s(GROUP)],
             include_authorized_operations: true,
         }),
-        question::<_, ListGroupsResponse>(4, |_| ListGroupsRequest::default()),
-        question::<_, DeleteGroupsResponse>(2, |_| DeleteGroupsRequest { groups_names: vec![s("none")] }),
-        question::<_, OffsetDeleteResponse>(0, forget),
-        question::<_, ConsumerGroupHeartbeatResponse>(1, |_| heartbeat(GROUP, 5)),
-        question::<_, ConsumerGroupDescribeResponse>(1, |_| ConsumerGroupDescribeRequest {
+        probe::<_, ListGroupsResponse>(4, |_| ListGroupsRequest::default()),
+        probe::<_, DeleteGroupsResponse>(2, |_| DeleteGroupsRequest { groups_names: vec![s("none")] }),
+        probe::<_, OffsetDeleteResponse>(0, delete_offsets),
+        probe::<_, ConsumerGroupHeartbeatResponse>(1, |_| heartbeat(GROUP, 5)),
+        probe::<_, ConsumerGroupDescribeResponse>(1, |_| ConsumerGroupDescribeRequest {
             group_ids: vec![s(MEMBERS)],
             include_authorized_operations: false,
         }),
     ]
 }
 
-fn of_transactions() -> Vec<Question> {
-    let introduce = |id: Option<&'static str>| {
+fn transaction_probes() -> Vec<Probe> {
+    let init_producer_id = |id: Option<&'static str>| {
         // An epoch without a producer id is invalid, so the request changes nothing.
         move |_| InitProducerIdRequest {
             transactional_id: id.map(s),
@@ -262,7 +262,7 @@ fn of_transactions() -> Vec<Question> {
             ..Default::default()
         };
         TxnOffsetCommitRequest {
-            producer_id: NOBODY,
+            producer_id: UNKNOWN_PRODUCER_ID,
             transactional_id: s(TRANSACTION),
             group_id: s(GROUP),
             topics: vec![topic],
@@ -270,32 +270,32 @@ fn of_transactions() -> Vec<Question> {
         }
     };
     let group = |_| AddOffsetsToTxnRequest {
-        producer_id: NOBODY,
+        producer_id: UNKNOWN_PRODUCER_ID,
         transactional_id: s(TRANSACTION),
         group_id: s(GROUP),
         ..Default::default()
     };
     vec![
-        question::<_, InitProducerIdResponse>(4, introduce(None)),
-        question::<_, InitProducerIdResponse>(4, introduce(Some(TRANSACTION))),
-        question::<_, AddPartitionsToTxnResponse>(3, |_| add_partitions(NOBODY)),
-        question::<_, AddPartitionsToTxnResponse>(4, verify),
-        question::<_, AddOffsetsToTxnResponse>(3, group),
-        question::<_, EndTxnResponse>(3, |_| EndTxnRequest {
-            producer_id: NOBODY,
+        probe::<_, InitProducerIdResponse>(4, init_producer_id(None)),
+        probe::<_, InitProducerIdResponse>(4, init_producer_id(Some(TRANSACTION))),
+        probe::<_, AddPartitionsToTxnResponse>(3, |_| add_partitions(UNKNOWN_PRODUCER_ID)),
+        probe::<_, AddPartitionsToTxnResponse>(4, verify),
+        probe::<_, AddOffsetsToTxnResponse>(3, group),
+        probe::<_, EndTxnResponse>(3, |_| EndTxnRequest {
+            producer_id: UNKNOWN_PRODUCER_ID,
             transactional_id: s(TRANSACTION),
             ..Default::default()
         }),
-        question::<_, WriteTxnMarkersResponse>(1, markers),
-        question::<_, TxnOffsetCommitResponse>(3, offsets),
-        question::<_, DescribeTransactionsResponse>(0, |_| DescribeTransactionsRequest {
+        probe::<_, WriteTxnMarkersResponse>(1, markers),
+        probe::<_, TxnOffsetCommitResponse>(3, offsets),
+        probe::<_, DescribeTransactionsResponse>(0, |_| DescribeTransactionsRequest {
             transactional_ids: vec![s(TRANSACTION)],
         }),
-        question::<_, ListTransactionsResponse>(0, |_| ListTransactionsRequest::default()),
+        probe::<_, ListTransactionsResponse>(0, |_| ListTransactionsRequest::default()),
     ]
 }
 
-fn of_topics() -> Vec<Question> {
+fn topic_probes() -> Vec<Probe> {
     let metadata = |caller: u8| {
         let topic =
             |name: String| metadata_request::MetadataRequestTopic { name: Some(name), ..Default::default() };
@@ -337,23 +337,23 @@ fn of_topics() -> Vec<Question> {
         topics: vec![describe_producers_request::TopicRequest { name: s(TOPIC), partition_indexes: vec![0] }],
     };
     vec![
-        question::<_, MetadataResponse>(9, metadata),
-        question::<_, CreateTopicsResponse>(7, create),
-        question::<_, DeleteTopicsResponse>(5, |_| DeleteTopicsRequest {
+        probe::<_, MetadataResponse>(9, metadata),
+        probe::<_, CreateTopicsResponse>(7, create),
+        probe::<_, DeleteTopicsResponse>(5, |_| DeleteTopicsRequest {
             topic_names: vec![s("none")],
             ..Default::default()
         }),
-        question::<_, DeleteRecordsResponse>(2, delete_records),
-        question::<_, CreatePartitionsResponse>(3, grow),
-        question::<_, DescribeTopicPartitionsResponse>(0, pages),
-        question::<_, DescribeProducersResponse>(0, producers),
+        probe::<_, DeleteRecordsResponse>(2, delete_records),
+        probe::<_, CreatePartitionsResponse>(3, grow),
+        probe::<_, DescribeTopicPartitionsResponse>(0, pages),
+        probe::<_, DescribeProducersResponse>(0, producers),
     ]
 }
 
 /// The config resources of a topic, a group and the cluster.
 const CONFIGURED: [(i8, &str); 3] = [(2, TOPIC), (32, GROUP), (4, "")];
 
-fn of_settings() -> Vec<Question> {
+fn config_probes() -> Vec<Probe> {
     let describe = |_| {
         let resource = |(resource_type, name)| describe_configs_request::DescribeConfigsResource {
             resource_type,
@@ -385,17 +385,17 @@ fn of_settings() -> Vec<Question> {
         AlterClientQuotasRequest { entries: vec![entry], validate_only: true }
     };
     vec![
-        question::<_, DescribeConfigsResponse>(4, describe),
-        question::<_, AlterConfigsResponse>(2, alter),
-        question::<_, IncrementalAlterConfigsResponse>(1, change),
-        question::<_, ListConfigResourcesResponse>(1, |_| ListConfigResourcesRequest::default()),
-        question::<_, DescribeClientQuotasResponse>(1, |_| DescribeClientQuotasRequest::default()),
-        question::<_, AlterClientQuotasResponse>(1, quota),
+        probe::<_, DescribeConfigsResponse>(4, describe),
+        probe::<_, AlterConfigsResponse>(2, alter),
+        probe::<_, IncrementalAlterConfigsResponse>(1, change),
+        probe::<_, ListConfigResourcesResponse>(1, |_| ListConfigResourcesRequest::default()),
+        probe::<_, DescribeClientQuotasResponse>(1, |_| DescribeClientQuotasRequest::default()),
+        probe::<_, AlterClientQuotasResponse>(1, quota),
     ]
 }
 
-fn of_operators() -> Vec<Question> {
-    let rule = |_| {
+fn admin_probes() -> Vec<Probe> {
+    let create_acl = |_| {
         let creation = create_acls_request::AclCreation {
             resource_type: 2,
             resource_name: s("x"),
@@ -407,7 +407,7 @@ fn of_operators() -> Vec<Question> {
         };
         CreateAclsRequest { creations: vec![creation] }
     };
-    let nobody = |_| DescribeAclsRequest {
+    let describe_acls = |_| DescribeAclsRequest {
         resource_type_filter: 1,
         pattern_type_filter: 1,
         principal_filter: Some(s("User:nobody")),
@@ -415,7 +415,7 @@ fn of_operators() -> Vec<Question> {
         permission_type: 1,
         ..Default::default()
     };
-    let rules_of_nobody = |_| {
+    let delete_acls = |_| {
         let filter = delete_acls_request::DeleteAclsFilter {
             resource_type_filter: 1,
             pattern_type_filter: 1,
@@ -444,25 +444,23 @@ fn of_operators() -> Vec<Question> {
     let cluster =
         |_| DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
     vec![
-        question::<_, DescribeAclsResponse>(3, nobody),
-        question::<_, CreateAclsResponse>(3, rule),
-        question::<_, DeleteAclsResponse>(3, rules_of_nobody),
-        question::<_, ElectLeadersResponse>(2, elect),
-        question::<_, AlterReplicaLogDirsResponse>(2, dirs),
-        question::<_, DescribeLogDirsResponse>(4, |_| DescribeLogDirsRequest { topics: None }),
-        question::<_, AlterPartitionReassignmentsResponse>(0, |_| {
-            AlterPartitionReassignmentsRequest::default()
-        }),
-        question::<_, ListPartitionReassignmentsResponse>(0, |_| ListPartitionReassignmentsRequest {
+        probe::<_, DescribeAclsResponse>(3, describe_acls),
+        probe::<_, CreateAclsResponse>(3, create_acl),
+        probe::<_, DeleteAclsResponse>(3, delete_acls),
+        probe::<_, ElectLeadersResponse>(2, elect),
+        probe::<_, AlterReplicaLogDirsResponse>(2, dirs),
+        probe::<_, DescribeLogDirsResponse>(4, |_| DescribeLogDirsRequest { topics: None }),
+        probe::<_, AlterPartitionReassignmentsResponse>(0, |_| AlterPartitionReassignmentsRequest::default()),
+        probe::<_, ListPartitionReassignmentsResponse>(0, |_| ListPartitionReassignmentsRequest {
             topics: None,
             ..Default::default()
         }),
-        question::<_, DescribeUserScramCredentialsResponse>(0, passwords),
-        question::<_, AlterUserScramCredentialsResponse>(0, password),
-        question::<_, DescribeQuorumResponse>(0, |_| DescribeQuorumRequest::default()),
-        question::<_, UpdateFeaturesResponse>(1, features),
-        question::<_, DescribeClusterResponse>(0, cluster),
-        question::<_, UnregisterBrokerResponse>(0, |_| UnregisterBrokerRequest { broker_id: 99 }),
-        question::<_, UnregisterControllerResponse>(0, |_| UnregisterControllerRequest { controller_id: 99 }),
+        probe::<_, DescribeUserScramCredentialsResponse>(0, passwords),
+        probe::<_, AlterUserScramCredentialsResponse>(0, password),
+        probe::<_, DescribeQuorumResponse>(0, |_| DescribeQuorumRequest::default()),
+        probe::<_, UpdateFeaturesResponse>(1, features),
+        probe::<_, DescribeClusterResponse>(0, cluster),
+        probe::<_, UnregisterBrokerResponse>(0, |_| UnregisterBrokerRequest { broker_id: 99 }),
+        probe::<_, UnregisterControllerResponse>(0, |_| UnregisterControllerRequest { controller_id: 99 }),
     ]
 }

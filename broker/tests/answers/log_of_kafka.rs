@@ -9,7 +9,7 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use protocol::records::control::ControlRecord;
 
-use crate::started::{Folder, Started};
+use crate::started::{StartedBroker, TestDir};
 use crate::wire::{Wire, batch_of};
 
 pub(crate) const TOPIC: &str = "payments";
@@ -45,13 +45,13 @@ const BATCHES: [Kind; 9] = [
 ];
 
 /// Creates the topic with Millstream, removes all its derived files, and appends the batches to the segment.
-pub(crate) fn make(folder: &Folder, settings: &str) {
-    let broker = Started::on(folder, settings);
+pub(crate) fn create(directory: &TestDir, settings: &str) {
+    let broker = StartedBroker::on(directory, settings);
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic(TOPIC, 1);
     assert_eq!(wire.produce(TOPIC, 0, &batch_of(Codec::None, b"0")).error_code, 0);
     broker.stop();
-    let data = folder.data();
+    let data = directory.data();
     for entry in fs::read_dir(&data).expect("the data directory") {
         let path = entry.expect("an entry").path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();

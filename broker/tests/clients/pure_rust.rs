@@ -8,7 +8,7 @@ use rskafka::client::{Client, ClientBuilder};
 use rskafka::record::{Record, RecordAndOffset};
 
 use crate::librdkafka;
-use crate::said::{ByPartition, Said, assert_same, varied};
+use crate::said::{ByPartition, TestRecord, assert_same, varied};
 
 const PARTITIONS: usize = 2;
 const BATCH_RECORDS: usize = 30;
@@ -22,7 +22,7 @@ const CODECS: [(&str, Compression); 5] = [
     ("zstd", Compression::Zstd),
 ];
 
-pub(crate) fn what_is_produced_is_consumed_by_both(bootstrap: &str) {
+pub(crate) fn records_round_trip_between_clients(bootstrap: &str) {
     let all = varied(PARTITIONS, 120);
     for (name, codec) in CODECS {
         let topic = format!("pure-{name}");
@@ -83,8 +83,11 @@ pub(crate) fn records_are_deleted_up_to_an_offset(bootstrap: &str) {
         let time = DateTime::<Utc>::from_timestamp_millis(all[0][60].timestamp_ms).expect("a time");
         assert_eq!(partition.get_offset(OffsetAt::Timestamp(time)).await.expect("an offset"), 60);
         assert_eq!(fetch_all(&partition, 40).await, all[0][40..]);
-        let refused = partition.fetch_records(39, 1..FETCH_BYTES, 100).await;
-        assert!(refused.is_err_and(|error| error.to_string().contains("OffsetOutOfRange")), "offset 39 is deleted");
+        let rejected = partition.fetch_records(39, 1..FETCH_BYTES, 100).await;
+        assert!(
+            rejected.is_err_and(|error| error.to_string().contains("OffsetOutOfRange")),
+            "offset 39 is deleted"
+        );
     });
 }
 
@@ -107,7 +110,7 @@ async fn partition(client: &Client, topic: &str, index: usize) -> PartitionClien
 }
 
 /// Fetches from an offset to the end, and checks that there is no gap.
-async fn fetch_all(partition: &PartitionClient, from: i64) -> Vec<Said> {
+async fn fetch_all(partition: &PartitionClient, from: i64) -> Vec<TestRecord> {
     let mut found = Vec::new();
     loop {
         let next = from + found.len() as i64;
@@ -115,7 +118,7 @@ async fn fetch_all(partition: &PartitionClient, from: i64) -> Vec<Said> {
             partition.fetch_records(next, 1..FETCH_BYTES, 500).await.expect("records");
         for RecordAndOffset { record, offset } in records {
             assert_eq!(offset, from + found.len() as i64, "offsets have no gaps");
-            found.push(heard(record));
+            found.push(from_record(record));
         }
         if from + found.len() as i64 >= high_watermark {
             return found;
@@ -123,18 +126,18 @@ async fn fetch_all(partition: &PartitionClient, from: i64) -> Vec<Said> {
     }
 }
 
-fn record(said: &Said) -> Record {
+fn record(test_record: &TestRecord) -> Record {
     Record {
-        key: said.key.clone(),
-        value: said.value.clone(),
-        headers: said.headers.iter().cloned().collect(),
-        timestamp: DateTime::from_timestamp_millis(said.timestamp_ms).expect("a time"),
+        key: test_record.key.clone(),
+        value: test_record.value.clone(),
+        headers: test_record.headers.iter().cloned().collect(),
+        timestamp: DateTime::from_timestamp_millis(test_record.timestamp_ms).expect("a time"),
     }
 }
 
-fn heard(record: Record) -> Said {
+fn from_record(record: Record) -> TestRecord {
     let headers: BTreeMap<_, _> = record.headers;
-    Said {
+    TestRecord {
         key: record.key,
         value: record.value,
         headers: headers.into_iter().collect(),

@@ -6,7 +6,7 @@ pub(crate) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// One record, apart from its offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct TestRecord {
     pub(crate) key: Option<Vec<u8>>,
     /// `None` is a tombstone.
     pub(crate) value: Option<Vec<u8>>,
@@ -16,7 +16,7 @@ pub(crate) struct Said {
 }
 
 /// Records by partition, in order.
-pub(crate) type ByPartition = Vec<Vec<Said>>;
+pub(crate) type ByPartition = Vec<Vec<TestRecord>>;
 
 const NOON_MS: i64 = 1_780_000_000_000;
 
@@ -26,7 +26,7 @@ pub(crate) fn varied(partitions: usize, each: usize) -> ByPartition {
     (0..partitions).map(|partition| (0..each).map(|at| one(partition, at)).collect()).collect()
 }
 
-fn one(partition: usize, at: usize) -> Said {
+fn one(partition: usize, at: usize) -> TestRecord {
     let noise = |bytes: usize| -> Vec<u8> {
         let mut state = (partition as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(at as u64);
         let mut next = || {
@@ -55,7 +55,7 @@ fn one(partition: usize, at: usize) -> Said {
         1 => vec![("trace".to_owned(), noise(16))],
         _ => vec![("a".to_owned(), Vec::new()), ("b".to_owned(), "ü".into()), ("c".to_owned(), noise(300))],
     };
-    Said { key, value, headers, timestamp_ms: NOON_MS + 10 * at as i64 }
+    TestRecord { key, value, headers, timestamp_ms: NOON_MS + 10 * at as i64 }
 }
 
 /// # Panics

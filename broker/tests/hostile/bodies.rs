@@ -10,25 +10,25 @@ use protocol::messages::*;
 use protocol::primitives::Writer;
 
 use crate::process::Server;
-use crate::wire::{Heard, Wire};
+use crate::wire::{Received, Wire};
 
 /// Every request gets a response or a disconnect within this time.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How many byte positions at the start of a request are overwritten.
-const PLACES: usize = 48;
+const POSITIONS: usize = 48;
 
 pub(crate) fn check(server: &mut Server) {
     let address = server.address();
-    let advertised: ApiVersionsResponse = Wire::connect(address).ask(0, &ApiVersionsRequest::default());
+    let advertised: ApiVersionsResponse = Wire::connect(address).call(0, &ApiVersionsRequest::default());
     assert!(advertised.api_keys.len() > 5, "the broker advertises its APIs");
-    let (mut sent, mut answered) = (0, 0);
+    let (mut sent, mut responded) = (0, 0);
     for range in advertised.api_keys {
         let key = ApiKey::from_i16(range.api_key).expect("an advertised API key is known");
         for version in range.min_version..=range.max_version {
             let mut last = Vec::new();
             for body in bodies(key, version) {
                 sent += 1;
-                answered += usize::from(is_answered(address, key, version, &body));
+                responded += usize::from(gets_response(address, key, version, &body));
                 last = body;
             }
             if server.exit_status().is_some() {
@@ -36,12 +36,12 @@ pub(crate) fn check(server: &mut Server) {
             }
         }
     }
-    println!("{sent} bodies, {answered} responses");
+    println!("{sent} bodies, {responded} responses");
 }
 
 /// # Panics
 /// If there is neither a response nor a disconnect.
-fn is_answered(address: SocketAddr, key: ApiKey, version: i16, body: &[u8]) -> bool {
+fn gets_response(address: SocketAddr, key: ApiKey, version: i16, body: &[u8]) -> bool {
     let mut head = Writer::new();
     let header = RequestHead { key, version, correlation_id: 1, client_id: Some("hostile".into()) };
     header.encode(&mut head).expect("a header");
@@ -49,10 +49,12 @@ fn is_answered(address: SocketAddr, key: ApiKey, version: i16, body: &[u8]) -> b
     wire.send_frame(&[head.written(), body].concat()).expect("sent");
     // Produce with acks=0 has no response, so shut down writing to make the broker close the connection.
     wire.finish();
-    match wire.hear(PATIENCE) {
-        Heard::Frame(_) => true,
-        Heard::Closed => false,
-        Heard::Silence => panic!("{} {version} got neither a response nor a disconnect: {body:?}", key.name()),
+    match wire.receive(TIMEOUT) {
+        Received::Frame(_) => true,
+        Received::Closed => false,
+        Received::TimedOut => {
+            panic!("{} {version} got neither a response nor a disconnect: {body:?}", key.name())
+        }
     }
 }
 
@@ -63,11 +65,11 @@ fn bodies(key: ApiKey, version: i16) -> Vec<Vec<u8>> {
         bodies.push(noise(bytes, key as u64 * 100 + version as u64));
     }
     if let Some(good) = good(key, version) {
-        for at in 0..good.len().min(PLACES) {
-            for lie in [&[0x7f, 0xff, 0xff, 0xff][..], &[0xff, 0xff, 0xff, 0xff, 0x07], &[0xff], &[0]] {
+        for at in 0..good.len().min(POSITIONS) {
+            for patch in [&[0x7f, 0xff, 0xff, 0xff][..], &[0xff, 0xff, 0xff, 0xff, 0x07], &[0xff], &[0]] {
                 let mut body = good.clone();
-                body.resize(body.len().max(at + lie.len()), 0);
-                body[at..at + lie.len()].copy_from_slice(lie);
+                body.resize(body.len().max(at + patch.len()), 0);
+                body[at..at + patch.len()].copy_from_slice(patch);
                 bodies.push(body);
             }
             bodies.push(good[..at].to_vec());
@@ -89,26 +91,26 @@ fn noise(bytes: usize, seed: u64) -> Vec<u8> {
 
 /// A minimal valid request body, or `None` for APIs that are not listed here.
 fn good(key: ApiKey, version: i16) -> Option<Vec<u8>> {
-    fn said<M: Message>(message: &M, version: i16) -> Option<Vec<u8>> {
+    fn encode<M: Message>(message: &M, version: i16) -> Option<Vec<u8>> {
         message.to_bytes(version).ok().map(|bytes| bytes.to_vec())
     }
     match key {
-        ApiKey::Produce => said(&crate::wire::produce_request("none", 0, Some(b"none"), -1), version),
-        ApiKey::Fetch => said(&crate::wire::fetch_request("none", 0, 0, 1), version),
-        ApiKey::ListOffsets => said(&ListOffsetsRequest::default(), version),
+        ApiKey::Produce => encode(&crate::wire::produce_request("none", 0, Some(b"none"), -1), version),
+        ApiKey::Fetch => encode(&crate::wire::fetch_request("none", 0, 0, 1), version),
+        ApiKey::ListOffsets => encode(&ListOffsetsRequest::default(), version),
         ApiKey::Metadata => {
-            said(&MetadataRequest { topics: Some(Vec::new()), ..Default::default() }, version)
+            encode(&MetadataRequest { topics: Some(Vec::new()), ..Default::default() }, version)
         }
-        ApiKey::ApiVersions => said(&ApiVersionsRequest::default(), version),
-        ApiKey::CreateTopics => said(&CreateTopicsRequest::default(), version),
-        ApiKey::DeleteTopics => said(&DeleteTopicsRequest::default(), version),
-        ApiKey::DeleteRecords => said(&DeleteRecordsRequest::default(), version),
-        ApiKey::InitProducerId => said(&InitProducerIdRequest::default(), version),
-        ApiKey::OffsetForLeaderEpoch => said(&OffsetForLeaderEpochRequest::default(), version),
-        ApiKey::CreatePartitions => said(&CreatePartitionsRequest::default(), version),
-        ApiKey::DescribeConfigs => said(&DescribeConfigsRequest::default(), version),
-        ApiKey::DescribeCluster => said(&DescribeClusterRequest::default(), version),
-        ApiKey::DescribeTopicPartitions => said(&DescribeTopicPartitionsRequest::default(), version),
+        ApiKey::ApiVersions => encode(&ApiVersionsRequest::default(), version),
+        ApiKey::CreateTopics => encode(&CreateTopicsRequest::default(), version),
+        ApiKey::DeleteTopics => encode(&DeleteTopicsRequest::default(), version),
+        ApiKey::DeleteRecords => encode(&DeleteRecordsRequest::default(), version),
+        ApiKey::InitProducerId => encode(&InitProducerIdRequest::default(), version),
+        ApiKey::OffsetForLeaderEpoch => encode(&OffsetForLeaderEpochRequest::default(), version),
+        ApiKey::CreatePartitions => encode(&CreatePartitionsRequest::default(), version),
+        ApiKey::DescribeConfigs => encode(&DescribeConfigsRequest::default(), version),
+        ApiKey::DescribeCluster => encode(&DescribeClusterRequest::default(), version),
+        ApiKey::DescribeTopicPartitions => encode(&DescribeTopicPartitionsRequest::default(), version),
         _ => None,
     }
 }

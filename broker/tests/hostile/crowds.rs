@@ -10,7 +10,7 @@ use protocol::records::compression::Codec;
 use rustix::process::{Resource, getrlimit};
 
 use crate::process::Server;
-use crate::wire::{Heard, Wire, batch_of, fetch_request, frame, produce_request};
+use crate::wire::{Received, Wire, batch_of, fetch_request, frame, produce_request};
 use crate::{MIB, QUIET_BYTES_MAX};
 
 const IDLE: usize = 10_000;
@@ -36,70 +36,70 @@ pub(crate) fn idle(server: &mut Server) {
     // A third have sent one request, and a third are in the middle of a frame.
     for (at, wire) in connections.iter_mut().enumerate() {
         match at % 3 {
-            0 => drop(wire.ask::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default())),
+            0 => drop(wire.call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default())),
             1 => wire.send(&[0, 0, 1]).expect("sent"),
             _ => {}
         }
     }
     // Connections are accepted in order, so a response on the last one means that all are accepted.
-    let _: ApiVersionsResponse = Wire::connect(address).ask(0, &ApiVersionsRequest::default());
+    let _: ApiVersionsResponse = Wire::connect(address).call(0, &ApiVersionsRequest::default());
     let each = server.resident_bytes().saturating_sub(before) / count as u64;
     println!("idle: {count} connections, {each} bytes each");
     assert!(each <= IDLE_BYTES_EACH, "an idle connection holds {each} bytes");
     for wire in connections.iter_mut().step_by(997) {
-        if let Heard::Frame(answer) = wire.hear(Duration::from_millis(1)) {
-            panic!("unexpected response: {answer:?}");
+        if let Received::Frame(response) = wire.receive(Duration::from_millis(1)) {
+            panic!("unexpected response: {response:?}");
         }
     }
     drop(connections);
     thread::sleep(Duration::from_millis(500));
-    let _: ApiVersionsResponse = Wire::connect(address).ask(0, &ApiVersionsRequest::default());
+    let _: ApiVersionsResponse = Wire::connect(address).call(0, &ApiVersionsRequest::default());
 }
 
-const DEAF: usize = 40;
+const NON_READING: usize = 40;
 /// Includes the responses queued for clients that do not read, over all connections.
-pub(crate) const DEAF_PEAK_BYTES_MAX: u64 = QUIET_BYTES_MAX + QUEUED_BYTES_MAX + 256 * MIB;
-const LOUD_TOPIC: &str = "loud";
-const LOUD_BATCHES: usize = 60;
+pub(crate) const NON_READING_PEAK_BYTES_MAX: u64 = QUIET_BYTES_MAX + QUEUED_BYTES_MAX + 256 * MIB;
+const LARGE_TOPIC: &str = "loud";
+const LARGE_TOPIC_BATCHES: usize = 60;
 
 /// Sends thousands of requests for far more than the socket buffers hold, and reads nothing.
-pub(crate) fn deaf(server: &mut Server) {
+pub(crate) fn non_reading(server: &mut Server) {
     let address = server.address();
     let mut wire = Wire::connect(address);
-    wire.create_topic(LOUD_TOPIC, 1);
+    wire.create_topic(LARGE_TOPIC, 1);
     let batch = batch_of(Codec::None, &vec![7; 1_000_000]);
-    for _ in 0..LOUD_BATCHES {
-        assert_eq!(wire.produce(LOUD_TOPIC, 0, &batch).error_code, 0);
+    for _ in 0..LARGE_TOPIC_BATCHES {
+        assert_eq!(wire.produce(LARGE_TOPIC, 0, &batch).error_code, 0);
     }
-    server.forget_peak();
+    server.reset_peak();
     let small = frame(9, 1, &MetadataRequest { topics: None, ..MetadataRequest::default() });
-    let large = frame(12, 1, &fetch_request(LOUD_TOPIC, 0, 0, i32::MAX));
-    let deaf: Vec<_> = thread::scope(|scope| {
-        let asking: Vec<_> = (0..DEAF)
+    let large = frame(12, 1, &fetch_request(LARGE_TOPIC, 0, 0, i32::MAX));
+    let non_reading: Vec<_> = thread::scope(|scope| {
+        let sending: Vec<_> = (0..NON_READING)
             .map(|at| {
                 let request = if at % 2 == 0 { &small } else { &large };
-                scope.spawn(move || ask_without_reading(address, request))
+                scope.spawn(move || send_without_reading(address, request))
             })
             .collect();
-        asking.into_iter().map(|asking| asking.join().expect("the sending thread finishes")).collect()
+        sending.into_iter().map(|sending| sending.join().expect("the sending thread finishes")).collect()
     });
-    let accepted: Vec<_> = deaf.iter().map(|(_, bytes)| bytes).collect();
+    let accepted: Vec<_> = non_reading.iter().map(|(_, bytes)| bytes).collect();
     println!("non-reading: the broker accepted {accepted:?} bytes of requests");
     assert!(
         accepted.iter().all(|bytes| **bytes < 16 << 20),
         "the broker must stop reading from a client that does not read"
     );
     // A client that finally reads gets responses or a closed connection; nothing hangs.
-    for (mut wire, _) in deaf.into_iter().step_by(7) {
-        let heard = wire.hear(Duration::from_secs(10));
-        assert!(!matches!(heard, Heard::Silence), "a connection that hangs");
+    for (mut wire, _) in non_reading.into_iter().step_by(7) {
+        let received = wire.receive(Duration::from_secs(10));
+        assert!(!matches!(received, Received::TimedOut), "a connection that hangs");
     }
 }
 
 /// Returns the connection, and how many bytes of requests the broker and the kernel accepted.
-fn ask_without_reading(address: SocketAddr, request: &[u8]) -> (Wire, usize) {
+fn send_without_reading(address: SocketAddr, request: &[u8]) -> (Wire, usize) {
     let mut wire = Wire::connect(address);
-    wire.set_write_patience(Duration::from_secs(1));
+    wire.set_write_timeout(Duration::from_secs(1));
     let many = request.repeat((64 << 10) / request.len() + 1);
     let mut bytes = 0;
     while bytes < 32 << 20 && wire.send(&many).is_ok() {
@@ -116,7 +116,7 @@ const LARGE: usize = 4;
 /// one more that may always proceed.
 pub(crate) const STALLED_PEAK_BYTES_MAX: u64 = QUIET_BYTES_MAX + 2 * QUEUED_BYTES_MAX + 200 * MIB;
 /// The time until enough stalled connections are closed. They are closed one by one, each after five seconds.
-const CUT_OFF_MAX: Duration = Duration::from_secs(30);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Announces the largest frame and sends little of it. Only the bytes sent may cost memory.
 pub(crate) fn announced(server: &mut Server) {
@@ -134,7 +134,11 @@ pub(crate) fn announced(server: &mut Server) {
     let grown = server.resident_bytes().saturating_sub(before);
     println!("announced: {grown} bytes more");
     assert!(grown < 8 * MIB, "announced bytes cost {grown} bytes");
-    assert!(connections.iter_mut().all(|wire| matches!(wire.hear(Duration::from_millis(1)), Heard::Silence)));
+    assert!(
+        connections
+            .iter_mut()
+            .all(|wire| matches!(wire.receive(Duration::from_millis(1)), Received::TimedOut))
+    );
 }
 
 /// Sends a third of the largest frame on each of many connections and then stalls, exceeding the budget. The
@@ -148,7 +152,7 @@ pub(crate) fn stalled(server: &mut Server) {
     for large in large {
         let took = large.join().expect("a large request gets a response");
         println!("stalled: a request of a megabyte took {took:?}");
-        assert!(took < CUT_OFF_MAX, "a large request waited {took:?}");
+        assert!(took < DISCONNECT_TIMEOUT, "a large request waited {took:?}");
     }
     let stalled = stalling.into_iter().map(|stalling| stalling.join().expect("a client that stalled"));
     let still_open = stalled.flatten().filter_map(is_open).count();
@@ -159,24 +163,24 @@ pub(crate) fn stalled(server: &mut Server) {
 /// Returns the connection, unless it was closed before everything was sent.
 fn stall(address: SocketAddr) -> Option<Wire> {
     let mut wire = Wire::connect(address);
-    wire.set_write_patience(CUT_OFF_MAX);
+    wire.set_write_timeout(DISCONNECT_TIMEOUT);
     let mut bytes = vec![0; STALLED_AFTER];
     bytes[..4].copy_from_slice(&(FRAME_BYTES_MAX as i32).to_be_bytes());
     wire.send(&bytes).ok().map(|()| wire)
 }
 
 fn is_open(mut wire: Wire) -> Option<Wire> {
-    matches!(wire.hear(Duration::from_millis(1)), Heard::Silence).then_some(wire)
+    matches!(wire.receive(Duration::from_millis(1)), Received::TimedOut).then_some(wire)
 }
 
 fn produce_large(address: SocketAddr) -> Duration {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut wire = Wire::connect(address);
     let batch = batch_of(Codec::None, &vec![7; 1_000_000]);
     let frame = frame(9, 1, &produce_request("large", 0, Some(&batch), -1));
-    wire.set_write_patience(CUT_OFF_MAX);
+    wire.set_write_timeout(DISCONNECT_TIMEOUT);
     wire.send(&frame).expect("the request is eventually accepted");
-    let heard = wire.hear(CUT_OFF_MAX);
-    assert!(matches!(heard, Heard::Frame(_)), "{heard:?} instead of a response");
-    began.elapsed()
+    let received = wire.receive(DISCONNECT_TIMEOUT);
+    assert!(matches!(received, Received::Frame(_)), "{received:?} instead of a response");
+    started.elapsed()
 }

@@ -9,21 +9,21 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 
-use crate::wire::{Heard, Wire, frame};
+use crate::wire::{Received, Wire, frame};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// socket.request.max.bytes
 const FRAME_BYTES_MAX: i32 = 104_857_600;
 
 pub(crate) fn check(address: SocketAddr) {
-    for (name, bytes) in closed() {
+    for (name, bytes) in fatal_frames() {
         check_closed(address, name, &bytes);
     }
-    for (name, bytes) in answered() {
+    for (name, bytes) in tolerated_frames() {
         let mut wire = Wire::connect(address);
         wire.send(&bytes).expect("sent");
-        let heard = wire.hear(PATIENCE);
-        assert!(matches!(heard, Heard::Frame(_)), "{name}: {heard:?} instead of a response");
+        let received = wire.receive(TIMEOUT);
+        assert!(matches!(received, Received::Frame(_)), "{name}: {received:?} instead of a response");
     }
     unknown_version_of_api_versions(address);
     half_a_frame(address);
@@ -34,12 +34,12 @@ fn check_closed(address: SocketAddr, name: &str, bytes: &[u8]) {
     let mut wire = Wire::connect(address);
     // The broker may close while we still write.
     let _ = wire.send(bytes);
-    let heard = wire.hear(PATIENCE);
-    assert!(matches!(heard, Heard::Closed), "{name}: {heard:?} instead of a closed connection");
+    let received = wire.receive(TIMEOUT);
+    assert!(matches!(received, Received::Closed), "{name}: {received:?} instead of a closed connection");
 }
 
 /// Frames for which Kafka closes the connection.
-fn closed() -> Vec<(&'static str, Vec<u8>)> {
+fn fatal_frames() -> Vec<(&'static str, Vec<u8>)> {
     let length = |length: i32| length.to_be_bytes().to_vec();
     vec![
         ("length 0", length(0)),
@@ -72,9 +72,9 @@ fn closed() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 /// Unusual frames that Kafka tolerates.
-fn answered() -> Vec<(&'static str, Vec<u8>)> {
-    let whole = frame(0, 1, &ApiVersionsRequest::default());
-    let body = &whole[4..];
+fn tolerated_frames() -> Vec<(&'static str, Vec<u8>)> {
+    let complete = frame(0, 1, &ApiVersionsRequest::default());
+    let body = &complete[4..];
     let names = [&[3u8, b'a', b'b'][..], &[2, b'1']].concat();
     vec![
         ("bytes after the body", framed(&[body, &[1, 2, 3]].concat())),
@@ -103,23 +103,23 @@ fn framed(body: &[u8]) -> Vec<u8> {
 fn unknown_version_of_api_versions(address: SocketAddr) {
     let mut wire = Wire::connect(address);
     wire.send(&framed(&request(18, 99, &[0, 1, 1, 0]))).expect("sent");
-    let Heard::Frame(body) = wire.hear(PATIENCE) else { panic!("ApiVersions 99 got no response") };
-    let answer = ApiVersionsResponse::decode(&mut Reader::new(&body[4..]), 0).expect("version 0");
+    let Received::Frame(body) = wire.receive(TIMEOUT) else { panic!("ApiVersions 99 got no response") };
+    let response = ApiVersionsResponse::decode(&mut Reader::new(&body[4..]), 0).expect("version 0");
     assert_eq!(body[..4], [0, 0, 0, 7]);
-    assert_eq!(answer.error_code, ErrorCode::UNSUPPORTED_VERSION.0);
-    let keys: Vec<_> = answer.api_keys.iter().map(|range| range.api_key).collect();
+    assert_eq!(response.error_code, ErrorCode::UNSUPPORTED_VERSION.0);
+    let keys: Vec<_> = response.api_keys.iter().map(|range| range.api_key).collect();
     assert_eq!(keys, [ApiKey::ApiVersions as i16], "only ApiVersions is listed");
-    let again: ApiVersionsResponse = wire.ask(0, &ApiVersionsRequest::default());
+    let again: ApiVersionsResponse = wire.call(0, &ApiVersionsRequest::default());
     assert_eq!(again.error_code, 0, "the connection stays usable");
 }
 
 fn half_a_frame(address: SocketAddr) {
-    for whole in [frame(0, 1, &ApiVersionsRequest::default()), vec![0, 0, 0]] {
+    for complete in [frame(0, 1, &ApiVersionsRequest::default()), vec![0, 0, 0]] {
         let mut wire = Wire::connect(address);
-        wire.send(&whole[..whole.len() - 1]).expect("sent");
+        wire.send(&complete[..complete.len() - 1]).expect("sent");
         wire.finish();
-        let heard = wire.hear(PATIENCE);
-        assert!(matches!(heard, Heard::Closed), "half a frame followed by EOF: {heard:?}");
+        let received = wire.receive(TIMEOUT);
+        assert!(matches!(received, Received::Closed), "half a frame followed by EOF: {received:?}");
     }
 }
 
@@ -131,5 +131,5 @@ fn byte_by_byte(address: SocketAddr) {
         wire.send(&[byte]).expect("sent");
         thread::sleep(Duration::from_millis(if at < 6 { 1000 } else { 5 }));
     }
-    assert!(matches!(wire.hear(PATIENCE), Heard::Frame(_)), "a slow client must be served");
+    assert!(matches!(wire.receive(TIMEOUT), Received::Frame(_)), "a slow client must be served");
 }

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use crate::MIB;
 use crate::process::Server;
 use crate::tiny_elements::{Heavy, TOPIC, all};
-use crate::wire::{Heard, Wire};
+use crate::wire::{Received, Wire};
 
 /// Allows for one frame of 100 MiB, or several smaller ones whose processing takes up to about 200 MiB each.
 pub(crate) const PEAK_BYTES_MAX: u64 = 1024 * MIB;
 
 /// Every request gets a response or a disconnect within this time.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// socket.request.max.bytes
 const FRAME_BYTES_MAX: usize = 104_857_600;
 const AT_ONCE: usize = 4;
@@ -35,8 +35,8 @@ pub(crate) fn check(server: &mut Server) {
 
 fn check_one(server: &mut Server, address: SocketAddr, heavy: &Heavy, bytes: usize, at_once: usize) {
     let frame = heavy.frame(bytes);
-    server.forget_peak();
-    let began = Instant::now();
+    server.reset_peak();
+    let started = Instant::now();
     let outcomes: Vec<_> = thread::scope(|scope| {
         let senders: Vec<_> = (0..at_once).map(|_| scope.spawn(|| outcome(address, &frame))).collect();
         senders.into_iter().map(|sender| sender.join().expect("a sender that finished")).collect()
@@ -44,7 +44,7 @@ fn check_one(server: &mut Server, address: SocketAddr, heavy: &Heavy, bytes: usi
     server.assert_alive();
     let peak = server.peak_bytes();
     let name = format!("{} {} of {}, {} KiB", heavy.key.name(), heavy.version, heavy.name, bytes >> 10);
-    println!("  {name}: {outcomes:?} after {:?}, memory at most {} MiB", began.elapsed(), peak / MIB);
+    println!("  {name}: {outcomes:?} after {:?}, memory at most {} MiB", started.elapsed(), peak / MIB);
     assert!(peak <= PEAK_BYTES_MAX, "{name}: {} MiB of memory", peak / MIB);
 }
 
@@ -53,9 +53,9 @@ fn outcome(address: SocketAddr, frame: &[u8]) -> Option<usize> {
     let mut wire = Wire::connect(address);
     // The broker may close while we still write.
     let _ = wire.send_frame(frame);
-    match wire.hear(PATIENCE) {
-        Heard::Frame(answer) => Some(answer.len()),
-        Heard::Closed => None,
-        Heard::Silence => panic!("neither a response nor a disconnect within {PATIENCE:?}"),
+    match wire.receive(TIMEOUT) {
+        Received::Frame(response) => Some(response.len()),
+        Received::Closed => None,
+        Received::TimedOut => panic!("neither a response nor a disconnect within {TIMEOUT:?}"),
     }
 }

@@ -9,7 +9,7 @@ use protocol::records::batch::{BatchHeader, HEADER_BYTES, crc};
 use protocol::records::compression::{Codec, compress};
 
 use crate::MIB;
-use crate::wire::{Heard, Wire, batch_of, produce_request};
+use crate::wire::{Received, Wire, batch_of, produce_request};
 
 const TOPIC: &str = "refuses";
 
@@ -26,22 +26,25 @@ pub(crate) fn bad_batches(address: SocketAddr) {
     let mut wire = Wire::connect(address);
     wire.create_topic(TOPIC, 1);
     for (name, batch, expected) in cases() {
-        let answer = wire.produce(TOPIC, 0, &batch);
-        let error = ErrorCode(answer.error_code);
-        assert_eq!(error, expected, "{name}: {:?}", answer.error_message);
+        let response = wire.produce(TOPIC, 0, &batch);
+        let error = ErrorCode(response.error_code);
+        assert_eq!(error, expected, "{name}: {:?}", response.error_message);
     }
-    let null: ProduceResponse = wire.ask(9, &produce_request(TOPIC, 0, None, -1));
+    let null: ProduceResponse = wire.call(9, &produce_request(TOPIC, 0, None, -1));
     let error = ErrorCode(null.responses[0].partition_responses[0].error_code);
     assert_eq!(error, ErrorCode::INVALID_RECORD, "null records: Kafka never responds, but Millstream does");
-    let acks: ProduceResponse = wire.ask(9, &produce_request(TOPIC, 0, Some(&good()), 5));
+    let acks: ProduceResponse = wire.call(9, &produce_request(TOPIC, 0, Some(&good()), 5));
     let error = ErrorCode(acks.responses[0].partition_responses[0].error_code);
     assert_eq!(error, ErrorCode::INVALID_REQUIRED_ACKS, "acks=5");
     let fetched = wire.fetch(TOPIC, 0, 0, 1 << 20);
     assert_eq!(fetched.high_watermark, 0, "no rejected batch was stored");
 
     wire.send(&crate::wire::frame(9, 1, &produce_request(TOPIC, 0, Some(&wrong_crc()), 0))).expect("sent");
-    let heard = wire.hear(Duration::from_secs(5));
-    assert!(matches!(heard, Heard::Closed), "with acks=0 a rejected batch closes the connection: {heard:?}");
+    let received = wire.receive(Duration::from_secs(5));
+    assert!(
+        matches!(received, Received::Closed),
+        "with acks=0 a rejected batch closes the connection: {received:?}"
+    );
     assert_eq!(Wire::connect(address).produce(TOPIC, 0, &good()).base_offset, 0, "a valid batch is accepted");
 }
 
@@ -59,10 +62,10 @@ fn wrong_crc() -> Vec<u8> {
 fn changed(at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut batch = good();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
-    sealed(batch)
+    with_crc(batch)
 }
 
-fn sealed(mut batch: Vec<u8>) -> Vec<u8> {
+fn with_crc(mut batch: Vec<u8>) -> Vec<u8> {
     let crc = crc(&batch);
     batch[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
     batch
@@ -78,7 +81,7 @@ fn raw(count: i32, codec: Codec, records: &[u8]) -> Vec<u8> {
 
 fn cases() -> Vec<(&'static str, Vec<u8>, ErrorCode)> {
     let good = good();
-    let cut = |bytes: usize| good[..good.len() - bytes].to_vec();
+    let truncated = |bytes: usize| good[..good.len() - bytes].to_vec();
     // Length, attributes, timestamp delta, offset delta, key, value, headers; zigzag varints.
     let null_record = [12, 0, 0, 0, 1, 1, 0];
     let bad = ErrorCode::INVALID_RECORD;
@@ -92,7 +95,7 @@ fn cases() -> Vec<(&'static str, Vec<u8>, ErrorCode)> {
         ("no bytes", Vec::new(), bad),
         ("ten bytes", good[..10].to_vec(), bad),
         ("half a header", good[..40].to_vec(), bad),
-        ("a byte too few", cut(1), bad),
+        ("a byte too few", truncated(1), bad),
         ("length 0", changed(LENGTH_AT, &[0; 4]), corrupt),
         ("length -1", changed(LENGTH_AT, &[0xff; 4]), corrupt),
         ("length 2^31-1", changed(LENGTH_AT, &[0x7f, 0xff, 0xff, 0xff]), bad),
@@ -124,7 +127,7 @@ fn cases() -> Vec<(&'static str, Vec<u8>, ErrorCode)> {
         ("2^31-1 headers", raw(1, Codec::None, &[20, 0, 0, 0, 1, 1, 0xfe, 0xff, 0xff, 0xff, 0x0f]), bad),
         ("-1 headers", raw(1, Codec::None, &[12, 0, 0, 0, 1, 1, 1]), bad),
         ("a header without a name", raw(1, Codec::None, &[16, 0, 0, 0, 1, 1, 2, 1, 1]), bad),
-        ("records after compressed nothing", raw(1, Codec::Gzip, &packed(Codec::Gzip, &[])), bad),
+        ("records after compressed nothing", raw(1, Codec::Gzip, &compressed(Codec::Gzip, &[])), bad),
         (
             "larger than max.message.bytes",
             batch_of(Codec::None, &vec![7; 1_048_588]),
@@ -133,7 +136,7 @@ fn cases() -> Vec<(&'static str, Vec<u8>, ErrorCode)> {
     ]
 }
 
-fn packed(codec: Codec, bytes: &[u8]) -> Vec<u8> {
+fn compressed(codec: Codec, bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     compress(codec, None, bytes, &mut out);
     out
@@ -156,16 +159,16 @@ pub(crate) fn bombs(address: SocketAddr) {
         {
             assert!(batch.len() < MIB as usize, "{codec:?} as {name}: {} bytes", batch.len());
             for _ in 0..3 {
-                let answer = wire.produce(TOPIC, 0, &batch);
-                let error = ErrorCode(answer.error_code);
+                let response = wire.produce(TOPIC, 0, &batch);
+                let error = ErrorCode(response.error_code);
                 // Snappy fits so little that the batch may be decompressed; recompressed, it is larger than
                 // before.
-                let may = match (codec, name) {
+                let is_expected = match (codec, name) {
                     (Codec::Snappy, _) => [ErrorCode::NONE, ErrorCode::MESSAGE_TOO_LARGE].contains(&error),
                     (_, "one record") => error == ErrorCode::NONE,
                     _ => error == ErrorCode::MESSAGE_TOO_LARGE,
                 };
-                assert!(may, "{codec:?} as {name}: {error:?}");
+                assert!(is_expected, "{codec:?} as {name}: {error:?}");
             }
         }
     }
@@ -179,5 +182,5 @@ fn one_record(codec: Codec, bytes: usize) -> Vec<u8> {
 fn many_records(codec: Codec, bytes: usize) -> Vec<u8> {
     let record = [12, 0, 0, 0, 1, 1, 0];
     let count = bytes / record.len();
-    raw(count as i32, codec, &packed(codec, &record.repeat(count)))
+    raw(count as i32, codec, &compressed(codec, &record.repeat(count)))
 }

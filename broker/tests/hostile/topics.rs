@@ -15,9 +15,9 @@ use protocol::messages::{
 
 use crate::wire::{Wire, frame};
 
-const ASKED_FOR: usize = 100_000;
+const REQUESTED_TOPICS: usize = 100_000;
 /// The number of clients that disconnect before their responses.
-const GONE: u64 = 100;
+const DISCONNECTING_CLIENTS: u64 = 100;
 /// One Metadata request auto-creates at most this many topics. The next request may create more.
 const CREATED_MAX: usize = 1_000;
 
@@ -26,7 +26,7 @@ pub(crate) fn check(address: SocketAddr) {
     metadata_creates_few(&mut wire);
     partitions_are_limited(&mut wire);
     names_are_checked(&mut wire);
-    who_goes_away_holds_nobody_up(address);
+    disconnects_block_no_other_client(address);
 }
 
 fn ids_request() -> InitProducerIdRequest {
@@ -34,8 +34,8 @@ fn ids_request() -> InitProducerIdRequest {
 }
 
 /// Queued requests must proceed even if an earlier client disconnects before its response.
-fn who_goes_away_holds_nobody_up(address: SocketAddr) {
-    for round in 0..GONE {
+fn disconnects_block_no_other_client(address: SocketAddr) {
+    for round in 0..DISCONNECTING_CLIENTS {
         let mut wire = Wire::connect(address);
         let create = |at: usize| CreateTopicsRequest {
             topics: vec![CreatableTopic {
@@ -60,33 +60,37 @@ fn who_goes_away_holds_nobody_up(address: SocketAddr) {
     for at in 0..4 {
         let mut wire = Wire::connect(address);
         wire.create_topic(&format!("at-last-{at}"), 1);
-        let given: InitProducerIdResponse = wire.ask(4, &ids_request());
-        assert_eq!(given.error_code, 0);
+        let initialized: InitProducerIdResponse = wire.call(4, &ids_request());
+        assert_eq!(initialized.error_code, 0);
     }
 }
 
 fn metadata_creates_few(wire: &mut Wire) {
     let before = count(wire);
     let topic = |at| MetadataRequestTopic { name: Some(format!("wanted-{at}")), ..Default::default() };
-    let request = MetadataRequest { topics: Some((0..ASKED_FOR).map(topic).collect()), ..Default::default() };
+    let request =
+        MetadataRequest { topics: Some((0..REQUESTED_TOPICS).map(topic).collect()), ..Default::default() };
     for _ in 0..3 {
-        let answer: MetadataResponse = wire.ask(9, &request);
-        assert_eq!(answer.topics.len(), ASKED_FOR, "every topic is in the response");
+        let response: MetadataResponse = wire.call(9, &request);
+        assert_eq!(response.topics.len(), REQUESTED_TOPICS, "every topic is in the response");
     }
     let created = count(wire) - before;
     assert!(created <= 3 * CREATED_MAX, "{created} topics were auto-created");
     let forbidden = MetadataRequest { allow_auto_topic_creation: false, ..request };
     let before = count(wire);
-    let answer: MetadataResponse = wire.ask(9, &forbidden);
-    let last = answer.topics.last().expect("every topic is in the response");
+    let response: MetadataResponse = wire.call(9, &forbidden);
+    let last = response.topics.last().expect("every topic is in the response");
     assert_eq!(last.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
     // Earlier auto-creations may still be in progress.
-    assert!(count(wire) - before <= CREATED_MAX, "a request that disallows auto-creation must create nothing");
+    assert!(
+        count(wire) - before <= CREATED_MAX,
+        "a request that disallows auto-creation must create nothing"
+    );
 }
 
 fn count(wire: &mut Wire) -> usize {
     let all = MetadataRequest { topics: None, ..MetadataRequest::default() };
-    wire.ask::<_, MetadataResponse>(9, &all).topics.len()
+    wire.call::<_, MetadataResponse>(9, &all).topics.len()
 }
 
 fn partitions_are_limited(wire: &mut Wire) {
@@ -100,22 +104,22 @@ fn partitions_are_limited(wire: &mut Wire) {
         vec![topic("vast".to_owned(), 1_000_000)],
         vec![topic("vaster".to_owned(), i32::MAX)],
         (0..1000).map(|at| topic(format!("vast-{at}"), 1_000)).collect(),
-        (0..ASKED_FOR).map(|at| topic(format!("one-of-many-{at}"), 1)).collect(),
+        (0..REQUESTED_TOPICS).map(|at| topic(format!("one-of-many-{at}"), 1)).collect(),
         vec![topic("none".to_owned(), 0)],
         vec![topic("less".to_owned(), i32::MIN)],
     ];
     for topics in requests {
         let count = topics.len();
         let request = CreateTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() };
-        let answer: CreateTopicsResponse = wire.ask(5, &request);
-        assert_eq!(answer.topics.len(), count);
-        assert!(answer.topics.iter().all(|topic| topic.error_code != 0), "{:?}", answer.topics[0]);
+        let response: CreateTopicsResponse = wire.call(5, &request);
+        assert_eq!(response.topics.len(), count);
+        assert!(response.topics.iter().all(|topic| topic.error_code != 0), "{:?}", response.topics[0]);
     }
     wire.create_topic("grows", 1);
     let topic = CreatePartitionsTopic { name: "grows".to_owned(), count: 1_000_000, assignments: None };
     let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
-    let answer: CreatePartitionsResponse = wire.ask(2, &request);
-    assert_ne!(answer.results[0].error_code, 0, "a million partitions at once");
+    let response: CreatePartitionsResponse = wire.call(2, &request);
+    assert_ne!(response.results[0].error_code, 0, "a million partitions at once");
 }
 
 fn names_are_checked(wire: &mut Wire) {
@@ -129,13 +133,13 @@ fn names_are_checked(wire: &mut Wire) {
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        let answer: CreateTopicsResponse = wire.ask(5, &request);
-        assert_eq!(answer.topics[0].error_code, ErrorCode::INVALID_TOPIC_EXCEPTION.0, "{name:?}");
+        let response: CreateTopicsResponse = wire.call(5, &request);
+        assert_eq!(response.topics[0].error_code, ErrorCode::INVALID_TOPIC_EXCEPTION.0, "{name:?}");
         let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let answer: MetadataResponse = wire.ask(9, &request);
-        assert_ne!(answer.topics[0].error_code, 0, "{name:?} must not be auto-created either");
+        let response: MetadataResponse = wire.call(9, &request);
+        assert_ne!(response.topics[0].error_code, 0, "{name:?} must not be auto-created either");
     }
-    let all: MetadataResponse = wire.ask(9, &MetadataRequest { topics: None, ..MetadataRequest::default() });
+    let all: MetadataResponse = wire.call(9, &MetadataRequest { topics: None, ..MetadataRequest::default() });
     assert!(!all.topics.iter().any(|topic| names.contains(&topic.name.as_deref().unwrap_or(""))));
 }

@@ -44,7 +44,11 @@ impl Payload {
     }
 
     pub(crate) fn read(bytes: &[u8]) -> Self {
-        assert!(bytes.len() >= HEAD_BYTES, "a record of {} bytes is too short to be a test payload", bytes.len());
+        assert!(
+            bytes.len() >= HEAD_BYTES,
+            "a record of {} bytes is too short to be a test payload",
+            bytes.len()
+        );
         let (crc, body) = bytes.split_first_chunk().expect("long enough");
         assert_eq!(u32::from_be_bytes(*crc), crc32c(body), "a record's bytes are those that were sent");
         let field = |at: usize| -> [u8; 4] { body[at..at + 4].try_into().expect("four bytes") };
@@ -55,7 +59,7 @@ impl Payload {
 
 /// A record's outcome, as far as the producer knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum Outcome {
     Unknown,
     Acked,
     /// Reported as failed. The record may or may not be in the log, but not twice and not out of order.
@@ -65,39 +69,43 @@ enum Fate {
 /// One producer's records by partition.
 pub(crate) struct Ledger {
     producer: u32,
-    fates: Mutex<Vec<Vec<Fate>>>,
+    outcomes: Mutex<Vec<Vec<Outcome>>>,
     acked_by_all: Arc<AtomicU64>,
 }
 
 impl Ledger {
     pub(crate) fn new(producer: u32, partitions: i32, acked_by_all: Arc<AtomicU64>) -> Self {
-        Self { producer, fates: Mutex::new(vec![Vec::new(); partitions as usize]), acked_by_all }
+        Self { producer, outcomes: Mutex::new(vec![Vec::new(); partitions as usize]), acked_by_all }
     }
 
     /// The sequence that the partition's next record gets.
     pub(crate) fn next(&self, index: i32) -> u64 {
-        self.fates.lock().expect("no panic inside")[index as usize].len() as u64
+        self.outcomes.lock().expect("no panic inside")[index as usize].len() as u64
     }
 
     /// Registers a sent record. Delivery reports come from this thread's polls, so never before this call.
     pub(crate) fn sent(&self, index: i32) {
-        self.fates.lock().expect("no panic inside")[index as usize].push(Fate::Unknown);
+        self.outcomes.lock().expect("no panic inside")[index as usize].push(Outcome::Unknown);
     }
 
     /// Packs partition and sequence into the opaque value that a delivery report returns.
-    pub(crate) fn place(index: i32, sequence: u64) -> usize {
+    pub(crate) fn opaque(index: i32, sequence: u64) -> usize {
         ((index as usize) << 48) | sequence as usize
     }
 
     /// Moves the ledger out of a finished producer.
     pub(crate) fn take(&self) -> Self {
-        let fates = std::mem::take(&mut *self.fates.lock().expect("no panic inside"));
-        Self { producer: self.producer, fates: Mutex::new(fates), acked_by_all: self.acked_by_all.clone() }
+        let outcomes = std::mem::take(&mut *self.outcomes.lock().expect("no panic inside"));
+        Self {
+            producer: self.producer,
+            outcomes: Mutex::new(outcomes),
+            acked_by_all: self.acked_by_all.clone(),
+        }
     }
 
     pub(crate) fn acked(&self) -> u64 {
-        let fates = self.fates.lock().expect("no panic inside");
-        fates.iter().flatten().filter(|fate| **fate == Fate::Acked).count() as u64
+        let outcomes = self.outcomes.lock().expect("no panic inside");
+        outcomes.iter().flatten().filter(|outcome| **outcome == Outcome::Acked).count() as u64
     }
 
     /// Checks a record read from the log. `next` is the lowest sequence that is still allowed. Only
@@ -122,11 +130,11 @@ impl Ledger {
     }
 
     fn check_left_out(&self, index: i32, from: u64, to: u64) {
-        let fates = &self.fates.lock().expect("no panic inside")[index as usize];
-        for (sequence, fate) in (from..to).zip(&fates[from as usize..to as usize]) {
+        let outcomes = &self.outcomes.lock().expect("no panic inside")[index as usize];
+        for (sequence, outcome) in (from..to).zip(&outcomes[from as usize..to as usize]) {
             assert_ne!(
-                *fate,
-                Fate::Acked,
+                *outcome,
+                Outcome::Acked,
                 "producer {} in partition {index}: {sequence} was acknowledged and is lost",
                 self.producer
             );
@@ -139,16 +147,16 @@ impl ClientContext for Ledger {}
 impl ProducerContext for Ledger {
     type DeliveryOpaque = usize;
 
-    fn delivery(&self, result: &DeliveryResult<'_>, place: usize) {
-        let (index, sequence) = (place >> 48, place & ((1 << 48) - 1));
-        let fate = &mut self.fates.lock().expect("no panic inside")[index][sequence];
-        assert_eq!(*fate, Fate::Unknown, "a record is reported once");
-        *fate = match result {
+    fn delivery(&self, result: &DeliveryResult<'_>, opaque: usize) {
+        let (index, sequence) = (opaque >> 48, opaque & ((1 << 48) - 1));
+        let outcome = &mut self.outcomes.lock().expect("no panic inside")[index][sequence];
+        assert_eq!(*outcome, Outcome::Unknown, "a record is reported once");
+        *outcome = match result {
             Ok(_) => {
                 self.acked_by_all.fetch_add(1, Ordering::Relaxed);
-                Fate::Acked
+                Outcome::Acked
             }
-            Err(_) => Fate::Failed,
+            Err(_) => Outcome::Failed,
         };
     }
 }

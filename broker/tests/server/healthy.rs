@@ -17,24 +17,24 @@ const TOPIC: &str = "healthy";
 /// Enough partitions for every core to own one.
 const PARTITIONS: i32 = 4;
 /// The client reconnects after this many rounds, because new connections must be served too.
-const ROUNDS_A_CONNECTION: usize = 10;
+const ROUNDS_PER_CONNECTION: usize = 10;
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// A running client.
-pub(crate) struct Healthy {
+pub(crate) struct HealthyClient {
     stopping: Arc<AtomicBool>,
-    thread: JoinHandle<Waited>,
+    thread: JoinHandle<Latencies>,
 }
 
 /// The client's round-trip latencies.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Waited {
+pub(crate) struct Latencies {
     pub(crate) rounds: usize,
     pub(crate) longest: Duration,
     pub(crate) mean: Duration,
 }
 
-impl Healthy {
+impl HealthyClient {
     pub(crate) fn start(address: SocketAddr) -> Self {
         Wire::connect(address).create_topic(TOPIC, PARTITIONS);
         let stopping = Arc::new(AtomicBool::new(false));
@@ -44,32 +44,35 @@ impl Healthy {
 
     /// # Panics
     /// If the client got a wrong response, or none, or waited longer than `wait_max` for one.
-    pub(crate) fn stop(self, wait_max: Duration) -> Waited {
+    pub(crate) fn stop(self, wait_max: Duration) -> Latencies {
         self.stopping.store(true, Ordering::Relaxed);
-        let waited = self.thread.join().expect("the healthy client got correct responses");
-        assert!(waited.rounds > 0, "the healthy client never got a response");
-        assert!(waited.longest <= wait_max, "the healthy client was delayed: {waited:?}, allowed {wait_max:?}");
-        waited
+        let latencies = self.thread.join().expect("the healthy client got correct responses");
+        assert!(latencies.rounds > 0, "the healthy client never got a response");
+        assert!(
+            latencies.longest <= wait_max,
+            "the healthy client was delayed: {latencies:?}, allowed {wait_max:?}"
+        );
+        latencies
     }
 }
 
-fn run(address: SocketAddr, stopping: &AtomicBool) -> Waited {
+fn run(address: SocketAddr, stopping: &AtomicBool) -> Latencies {
     let (mut rounds, mut longest, mut all) = (0, Duration::ZERO, Duration::ZERO);
     let mut wire = None;
     while !stopping.load(Ordering::Relaxed) {
-        let began = Instant::now();
-        if rounds % ROUNDS_A_CONNECTION == 0 {
+        let started = Instant::now();
+        if rounds % ROUNDS_PER_CONNECTION == 0 {
             wire = None;
         }
         let wire = wire.get_or_insert_with(|| Wire::connect(address));
         round(wire, rounds);
-        let took = began.elapsed();
+        let took = started.elapsed();
         rounds += 1;
         longest = longest.max(took);
         all += took;
         thread::sleep(PAUSE);
     }
-    Waited { rounds, longest, mean: all / rounds.max(1) as u32 }
+    Latencies { rounds, longest, mean: all / rounds.max(1) as u32 }
 }
 
 /// Produces one record and fetches it back.

@@ -18,8 +18,8 @@ use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit}
 use crate::wire::Wire;
 
 /// A broker that does not respond within this time is considered dead.
-const START_PATIENCE: Duration = Duration::from_secs(20);
-const STOP_PATIENCE: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Log lines shown when a test fails.
 const LOG_LINES_SHOWN: usize = 40;
 
@@ -31,7 +31,7 @@ pub(crate) struct Server {
     arguments: Vec<String>,
     /// An optional wrapper command that runs its remaining arguments as the broker. `{}` stands for the data
     /// directory.
-    wrapped_in: Vec<String>,
+    wrapper: Vec<String>,
     child: Option<Child>,
 }
 
@@ -57,12 +57,12 @@ pub(crate) fn own_disk(mib: u64) -> [String; 5] {
 impl Server {
     /// `name` distinguishes the directory from those of other tests. The arguments follow `start --dev`.
     pub(crate) fn start(name: &str, arguments: &[&str]) -> Self {
-        Self::start_on(name, &[], arguments)
+        Self::start_wrapped(name, &[], arguments)
     }
 
     /// Like `start`, with a wrapper command.
-    pub(crate) fn start_on(name: &str, wrapped_in: &[String], arguments: &[&str]) -> Self {
-        let mut server = Self::prepare(name, wrapped_in, arguments);
+    pub(crate) fn start_wrapped(name: &str, wrapper: &[String], arguments: &[&str]) -> Self {
+        let mut server = Self::prepare(name, wrapper, arguments);
         server.start_again();
         server
     }
@@ -74,26 +74,26 @@ impl Server {
         server
     }
 
-    fn prepare(name: &str, wrapped_in: &[String], arguments: &[&str]) -> Self {
+    fn prepare(name: &str, wrapper: &[String], arguments: &[&str]) -> Self {
         raise_open_files();
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir_all(&dir).expect("a directory under target/tmp");
         let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        let wrapped_in = wrapped_in.to_vec();
-        Self { name: name.to_owned(), dir, port: free_port(), arguments, wrapped_in, child: None }
+        let wrapper = wrapper.to_vec();
+        Self { name: name.to_owned(), dir, port: free_port(), arguments, wrapper, child: None }
     }
 
     /// Starts the broker, expects it to refuse and exit, and returns its output.
-    pub(crate) fn refused(&mut self) -> String {
+    pub(crate) fn expect_refusal(&mut self) -> String {
         self.spawn();
-        let began = Instant::now();
+        let started = Instant::now();
         while self.exit_status().is_none() {
-            assert!(began.elapsed() < START_PATIENCE, "{} did not refuse to start", self.name);
+            assert!(started.elapsed() < START_TIMEOUT, "{} did not refuse to start", self.name);
             thread::sleep(Duration::from_millis(5));
         }
         self.child = None;
-        self.said()
+        self.output()
     }
 
     /// Starts the binary on the same data and port, and waits until it responds.
@@ -126,7 +126,7 @@ impl Server {
 
     fn command(&self) -> Command {
         let binary = env!("CARGO_BIN_EXE_millstream");
-        let Some((program, rest)) = self.wrapped_in.split_first() else { return Command::new(binary) };
+        let Some((program, rest)) = self.wrapper.split_first() else { return Command::new(binary) };
         let mut command = Command::new(program);
         let data = self.data().display().to_string();
         command.args(rest.iter().map(|part| part.replace("{}", &data))).args(["sh", binary]);
@@ -142,17 +142,17 @@ impl Server {
     /// # Panics
     /// If the broker exits or does not respond in time.
     pub(crate) fn until_ready(&mut self) {
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             if let Some(status) = self.exit_status() {
                 panic!("{} exited with {status} instead of serving", self.name);
             }
             if let Ok(mut wire) = Wire::try_connect(self.address())
-                && wire.try_ask::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).is_ok()
+                && wire.try_call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).is_ok()
             {
                 return;
             }
-            assert!(began.elapsed() < START_PATIENCE, "{} did not respond in time", self.name);
+            assert!(started.elapsed() < START_TIMEOUT, "{} did not respond in time", self.name);
             thread::sleep(Duration::from_millis(2));
         }
     }
@@ -175,33 +175,39 @@ impl Server {
 
     /// Sends SIGTERM and waits for the broker to exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
-        self.ask_to_stop();
-        let began = Instant::now();
+        self.request_stop();
+        let started = Instant::now();
         loop {
             if let Some(status) = self.exit_status() {
                 self.child = None;
                 return status;
             }
-            assert!(began.elapsed() < STOP_PATIENCE, "{} did not stop in time", self.name);
+            assert!(started.elapsed() < STOP_TIMEOUT, "{} did not stop in time", self.name);
             thread::sleep(Duration::from_millis(5));
         }
     }
 
     /// Sends SIGTERM without waiting.
-    pub(crate) fn ask_to_stop(&self) {
+    pub(crate) fn request_stop(&self) {
         let child = self.child.as_ref().expect("the broker is running");
         kill_process(Pid::from_child(child), Signal::TERM).expect("our own child can be signalled");
     }
 
     /// Translates a path in the broker's mount namespace into one that other processes can open.
-    pub(crate) fn seen_inside(&self, path: &Path) -> PathBuf {
-        let path = fs::canonicalize(self.data()).expect("the data directory exists").join(path.file_name().expect("a file"));
+    pub(crate) fn path_in_namespace(&self, path: &Path) -> PathBuf {
+        let path = fs::canonicalize(self.data())
+            .expect("the data directory exists")
+            .join(path.file_name().expect("a file"));
         PathBuf::from(format!("/proc/{}/root{}", self.pid(), path.display()))
     }
 
     /// Returns `None` while the broker is running.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.as_mut().expect("the broker was started").try_wait().expect("the child's status can be queried")
+        self.child
+            .as_mut()
+            .expect("the broker was started")
+            .try_wait()
+            .expect("the child's status can be queried")
     }
 
     /// # Panics
@@ -212,7 +218,7 @@ impl Server {
     }
 
     /// Everything that the broker has written to standard output and standard error.
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
@@ -226,7 +232,7 @@ impl Server {
         self.memory("VmHWM:")
     }
 
-    pub(crate) fn forget_peak(&self) {
+    pub(crate) fn reset_peak(&self) {
         // 5: resets the peak resident set size, proc(5).
         fs::write(format!("/proc/{}/clear_refs", self.pid()), "5").expect("our own child's /proc");
     }
@@ -248,10 +254,10 @@ impl Server {
     }
 
     fn last_lines(&self) -> io::Result<String> {
-        let mut said = Vec::new();
-        File::open(self.log_path())?.read_to_end(&mut said)?;
-        let said = String::from_utf8_lossy(&said);
-        let lines: Vec<_> = said.lines().collect();
+        let mut output = Vec::new();
+        File::open(self.log_path())?.read_to_end(&mut output)?;
+        let output = String::from_utf8_lossy(&output);
+        let lines: Vec<_> = output.lines().collect();
         Ok(lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n"))
     }
 }

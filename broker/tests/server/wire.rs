@@ -24,17 +24,17 @@ use protocol::records::compression::Codec;
 use rustix::net::{self, AddressFamily, SocketType};
 
 /// The timeout for a response that must arrive.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// No response in any test is larger.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// The result of waiting for a frame.
 #[derive(Debug)]
-pub(crate) enum Heard {
+pub(crate) enum Received {
     /// A complete frame without its length prefix.
     Frame(Vec<u8>),
     Closed,
-    Silence,
+    TimedOut,
 }
 
 /// One connection.
@@ -49,9 +49,9 @@ impl Wire {
     }
 
     pub(crate) fn try_connect(address: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+        let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         Ok(Self { stream, correlation_id: 0 })
     }
 
@@ -86,19 +86,19 @@ impl Wire {
         net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO)).expect("an open socket");
     }
 
-    pub(crate) fn set_write_patience(&self, patience: Duration) {
-        self.stream.set_write_timeout(Some(patience)).expect("a timeout that is not zero");
+    pub(crate) fn set_write_timeout(&self, timeout: Duration) {
+        self.stream.set_write_timeout(Some(timeout)).expect("a timeout that is not zero");
     }
 
     /// Waits for the next frame. A reset counts as closed.
-    pub(crate) fn hear(&mut self, patience: Duration) -> Heard {
-        self.stream.set_read_timeout(Some(patience)).expect("a timeout that is not zero");
+    pub(crate) fn receive(&mut self, timeout: Duration) -> Received {
+        self.stream.set_read_timeout(Some(timeout)).expect("a timeout that is not zero");
         match self.read_frame() {
-            Ok(Some(frame)) => Heard::Frame(frame),
-            Ok(None) => Heard::Closed,
+            Ok(Some(frame)) => Received::Frame(frame),
+            Ok(None) => Received::Closed,
             Err(error) => match error.kind() {
-                ErrorKind::WouldBlock | ErrorKind::TimedOut => Heard::Silence,
-                _ => Heard::Closed,
+                ErrorKind::WouldBlock | ErrorKind::TimedOut => Received::TimedOut,
+                _ => Received::Closed,
             },
         }
     }
@@ -110,7 +110,7 @@ impl Wire {
         }
         self.stream.read_exact(&mut length[1..])?;
         let length = usize::try_from(i32::from_be_bytes(length)).expect("the broker's lengths are positive");
-        assert!(length <= ANSWER_BYTES_MAX, "a response of {length} bytes is too large");
+        assert!(length <= RESPONSE_BYTES_MAX, "a response of {length} bytes is too large");
         let mut frame = vec![0; length];
         self.stream.read_exact(&mut frame)?;
         Ok(Some(frame))
@@ -120,23 +120,27 @@ impl Wire {
     ///
     /// # Panics
     /// If no response arrives, or it cannot be decoded.
-    pub(crate) fn ask<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> A {
-        match self.try_ask(version, request) {
-            Ok(answer) => answer,
-            Err(heard) => panic!("{} {version} got no response: {heard:?}", Q::NAME),
+    pub(crate) fn call<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> A {
+        match self.try_call(version, request) {
+            Ok(response) => response,
+            Err(received) => panic!("{} {version} got no response: {received:?}", Q::NAME),
         }
     }
 
-    pub(crate) fn try_ask<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> Result<A, Heard> {
+    pub(crate) fn try_call<Q: Message, A: Message>(
+        &mut self,
+        version: i16,
+        request: &Q,
+    ) -> Result<A, Received> {
         self.correlation_id += 1;
-        self.send(&frame(version, self.correlation_id, request)).map_err(|_| Heard::Closed)?;
-        let body = match self.hear(PATIENCE) {
-            Heard::Frame(body) => body,
+        self.send(&frame(version, self.correlation_id, request)).map_err(|_| Received::Closed)?;
+        let body = match self.receive(TIMEOUT) {
+            Received::Frame(body) => body,
             other => return Err(other),
         };
-        let (correlation_id, answer) = answer::<A>(&body, version);
+        let (correlation_id, response) = decode_response::<A>(&body, version);
         assert_eq!(correlation_id, self.correlation_id, "responses arrive in the order of the requests");
-        Ok(answer)
+        Ok(response)
     }
 
     pub(crate) fn create_topic(&mut self, name: &str, partitions: i32) {
@@ -152,21 +156,21 @@ impl Wire {
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-        let answer: CreateTopicsResponse = self.ask(5, &request);
-        answer.topics[0].error_code
+        let response: CreateTopicsResponse = self.call(5, &request);
+        response.topics[0].error_code
     }
 
     /// Produces one batch to one partition with acks=all, and returns that partition's response.
     pub(crate) fn produce(&mut self, topic: &str, index: i32, batch: &[u8]) -> PartitionProduceResponse {
-        let mut answer: ProduceResponse = self.ask(9, &produce_request(topic, index, Some(batch), -1));
-        answer.responses.remove(0).partition_responses.remove(0)
+        let mut response: ProduceResponse = self.call(9, &produce_request(topic, index, Some(batch), -1));
+        response.responses.remove(0).partition_responses.remove(0)
     }
 
     /// Fetches one partition from an offset, without waiting for new records.
     pub(crate) fn fetch(&mut self, topic: &str, index: i32, offset: i64, bytes_max: i32) -> PartitionData {
-        let mut answer: FetchResponse = self.ask(12, &fetch_request(topic, index, offset, bytes_max));
-        assert_eq!(answer.error_code, 0);
-        answer.responses.remove(0).partitions.remove(0)
+        let mut response: FetchResponse = self.call(12, &fetch_request(topic, index, offset, bytes_max));
+        assert_eq!(response.error_code, 0);
+        response.responses.remove(0).partitions.remove(0)
     }
 }
 
@@ -178,7 +182,7 @@ pub(crate) fn frame<Q: Message>(version: i16, correlation_id: i32, request: &Q) 
 }
 
 /// Decodes a response frame into its correlation id and body.
-pub(crate) fn answer<A: Message>(frame: &[u8], version: i16) -> (i32, A) {
+pub(crate) fn decode_response<A: Message>(frame: &[u8], version: i16) -> (i32, A) {
     let key = ApiKey::from_i16(A::KEY.expect("a response")).expect("an API");
     // A generous budget, because tests request large responses.
     let mut reader = Reader::with_budget(frame, 1 << 30);

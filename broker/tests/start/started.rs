@@ -11,9 +11,9 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A temporary directory, removed on drop.
-pub(crate) struct Folder(PathBuf);
+pub(crate) struct TestDir(PathBuf);
 
-impl Folder {
+impl TestDir {
     pub(crate) fn new(name: &str) -> Self {
         let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
@@ -30,39 +30,43 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
 /// A broker that is ready for clients. Dropping it kills the process.
-pub(crate) struct Started {
+pub(crate) struct StartedBroker {
     child: Child,
     /// Kept open, because the broker may print more.
     _stdout: BufReader<ChildStdout>,
     log: PathBuf,
     /// Standard output up to the `Try:` line.
-    pub(crate) said: String,
+    pub(crate) banner: String,
 }
 
-impl Started {
+impl StartedBroker {
     /// # Panics
     /// If the broker exits before it is listening.
-    pub(crate) fn on(folder: &Folder, settings: &str) -> Self {
-        Self::by(Path::new(env!("CARGO_BIN_EXE_millstream")), folder, settings)
+    pub(crate) fn on(directory: &TestDir, settings: &str) -> Self {
+        Self::with_binary(Path::new(env!("CARGO_BIN_EXE_millstream")), directory, settings)
     }
 
     /// Starts the given binary, which may be of another version.
-    pub(crate) fn by(binary: &Path, folder: &Folder, settings: &str) -> Self {
-        let mut child = spawn(binary, folder, settings, "log");
+    pub(crate) fn with_binary(binary: &Path, directory: &TestDir, settings: &str) -> Self {
+        let mut child = spawn(binary, directory, settings, "log");
         let mut stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
-        let mut said = String::new();
-        while !said.contains("Try:") {
-            let read = stdout.read_line(&mut said).expect("the banner is text");
-            assert!(read > 0, "the broker exited: {}", fs::read_to_string(folder.path("log")).unwrap_or_default());
+        let mut banner = String::new();
+        while !banner.contains("Try:") {
+            let read = stdout.read_line(&mut banner).expect("the banner is text");
+            assert!(
+                read > 0,
+                "the broker exited: {}",
+                fs::read_to_string(directory.path("log")).unwrap_or_default()
+            );
         }
-        Self { child, _stdout: stdout, log: folder.path("log"), said }
+        Self { child, _stdout: stdout, log: directory.path("log"), banner }
     }
 
     /// Sends SIGTERM and waits for a successful exit.
@@ -83,26 +87,28 @@ impl Started {
 
     /// The listeners' addresses, in their configured order.
     pub(crate) fn listening(&self) -> Vec<SocketAddr> {
-        let lines = self.said.lines().filter_map(|line| line.trim_start().strip_prefix("listening "));
+        let lines = self.banner.lines().filter_map(|line| line.trim_start().strip_prefix("listening "));
         lines.map(|line| line.split(' ').next().unwrap_or_default().parse().expect("address:port")).collect()
     }
 
     /// The head and the body of `/metrics`.
     pub(crate) fn metrics(&self) -> (String, String) {
-        let url = self.said.lines().find_map(|line| line.trim_start().strip_prefix("metrics   http://"));
+        let url = self.banner.lines().find_map(|line| line.trim_start().strip_prefix("metrics   http://"));
         let address = url.expect("metrics are served").trim_end_matches("/metrics");
         let mut stream = TcpStream::connect(address).expect("the control thread listens");
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the request is sent");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("metrics are text");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("an HTTP response");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("metrics are text");
+        let (head, body) = response.split_once("\r\n\r\n").expect("an HTTP response");
         (head.to_owned(), body.to_owned())
     }
 
     /// The current resident set size.
     pub(crate) fn resident_bytes(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the broker is running");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the status file has VmRSS");
+        let status =
+            fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the broker is running");
+        let line =
+            status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the status file has VmRSS");
         let kib = line.split_whitespace().next().and_then(|kib| kib.parse::<u64>().ok()).expect("a number");
         kib * 1024
     }
@@ -115,7 +121,7 @@ impl Started {
     }
 }
 
-impl Drop for Started {
+impl Drop for StartedBroker {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -123,24 +129,24 @@ impl Drop for Started {
 }
 
 /// Starts a broker that must refuse to start, and returns its standard error.
-pub(crate) fn refused(folder: &Folder, settings: &str) -> String {
+pub(crate) fn expect_refusal(directory: &TestDir, settings: &str) -> String {
     let binary = Path::new(env!("CARGO_BIN_EXE_millstream"));
-    let ended = spawn(binary, folder, settings, "refused")
+    let output = spawn(binary, directory, settings, "refused")
         .wait_with_output()
         .expect("our own child can be waited for");
-    assert!(!ended.status.success());
-    fs::read_to_string(folder.path("refused")).expect("the log file exists")
+    assert!(!output.status.success());
+    fs::read_to_string(directory.path("refused")).expect("the log file exists")
 }
 
 /// The data directory is inside `directory`, unless the settings have `log.dirs`.
-fn spawn(binary: &Path, folder: &Folder, settings: &str, log: &str) -> Child {
-    let file = folder.path("broker.toml");
+fn spawn(binary: &Path, directory: &TestDir, settings: &str, log: &str) -> Child {
+    let file = directory.path("broker.toml");
     fs::write(&file, settings).expect("a file in the test's directory");
-    let log = File::create(folder.path(log)).expect("a file in the test's directory");
+    let log = File::create(directory.path(log)).expect("a file in the test's directory");
     let mut command = Command::new(binary);
     command.args(["start", "--dev", "--config"]).arg::<&Path>(&file);
     if !settings.contains("log.dirs") {
-        command.arg("--data-dir").arg(folder.data());
+        command.arg("--data-dir").arg(directory.data());
     }
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).spawn();
     child.expect("the broker's binary starts")

@@ -12,7 +12,7 @@ use storage::commit_log::MARKER;
 
 use crate::deletion::delete;
 use crate::process::Server;
-use crate::reader::learns_of_the_loss;
+use crate::reader::assert_detects_truncation;
 use crate::recover::recovered;
 use crate::wire::{Wire, batch_of};
 
@@ -37,7 +37,9 @@ pub(super) fn killed(mut server: Server) {
         let left = files(&server);
         server.start_again();
         check(&server, &acked);
-        until("the old commit logs are replayed and removed", || left.iter().all(|name| !files(&server).contains(name)));
+        until("the old commit logs are replayed and removed", || {
+            left.iter().all(|name| !files(&server).contains(name))
+        });
     }
     produce(&server, 3, &mut acked);
     assert!(server.stop().success());
@@ -116,10 +118,10 @@ pub(super) fn older_files() {
     check(&server, &acked);
     produce(&server, 8, &mut acked);
     check(&server, &acked);
-    let told =
-        server.said().lines().filter(|line| line.contains("acknowledged records are given up")).count();
-    assert_eq!(told, PARTITIONS as usize, "{}", server.said());
-    learns_of_the_loss(&server, TOPIC, 0, 2 * ROUNDS as i64, ROUNDS as i64);
+    let reported =
+        server.output().lines().filter(|line| line.contains("acknowledged records are given up")).count();
+    assert_eq!(reported, PARTITIONS as usize, "{}", server.output());
+    assert_detects_truncation(&server, TOPIC, 0, 2 * ROUNDS as i64, ROUNDS as i64);
 }
 
 /// The deletion holds the controller's lock and waits for logs that are being opened, which in turn wait for
@@ -138,10 +140,10 @@ pub(super) fn produce(server: &Server, kill: usize, acked: &mut BTreeMap<i32, Ve
     for round in 0..ROUNDS {
         for index in 0..PARTITIONS {
             let value = format!("{kill} {round} {index}").into_bytes();
-            let answer = wire.produce(TOPIC, index, &batch_of(Codec::None, &value));
-            assert_eq!(answer.error_code, 0);
+            let response = wire.produce(TOPIC, index, &batch_of(Codec::None, &value));
+            assert_eq!(response.error_code, 0);
             let values = acked.entry(index).or_default();
-            assert_eq!(answer.base_offset, values.len() as i64);
+            assert_eq!(response.base_offset, values.len() as i64);
             values.push(value);
         }
     }
@@ -175,10 +177,10 @@ pub(super) fn files(server: &Server) -> Vec<String> {
     names.filter(|name| name.starts_with("millstream-commit-")).collect()
 }
 
-pub(super) fn until(what: &str, is_so: impl Fn() -> bool) {
-    let patience = Instant::now() + Duration::from_secs(20);
-    while !is_so() {
-        assert!(Instant::now() < patience, "timed out waiting until {what}");
+pub(super) fn until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(20));
     }
 }

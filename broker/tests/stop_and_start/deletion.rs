@@ -14,7 +14,7 @@ use crate::process::Server;
 use crate::wire::{Wire, batch_of, frame};
 
 /// Removal runs in the background.
-const REMOVED_MAX: Duration = Duration::from_secs(10);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn produce_numbers(wire: &mut Wire, topic: &str, index: i32, count: u64) {
     for number in 0..count {
@@ -29,25 +29,25 @@ fn delete_request(topic: &str) -> DeleteTopicsRequest {
 }
 
 pub(crate) fn delete(wire: &mut Wire, topic: &str) {
-    let answer: DeleteTopicsResponse = wire.ask(5, &delete_request(topic));
-    assert_eq!(answer.responses[0].error_code, 0, "{topic} is deleted");
+    let response: DeleteTopicsResponse = wire.call(5, &delete_request(topic));
+    assert_eq!(response.responses[0].error_code, 0, "{topic} is deleted");
 }
 
 /// The topic's partition directories, including renamed ones.
-fn folders(data: &Path, topic: &str) -> BTreeSet<String> {
+fn directories(data: &Path, topic: &str) -> BTreeSet<String> {
     let entries = fs::read_dir(data).expect("the data directory");
     let names = entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned());
     names.filter(|name| name.starts_with(&format!("{topic}-"))).collect()
 }
 
-fn until_folders_are(server: &Server, topic: &str, expected: &[&str]) {
-    let began = Instant::now();
+fn until_directories_are(server: &Server, topic: &str, expected: &[&str]) {
+    let started = Instant::now();
     loop {
-        let found = folders(&server.data(), topic);
+        let found = directories(&server.data(), topic);
         if found.iter().eq(expected) {
             return;
         }
-        assert!(began.elapsed() < REMOVED_MAX, "{found:?} are left, {expected:?} expected");
+        assert!(started.elapsed() < REMOVAL_TIMEOUT, "{found:?} are left, {expected:?} expected");
         thread::sleep(Duration::from_millis(20));
     }
 }
@@ -75,7 +75,7 @@ pub(crate) fn leftovers(mut server: Server) {
     }
     server.start_again();
     delete(&mut Wire::connect(server.address()), "gone");
-    until_folders_are(&server, "gone", &[]);
+    until_directories_are(&server, "gone", &[]);
     server.kill();
     fs::rename(kept.join("0"), data.join("gone-0")).expect("put back");
     let aside = "gone-1.00000000000000000000000000000001-delete";
@@ -84,7 +84,7 @@ pub(crate) fn leftovers(mut server: Server) {
     let mut wire = Wire::connect(server.address());
     wire.create_topic("gone", 1);
     produce_numbers(&mut wire, "gone", 0, 5);
-    until_folders_are(&server, "gone", &["gone-0"]);
+    until_directories_are(&server, "gone", &["gone-0"]);
     server.kill();
     server.start_again();
     check_numbers(&mut Wire::connect(server.address()), "gone", 0, 5);
@@ -92,7 +92,7 @@ pub(crate) fn leftovers(mut server: Server) {
 
 /// Deletes and recreates a topic without a pause, so the old directory is still being removed when the new
 /// one is created.
-pub(crate) fn made_again(mut server: Server) {
+pub(crate) fn recreated(mut server: Server) {
     const PARTITIONS: i32 = 4;
     let mut wire = Wire::connect(server.address());
     for round in 0..30 {
@@ -116,7 +116,7 @@ pub(crate) fn made_again(mut server: Server) {
         }
         delete(&mut wire, "again");
     }
-    until_folders_are(&server, "again", &[]);
+    until_directories_are(&server, "again", &[]);
 }
 
 /// A start opens no log until it is first used.
@@ -129,7 +129,7 @@ pub(crate) fn never_opened(mut server: Server) {
     assert!(server.stop().success());
     server.start_again();
     delete(&mut Wire::connect(server.address()), "asleep");
-    until_folders_are(&server, "asleep", &[]);
+    until_directories_are(&server, "asleep", &[]);
 }
 
 /// Kills the broker at various points of a deletion.
@@ -146,8 +146,8 @@ pub(crate) fn killed(mut server: Server) {
         server.start_again();
         let mut wire = Wire::connect(server.address());
         // The second deletion's result shows whether the first was committed.
-        let answer: DeleteTopicsResponse = wire.ask(5, &delete_request("doomed"));
-        println!("round {round}: deleted again with {}", answer.responses[0].error_code);
+        let response: DeleteTopicsResponse = wire.call(5, &delete_request("doomed"));
+        println!("round {round}: deleted again with {}", response.responses[0].error_code);
     }
-    until_folders_are(&server, "doomed", &[]);
+    until_directories_are(&server, "doomed", &[]);
 }

@@ -10,14 +10,14 @@ use protocol::records::batch::batches;
 use protocol::records::compression::{Codec, Decompressor};
 
 use crate::process::Server;
-use crate::wire::{Heard, Wire, answer, batch_of, fetch_request, frame, produce_request};
+use crate::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame, produce_request};
 
 const TOPIC: &str = "stops";
 const PRODUCERS: i32 = 4;
 /// The number of requests that a producer has in flight.
-const AHEAD: usize = 5;
+const IN_FLIGHT: usize = 5;
 const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Producers run until they are disconnected. The shutdown is clean, and all acknowledged records are there
 /// after the restart.
@@ -27,12 +27,14 @@ pub(crate) fn under_load(mut server: Server) {
     let producers: Vec<_> =
         (0..PRODUCERS).map(|index| thread::spawn(move || produce_until_closed(address, index))).collect();
     thread::sleep(Duration::from_millis(500));
-    let began = Instant::now();
+    let started = Instant::now();
     let status = server.stop();
-    println!("stopped after {:?}", began.elapsed());
+    println!("stopped after {:?}", started.elapsed());
     assert!(status.success(), "a requested shutdown must exit successfully: {status}");
-    let acknowledged: Vec<_> =
-        producers.into_iter().map(|producer| producer.join().expect("the producer thread finishes")).collect();
+    let acknowledged: Vec<_> = producers
+        .into_iter()
+        .map(|producer| producer.join().expect("the producer thread finishes"))
+        .collect();
     assert!(acknowledged.iter().all(|count| *count > 0), "something was acknowledged: {acknowledged:?}");
     for file in [CLEAN_MARKER, "recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
         assert!(server.data().join(file).exists(), "{file} is left by a clean stop");
@@ -51,7 +53,7 @@ fn produce_until_closed(address: SocketAddr, index: i32) -> u64 {
     let mut wire = Wire::connect(address);
     let (mut sent, mut acknowledged) = (0u64, 0);
     loop {
-        while sent < acknowledged + AHEAD as u64 {
+        while sent < acknowledged + IN_FLIGHT as u64 {
             let batch = batch_of(Codec::None, &sent.to_be_bytes());
             let request = frame(9, sent as i32, &produce_request(TOPIC, index, Some(&batch), -1));
             if wire.send(&request).is_err() {
@@ -59,10 +61,10 @@ fn produce_until_closed(address: SocketAddr, index: i32) -> u64 {
             }
             sent += 1;
         }
-        let Heard::Frame(body) = wire.hear(PATIENCE) else { return acknowledged };
-        let (correlation_id, answer) = answer::<ProduceResponse>(&body, 9);
+        let Received::Frame(body) = wire.receive(TIMEOUT) else { return acknowledged };
+        let (correlation_id, response) = decode_response::<ProduceResponse>(&body, 9);
         assert_eq!(correlation_id, acknowledged as i32);
-        let partition = &answer.responses[0].partition_responses[0];
+        let partition = &response.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, 0, "{:?}", partition.error_message);
         acknowledged += 1;
     }
@@ -96,9 +98,9 @@ pub(crate) fn with_a_waiting_consumer(mut server: Server) {
     (waiting.max_wait_ms, waiting.min_bytes) = (60_000, 1);
     wire.send(&frame(12, 1, &waiting)).expect("sent");
     thread::sleep(Duration::from_millis(200));
-    let began = Instant::now();
+    let started = Instant::now();
     let status = server.stop();
-    let took = began.elapsed();
+    let took = started.elapsed();
     assert!(status.success(), "{status}");
     assert!(took < Duration::from_secs(5), "a waiting consumer held up the stop for {took:?}");
 }
@@ -111,17 +113,17 @@ pub(crate) fn twice(mut server: Server) {
     for _ in 0..20 {
         assert_eq!(wire.produce(TOPIC, 0, &batch).error_code, 0);
     }
-    let mut deaf = Wire::connect(server.address());
+    let mut non_reading = Wire::connect(server.address());
     // Fetch the newest records, which are returned at once in one response that exceeds the socket buffers.
     let request = fetch_request(TOPIC, 0, 8, i32::MAX);
-    deaf.send(&frame(12, 1, &request)).expect("sent");
+    non_reading.send(&frame(12, 1, &request)).expect("sent");
     thread::sleep(Duration::from_millis(200));
-    server.ask_to_stop();
+    server.request_stop();
     thread::sleep(Duration::from_millis(500));
     server.assert_alive();
-    let began = Instant::now();
+    let started = Instant::now();
     let status = server.stop();
-    let took = began.elapsed();
+    let took = started.elapsed();
     assert!(took < Duration::from_secs(1), "the second signal took {took:?}");
     assert_eq!((status.code(), status.signal()), (Some(143), None), "as a shell reports SIGTERM");
     server.start_again();

@@ -16,7 +16,7 @@ use protocol::records::compression::Codec;
 
 use crate::commit_log::until;
 use crate::process::Server;
-use crate::reader::learns_of_the_loss;
+use crate::reader::assert_detects_truncation;
 use crate::recover::recovered;
 use crate::wire::{Wire, batch_of};
 
@@ -37,8 +37,8 @@ fn offset(server: &Server, timestamp: i64) -> Result<i64, i16> {
     let partition = ListOffsetsPartition { timestamp, ..Default::default() };
     let topic = ListOffsetsTopic { name: TOPIC.to_owned(), partitions: vec![partition] };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer: ListOffsetsResponse = Wire::connect(server.address()).ask(5, &request);
-    let found = &answer.topics[0].partitions[0];
+    let response: ListOffsetsResponse = Wire::connect(server.address()).call(5, &request);
+    let found = &response.topics[0].partitions[0];
     if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) }
 }
 
@@ -46,8 +46,8 @@ fn delete_before(server: &Server, offset: i64) {
     let partition = DeleteRecordsPartition { partition_index: 0, offset };
     let topic = DeleteRecordsTopic { name: TOPIC.to_owned(), partitions: vec![partition] };
     let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 30_000 };
-    let answer: DeleteRecordsResponse = Wire::connect(server.address()).ask(2, &request);
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    let response: DeleteRecordsResponse = Wire::connect(server.address()).call(2, &request);
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 fn remove_catalogues(data: &Path) {
@@ -59,14 +59,14 @@ fn remove_catalogues(data: &Path) {
     }
 }
 
-fn log(server: &Server, folder: &str) -> PathBuf {
-    server.data().join(folder).join("00000000000000000000.log")
+fn log(server: &Server, directory: &str) -> PathBuf {
+    server.data().join(directory).join("00000000000000000000.log")
 }
 
 /// The log lines of a level that name the partition.
-fn said(server: &Server, level: &str) -> Vec<String> {
-    let said = server.said();
-    let lines = said.lines().filter(|line| line.contains(level) && line.contains("orders-0"));
+fn log_lines(server: &Server, level: &str) -> Vec<String> {
+    let log_lines = server.output();
+    let lines = log_lines.lines().filter(|line| line.contains(level) && line.contains("orders-0"));
     lines.map(str::to_owned).collect()
 }
 
@@ -103,8 +103,8 @@ pub(super) fn stopped_soon_after_a_crash(mut server: Server) {
     server.start_again();
     assert!(server.stop().success());
     assert!(!ends_in_zeros(&server));
-    let points =
-        fs::read_to_string(server.data().join("recovery-point-offset-checkpoint")).expect("the shutdown wrote a checkpoint");
+    let points = fs::read_to_string(server.data().join("recovery-point-offset-checkpoint"))
+        .expect("the shutdown wrote a checkpoint");
     assert!(points.contains("orders 0 200"), "{points}");
 }
 
@@ -125,8 +125,8 @@ pub(super) fn many_stopped_soon_after_a_crash(mut server: Server) {
         assert!(server.stop().success());
         let points = fs::read_to_string(server.data().join("recovery-point-offset-checkpoint"))
             .expect("the shutdown wrote a checkpoint");
-        let is_noted = |partition: &i32| points.contains(&format!("orders {partition} {round}\n"));
-        let missing: Vec<_> = (0..PARTITIONS).filter(|partition| !is_noted(partition)).collect();
+        let is_checkpointed = |partition: &i32| points.contains(&format!("orders {partition} {round}\n"));
+        let missing: Vec<_> = (0..PARTITIONS).filter(|partition| !is_checkpointed(partition)).collect();
         assert_eq!(missing, Vec::<i32>::new(), "round {round}");
         server.start_again();
     }
@@ -140,18 +140,18 @@ pub(super) fn changed_byte(mut server: Server) {
     recovered(&server);
     let path = log(&server, "orders-0");
     let mut bytes = fs::read(&path).expect("the log");
-    let begin = bytes.windows(20).position(|part| part == [b'0'; 20]).expect("the first value");
-    bytes[begin + 10] ^= 1;
+    let start = bytes.windows(20).position(|part| part == [b'0'; 20]).expect("the first value");
+    bytes[start + 10] ^= 1;
     fs::write(&path, &bytes).expect("the broker is stopped");
     server.start_again();
     // Whether the log is served in part or not at all, an error must be logged.
     let end = offset(&server, LATEST);
-    let lines = said(&server, "ERROR");
+    let lines = log_lines(&server, "ERROR");
     assert!(!lines.is_empty() && end != Ok(10), "{end:?}: {lines:?}");
 }
 
 /// A sector of a batch is lost, as after a power loss. The intact batches that follow may have been read.
-pub(super) fn cut_with_batches_behind(mut server: Server) {
+pub(super) fn lost_sector_before_intact_batches(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, 10, 3000);
     server.kill();
@@ -165,7 +165,7 @@ pub(super) fn cut_with_batches_behind(mut server: Server) {
     server.start_again();
     assert_eq!(offset(&server, LATEST), Ok(3));
     append(&server, 10, 10);
-    learns_of_the_loss(&server, TOPIC, 0, 10, 3);
+    assert_detects_truncation(&server, TOPIC, 0, 10, 3);
 }
 
 /// The partition's directory was copied from a running broker some time before the rest of the data
@@ -185,27 +185,29 @@ pub(super) fn copied_while_running(mut server: Server) {
     server.start_again();
     let end = offset(&server, LATEST).expect("the log is not corrupt");
     assert!((1..500).contains(&end), "{end}");
-    let lines = said(&server, "ERROR");
+    let lines = log_lines(&server, "ERROR");
     assert!(
         lines.len() == 1 && lines[0].contains(&format!("first_offset={end} last_offset=499")),
         "{lines:?}"
     );
     append(&server, 500, 10);
     assert_eq!(offset(&server, LATEST), Ok(end + 500));
-    learns_of_the_loss(&server, TOPIC, 0, 500, end);
+    assert_detects_truncation(&server, TOPIC, 0, 500, end);
 }
 
 /// More than two segments.
 const RECORDS: i64 = 600;
 
 /// Apache Kafka ran between two runs and merged two segments, as its cleaner does.
-pub(super) fn merged_by_somebody_else(mut server: Server) {
+pub(super) fn merged_by_kafka(mut server: Server) {
     Wire::connect(server.address()).create_topic(TOPIC, 1);
     append(&server, RECORDS, 5000);
     assert!(server.stop().success());
-    let folder = server.data().join("orders-0");
-    let mut logs: Vec<_> =
-        fs::read_dir(&folder).expect("the partition's directory").map(|entry| entry.expect("an entry").path()).collect();
+    let directory = server.data().join("orders-0");
+    let mut logs: Vec<_> = fs::read_dir(&directory)
+        .expect("the partition's directory")
+        .map(|entry| entry.expect("an entry").path())
+        .collect();
     logs.retain(|path| path.extension().is_some_and(|end| end == "log"));
     logs.sort();
     assert!(logs.len() > 2, "{logs:?}");
@@ -230,7 +232,7 @@ pub(super) fn merged_by_somebody_else(mut server: Server) {
             next = batch.next_offset();
         }
     }
-    assert_eq!(said(&server, "ERROR"), Vec::<String>::new());
+    assert_eq!(log_lines(&server, "ERROR"), Vec::<String>::new());
 }
 
 /// Writes what Apache Kafka leaves after it has led the metadata log and shut down cleanly.

@@ -10,10 +10,14 @@ use crate::process::Server;
 use crate::wire::{Wire, fetch_request};
 
 /// Checks that a consumer that has read up to `read_to` in epoch 0 learns that this epoch now ends at `end`.
-pub(super) fn learns_of_the_loss(server: &Server, topic: &str, index: i32, read_to: i64, end: i64) {
+pub(super) fn assert_detects_truncation(server: &Server, topic: &str, index: i32, read_to: i64, end: i64) {
     let mut wire = Wire::connect(server.address());
     let fenced = fetch(&mut wire, (topic, index), read_to, 0);
-    assert_eq!(ErrorCode(fenced.error_code), ErrorCode::FENCED_LEADER_EPOCH, "the consumer must refresh its leader epoch");
+    assert_eq!(
+        ErrorCode(fenced.error_code),
+        ErrorCode::FENCED_LEADER_EPOCH,
+        "the consumer must refresh its leader epoch"
+    );
     let fetched = fetch(&mut wire, (topic, index), read_to, 1);
     assert_eq!(fetched.error_code, 0);
     assert_eq!(fetched.diverging_epoch, EpochEndOffset { epoch: 0, end_offset: end });
@@ -21,8 +25,8 @@ pub(super) fn learns_of_the_loss(server: &Server, topic: &str, index: i32, read_
     let partition = OffsetForLeaderPartition { partition: index, current_leader_epoch: 1, leader_epoch: 0 };
     let topics = vec![OffsetForLeaderTopic { topic: topic.to_owned(), partitions: vec![partition] }];
     let request = OffsetForLeaderEpochRequest { replica_id: -1, topics };
-    let answer: OffsetForLeaderEpochResponse = wire.ask(4, &request);
-    let found = &answer.topics[0].partitions[0];
+    let response: OffsetForLeaderEpochResponse = wire.call(4, &request);
+    let found = &response.topics[0].partitions[0];
     assert_eq!((found.error_code, found.leader_epoch, found.end_offset), (0, 0, end));
 }
 
@@ -33,8 +37,9 @@ fn fetch(
     current_leader_epoch: i32,
 ) -> PartitionData {
     let mut request = fetch_request(topic, index, offset, 1 << 20);
-    let asked = &mut request.topics[0].partitions[0];
-    (asked.current_leader_epoch, asked.last_fetched_epoch) = (current_leader_epoch, 0);
-    let mut answer: FetchResponse = wire.ask(12, &request);
-    answer.responses.remove(0).partitions.remove(0)
+    let partition_request = &mut request.topics[0].partitions[0];
+    (partition_request.current_leader_epoch, partition_request.last_fetched_epoch) =
+        (current_leader_epoch, 0);
+    let mut response: FetchResponse = wire.call(12, &request);
+    response.responses.remove(0).partitions.remove(0)
 }

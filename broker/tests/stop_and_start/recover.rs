@@ -9,7 +9,7 @@ use storage::format::METADATA_LOG;
 use crate::commit_log::{PARTITIONS, ROUNDS, TOPIC, check, copied, crashed, files, has_marker, produce};
 use crate::deletion::delete;
 use crate::process::Server;
-use crate::reader::learns_of_the_loss;
+use crate::reader::assert_detects_truncation;
 use crate::wire::Wire;
 
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -47,12 +47,12 @@ fn a_running_broker_is_refused_and_a_clean_stop_stays_clean() {
 #[test]
 fn offsets_that_recover_gives_up_get_a_new_leader_epoch() {
     let (mut server, mut acked) = copied("recover-copied");
-    let said = recovered(&server);
-    assert!(said.contains(&format!("lost acknowledged records: {PARTITIONS};")), "{said}");
+    let output = recovered(&server);
+    assert!(output.contains(&format!("lost acknowledged records: {PARTITIONS};")), "{output}");
     server.start_again();
     produce(&server, 8, &mut acked);
     check(&server, &acked);
-    learns_of_the_loss(&server, TOPIC, 0, 2 * ROUNDS as i64, ROUNDS as i64);
+    assert_detects_truncation(&server, TOPIC, 0, 2 * ROUNDS as i64, ROUNDS as i64);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_clean_shutdown_marker_beside_commit_logs_is_removed() {
 
 /// A blank sector looks like a torn write, unless it is known to be below the recovery point.
 #[test]
-fn old_damage_truncates_nothing_when_the_metadata_log_is_not_named() {
+fn old_corruption_truncates_nothing_when_the_metadata_log_is_not_named() {
     let (mut server, mut acked) = (Server::start("recover-old-damage", &["--shards", "1"]), BTreeMap::new());
     Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
     produce(&server, 0, &mut acked);
@@ -94,10 +94,10 @@ fn old_damage_truncates_nothing_when_the_metadata_log_is_not_named() {
     server.kill();
     assert!(has_marker(&server));
     let segment = server.data().join(format!("{TOPIC}-0/00000000000000000000.log"));
-    let mut damaged = fs::read(&segment).expect("a segment");
-    damaged[512..1024].fill(0);
-    fs::write(&segment, &damaged).expect("the broker is stopped");
+    let mut corrupt = fs::read(&segment).expect("a segment");
+    corrupt[512..1024].fill(0);
+    fs::write(&segment, &corrupt).expect("the broker is stopped");
     fs::remove_dir_all(server.data().join(METADATA_LOG)).expect("it is in the data directory");
     let done = recover(&server);
-    assert!(fs::read(&segment).expect("a segment").starts_with(&damaged[..2048]), "{done:?}");
+    assert!(fs::read(&segment).expect("a segment").starts_with(&corrupt[..2048]), "{done:?}");
 }

@@ -36,7 +36,7 @@ pub(crate) const SMALL: i64 = 25;
 const KEYS: i64 = 20;
 const ROUNDS: i64 = 40;
 const TRIMMED_AT: i64 = 37;
-const PATIENCE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 const NONE: &[(&str, &str)] = &[];
 const SEGMENTS: &[(&str, &str)] = &[("internal.segment.bytes", "3000")];
@@ -79,13 +79,13 @@ fn create(wire: &mut Wire, name: &str, partitions: i32, configs: &[(&str, &str)]
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    let answer: CreateTopicsResponse = wire.ask(5, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
+    let response: CreateTopicsResponse = wire.call(5, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
 }
 
 fn append(wire: &mut Wire, topic: &str, partition: i32, batch: &[u8], offset: i64) {
-    let answer = wire.produce(topic, partition, batch);
-    assert_eq!((answer.error_code, answer.base_offset), (0, offset), "{topic}-{partition}");
+    let response = wire.produce(topic, partition, batch);
+    assert_eq!((response.error_code, response.base_offset), (0, offset), "{topic}-{partition}");
 }
 
 /// Batch number `at` of an idempotent producer.
@@ -114,16 +114,16 @@ pub(crate) fn write(wire: &mut Wire, data: &Path) {
     }
     trim(wire);
     create(wire, "exactly-once", 1, NONE);
-    let nobody = InitProducerIdRequest {
+    let request = InitProducerIdRequest {
         transactional_id: None,
         producer_id: -1,
         producer_epoch: -1,
         ..Default::default()
     };
-    let answer: InitProducerIdResponse = wire.ask(4, &nobody);
-    assert_eq!(answer.error_code, 0);
+    let response: InitProducerIdResponse = wire.call(4, &request);
+    assert_eq!(response.error_code, 0);
     for at in 0..BATCHES {
-        append(wire, "exactly-once", 0, &idempotent(answer.producer_id, at), at * RECORDS);
+        append(wire, "exactly-once", 0, &idempotent(response.producer_id, at), at * RECORDS);
     }
     write_table(wire, data);
     commit(wire);
@@ -164,8 +164,8 @@ fn trim(wire: &mut Wire) {
     let partition = DeleteRecordsPartition { partition_index: 1, offset: TRIMMED_AT };
     let topic = DeleteRecordsTopic { name: "segments".to_owned(), partitions: vec![partition] };
     let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 30_000 };
-    let answer: DeleteRecordsResponse = wire.ask(2, &request);
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    let response: DeleteRecordsResponse = wire.call(2, &request);
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 fn row(offset: i64) -> Stored {
@@ -182,13 +182,13 @@ fn write_table(wire: &mut Wire, data: &Path) {
     let is_compacted =
         || ["a", "b"].iter().any(|dir| data.join(dir).join("table-0/millstream-compacted").exists());
     while !is_compacted() {
-        thread::sleep(PATIENCE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 fn commit(wire: &mut Wire) {
     let found: FindCoordinatorResponse =
-        wire.ask(3, &FindCoordinatorRequest { key: "billing".to_owned(), ..Default::default() });
+        wire.call(3, &FindCoordinatorRequest { key: "billing".to_owned(), ..Default::default() });
     assert_eq!(found.error_code, 0);
     let partition = |partition_index| OffsetCommitRequestPartition {
         partition_index,
@@ -207,8 +207,8 @@ fn commit(wire: &mut Wire) {
         topics: vec![topic],
         ..Default::default()
     };
-    let answer: OffsetCommitResponse = wire.ask(8, &request);
-    assert!(answer.topics[0].partitions.iter().all(|partition| partition.error_code == 0));
+    let response: OffsetCommitResponse = wire.call(8, &request);
+    assert!(response.topics[0].partitions.iter().all(|partition| partition.error_code == 0));
 }
 
 pub(crate) fn start_of(wire: &mut Wire, topic: &str, partition_index: i32) -> i64 {
@@ -216,8 +216,8 @@ pub(crate) fn start_of(wire: &mut Wire, topic: &str, partition_index: i32) -> i6
     let partition = ListOffsetsPartition { partition_index, timestamp: EARLIEST, ..Default::default() };
     let topic = ListOffsetsTopic { name: topic.to_owned(), partitions: vec![partition] };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer: ListOffsetsResponse = wire.ask(5, &request);
-    let found = &answer.topics[0].partitions[0];
+    let response: ListOffsetsResponse = wire.call(5, &request);
+    let found = &response.topics[0].partitions[0];
     assert_eq!(found.error_code, 0);
     found.offset
 }
@@ -290,7 +290,7 @@ fn check_table(wire: &mut Wire) {
 }
 
 fn check_offsets(wire: &mut Wire) {
-    let listed: ListGroupsResponse = wire.ask(4, &ListGroupsRequest::default());
+    let listed: ListGroupsResponse = wire.call(4, &ListGroupsRequest::default());
     assert!(listed.groups.iter().any(|group| group.group_id == "billing"), "{:?}", listed.groups);
     let topic = OffsetFetchRequestTopic { name: "codecs".to_owned(), partition_indexes: (0..5).collect() };
     let request = OffsetFetchRequest {
@@ -298,10 +298,10 @@ fn check_offsets(wire: &mut Wire) {
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    let answer: OffsetFetchResponse = wire.ask(5, &request);
-    for partition in &answer.topics[0].partitions {
+    let response: OffsetFetchResponse = wire.call(5, &request);
+    for partition in &response.topics[0].partitions {
         let found = (partition.error_code, partition.committed_offset, partition.metadata.as_deref());
         assert_eq!(found, (0, i64::from(partition.partition_index) + 7, Some("paid")));
     }
-    assert_eq!(answer.topics[0].partitions.len(), 5);
+    assert_eq!(response.topics[0].partitions.len(), 5);
 }

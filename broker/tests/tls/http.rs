@@ -11,24 +11,26 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::commands::{free_address, run};
 use crate::process::Server;
-use crate::{PATIENCE, key, session};
+use crate::{TIMEOUT, key, session};
 
 /// HTTP opens after the other listeners.
 fn connect(address: &str) -> TcpStream {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         if let Ok(socket) = TcpStream::connect(address) {
-            socket.set_read_timeout(Some(PATIENCE)).expect("a socket of ours");
+            socket.set_read_timeout(Some(TIMEOUT)).expect("a socket of ours");
             return socket;
         }
-        assert!(began.elapsed() < PATIENCE, "no HTTP");
+        assert!(started.elapsed() < TIMEOUT, "no HTTP");
         thread::sleep(Duration::from_millis(20));
     }
 }
 
-fn status(mut stream: impl Read + Write, path: &str, login: &str) -> String {
-    let request =
-        format!("GET {path} HTTP/1.1\r\nHost: a\r\nAuthorization: Basic {}\r\n\r\n", STANDARD.encode(login));
+fn status(mut stream: impl Read + Write, path: &str, credentials: &str) -> String {
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: a\r\nAuthorization: Basic {}\r\n\r\n",
+        STANDARD.encode(credentials)
+    );
     stream.write_all(request.as_bytes()).expect("the connection is open");
     let mut line = *b"HTTP/1.1 ...";
     stream.read_exact(&mut line).expect("a response");
@@ -36,7 +38,7 @@ fn status(mut stream: impl Read + Write, path: &str, login: &str) -> String {
 }
 
 #[test]
-fn metrics_are_for_who_may_describe_the_cluster() {
+fn metrics_require_permission_to_describe_the_cluster() {
     let address = free_address();
     let settings = [
         &format!("http_listen={address}"),
@@ -51,7 +53,7 @@ fn metrics_are_for_who_may_describe_the_cluster() {
     for user in ["alice", "eve"] {
         assert_eq!(run(&["user", "add", user, "-b", &server.bootstrap()], b"x").code, 0);
     }
-    for (path, login, wanted) in [
+    for (path, credentials, wanted) in [
         ("/metrics", "alice:x", "200"),
         ("/metrics", "alice:y", "401"),
         ("/metrics", "ANONYMOUS:", "401"),
@@ -59,8 +61,8 @@ fn metrics_are_for_who_may_describe_the_cluster() {
         ("/metrics", "eve:x", "403"),
         ("/livez", "", "200"),
     ] {
-        let stream = session::Stream::new(session::begin(&session::client(None)), connect(&address));
-        assert_eq!(status(stream, path, login), wanted, "{path} as {login}");
+        let stream = session::Stream::new(session::new_connection(&session::client(None)), connect(&address));
+        assert_eq!(status(stream, path, credentials), wanted, "{path} as {credentials}");
     }
 }
 
@@ -68,14 +70,14 @@ fn metrics_are_for_who_may_describe_the_cluster() {
 fn unfinished_requests_hold_up_neither_descriptors_nor_health_nor_a_stop() {
     let address = free_address();
     let mut server = Server::start("http-limited", &["--http", &address]);
-    let begin = |_| {
+    let start_request = |_| {
         let mut socket = connect(&address);
         socket.write_all(b"GET /livez HTTP/1.1\r\n").unwrap();
         socket
     };
-    let mut sitting: Vec<TcpStream> = (0..100).map(begin).collect();
+    let mut unfinished: Vec<TcpStream> = (0..100).map(start_request).collect();
     assert_eq!(status(connect(&address), "/livez", ""), "200");
-    let heard = sitting[0].read(&mut [0]).map_err(|error| error.kind());
-    assert!(matches!(heard, Ok(0) | Err(ErrorKind::ConnectionReset)), "{heard:?}");
+    let received = unfinished[0].read(&mut [0]).map_err(|error| error.kind());
+    assert!(matches!(received, Ok(0) | Err(ErrorKind::ConnectionReset)), "{received:?}");
     assert!(server.stop().success());
 }

@@ -10,22 +10,22 @@ use rustls::crypto::aws_lc_rs;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ServerConfig, ServerConnection};
 
-use crate::commands::{Folder, run};
+use crate::commands::{TestDir, run};
 use crate::process::Server;
-use crate::session::{ask, certificate, client, private_key, roots};
-use crate::{Encrypted, PATIENCE, key};
+use crate::session::{certificate, client, private_key, roots, round_trip};
+use crate::{TIMEOUT, TlsBroker, key};
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
+    let started = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "timed out waiting until {what}");
+        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(50));
     }
 }
 
-fn trusting(name: &str, store: &str) -> Encrypted {
+fn trusting(name: &str, store: &str) -> TlsBroker {
     let own = key("server.pem");
-    Encrypted::start(
+    TlsBroker::start(
         name,
         &[
             ("ssl.keystore.location", &own),
@@ -36,7 +36,7 @@ fn trusting(name: &str, store: &str) -> Encrypted {
 }
 
 #[test]
-fn trust_that_was_taken_away_is_not_back_after_a_restart() {
+fn revoked_trust_stays_revoked_after_a_restart() {
     let mut broker = trusting("tls-restart", &key("ca.pem"));
     let alice = client(Some("alice.pem"));
     assert!(broker.served(&alice).is_some());
@@ -49,28 +49,28 @@ fn trust_that_was_taken_away_is_not_back_after_a_restart() {
 }
 
 #[test]
-fn a_file_of_the_same_size_and_date_is_read_anew_and_no_connection_is_lost() {
-    let folder = Folder::new("tls-same");
-    let (place, next) = (folder.path().join("trusted.pem"), folder.path().join("next.pem"));
+fn a_store_with_the_same_size_and_date_is_reloaded_without_closing_connections() {
+    let directory = TestDir::new("tls-same");
+    let (path, next) = (directory.path().join("trusted.pem"), directory.path().join("next.pem"));
     let put = |name: &str| {
         fs::write(&next, format!("{:8000}", fs::read_to_string(key(name)).unwrap())).unwrap();
         File::open(&next).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
-        fs::rename(&next, &place).unwrap();
+        fs::rename(&next, &path).unwrap();
     };
     put("ca.pem");
-    let broker = trusting("tls-same-broker", place.to_str().unwrap());
+    let broker = trusting("tls-same-broker", path.to_str().unwrap());
     let alice = client(Some("alice.pem"));
     let mut open = broker.served(&alice).unwrap();
     put("stranger.pem");
     until("alice is rejected", || broker.served(&alice).is_none());
-    ask(&mut open).unwrap();
+    round_trip(&mut open).unwrap();
 }
 
 #[test]
 fn other_nodes_are_shown_a_renewed_certificate() {
-    let folder = Folder::new("tls-peers");
-    let place = folder.path().join("own.pem");
-    fs::copy(key("stranger.pem"), &place).unwrap();
+    let directory = TestDir::new("tls-peers");
+    let path = directory.path().join("own.pem");
+    fs::copy(key("stranger.pem"), &path).unwrap();
     let controller = TcpListener::bind("127.0.0.1:0").unwrap();
     controller.set_nonblocking(true).unwrap();
     let settings = [
@@ -79,27 +79,28 @@ fn other_nodes_are_shown_a_renewed_certificate() {
         "controller.listener.names=CONTROLLER",
         "listener.security.protocol.map=CONTROLLER:SSL,PLAINTEXT:PLAINTEXT",
         &format!("controller.quorum.bootstrap.servers={}", controller.local_addr().unwrap()),
-        &format!("ssl.keystore.location={}", place.display()),
+        &format!("ssl.keystore.location={}", path.display()),
         &format!("ssl.truststore.location={}", key("ca.pem")),
     ];
-    assert_eq!(run(&["format", folder.data().to_str().unwrap()], b"").code, 0);
+    assert_eq!(run(&["format", directory.data().to_str().unwrap()], b"").code, 0);
     let arguments: Vec<&str> = settings.iter().flat_map(|it| ["--set", it]).collect();
-    let mut member = Server::on_data("tls-member", &folder.data(), &arguments);
+    let mut member = Server::on_data("tls-member", &directory.data(), &arguments);
     member.spawn();
     let provider = Arc::new(aws_lc_rs::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(), provider.clone()).build().unwrap();
-    let asking = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
-    let asking = asking.with_client_cert_verifier(verifier);
-    let side = Arc::new(
-        asking.with_single_cert(vec![certificate("server.pem")], private_key("server.pem")).unwrap(),
+    let builder =
+        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+    let builder = builder.with_client_cert_verifier(verifier);
+    let server_config = Arc::new(
+        builder.with_single_cert(vec![certificate("server.pem")], private_key("server.pem")).unwrap(),
     );
     let mut is_trusted = || {
         member.assert_alive();
         let (mut socket, _) = controller.accept().ok()?;
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        Some(ServerConnection::new(side.clone()).unwrap().complete_io(&mut socket).is_ok())
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        Some(ServerConnection::new(server_config.clone()).unwrap().complete_io(&mut socket).is_ok())
     };
     until("the broker presents the untrusted certificate", || is_trusted() == Some(false));
-    fs::copy(key("alice.pem"), &place).unwrap();
+    fs::copy(key("alice.pem"), &path).unwrap();
     until("the broker presents the renewed certificate", || is_trusted() == Some(true));
 }

@@ -29,13 +29,13 @@ pub(crate) fn roots() -> Arc<RootCertStore> {
 }
 
 /// `certificate_file` is the file of the client's own certificate, if it has one.
-pub(crate) fn client(shown: Option<&str>) -> Client {
+pub(crate) fn client(certificate_file: Option<&str>) -> Client {
     // Offer X25519, which real clients try first.
     let provider =
         CryptoProvider { kx_groups: vec![aws_lc_rs::kx_group::X25519], ..aws_lc_rs::default_provider() };
     let builder = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
     let builder = builder.expect("there are ciphers").with_root_certificates(roots());
-    Arc::new(match shown {
+    Arc::new(match certificate_file {
         None => builder.with_no_client_auth(),
         Some(name) => {
             builder.with_client_auth_cert(vec![certificate(name)], private_key(name)).expect("a pair")
@@ -43,29 +43,29 @@ pub(crate) fn client(shown: Option<&str>) -> Client {
     })
 }
 
-pub(crate) fn begin(client: &Client) -> ClientConnection {
+pub(crate) fn new_connection(client: &Client) -> ClientConnection {
     ClientConnection::new(client.clone(), "localhost".try_into().expect("a name")).expect("a session")
 }
 
-pub(crate) fn ask(stream: &mut Stream) -> io::Result<()> {
-    say(stream, 0).and_then(|()| hear(stream))
+pub(crate) fn round_trip(stream: &mut Stream) -> io::Result<()> {
+    send_request(stream, 0).and_then(|()| skip_response(stream))
 }
 
 /// Sends ApiVersions 0 with a client id of `id_bytes` bytes.
-pub(crate) fn say(stream: &mut Stream, id_bytes: u16) -> io::Result<()> {
+pub(crate) fn send_request(stream: &mut Stream, id_bytes: u16) -> io::Result<()> {
     let (length, id) = (10 + u32::from(id_bytes), vec![b'x'; id_bytes.into()]);
     let head = [0, 18, 0, 0, 0, 0, 0, 7];
     stream.sock.set_nodelay(true)?;
     stream.write_all(&[&length.to_be_bytes()[..], &head, &id_bytes.to_be_bytes(), &id].concat())
 }
 
-pub(crate) fn hear(stream: &mut Stream) -> io::Result<()> {
-    answer(stream).map(drop)
+pub(crate) fn skip_response(stream: &mut Stream) -> io::Result<()> {
+    read_response(stream).map(drop)
 }
 
-pub(crate) fn answer(stream: &mut impl Read) -> io::Result<Vec<u8>> {
+pub(crate) fn read_response(stream: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).map(|()| answer)
+    let mut read_response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut read_response).map(|()| read_response)
 }

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{ClientConfig, NamedGroup};
 
-use crate::commands::{Done, run};
-use crate::{Encrypted, asking_for_certificates, key, properties, session};
+use crate::commands::{Outcome, run};
+use crate::{TlsBroker, key, properties, requiring_certificates, session};
 
 fn text(name: &str) -> String {
     fs::read_to_string(key(name)).expect("a file in the source tree")
 }
 
-fn config_check(name: &str, lines: &[&str]) -> Done {
+fn config_check(name: &str, lines: &[&str]) -> Outcome {
     let file = format!("check-{name}-{}.properties", std::process::id());
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(file);
     let common = "log.dirs=/nonexistent\nlisteners=PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.1:9093\n";
@@ -27,8 +27,8 @@ fn config_check(name: &str, lines: &[&str]) -> Done {
 #[test]
 fn config_check_opens_the_stores() {
     let location = |name: &str| format!("ssl.keystore.location={}", key(name));
-    let right = config_check("right", &[&location("server.jks"), "ssl.keystore.password=changeit"]);
-    assert_eq!(right.code, 0, "{right:?}");
+    let valid = config_check("right", &[&location("server.jks"), "ssl.keystore.password=changeit"]);
+    assert_eq!(valid.code, 0, "{valid:?}");
     let (own, http) = (location("server.pem"), "listener.name.http.ssl.keystore.location=/nonexistent");
     for (lines, expected) in [
         (&[&location("server.jks"), "ssl.keystore.password=other"][..], "is `ssl.keystore.password` right?"),
@@ -58,9 +58,9 @@ fn listener_between_brokers_is_never_left_closed() {
 }
 
 #[test]
-fn stores_of_a_listener_hold_against_those_for_all_listeners() {
+fn per_listener_stores_override_the_general_ones() {
     let (stranger, general_ca) = (text("stranger.pem"), text("ca.pem"));
-    let broker = Encrypted::start(
+    let broker = TlsBroker::start(
         "tls-nearer",
         &[
             ("ssl.keystore.key", &stranger),
@@ -85,12 +85,12 @@ fn stores_of_a_listener_hold_against_those_for_all_listeners() {
 #[test]
 fn each_cause_of_failed_handshakes_is_logged_but_not_each_failure() {
     const ATTEMPTS: usize = 20;
-    let broker = asking_for_certificates("tls-causes", &[("cores", "1")]);
-    for shown in ["stranger.pem", "chains/expired.pem"] {
-        let client = session::client(Some(shown));
+    let broker = requiring_certificates("tls-causes", &[("cores", "1")]);
+    for certificate_file in ["stranger.pem", "chains/expired.pem"] {
+        let client = session::client(Some(certificate_file));
         assert!((0..ATTEMPTS).all(|_| broker.served(&client).is_none()));
     }
-    let log = broker.server.said();
+    let log = broker.server.output();
     for cause in ["is not trusted", "\"CN=localhost\" expired on"] {
         let lines = log.lines().filter(|line| line.contains("WARN") && line.contains(cause)).count();
         assert!((1..ATTEMPTS / 2).contains(&lines), "{cause}: {log}");
@@ -99,7 +99,7 @@ fn each_cause_of_failed_handshakes_is_logged_but_not_each_failure() {
 
 #[test]
 fn client_that_offers_only_p384_is_served() {
-    let broker = Encrypted::start("tls-p384", &[("ssl.keystore.location", &key("server.pem"))]);
+    let broker = TlsBroker::start("tls-p384", &[("ssl.keystore.location", &key("server.pem"))]);
     let kx_groups = vec![aws_lc_rs::kx_group::SECP384R1];
     let provider = Arc::new(CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() });
     let builder =

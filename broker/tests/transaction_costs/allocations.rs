@@ -13,9 +13,9 @@ use protocol::records::builder::BatchBuilder;
 use rustix::process::{Signal, getpid, kill_process};
 
 use crate::account::allocations_of_others;
-use crate::started::Folder;
+use crate::started::TestDir;
 use crate::wire::{Wire, produce_request};
-use crate::{PATIENCE, TOPIC, TURN};
+use crate::{ONE_AT_A_TIME, TIMEOUT, TOPIC};
 
 const PARTITIONS: usize = 16;
 const REQUESTS: usize = 100;
@@ -28,17 +28,17 @@ fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
     if let Err(obstacle) = reactor::probe::io_uring(2) {
         return println!("skipped: the portable reactor allocates for its helper threads: {obstacle}");
     }
-    let _turn = TURN.lock();
-    let folder = Folder::new("allocations");
-    let (broker, wire) = start(&folder);
+    let _guard = ONE_AT_A_TIME.lock();
+    let directory = TestDir::new("allocations");
+    let (broker, wire) = start(&directory);
     let mut producer = Producer::new(wire);
     // Adjacent partitions are on different cores, and the connection stays on its listener's core.
     let cases =
         [(0..1, 100, 1), (1..2, 100, -1), (0..2, 100, 1), (0..2, 10_000, -1), (0..PARTITIONS, 1000, -1)];
     // Until its commit log has been created in the background, a core fsyncs each log by itself.
-    let began = Instant::now();
+    let started = Instant::now();
     while producer.allocations(0..PARTITIONS, 100, -1, RUN) > 8 + PARTITIONS {
-        assert!(began.elapsed() < PATIENCE, "requests to all partitions stay over the budget");
+        assert!(started.elapsed() < TIMEOUT, "requests to all partitions stay over the budget");
     }
     let counts = cases.map(|(partitions, value_bytes, acks)| {
         (producer.allocations(partitions.clone(), value_bytes, acks, REQUESTS), 8 + partitions.len())
@@ -50,7 +50,7 @@ fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
 }
 
 /// A broker with two cores, and a connection to the listener of one of them.
-fn start(folder: &Folder) -> (JoinHandle<ExitCode>, Wire) {
+fn start(directory: &TestDir) -> (JoinHandle<ExitCode>, Wire) {
     let address = free_address();
     // The long timeout keeps the signal thread from ending this process after the broker has stopped.
     let settings = format!(
@@ -61,16 +61,16 @@ fn start(folder: &Folder) -> (JoinHandle<ExitCode>, Wire) {
         [[core]]
         listener = 'OWN://{address}'"
     );
-    let config = folder.path("broker.toml");
+    let config = directory.path("broker.toml");
     std::fs::write(&config, settings).expect("the configuration is written");
     let mut arguments = ["millstream", "start", "--config"].map(Into::into).to_vec();
-    arguments.extend([config.into_os_string(), "--data-dir".into(), folder.data().into_os_string()]);
+    arguments.extend([config.into_os_string(), "--data-dir".into(), directory.data().into_os_string()]);
     let broker = thread::spawn(move || millstream::run(arguments));
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         match Wire::try_connect(address) {
             Ok(wire) => return (broker, wire),
-            Err(error) => assert!(!broker.is_finished() && began.elapsed() < PATIENCE, "{error}"),
+            Err(error) => assert!(!broker.is_finished() && started.elapsed() < TIMEOUT, "{error}"),
         }
         thread::sleep(Duration::from_millis(10));
     }
@@ -91,7 +91,7 @@ impl Producer {
     fn new(mut wire: Wire) -> Self {
         wire.create_topic(TOPIC, PARTITIONS as i32);
         let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
-        let InitProducerIdResponse { error_code, producer_id, producer_epoch, .. } = wire.ask(4, &request);
+        let InitProducerIdResponse { error_code, producer_id, producer_epoch, .. } = wire.call(4, &request);
         assert_eq!(error_code, 0);
         let header = BatchHeader { producer_id, producer_epoch, ..Default::default() };
         Self { wire, header, sequences: [0; PARTITIONS] }
@@ -125,7 +125,7 @@ impl Producer {
         };
         let mut request = produce_request(TOPIC, 0, None, acks);
         request.topic_data[0].partition_data = partitions.clone().map(data).collect();
-        let response: ProduceResponse = self.wire.ask(9, &request);
+        let response: ProduceResponse = self.wire.call(9, &request);
         let responses = &response.responses[0].partition_responses;
         assert_eq!(responses.len(), partitions.len());
         for (index, response) in partitions.zip(responses) {

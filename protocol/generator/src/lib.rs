@@ -15,7 +15,7 @@ pub use rust::snake_case;
 /// The file that lists the generated modules.
 const LIST: &str = "src/messages.rs";
 /// The directory with one generated file per message.
-const FOLDER: &str = "src/messages";
+const MESSAGES_DIR: &str = "src/messages";
 /// The same list, for tests that iterate over every message.
 const TEST_TABLE: &str = "tests/every_message/table.rs";
 
@@ -37,7 +37,8 @@ pub fn generate_from(protocol: &Path) -> Result<BTreeMap<String, String>, String
     files.insert(LIST.to_owned(), rust::list(&messages));
     files.insert(TEST_TABLE.to_owned(), rust::test_table(&messages));
     for message in &messages {
-        files.insert(format!("{FOLDER}/{}.rs", snake_case(&message.name)), rust::message_file(message)?);
+        files
+            .insert(format!("{MESSAGES_DIR}/{}.rs", snake_case(&message.name)), rust::message_file(message)?);
     }
     Ok(files)
 }
@@ -46,8 +47,10 @@ pub fn generate_from(protocol: &Path) -> Result<BTreeMap<String, String>, String
 pub fn checked_in(protocol: &Path) -> Result<BTreeMap<String, String>, String> {
     let mut names = vec![LIST.to_owned(), TEST_TABLE.to_owned()];
     names.retain(|name| protocol.join(name).exists());
-    if protocol.join(FOLDER).exists() {
-        names.extend(files_in(&protocol.join(FOLDER))?.iter().map(|name| format!("{FOLDER}/{name}")));
+    if protocol.join(MESSAGES_DIR).exists() {
+        names.extend(
+            files_in(&protocol.join(MESSAGES_DIR))?.iter().map(|name| format!("{MESSAGES_DIR}/{name}")),
+        );
     }
     let read = |name: String| {
         let text = fs::read_to_string(protocol.join(&name)).map_err(|e| format!("{name}: {e}"))?;
@@ -56,8 +59,8 @@ pub fn checked_in(protocol: &Path) -> Result<BTreeMap<String, String>, String> {
     names.into_iter().map(read).collect()
 }
 
-fn files_in(folder: &Path) -> Result<Vec<String>, String> {
-    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+fn files_in(dir: &Path) -> Result<Vec<String>, String> {
+    let entries = fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let mut names: Vec<String> =
         entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
     names.sort();

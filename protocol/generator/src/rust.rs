@@ -119,7 +119,7 @@ fn field_name(field: &Field) -> String {
 /// Returns the expression that tests whether `version` is in `range`, given that it is in `within`; `None` if
 /// it always is.
 fn condition(range: Versions, within: Versions) -> Option<String> {
-    let range = range.and(within);
+    let range = range.intersect(within);
     match (range.first > within.first, range.last < within.last) {
         (false, false) => None,
         (true, false) => Some(format!("version >= {}", range.first)),
@@ -144,7 +144,7 @@ fn condition_not(range: Versions, within: Versions) -> Option<String> {
 fn flexible_in(message: &Message, field: Option<&Field>, within: Versions) -> &'static str {
     let flexible = field.and_then(|field| field.flexible).unwrap_or(message.flexible);
     match condition(flexible, within) {
-        _ if flexible.and(within).is_empty() => "false",
+        _ if flexible.intersect(within).is_empty() => "false",
         None => "true",
         Some(_) => "flexible",
     }

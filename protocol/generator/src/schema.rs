@@ -31,7 +31,7 @@ impl Versions {
         self.last < self.first
     }
 
-    pub(crate) fn and(self, other: Self) -> Self {
+    pub(crate) fn intersect(self, other: Self) -> Self {
         let both = Self { first: self.first.max(other.first), last: self.last.min(other.last) };
         if both.is_empty() { Self::NONE } else { both }
     }
@@ -142,10 +142,10 @@ fn message(file: &str, block: &str) -> Result<Message, String> {
         return Err("flexible versions end before the newest version".to_owned());
     }
     message.structs[0].versions = message.versions;
-    reach(&mut message, 0, 0)?;
+    propagate_versions(&mut message, 0, 0)?;
     message.structs.retain(|s| !s.versions.is_empty());
     for s in &mut message.structs {
-        s.fields.iter_mut().for_each(|field| field.versions = field.versions.and(s.versions));
+        s.fields.iter_mut().for_each(|field| field.versions = field.versions.intersect(s.versions));
         s.fields.retain(|field| !field.versions.is_empty());
     }
     Ok(message)
@@ -197,21 +197,21 @@ fn define(message: &mut Message, name: &str) -> Result<usize, String> {
 }
 
 /// Computes the versions in which each struct is used, from the versions of the fields that refer to it.
-fn reach(message: &mut Message, at: usize, depth: usize) -> Result<(), String> {
+fn propagate_versions(message: &mut Message, at: usize, depth: usize) -> Result<(), String> {
     // Decoding recurses as deeply as the schema nests, so the nesting must be bounded.
     if depth > 16 {
         return Err(format!("struct {} contains itself", message.structs[at].name));
     }
     let within = message.structs[at].versions;
     let inner = message.structs[at].fields.iter().filter_map(|field| match &field.base {
-        Base::Struct(name) => Some((name.clone(), field.versions.and(within))),
+        Base::Struct(name) => Some((name.clone(), field.versions.intersect(within))),
         _ => None,
     });
     for (name, versions) in inner.collect::<Vec<_>>() {
         let found = message.structs.iter().position(|s| s.name == name);
         let found = found.ok_or(format!("unknown struct {name}"))?;
         message.structs[found].versions = message.structs[found].versions.hull(versions);
-        reach(message, found, depth + 1)?;
+        propagate_versions(message, found, depth + 1)?;
     }
     Ok(())
 }

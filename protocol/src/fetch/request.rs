@@ -16,7 +16,7 @@ const PARTITION_BYTES_MIN: usize = 16;
 /// on the wire, and few brokers have this many partitions in total.
 const ENTRIES_MAX: usize = 500_000;
 
-const CHECKED: &str = "the request was validated in parse";
+const VALIDATED: &str = "the request was validated in parse";
 
 /// A fully validated request body, so iterating cannot fail. Fields that the version lacks have Kafka's
 /// default.
@@ -48,7 +48,7 @@ impl<'a> FetchRequestView<'a> {
         if !VERSIONS.contains(&version) {
             return Err(DecodeError::Version);
         }
-        let shape = Shape(version);
+        let layout = Layout(version);
         let mut r = Reader::with_budget(body, ENTRIES_MAX);
         let mut it = Self {
             cluster_id: None,
@@ -63,44 +63,44 @@ impl<'a> FetchRequestView<'a> {
             rack_id: &[],
             partition_count: 0,
             forgotten_partition_count: 0,
-            topics: FetchTopics { r: r.clone(), left: 0, shape },
-            forgotten: ForgottenTopics { r: r.clone(), left: 0, shape },
+            topics: FetchTopics { r: r.clone(), remaining: 0, layout },
+            forgotten: ForgottenTopics { r: r.clone(), remaining: 0, layout },
         };
-        it.check_topics(&mut r, shape)?;
+        it.check_topics(&mut r, layout)?;
         if version >= SESSIONS_FROM {
-            it.check_forgotten(&mut r, shape)?;
+            it.check_forgotten(&mut r, layout)?;
         }
         if version >= RACKS_FROM {
-            it.rack_id = r.string_bytes(shape.is_flexible())?.ok_or(DecodeError::Null)?;
+            it.rack_id = r.string_bytes(layout.is_flexible())?.ok_or(DecodeError::Null)?;
         }
-        if shape.is_flexible() {
+        if layout.is_flexible() {
             it.read_tags(&mut r, version)?;
         }
         Ok(it)
     }
 
-    fn check_topics(&mut self, r: &mut Reader<'a>, shape: Shape) -> Result<(), DecodeError> {
-        let left = r.array_len(shape.is_flexible(), TOPIC_BYTES_MIN)?.ok_or(DecodeError::Null)?;
-        r.charge(left)?;
-        self.topics = FetchTopics { r: r.clone(), left, shape };
-        for _ in 0..left {
-            let (_, partitions) = shape.read_topic(r, PARTITION_BYTES_MIN)?;
+    fn check_topics(&mut self, r: &mut Reader<'a>, layout: Layout) -> Result<(), DecodeError> {
+        let remaining = r.array_len(layout.is_flexible(), TOPIC_BYTES_MIN)?.ok_or(DecodeError::Null)?;
+        r.charge(remaining)?;
+        self.topics = FetchTopics { r: r.clone(), remaining, layout };
+        for _ in 0..remaining {
+            let (_, partitions) = layout.read_topic(r, PARTITION_BYTES_MIN)?;
             r.charge(partitions)?;
             for _ in 0..partitions {
-                shape.read_partition(r)?;
+                layout.read_partition(r)?;
             }
-            shape.skip_tags(r)?;
+            layout.skip_tags(r)?;
             self.partition_count += partitions;
         }
         Ok(())
     }
 
-    fn check_forgotten(&mut self, r: &mut Reader<'a>, shape: Shape) -> Result<(), DecodeError> {
-        let left = r.array_len(shape.is_flexible(), TOPIC_BYTES_MIN)?.ok_or(DecodeError::Null)?;
-        r.charge(left)?;
-        self.forgotten = ForgottenTopics { r: r.clone(), left, shape };
-        for _ in 0..left {
-            let (_, partitions) = shape.read_forgotten(r)?;
+    fn check_forgotten(&mut self, r: &mut Reader<'a>, layout: Layout) -> Result<(), DecodeError> {
+        let remaining = r.array_len(layout.is_flexible(), TOPIC_BYTES_MIN)?.ok_or(DecodeError::Null)?;
+        r.charge(remaining)?;
+        self.forgotten = ForgottenTopics { r: r.clone(), remaining, layout };
+        for _ in 0..remaining {
+            let (_, partitions) = layout.read_forgotten(r)?;
             r.charge(partitions.len())?;
             self.forgotten_partition_count += partitions.len();
         }
@@ -135,26 +135,26 @@ impl<'a> FetchRequestView<'a> {
 #[derive(Clone, Debug)]
 pub struct FetchTopics<'a> {
     r: Reader<'a>,
-    left: usize,
-    shape: Shape,
+    remaining: usize,
+    layout: Layout,
 }
 
 impl<'a> Iterator for FetchTopics<'a> {
     type Item = FetchTopic<'a>;
 
     fn next(&mut self) -> Option<FetchTopic<'a>> {
-        self.left = self.left.checked_sub(1)?;
-        let (key, left) = self.shape.read_topic(&mut self.r, PARTITION_BYTES_MIN).expect(CHECKED);
-        let partitions = FetchPartitions { r: self.r.clone(), left, shape: self.shape };
-        for _ in 0..left {
-            self.shape.read_partition(&mut self.r).expect(CHECKED);
+        self.remaining = self.remaining.checked_sub(1)?;
+        let (key, remaining) = self.layout.read_topic(&mut self.r, PARTITION_BYTES_MIN).expect(VALIDATED);
+        let partitions = FetchPartitions { r: self.r.clone(), remaining, layout: self.layout };
+        for _ in 0..remaining {
+            self.layout.read_partition(&mut self.r).expect(VALIDATED);
         }
-        self.shape.skip_tags(&mut self.r).expect(CHECKED);
+        self.layout.skip_tags(&mut self.r).expect(VALIDATED);
         Some(FetchTopic { key, partitions })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
@@ -169,20 +169,20 @@ pub struct FetchTopic<'a> {
 #[derive(Clone, Debug)]
 pub struct FetchPartitions<'a> {
     r: Reader<'a>,
-    left: usize,
-    shape: Shape,
+    remaining: usize,
+    layout: Layout,
 }
 
 impl Iterator for FetchPartitions<'_> {
     type Item = FetchPartition;
 
     fn next(&mut self) -> Option<FetchPartition> {
-        self.left = self.left.checked_sub(1)?;
-        Some(self.shape.read_partition(&mut self.r).expect(CHECKED))
+        self.remaining = self.remaining.checked_sub(1)?;
+        Some(self.layout.read_partition(&mut self.r).expect(VALIDATED))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
@@ -207,21 +207,21 @@ pub struct FetchPartition {
 #[derive(Clone, Debug)]
 pub struct ForgottenTopics<'a> {
     r: Reader<'a>,
-    left: usize,
-    shape: Shape,
+    remaining: usize,
+    layout: Layout,
 }
 
 impl<'a> Iterator for ForgottenTopics<'a> {
     type Item = ForgottenTopic<'a>;
 
     fn next(&mut self) -> Option<ForgottenTopic<'a>> {
-        self.left = self.left.checked_sub(1)?;
-        let (key, partitions) = self.shape.read_forgotten(&mut self.r).expect(CHECKED);
+        self.remaining = self.remaining.checked_sub(1)?;
+        let (key, partitions) = self.layout.read_forgotten(&mut self.r).expect(VALIDATED);
         Some(ForgottenTopic { key, partitions })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
@@ -255,9 +255,9 @@ impl ExactSizeIterator for ForgottenPartitions<'_> {}
 
 /// The request version, which determines the field layout.
 #[derive(Clone, Copy, Debug)]
-struct Shape(i16);
+struct Layout(i16);
 
-impl Shape {
+impl Layout {
     #[inline]
     fn is_flexible(self) -> bool {
         self.0 >= FLEXIBLE_FROM
@@ -276,7 +276,7 @@ impl Shape {
 
     #[inline]
     fn read_partition(self, r: &mut Reader<'_>) -> Result<FetchPartition, DecodeError> {
-        let mut it = if self.is_flexible() { read_fixed(r)? } else { self.read_fixed_old(r)? };
+        let mut it = if self.is_flexible() { read_fixed(r)? } else { self.read_fixed_classic(r)? };
         if self.is_flexible() {
             for _ in 0..r.tag_count()? {
                 match r.tag()? {
@@ -289,7 +289,7 @@ impl Shape {
         Ok(it)
     }
 
-    fn read_fixed_old(self, r: &mut Reader<'_>) -> Result<FetchPartition, DecodeError> {
+    fn read_fixed_classic(self, r: &mut Reader<'_>) -> Result<FetchPartition, DecodeError> {
         Ok(FetchPartition {
             index: r.i32()?,
             current_leader_epoch: if self.0 >= LEADER_EPOCH_FROM { r.i32()? } else { -1 },

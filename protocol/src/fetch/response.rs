@@ -15,7 +15,7 @@ use crate::topic_key::TopicKey;
 
 /// One partition's part of the response, without the records. Fields that the version lacks are omitted.
 #[derive(Clone, Copy, Debug)]
-pub struct FetchAnswer<'a> {
+pub struct FetchPartitionResponse<'a> {
     pub index: i32,
     pub error_code: ErrorCode,
     pub high_watermark: i64,
@@ -49,7 +49,7 @@ pub struct SnapshotId {
     pub epoch: i32,
 }
 
-impl FetchAnswer<'_> {
+impl FetchPartitionResponse<'_> {
     /// An error response, with all other fields set to Kafka's value for "unknown".
     pub fn error(index: i32, error_code: ErrorCode) -> Self {
         Self {
@@ -121,7 +121,10 @@ impl FetchResponseWriter {
     }
 
     pub fn topic(&mut self, key: TopicKey<'_>, partition_count: usize) -> Result<(), EncodeError> {
-        assert!(self.topics_left > 0 && self.partitions_left == 0, "topics and partitions must match the declared counts");
+        assert!(
+            self.topics_left > 0 && self.partitions_left == 0,
+            "topics and partitions must match the declared counts"
+        );
         let flexible = self.is_flexible();
         key.write(&mut self.w, self.version >= TOPIC_IDS_FROM, flexible);
         self.w.array_len(Some(partition_count), flexible)?;
@@ -134,39 +137,39 @@ impl FetchResponseWriter {
     /// Adds a partition whose records are the concatenation of the given slices.
     pub fn partition(
         &mut self,
-        answer: &FetchAnswer<'_>,
+        response: &FetchPartitionResponse<'_>,
         records: impl IntoIterator<Item = Bytes>,
     ) -> Result<(), EncodeError> {
         assert!(self.partitions_left > 0, "partitions must match the declared count");
-        self.fixed_fields(answer)?;
+        self.fixed_fields(response)?;
         let first = self.records.len();
         self.records.extend(records.into_iter().filter(|part| !part.is_empty()).map(|part| (0, part)));
         let records_bytes = self.records[first..].iter().map(|(_, part)| part.len()).sum();
         self.w.array_len(Some(records_bytes), self.is_flexible())?;
-        let place = self.w.len();
-        self.records[first..].iter_mut().for_each(|(at, _)| *at = place);
+        let position = self.w.len();
+        self.records[first..].iter_mut().for_each(|(at, _)| *at = position);
         self.records_bytes += records_bytes;
         if self.is_flexible() {
-            self.tagged_fields(answer)?;
+            self.tagged_fields(response)?;
         }
         self.partitions_left -= 1;
         self.close_topic();
         Ok(())
     }
 
-    fn fixed_fields(&mut self, answer: &FetchAnswer<'_>) -> Result<(), EncodeError> {
+    fn fixed_fields(&mut self, response: &FetchPartitionResponse<'_>) -> Result<(), EncodeError> {
         let (version, flexible) = (self.version, self.is_flexible());
         let w = &mut self.w;
         // Write the fixed fields with one call, since a response may have a thousand partitions.
         let mut fixed = [0; 30];
-        fixed[..4].copy_from_slice(&answer.index.to_be_bytes());
-        fixed[4..6].copy_from_slice(&answer.error_code.0.to_be_bytes());
-        fixed[6..14].copy_from_slice(&answer.high_watermark.to_be_bytes());
-        fixed[14..22].copy_from_slice(&answer.last_stable_offset.to_be_bytes());
-        fixed[22..].copy_from_slice(&answer.log_start_offset.to_be_bytes());
+        fixed[..4].copy_from_slice(&response.index.to_be_bytes());
+        fixed[4..6].copy_from_slice(&response.error_code.0.to_be_bytes());
+        fixed[6..14].copy_from_slice(&response.high_watermark.to_be_bytes());
+        fixed[14..22].copy_from_slice(&response.last_stable_offset.to_be_bytes());
+        fixed[22..].copy_from_slice(&response.log_start_offset.to_be_bytes());
         w.raw(if version >= LOG_START_OFFSET_FROM { &fixed } else { &fixed[..22] });
-        w.array_len(answer.aborted_transactions.map(<[_]>::len), flexible)?;
-        for transaction in answer.aborted_transactions.unwrap_or_default() {
+        w.array_len(response.aborted_transactions.map(<[_]>::len), flexible)?;
+        for transaction in response.aborted_transactions.unwrap_or_default() {
             w.i64(transaction.producer_id);
             w.i64(transaction.first_offset);
             if flexible {
@@ -174,29 +177,32 @@ impl FetchResponseWriter {
             }
         }
         if version >= RACKS_FROM {
-            w.i32(answer.preferred_read_replica);
+            w.i32(response.preferred_read_replica);
         }
         Ok(())
     }
 
-    fn tagged_fields(&mut self, answer: &FetchAnswer<'_>) -> Result<(), EncodeError> {
-        let set =
-            [answer.diverging_epoch.is_some(), answer.current_leader.is_some(), answer.snapshot_id.is_some()];
+    fn tagged_fields(&mut self, response: &FetchPartitionResponse<'_>) -> Result<(), EncodeError> {
+        let set = [
+            response.diverging_epoch.is_some(),
+            response.current_leader.is_some(),
+            response.snapshot_id.is_some(),
+        ];
         let w = &mut self.w;
         w.unsigned_varint(set.iter().filter(|is_set| **is_set).count() as u32);
-        if let Some(diverging) = answer.diverging_epoch {
+        if let Some(diverging) = response.diverging_epoch {
             let start = w.begin_tag(0);
             w.i32(diverging.epoch);
             w.i64(diverging.end_offset);
             w.no_tags();
             w.end_tag(start)?;
         }
-        if let Some(leader) = answer.current_leader {
+        if let Some(leader) = response.current_leader {
             let start = w.begin_tag(1);
             leader.write(w);
             w.end_tag(start)?;
         }
-        if let Some(snapshot) = answer.snapshot_id {
+        if let Some(snapshot) = response.snapshot_id {
             let start = w.begin_tag(2);
             w.i64(snapshot.end_offset);
             w.i32(snapshot.epoch);

@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_is_compared_with_the_bytes_left_before_anything_is_allocated() {
+    fn lengths_are_checked_before_allocating() {
         assert_eq!(Reader::new(&[0x7f, 0xff, 0xff, 0xff, 1]).bytes(false), Err(DecodeError::Short));
         assert_eq!(
             Reader::new(&[0x7f, 0xff, 0xff, 0xff, 1]).array(false, 8, Reader::i64),
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_allocated_is_paid_for() {
+    fn allocations_are_charged_to_the_budget() {
         let mut reader = Reader::with_budget(&[0, 3, b'a', b'b', b'c', 0, 3, b'a', b'b', b'c'], 5);
         assert_eq!(reader.string(false).as_deref(), Ok("abc"));
         assert_eq!(reader.string(false), Err(DecodeError::TooHeavy));
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_not_utf8_is_replaced_and_paid_for_in_full() {
+    fn invalid_utf8_is_replaced_and_fully_charged() {
         let wire = [0, 4, b'a', 0xff, 0xfe, b'b'];
         let mut reader = Reader::with_budget(&wire, 8);
         assert_eq!(reader.string(false).as_deref(), Ok("a\u{fffd}\u{fffd}b"));

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn tagged_fields_of_any_size_carry_it() {
+    fn tagged_fields_of_any_size_read_back() {
         for size in [0, 1, 127, 128, 16_383, 16_384, 3_000_000] {
             let mut w = Writer::new();
             w.unsigned_varint(1);

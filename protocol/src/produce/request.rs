@@ -16,7 +16,7 @@ const PARTITION_BYTES_MIN: usize = 6;
 /// on the wire, and no known client sends even a hundredth of this.
 const ENTRIES_MAX: usize = 500_000;
 
-const CHECKED: &str = "the request was validated in parse";
+const VALIDATED: &str = "the request was validated in parse";
 
 /// A fully validated request body, so iterating cannot fail.
 #[derive(Clone, Debug)]
@@ -38,27 +38,27 @@ impl<'a> ProduceRequestView<'a> {
         if !VERSIONS.contains(&version) {
             return Err(DecodeError::Version);
         }
-        let shape = Shape { body_bytes: body.len(), version };
-        let flexible = shape.is_flexible();
+        let layout = Layout { body_bytes: body.len(), version };
+        let flexible = layout.is_flexible();
         let mut r = Reader::with_budget(body, ENTRIES_MAX);
         let transactional_id = r.string_bytes(flexible)?;
         let acks = r.i16()?;
         let timeout_ms = r.i32()?;
         let topic_count = r.array_len(flexible, TOPIC_BYTES_MIN)?.ok_or(DecodeError::Null)?;
         r.charge(topic_count)?;
-        let topics = ProduceTopics { r: r.clone(), left: topic_count, shape };
+        let topics = ProduceTopics { r: r.clone(), remaining: topic_count, layout };
         let (mut partition_count, mut records_bytes) = (0, 0);
         for _ in 0..topic_count {
-            let (_, partitions) = shape.read_topic(&mut r)?;
+            let (_, partitions) = layout.read_topic(&mut r)?;
             r.charge(partitions)?;
             for _ in 0..partitions {
-                let partition = shape.read_partition(&mut r)?;
+                let partition = layout.read_partition(&mut r)?;
                 records_bytes += partition.records.map_or(0, <[u8]>::len);
             }
-            shape.skip_tags(&mut r)?;
+            layout.skip_tags(&mut r)?;
             partition_count += partitions;
         }
-        shape.skip_tags(&mut r)?;
+        layout.skip_tags(&mut r)?;
         Ok(Self { transactional_id, acks, timeout_ms, partition_count, records_bytes, topics })
     }
 
@@ -70,26 +70,26 @@ impl<'a> ProduceRequestView<'a> {
 #[derive(Clone, Debug)]
 pub struct ProduceTopics<'a> {
     r: Reader<'a>,
-    left: usize,
-    shape: Shape,
+    remaining: usize,
+    layout: Layout,
 }
 
 impl<'a> Iterator for ProduceTopics<'a> {
     type Item = ProduceTopic<'a>;
 
     fn next(&mut self) -> Option<ProduceTopic<'a>> {
-        self.left = self.left.checked_sub(1)?;
-        let (key, left) = self.shape.read_topic(&mut self.r).expect(CHECKED);
-        let partitions = ProducePartitions { r: self.r.clone(), left, shape: self.shape };
-        for _ in 0..left {
-            self.shape.read_partition(&mut self.r).expect(CHECKED);
+        self.remaining = self.remaining.checked_sub(1)?;
+        let (key, remaining) = self.layout.read_topic(&mut self.r).expect(VALIDATED);
+        let partitions = ProducePartitions { r: self.r.clone(), remaining, layout: self.layout };
+        for _ in 0..remaining {
+            self.layout.read_partition(&mut self.r).expect(VALIDATED);
         }
-        self.shape.skip_tags(&mut self.r).expect(CHECKED);
+        self.layout.skip_tags(&mut self.r).expect(VALIDATED);
         Some(ProduceTopic { key, partitions })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
@@ -104,20 +104,20 @@ pub struct ProduceTopic<'a> {
 #[derive(Clone, Debug)]
 pub struct ProducePartitions<'a> {
     r: Reader<'a>,
-    left: usize,
-    shape: Shape,
+    remaining: usize,
+    layout: Layout,
 }
 
 impl<'a> Iterator for ProducePartitions<'a> {
     type Item = ProducePartition<'a>;
 
     fn next(&mut self) -> Option<ProducePartition<'a>> {
-        self.left = self.left.checked_sub(1)?;
-        Some(self.shape.read_partition(&mut self.r).expect(CHECKED))
+        self.remaining = self.remaining.checked_sub(1)?;
+        Some(self.layout.read_partition(&mut self.r).expect(VALIDATED))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
@@ -140,12 +140,12 @@ impl ProducePartition<'_> {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Shape {
+struct Layout {
     body_bytes: usize,
     version: i16,
 }
 
-impl Shape {
+impl Layout {
     #[inline]
     fn is_flexible(self) -> bool {
         self.version >= FLEXIBLE_FROM

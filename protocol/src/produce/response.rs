@@ -10,25 +10,25 @@ use crate::topic_key::TopicKey;
 
 /// One partition's part of the response. Fields that the version lacks are omitted.
 #[derive(Clone, Copy, Debug)]
-pub struct ProduceAnswer<'a> {
+pub struct ProducePartitionResponse<'a> {
     pub index: i32,
     pub error_code: ErrorCode,
     pub base_offset: i64,
     pub log_append_time_ms: i64,
     pub log_start_offset: i64,
-    pub record_errors: &'a [RecordErrorAnswer<'a>],
+    pub record_errors: &'a [RecordErrorResponse<'a>],
     pub error_message: Option<&'a str>,
     pub current_leader: Option<CurrentLeader>,
 }
 
 /// Why the record at `batch_index` was rejected.
 #[derive(Clone, Copy, Debug)]
-pub struct RecordErrorAnswer<'a> {
+pub struct RecordErrorResponse<'a> {
     pub batch_index: i32,
     pub message: Option<&'a str>,
 }
 
-impl ProduceAnswer<'_> {
+impl ProducePartitionResponse<'_> {
     /// An error response, with all other fields set to Kafka's value for "unknown".
     pub fn error(index: i32, error_code: ErrorCode) -> Self {
         Self {
@@ -65,7 +65,10 @@ impl<'w> ProduceResponseWriter<'w> {
     }
 
     pub fn topic(&mut self, key: TopicKey<'_>, partition_count: usize) -> Result<(), EncodeError> {
-        assert!(self.topics_left > 0 && self.partitions_left == 0, "topics and partitions must match the declared counts");
+        assert!(
+            self.topics_left > 0 && self.partitions_left == 0,
+            "topics and partitions must match the declared counts"
+        );
         let flexible = self.is_flexible();
         key.write(self.w, self.version >= TOPIC_IDS_FROM, flexible);
         self.w.array_len(Some(partition_count), flexible)?;
@@ -75,29 +78,29 @@ impl<'w> ProduceResponseWriter<'w> {
         Ok(())
     }
 
-    pub fn partition(&mut self, answer: &ProduceAnswer<'_>) -> Result<(), EncodeError> {
+    pub fn partition(&mut self, response: &ProducePartitionResponse<'_>) -> Result<(), EncodeError> {
         assert!(self.partitions_left > 0, "partitions must match the declared count");
         let (version, flexible) = (self.version, self.is_flexible());
         let w = &mut *self.w;
-        w.i32(answer.index);
-        w.i16(answer.error_code.0);
-        w.i64(answer.base_offset);
-        w.i64(answer.log_append_time_ms);
+        w.i32(response.index);
+        w.i16(response.error_code.0);
+        w.i64(response.base_offset);
+        w.i64(response.log_append_time_ms);
         if version >= LOG_START_OFFSET_FROM {
-            w.i64(answer.log_start_offset);
+            w.i64(response.log_start_offset);
         }
         if version >= RECORD_ERRORS_FROM {
-            w.array_len(Some(answer.record_errors.len()), flexible)?;
-            for error in answer.record_errors {
+            w.array_len(Some(response.record_errors.len()), flexible)?;
+            for error in response.record_errors {
                 w.i32(error.batch_index);
                 w.nullable_string(error.message, flexible)?;
                 if flexible {
                     w.no_tags();
                 }
             }
-            w.nullable_string(answer.error_message, flexible)?;
+            w.nullable_string(response.error_message, flexible)?;
         }
-        match answer.current_leader {
+        match response.current_leader {
             Some(leader) if version >= CURRENT_LEADER_FROM => {
                 w.unsigned_varint(1);
                 let start = w.begin_tag(0);

@@ -9,31 +9,31 @@ use crate::messages::fetch_response::AbortedTransaction;
 
 /// The filter for one partition of one Fetch response.
 #[derive(Debug)]
-pub struct Aborted {
+pub struct AbortedFilter {
     /// First offset and producer id of the aborted transactions not reached yet, sorted by first offset.
-    ahead: VecDeque<(i64, i64)>,
+    upcoming: VecDeque<(i64, i64)>,
     /// Producers that are currently inside an aborted transaction.
     open: BTreeSet<i64>,
 }
 
-impl Aborted {
+impl AbortedFilter {
     pub fn new(transactions: &[AbortedTransaction]) -> Self {
-        let mut ahead: Vec<(i64, i64)> = transactions
+        let mut upcoming: Vec<(i64, i64)> = transactions
             .iter()
             .map(|transaction| (transaction.first_offset, transaction.producer_id))
             .collect();
-        ahead.sort_unstable();
-        Self { ahead: ahead.into(), open: BTreeSet::new() }
+        upcoming.sort_unstable();
+        Self { upcoming: upcoming.into(), open: BTreeSet::new() }
     }
 
     /// Whether the batch must be hidden from the application: it is aborted or a control batch. Must be
     /// called for every batch, in order.
-    pub fn drops(&mut self, batch: &BatchView<'_>) -> bool {
+    pub fn should_skip(&mut self, batch: &BatchView<'_>) -> bool {
         while let Some((_, producer_id)) =
-            self.ahead.front().filter(|(first, _)| *first <= batch.last_offset())
+            self.upcoming.front().filter(|(first, _)| *first <= batch.last_offset())
         {
             self.open.insert(*producer_id);
-            self.ahead.pop_front();
+            self.upcoming.pop_front();
         }
         if batch.is_control() {
             if is_abort(batch) {
@@ -72,9 +72,9 @@ mod tests {
     }
 
     #[test]
-    fn only_what_lies_between_begin_and_abort_is_left_out() {
+    fn only_aborted_and_control_batches_are_skipped() {
         let transaction = |producer_id, first_offset| AbortedTransaction { producer_id, first_offset };
-        let mut aborted = Aborted::new(&[transaction(7, 10), transaction(8, 2)]);
+        let mut aborted = AbortedFilter::new(&[transaction(7, 10), transaction(8, 2)]);
         let abort = || Some(ControlRecord::Abort { coordinator_epoch: 0 });
         let commit = || Some(ControlRecord::Commit { coordinator_epoch: 0 });
         let log = [
@@ -94,7 +94,7 @@ mod tests {
         ];
         for (bytes, dropped) in &log {
             let view = BatchView::parse(bytes).unwrap();
-            assert_eq!(aborted.drops(&view), *dropped, "offset {}", view.base_offset());
+            assert_eq!(aborted.should_skip(&view), *dropped, "offset {}", view.base_offset());
         }
     }
 }

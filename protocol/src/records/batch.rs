@@ -86,8 +86,8 @@ pub fn next_len(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     if !(0..=MAGIC).contains(&magic) {
         return Err(BatchError::BadMagic(magic));
     }
-    let whole = LENGTH_OVERHEAD_BYTES + length as usize;
-    Ok((bytes.len() >= whole).then_some(whole))
+    let total = LENGTH_OVERHEAD_BYTES + length as usize;
+    Ok((bytes.len() >= total).then_some(total))
 }
 
 /// A zero-copy view of one complete batch of magic 2. Its length is validated; its checksum, counts and
@@ -101,15 +101,15 @@ pub struct BatchView<'a> {
 impl<'a> BatchView<'a> {
     /// Parses the batch at the start of `bytes`, ignoring any later bytes.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
-        let whole = next_len(bytes)?.ok_or(BatchError::TooShort)?;
+        let total = next_len(bytes)?.ok_or(BatchError::TooShort)?;
         let magic = bytes[MAGIC_AT] as i8;
         if magic != MAGIC {
             return Err(BatchError::BadMagic(magic));
         }
-        if whole < HEADER_BYTES {
-            return Err(BatchError::BadLength((whole - LENGTH_OVERHEAD_BYTES) as i32));
+        if total < HEADER_BYTES {
+            return Err(BatchError::BadLength((total - LENGTH_OVERHEAD_BYTES) as i32));
         }
-        Ok(Self { bytes: &bytes[..whole] })
+        Ok(Self { bytes: &bytes[..total] })
     }
 
     pub fn verify_crc(&self) -> Result<(), BatchError> {
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn log_append_time_is_stamped_and_taken_away_with_a_new_checksum() {
+    fn setting_or_clearing_log_append_time_updates_the_checksum() {
         let mut bytes = batch();
         let sent = bytes.clone();
         assert!(stamp(&mut bytes, 0, -1, Some(9_999)));
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_batch_is_refused() {
+    fn invalid_batches_are_rejected() {
         let good = batch();
         let with = |change: &dyn Fn(&mut Vec<u8>)| {
             let mut bytes = good.clone();
@@ -509,20 +509,20 @@ mod tests {
     }
 
     #[test]
-    fn batches_end_at_a_partial_one_and_stop_at_a_bad_one() {
+    fn iteration_stops_at_a_partial_or_invalid_batch() {
         let one = batch();
         let two = [one.clone(), one.clone()].concat();
-        let mut walk = batches(&two[..two.len() - 1]);
-        assert_eq!(walk.next().unwrap().unwrap().bytes(), one);
-        assert!(walk.next().is_none());
-        assert_eq!(walk.rest(), &one[..one.len() - 1]);
+        let mut iter = batches(&two[..two.len() - 1]);
+        assert_eq!(iter.next().unwrap().unwrap().bytes(), one);
+        assert!(iter.next().is_none());
+        assert_eq!(iter.rest(), &one[..one.len() - 1]);
         let mut bad = two.clone();
         bad[one.len() + 16] = 9;
-        let mut walk = batches(&bad);
-        assert!(walk.next().unwrap().is_ok());
-        assert_eq!(walk.next(), Some(Err(BatchError::BadMagic(9))));
-        assert!(walk.next().is_none());
-        assert_eq!(walk.rest().len(), one.len());
+        let mut iter = batches(&bad);
+        assert!(iter.next().unwrap().is_ok());
+        assert_eq!(iter.next(), Some(Err(BatchError::BadMagic(9))));
+        assert!(iter.next().is_none());
+        assert_eq!(iter.rest().len(), one.len());
     }
 
     #[test]

@@ -37,13 +37,13 @@ pub struct BatchBuilder {
 }
 
 /// Large enough for a transaction marker or a coordinator record.
-const FIRST_BYTES: usize = 256;
+const INITIAL_CAPACITY: usize = 256;
 
 impl BatchBuilder {
     pub fn new(header: BatchHeader) -> Self {
         let header = BatchHeader { count: 0, ..header };
         // Reserve space for the header, so that uncompressed records are written at their final position.
-        let mut records = Writer::with_capacity(FIRST_BYTES);
+        let mut records = Writer::with_capacity(INITIAL_CAPACITY);
         if header.codec == Codec::None {
             records.raw(&[0; HEADER_BYTES]);
         }

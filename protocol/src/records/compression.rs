@@ -5,7 +5,7 @@ mod lz4;
 mod snappy;
 mod zstandard;
 
-pub(super) use lz4::mend_header as mend_lz4_header;
+pub(super) use lz4::repair_header as repair_lz4_header;
 
 use std::fmt;
 use std::io::{self, Read, Write};
@@ -95,7 +95,7 @@ pub fn decompress(codec: Codec, input: &[u8], cap_bytes: usize) -> Result<Vec<u8
 
 /// Returns a streaming decompressor. Snappy is decompressed all at once, since its output is at most a small
 /// multiple of its input.
-pub(super) fn unpacking(codec: Codec, input: &[u8]) -> Result<Box<dyn Read + '_>, DecompressError> {
+pub(super) fn stream_decoder(codec: Codec, input: &[u8]) -> Result<Box<dyn Read + '_>, DecompressError> {
     Ok(match codec {
         Codec::None => Box::new(input),
         Codec::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
@@ -177,14 +177,14 @@ fn gzip_decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<
     let expected = input.len().saturating_mul(GZIP_EXPANSION).max(1);
     loop {
         // Read up to one byte past the limit, to detect output that exceeds it.
-        let room = out.len().max(expected).min(cap_bytes.saturating_add(1) - out.len());
-        out.reserve_exact(room);
-        let read = decoder.by_ref().take(room as u64).read_to_end(out);
-        let came = read.map_err(|_| DecompressError::Corrupt(Codec::Gzip))?;
+        let step = out.len().max(expected).min(cap_bytes.saturating_add(1) - out.len());
+        out.reserve_exact(step);
+        let read = decoder.by_ref().take(step as u64).read_to_end(out);
+        let read_bytes = read.map_err(|_| DecompressError::Corrupt(Codec::Gzip))?;
         if out.len() > cap_bytes {
             return Err(DecompressError::TooLarge { cap_bytes });
         }
-        if came < room {
+        if read_bytes < step {
             return Ok(());
         }
     }
@@ -208,24 +208,24 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_in_comes_out() {
+    fn every_codec_round_trips() {
         let mut decompressor = Decompressor::new();
         for codec in Codec::ALL {
             for size in [0, 1, 100, 32 * 1024, 32 * 1024 + 1, 64 * 1024, 64 * 1024 + 1, 1_000_000] {
                 for level in [None, Some(1), Some(9)] {
                     let input = sample(size);
-                    let mut packed = b"before".to_vec();
-                    compress(codec, level, &input, &mut packed);
-                    let packed = &packed[6..];
+                    let mut compressed = b"before".to_vec();
+                    compress(codec, level, &input, &mut compressed);
+                    let compressed = &compressed[6..];
                     assert!(
-                        decompressor.decompress(codec, packed, size) == Ok(&input),
+                        decompressor.decompress(codec, compressed, size) == Ok(&input),
                         "{codec:?} {size} {level:?}"
                     );
-                    assert_eq!(decompress(codec, packed, size).as_deref(), Ok(&input[..]));
+                    assert_eq!(decompress(codec, compressed, size).as_deref(), Ok(&input[..]));
                     if size > 0 {
                         let cap_bytes = size - 1;
                         assert_eq!(
-                            decompress(codec, packed, cap_bytes),
+                            decompress(codec, compressed, cap_bytes),
                             Err(DecompressError::TooLarge { cap_bytes })
                         );
                     }
@@ -235,20 +235,20 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_short_is_an_error_or_at_least_not_the_whole() {
+    fn truncated_input_is_an_error() {
         let input = sample(100_000);
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-            let mut packed = Vec::new();
-            compress(codec, None, &input, &mut packed);
-            for cut in [1, 2, 3, 5, 10, 100, packed.len() / 2, packed.len() - 1] {
-                let out = decompress(codec, &packed[..packed.len() - cut], 1 << 20);
-                assert!(out.is_err(), "{codec:?} without the last {cut} bytes");
+            let mut compressed = Vec::new();
+            compress(codec, None, &input, &mut compressed);
+            for missing in [1, 2, 3, 5, 10, 100, compressed.len() / 2, compressed.len() - 1] {
+                let out = decompress(codec, &compressed[..compressed.len() - missing], 1 << 20);
+                assert!(out.is_err(), "{codec:?} without the last {missing} bytes");
             }
         }
     }
 
     #[test]
-    fn names_and_numbers_are_kafkas() {
+    fn codec_names_and_ids_match_kafka() {
         for (i, codec) in Codec::ALL.into_iter().enumerate() {
             assert_eq!(Codec::from_attributes(i as i16), Some(codec));
             assert_eq!(Codec::from_name(codec.name()), Some(codec));

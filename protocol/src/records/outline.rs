@@ -5,14 +5,14 @@ use std::fmt;
 use std::io::Read;
 
 use super::batch::BatchView;
-use super::compression::{Codec, DecompressError, Decompressor, unpacking};
+use super::compression::{Codec, DecompressError, Decompressor, stream_decoder};
 use super::record::{Record, RecordError, Records};
-use super::skim::Skimmed;
+use super::skim::RecordsSummary;
 use crate::primitives::{DecodeError, Reader};
 
 /// A batch that expands by at most this factor is fully decompressed into memory, which is faster.
-const HELD_FACTOR: usize = 64;
-const HELD_BYTES_MIN: usize = 1 << 20;
+const BUFFERED_FACTOR: usize = 64;
+const BUFFERED_BYTES_MIN: usize = 1 << 20;
 const WINDOW_BYTES: usize = 64 << 10;
 /// The maximum size of a varint in a record.
 const NUMBER_BYTES_MAX: usize = 10;
@@ -28,33 +28,35 @@ impl<'a> BatchView<'a> {
     where
         'a: 'd,
     {
-        let held_bytes_max = self.batch_len().saturating_mul(HELD_FACTOR).max(HELD_BYTES_MIN);
-        match self.records(decompressor, held_bytes_max.min(cap_bytes)) {
-            Err(RecordError::Decompress(DecompressError::TooLarge { .. })) if held_bytes_max < cap_bytes => {
+        let buffered_bytes_max = self.batch_len().saturating_mul(BUFFERED_FACTOR).max(BUFFERED_BYTES_MIN);
+        match self.records(decompressor, buffered_bytes_max.min(cap_bytes)) {
+            Err(RecordError::Decompress(DecompressError::TooLarge { .. }))
+                if buffered_bytes_max < cap_bytes =>
+            {
                 let codec = self.codec().unwrap_or_default();
-                let source = unpacking(codec, self.records_bytes())?;
-                Ok(Outlines(Way::Passing(Passing::new(source, codec, self.count(), cap_bytes))))
+                let source = stream_decoder(codec, self.records_bytes())?;
+                Ok(Outlines(Source::Streaming(RecordStream::new(source, codec, self.count(), cap_bytes))))
             }
-            records => Ok(Outlines(Way::Held(records?))),
+            records => Ok(Outlines(Source::Buffered(records?))),
         }
     }
 }
 
 #[derive(Debug)]
-pub struct Outlines<'a>(Way<'a>);
+pub struct Outlines<'a>(Source<'a>);
 
 #[derive(Debug)]
-enum Way<'a> {
-    Held(Records<'a>),
-    Passing(Passing<'a>),
+enum Source<'a> {
+    Buffered(Records<'a>),
+    Streaming(RecordStream<'a>),
 }
 
 impl Outlines<'_> {
     /// Summarizes buffered records. Must be called before the first `next`.
-    pub(super) fn skim(&self) -> Option<Skimmed> {
+    pub(super) fn skim(&self) -> Option<RecordsSummary> {
         match &self.0 {
-            Way::Held(records) => records.skim(),
-            Way::Passing(_) => None,
+            Source::Buffered(records) => records.skim(),
+            Source::Streaming(_) => None,
         }
     }
 }
@@ -64,13 +66,13 @@ impl<'a> Iterator for Outlines<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            Way::Held(records) => records.next(),
-            Way::Passing(passing) => passing.next(),
+            Source::Buffered(records) => records.next(),
+            Source::Streaming(stream) => stream.next(),
         }
     }
 }
 
-struct Passing<'a> {
+struct RecordStream<'a> {
     source: Box<dyn Read + 'a>,
     codec: Codec,
     window: Box<[u8]>,
@@ -78,12 +80,12 @@ struct Passing<'a> {
     at: usize,
     end: usize,
     cap_bytes: usize,
-    unpacked_bytes: usize,
+    decompressed_bytes: usize,
     records_left: i32,
     has_ended: bool,
 }
 
-impl<'a> Passing<'a> {
+impl<'a> RecordStream<'a> {
     fn new(source: Box<dyn Read + 'a>, codec: Codec, count: i32, cap_bytes: usize) -> Self {
         Self {
             source,
@@ -92,7 +94,7 @@ impl<'a> Passing<'a> {
             at: 0,
             end: 0,
             cap_bytes,
-            unpacked_bytes: 0,
+            decompressed_bytes: 0,
             records_left: count,
             has_ended: false,
         }
@@ -105,7 +107,7 @@ impl<'a> Passing<'a> {
         }
         let next = match self.records_left {
             1.. => self.record(),
-            0 => match self.ahead(1) {
+            0 => match self.peek(1) {
                 Ok([]) => {
                     self.has_ended = true;
                     return None;
@@ -123,20 +125,20 @@ impl<'a> Passing<'a> {
     fn record(&mut self) -> Result<Record<'a>, RecordError> {
         let len = self.number(&mut { NUMBER_BYTES_MAX }, |r| r.varint())?;
         let len = usize::try_from(len).map_err(|_| RecordError::BadLength)?;
-        let mut left = len;
-        let attributes = self.number(&mut left, |r| r.i8())?;
-        let timestamp_delta = self.number(&mut left, |r| r.varlong())?;
-        let offset_delta = self.number(&mut left, |r| r.varint())?;
-        let has_key = self.pass_nullable(&mut left)?;
-        self.pass_nullable(&mut left)?;
-        let headers = self.number(&mut left, |r| r.varint())?;
-        let headers = usize::try_from(headers).ok().filter(|headers| *headers <= left);
+        let mut remaining = len;
+        let attributes = self.number(&mut remaining, |r| r.i8())?;
+        let timestamp_delta = self.number(&mut remaining, |r| r.varlong())?;
+        let offset_delta = self.number(&mut remaining, |r| r.varint())?;
+        let has_key = self.skip_nullable(&mut remaining)?;
+        self.skip_nullable(&mut remaining)?;
+        let headers = self.number(&mut remaining, |r| r.varint())?;
+        let headers = usize::try_from(headers).ok().filter(|headers| *headers <= remaining);
         for _ in 0..headers.ok_or(RecordError::BadHeader)? {
-            let key = self.number(&mut left, |r| r.varint())?;
-            self.pass(usize::try_from(key).map_err(|_| RecordError::BadHeader)?, &mut left)?;
-            self.pass_nullable(&mut left)?;
+            let key = self.number(&mut remaining, |r| r.varint())?;
+            self.skip(usize::try_from(key).map_err(|_| RecordError::BadHeader)?, &mut remaining)?;
+            self.skip_nullable(&mut remaining)?;
         }
-        if left > 0 {
+        if remaining > 0 {
             return Err(RecordError::BadLength);
         }
         Ok(Record::outline(len, attributes, timestamp_delta, offset_delta, has_key))
@@ -145,28 +147,28 @@ impl<'a> Passing<'a> {
     /// Reads a number, and deducts its size from the record's `remaining` bytes.
     fn number<T>(
         &mut self,
-        left: &mut usize,
+        remaining: &mut usize,
         read: impl FnOnce(&mut Reader<'_>) -> Result<T, DecodeError>,
     ) -> Result<T, RecordError> {
-        let ahead = self.ahead(NUMBER_BYTES_MAX.min(*left))?;
-        let mut reader = Reader::with_budget(ahead, 0);
+        let peeked = self.peek(NUMBER_BYTES_MAX.min(*remaining))?;
+        let mut reader = Reader::with_budget(peeked, 0);
         let number = read(&mut reader)?;
-        let taken = ahead.len() - reader.remaining();
+        let taken = peeked.len() - reader.remaining();
         self.at += taken;
-        *left -= taken;
+        *remaining -= taken;
         Ok(number)
     }
 
     /// Skips a length-prefixed field. Returns false if it is null.
-    fn pass_nullable(&mut self, left: &mut usize) -> Result<bool, RecordError> {
-        match usize::try_from(self.number(left, |r| r.varint())?) {
-            Ok(bytes) => self.pass(bytes, left).map(|()| true),
+    fn skip_nullable(&mut self, remaining: &mut usize) -> Result<bool, RecordError> {
+        match usize::try_from(self.number(remaining, |r| r.varint())?) {
+            Ok(bytes) => self.skip(bytes, remaining).map(|()| true),
             Err(_) => Ok(false),
         }
     }
 
-    fn pass(&mut self, bytes: usize, left: &mut usize) -> Result<(), RecordError> {
-        *left = left.checked_sub(bytes).ok_or(RecordError::TooShort)?;
+    fn skip(&mut self, bytes: usize, remaining: &mut usize) -> Result<(), RecordError> {
+        *remaining = remaining.checked_sub(bytes).ok_or(RecordError::TooShort)?;
         let mut bytes = bytes;
         while bytes > 0 {
             if self.at == self.end && !self.fill()? {
@@ -180,7 +182,7 @@ impl<'a> Passing<'a> {
     }
 
     /// Returns the next `bytes` bytes without consuming them; fewer only at the end of the input.
-    fn ahead(&mut self, bytes: usize) -> Result<&[u8], RecordError> {
+    fn peek(&mut self, bytes: usize) -> Result<&[u8], RecordError> {
         while self.end - self.at < bytes && self.fill()? {}
         Ok(&self.window[self.at..self.end.min(self.at + bytes)])
     }
@@ -189,18 +191,18 @@ impl<'a> Passing<'a> {
     fn fill(&mut self) -> Result<bool, RecordError> {
         self.window.copy_within(self.at..self.end, 0);
         (self.at, self.end) = (0, self.end - self.at);
-        let came = self.source.read(&mut self.window[self.end..]);
-        let came = came.map_err(|_| DecompressError::Corrupt(self.codec))?;
-        self.end += came;
-        self.unpacked_bytes += came;
-        if self.unpacked_bytes > self.cap_bytes {
+        let read_bytes = self.source.read(&mut self.window[self.end..]);
+        let read_bytes = read_bytes.map_err(|_| DecompressError::Corrupt(self.codec))?;
+        self.end += read_bytes;
+        self.decompressed_bytes += read_bytes;
+        if self.decompressed_bytes > self.cap_bytes {
             return Err(DecompressError::TooLarge { cap_bytes: self.cap_bytes }.into());
         }
-        Ok(came > 0)
+        Ok(read_bytes > 0)
     }
 }
 
-impl fmt::Debug for Passing<'_> {
+impl fmt::Debug for RecordStream<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RecordStream").field("records_left", &self.records_left).finish_non_exhaustive()
     }
@@ -216,11 +218,11 @@ mod tests {
 
     const STREAMED: [Codec; 3] = [Codec::Gzip, Codec::Lz4, Codec::Zstd];
 
-    fn passing(codec: Codec, records: &[u8], count: i32) -> Vec<Result<Record<'static>, RecordError>> {
-        let mut packed = Vec::new();
-        compress(codec, None, records, &mut packed);
-        let source = unpacking(codec, &packed).unwrap();
-        let all = Passing::new(source, codec, count, 1 << 30);
+    fn stream(codec: Codec, records: &[u8], count: i32) -> Vec<Result<Record<'static>, RecordError>> {
+        let mut compressed = Vec::new();
+        compress(codec, None, records, &mut compressed);
+        let source = stream_decoder(codec, &compressed).unwrap();
+        let all = RecordStream::new(source, codec, count, 1 << 30);
         let mut out = Vec::new();
         let mut all = all;
         while let Some(next) = all.next() {
@@ -238,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn records_in_passing_are_those_that_are_held() {
+    fn streamed_records_match_buffered_records() {
         let mut builder = BatchBuilder::new(BatchHeader::default());
         for number in 0..300_i64 {
             let value = vec![number as u8; (number * number) as usize];
@@ -251,16 +253,16 @@ mod tests {
         let batch = builder.build().unwrap();
         let view = BatchView::parse(&batch).unwrap();
         let mut decompressor = Decompressor::new();
-        let held: Vec<_> =
+        let buffered: Vec<_> =
             view.records(&mut decompressor, 0).unwrap().map(|one| outline(&one.unwrap())).collect();
         for codec in STREAMED {
-            let passed: Result<Vec<_>, _> = passing(codec, view.records_bytes(), 300).into_iter().collect();
-            assert!(passed.as_ref() == Ok(&held), "{codec:?}");
+            let streamed: Result<Vec<_>, _> = stream(codec, view.records_bytes(), 300).into_iter().collect();
+            assert!(streamed.as_ref() == Ok(&buffered), "{codec:?}");
         }
     }
 
     #[test]
-    fn broken_records_are_refused_in_passing_for_the_same_reason() {
+    fn streaming_reports_the_same_errors_as_buffering() {
         let good = [12, 0, 0, 0, 1, 1, 0];
         let broken: [(&[u8], i32); 8] = [
             (&[], 1),
@@ -273,15 +275,16 @@ mod tests {
             (&[12, 0, 0, 0, 1, 1, 1], 1),
         ];
         for (bytes, count) in broken {
-            let held = super::super::record::records(bytes, count).last().unwrap().map(|one| outline(&one));
-            let passed = passing(Codec::Gzip, bytes, count).pop().unwrap();
-            assert!(held.is_err());
-            assert_eq!(passed, held, "{bytes:?} as {count}");
+            let buffered =
+                super::super::record::records(bytes, count).last().unwrap().map(|one| outline(&one));
+            let streamed = stream(Codec::Gzip, bytes, count).pop().unwrap();
+            assert!(buffered.is_err());
+            assert_eq!(streamed, buffered, "{bytes:?} as {count}");
         }
     }
 
     #[test]
-    fn a_batch_may_unpack_to_a_thousand_times_its_size() {
+    fn batch_may_expand_a_thousandfold() {
         for codec in STREAMED {
             let mut builder = BatchBuilder::new(BatchHeader { codec, ..BatchHeader::default() });
             builder.append(7, Some(b"key"), Some(&vec![0; 20 << 20]), &[]).unwrap();
@@ -291,8 +294,8 @@ mod tests {
             let mut decompressor = Decompressor::new();
             let all: Vec<_> =
                 view.outlines(&mut decompressor, 1 << 30).unwrap().map(Result::unwrap).collect();
-            let told: Vec<_> = all.iter().map(|one| (view.timestamp_of(one), one.key.is_some())).collect();
-            assert_eq!(told, [(7, true), (9, false)], "{codec:?}");
+            let summary: Vec<_> = all.iter().map(|one| (view.timestamp_of(one), one.key.is_some())).collect();
+            assert_eq!(summary, [(7, true), (9, false)], "{codec:?}");
             let capped =
                 view.outlines(&mut decompressor, 19 << 20).and_then(|mut all| all.next().unwrap().map(drop));
             assert_eq!(capped, Err(DecompressError::TooLarge { cap_bytes: 19 << 20 }.into()), "{codec:?}");

@@ -11,14 +11,14 @@ use super::batch::{self, BatchError, BatchHeader, BatchView, NO_TIMESTAMP, next_
 use super::builder::{BatchBuilder, BatchFull};
 use super::compression::{Codec, DecompressError, Decompressor};
 use super::record::{Record, RecordError};
-use super::skim::Skimmed;
+use super::skim::RecordsSummary;
 use crate::error_code::ErrorCode;
 
 /// First version of Produce that may carry zstd.
 const ZSTD_FROM: i16 = 7;
 /// Maximum number of per-record errors reported. For the other records, clients only report that the batch
 /// was invalid.
-const RECORD_REFUSALS_MAX: usize = 1_000;
+const RECORD_REJECTIONS_MAX: usize = 1_000;
 /// A batch that must be rewritten, now or by compaction, is decompressed into memory. The limit is this
 /// multiple of `max.message.bytes`, but at least `REWRITTEN_BYTES_MIN`.
 const REWRITTEN_FACTOR: usize = 64;
@@ -49,7 +49,7 @@ pub struct Rules {
 
 /// Why a produced batch is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum BatchRejection {
     Batch(BatchError),
     MoreThanOneBatch,
     /// The request version predates zstd support.
@@ -70,12 +70,12 @@ pub enum Refusal {
     /// The records do not decode as the batch header declares.
     Malformed(RecordError),
     /// Some records failed validation.
-    Records(Vec<RecordRefusal>),
+    Records(Vec<RecordRejection>),
 }
 
 /// Why one record is invalid, which rejects the entire batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecordRefusal {
+pub struct RecordRejection {
     /// The record's index in the batch.
     pub index: i32,
     pub reason: RecordFault,
@@ -89,7 +89,7 @@ pub enum RecordFault {
     LogAppendTime,
 }
 
-impl Refusal {
+impl BatchRejection {
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::Batch(BatchError::TooShort | BatchError::BadMagic(0 | 1)) => ErrorCode::INVALID_RECORD,
@@ -109,7 +109,7 @@ impl Refusal {
     }
 
     /// The invalid records, if the batch was rejected because of individual records.
-    pub fn records(&self) -> &[RecordRefusal] {
+    pub fn records(&self) -> &[RecordRejection] {
         match self {
             Self::Records(all) => all,
             _ => &[],
@@ -117,13 +117,13 @@ impl Refusal {
     }
 }
 
-impl From<BatchError> for Refusal {
+impl From<BatchError> for BatchRejection {
     fn from(error: BatchError) -> Self {
         Self::Batch(error)
     }
 }
 
-impl From<RecordError> for Refusal {
+impl From<RecordError> for BatchRejection {
     fn from(error: RecordError) -> Self {
         Self::Malformed(error)
     }
@@ -131,14 +131,14 @@ impl From<RecordError> for Refusal {
 
 /// Parses the single batch that a partition of a Produce request may contain. An incomplete second batch is
 /// ignored.
-pub fn only_batch(records: &[u8], request_version: i16) -> Result<BatchView<'_>, Refusal> {
+pub fn only_batch(records: &[u8], request_version: i16) -> Result<BatchView<'_>, BatchRejection> {
     let batch = BatchView::parse(records)?;
     if request_version < ZSTD_FROM && batch.codec() == Some(Codec::Zstd) {
-        return Err(Refusal::ZstdTooEarly);
+        return Err(BatchRejection::ZstdTooEarly);
     }
     match next_len(&records[batch.batch_len()..])? {
         None => Ok(batch),
-        Some(_) => Err(Refusal::MoreThanOneBatch),
+        Some(_) => Err(BatchRejection::MoreThanOneBatch),
     }
 }
 
@@ -150,30 +150,30 @@ pub fn accept<'a>(
     rules: &Rules,
     now_ms: i64,
     decompressor: &mut Decompressor,
-) -> Result<Cow<'a, [u8]>, Refusal> {
+) -> Result<Cow<'a, [u8]>, BatchRejection> {
     check_header(&batch, rules)?;
-    let header = BatchHeader::of(&batch).ok_or(Refusal::UnknownCodec)?;
-    let seen = walk(&batch, rules, now_ms, decompressor)?;
+    let header = BatchHeader::of(&batch).ok_or(BatchRejection::UnknownCodec)?;
+    let stats = validate_records(&batch, rules, now_ms, decompressor)?;
     let codec = rules.codec.unwrap_or(header.codec);
-    if codec != header.codec || !seen.offsets_are_dense {
-        let made = rewrite(&batch, BatchHeader { codec, ..header }, rules, decompressor)?;
-        return match made.len() {
+    if codec != header.codec || !stats.offsets_are_dense {
+        let rewritten = rewrite(&batch, BatchHeader { codec, ..header }, rules, decompressor)?;
+        return match rewritten.len() {
             bytes if bytes > rules.message_bytes_max => {
-                Err(Refusal::TooLarge { bytes, bytes_max: rules.message_bytes_max })
+                Err(BatchRejection::TooLarge { bytes, bytes_max: rules.message_bytes_max })
             }
-            _ => Ok(made.into()),
+            _ => Ok(rewritten.into()),
         };
     }
-    if rules.log_append_time || seen.max_timestamp == batch.max_timestamp() {
+    if rules.log_append_time || stats.max_timestamp == batch.max_timestamp() {
         return Ok(batch.bytes().into());
     }
     let mut bytes = batch.bytes().to_vec();
-    batch::set_max_timestamp(&mut bytes, seen.max_timestamp);
+    batch::set_max_timestamp(&mut bytes, stats.max_timestamp);
     Ok(bytes.into())
 }
 
 impl Rules {
-    fn is_timely(&self, timestamp: i64, now_ms: i64) -> bool {
+    fn is_timestamp_in_range(&self, timestamp: i64, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(timestamp);
         age_ms <= self.timestamp_before_max_ms && age_ms.saturating_neg() <= self.timestamp_after_max_ms
     }
@@ -184,47 +184,48 @@ impl Rules {
     }
 }
 
-fn check_header(batch: &BatchView<'_>, rules: &Rules) -> Result<(), Refusal> {
+fn check_header(batch: &BatchView<'_>, rules: &Rules) -> Result<(), BatchRejection> {
     let (bytes, bytes_max) = (batch.batch_len(), rules.message_bytes_max);
     let (count, last_offset_delta) = (batch.count(), batch.last_offset_delta());
     if batch.base_offset() != 0 {
-        return Err(Refusal::BaseOffset(batch.base_offset()));
+        return Err(BatchRejection::BaseOffset(batch.base_offset()));
     }
     if bytes > bytes_max {
-        return Err(Refusal::TooLarge { bytes, bytes_max });
+        return Err(BatchRejection::TooLarge { bytes, bytes_max });
     }
     batch.verify_crc()?;
     if count <= 0 || i64::from(last_offset_delta) + 1 != i64::from(count) {
-        return Err(Refusal::Count { count, last_offset_delta });
+        return Err(BatchRejection::Count { count, last_offset_delta });
     }
     if batch.is_control() {
-        return Err(Refusal::Control);
+        return Err(BatchRejection::Control);
     }
     if batch.has_producer_id() && batch.base_sequence() < 0 {
-        return Err(Refusal::Sequence(batch.base_sequence()));
+        return Err(BatchRejection::Sequence(batch.base_sequence()));
     }
     Ok(())
 }
 
-struct Seen {
+struct RecordStats {
     max_timestamp: i64,
     offsets_are_dense: bool,
 }
 
-fn walk(
+fn validate_records(
     batch: &BatchView<'_>,
     rules: &Rules,
     now_ms: i64,
     decompressor: &mut Decompressor,
-) -> Result<Seen, Refusal> {
-    let mut seen = Seen { max_timestamp: NO_TIMESTAMP, offsets_are_dense: true };
-    let mut refused = Vec::new();
+) -> Result<RecordStats, BatchRejection> {
+    let mut stats = RecordStats { max_timestamp: NO_TIMESTAMP, offsets_are_dense: true };
+    let mut rejected = Vec::new();
     let is_compressed = batch.codec() != Some(Codec::None);
     let bytes_max = if rules.compacted { rules.rewritten_bytes_max() } else { rules.unpacked_bytes_max };
     let outlines = batch.outlines(decompressor, bytes_max)?;
-    if let Some(max_timestamp) = outlines.skim().and_then(|all| latest_if_welcome(batch, all, rules, now_ms))
+    if let Some(max_timestamp) =
+        outlines.skim().and_then(|all| max_timestamp_if_valid(batch, all, rules, now_ms))
     {
-        return Ok(Seen { max_timestamp, ..seen });
+        return Ok(RecordStats { max_timestamp, ..stats });
     }
     for (index, record) in (0..).zip(outlines) {
         let record = record?;
@@ -232,28 +233,35 @@ fn walk(
             let (bytes, bytes_max) = (record.len(), rules.record_bytes_max);
             return Err(RecordError::TooLong { bytes, bytes_max }.into());
         }
-        seen.offsets_are_dense &= record.offset_delta == index;
-        seen.max_timestamp = seen.max_timestamp.max(batch.timestamp_of(&record));
+        stats.offsets_are_dense &= record.offset_delta == index;
+        stats.max_timestamp = stats.max_timestamp.max(batch.timestamp_of(&record));
         if let Err(reason) = check_record(batch, &record, rules, now_ms)
-            && refused.len() < RECORD_REFUSALS_MAX
+            && rejected.len() < RECORD_REJECTIONS_MAX
         {
-            refused.push(RecordRefusal { index, reason });
+            rejected.push(RecordRejection { index, reason });
         }
     }
-    if refused.is_empty() { Ok(seen) } else { Err(Refusal::Records(refused)) }
+    if rejected.is_empty() { Ok(stats) } else { Err(BatchRejection::Records(rejected)) }
 }
 
 /// The fast path for nearly all batches: returns the max timestamp if the summary proves that every record is
 /// valid.
-fn latest_if_welcome(batch: &BatchView<'_>, all: Skimmed, rules: &Rules, now_ms: i64) -> Option<i64> {
-    let [earliest, latest] = [all.timestamp_delta_min, all.timestamp_delta_max]
+fn max_timestamp_if_valid(
+    batch: &BatchView<'_>,
+    summary: RecordsSummary,
+    rules: &Rules,
+    now_ms: i64,
+) -> Option<i64> {
+    let [earliest, latest] = [summary.timestamp_delta_min, summary.timestamp_delta_max]
         .map(|delta| batch.base_timestamp().checked_add(delta.into()));
     let (earliest, latest) = (earliest?, latest?);
-    let is_welcome = !batch.has_log_append_time()
-        && (all.all_have_keys || !rules.compacted)
-        && all.record_bytes_max <= rules.record_bytes_max
-        && (rules.log_append_time || (rules.is_timely(earliest, now_ms) && rules.is_timely(latest, now_ms)));
-    is_welcome.then_some(latest.max(NO_TIMESTAMP))
+    let is_valid = !batch.has_log_append_time()
+        && (summary.all_have_keys || !rules.compacted)
+        && summary.record_bytes_max <= rules.record_bytes_max
+        && (rules.log_append_time
+            || (rules.is_timestamp_in_range(earliest, now_ms)
+                && rules.is_timestamp_in_range(latest, now_ms)));
+    is_valid.then_some(latest.max(NO_TIMESTAMP))
 }
 
 fn check_record(
@@ -267,7 +275,7 @@ fn check_record(
     }
     let timestamp = batch.timestamp_of(record);
     if !rules.log_append_time && timestamp != NO_TIMESTAMP {
-        if !rules.is_timely(timestamp, now_ms) {
+        if !rules.is_timestamp_in_range(timestamp, now_ms) {
             return Err(RecordFault::Timestamp(timestamp));
         }
     } else if batch.has_log_append_time() {
@@ -281,9 +289,9 @@ fn rewrite(
     header: BatchHeader,
     rules: &Rules,
     decompressor: &mut Decompressor,
-) -> Result<Vec<u8>, Refusal> {
+) -> Result<Vec<u8>, BatchRejection> {
     let too_large =
-        |BatchFull| Refusal::TooLarge { bytes: i32::MAX as usize, bytes_max: rules.message_bytes_max };
+        |BatchFull| BatchRejection::TooLarge { bytes: i32::MAX as usize, bytes_max: rules.message_bytes_max };
     // Each record gets an explicit timestamp, even if the producer marked the batch as LogAppendTime.
     let mut builder =
         BatchBuilder::new(BatchHeader { log_append_time: false, ..header }).with_level(rules.level);
@@ -294,11 +302,13 @@ fn rewrite(
     builder.build().map_err(too_large)
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for BatchRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Batch(error) => error.fmt(f),
-            Self::MoreThanOneBatch => f.write_str("a Produce request must contain exactly one record batch per partition"),
+            Self::MoreThanOneBatch => {
+                f.write_str("a Produce request must contain exactly one record batch per partition")
+            }
             Self::ZstdTooEarly => write!(f, "zstd compression requires Produce version {ZSTD_FROM} or newer"),
             Self::UnknownCodec => f.write_str("the batch uses an unknown compression codec"),
             Self::BaseOffset(offset) => write!(f, "the batch's base offset is {offset}, but must be 0"),
@@ -313,7 +323,9 @@ impl fmt::Display for Refusal {
                 )
             }
             Self::Control => f.write_str("clients are not allowed to write control batches"),
-            Self::Sequence(sequence) => write!(f, "the batch has a producer id but the invalid base sequence {sequence}"),
+            Self::Sequence(sequence) => {
+                write!(f, "the batch has a producer id but the invalid base sequence {sequence}")
+            }
             Self::Malformed(error) => error.fmt(f),
             Self::Records(all) => {
                 let first = all.first().map(|one| one.reason);
@@ -324,7 +336,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for BatchRejection {}
 
 impl fmt::Display for RecordFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::batch::BatchView;
 use super::compression::{Codec, DecompressError, Decompressor};
-use super::skim::{Skimmed, skim};
+use super::skim::{RecordsSummary, skim};
 use crate::primitives::{DecodeError, Reader};
 
 /// Why a batch's records cannot be decoded. Kafka responds to all of these with INVALID_RECORD or a more
@@ -101,7 +101,7 @@ impl<'a> Record<'a> {
         offset_delta: i32,
         has_key: bool,
     ) -> Self {
-        let headers = Headers { left: 0, bytes: &[] };
+        let headers = Headers { remaining: 0, bytes: &[] };
         let key = has_key.then_some(&[][..]);
         Self { attributes, timestamp_delta, offset_delta, key, value: None, headers, len }
     }
@@ -151,7 +151,7 @@ impl<'a> Header<'a> {
 /// A record's headers, in order and including duplicate keys. They were validated with the record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Headers<'a> {
-    left: usize,
+    remaining: usize,
     bytes: &'a [u8],
 }
 
@@ -166,7 +166,7 @@ impl<'a> Headers<'a> {
         for _ in 0..count {
             Header::read(body)?;
         }
-        Ok(Self { left: count, bytes: &bytes[..bytes.len() - body.remaining()] })
+        Ok(Self { remaining: count, bytes: &bytes[..bytes.len() - body.remaining()] })
     }
 }
 
@@ -174,7 +174,7 @@ impl<'a> Iterator for Headers<'a> {
     type Item = Header<'a>;
 
     fn next(&mut self) -> Option<Header<'a>> {
-        self.left = self.left.checked_sub(1)?;
+        self.remaining = self.remaining.checked_sub(1)?;
         let mut r = Reader::with_budget(self.bytes, 0);
         let header = Header::read(&mut r).expect("headers were validated with the record");
         self.bytes = r.rest();
@@ -182,7 +182,7 @@ impl<'a> Iterator for Headers<'a> {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
@@ -196,26 +196,26 @@ impl fmt::Debug for Headers<'_> {
 
 /// Iterates over `count` records in uncompressed `bytes`. Stops after the first error.
 pub fn records(bytes: &[u8], count: i32) -> Records<'_> {
-    Records { reader: Reader::with_budget(bytes, 0), left: count, state: State::Walking }
+    Records { reader: Reader::with_budget(bytes, 0), remaining: count, state: State::Reading }
 }
 
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     reader: Reader<'a>,
-    left: i32,
+    remaining: i32,
     state: State,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Walking,
+    Reading,
     Ended,
 }
 
 impl Records<'_> {
     /// Summarizes the records. Must be called before the first `next`.
-    pub(super) fn skim(&self) -> Option<Skimmed> {
-        skim(self.reader.rest(), self.left)
+    pub(super) fn skim(&self) -> Option<RecordsSummary> {
+        skim(self.reader.rest(), self.remaining)
     }
 }
 
@@ -226,7 +226,7 @@ impl<'a> Iterator for Records<'a> {
         if self.state == State::Ended {
             return None;
         }
-        let next = match self.left {
+        let next = match self.remaining {
             1.. => Record::read(&mut self.reader),
             0 if self.reader.remaining() == 0 => {
                 self.state = State::Ended;
@@ -235,7 +235,7 @@ impl<'a> Iterator for Records<'a> {
             0 => Err(RecordError::Trailing),
             count => Err(RecordError::BadCount(count)),
         };
-        self.left = self.left.wrapping_sub(1);
+        self.remaining = self.remaining.wrapping_sub(1);
         if next.is_err() {
             self.state = State::Ended;
         }

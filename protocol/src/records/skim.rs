@@ -5,7 +5,7 @@
 
 /// A summary of a batch's records, which are all well-formed and have consecutive offset deltas from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Skimmed {
+pub(super) struct RecordsSummary {
     pub(super) timestamp_delta_min: i32,
     pub(super) timestamp_delta_max: i32,
     pub(super) record_bytes_max: usize,
@@ -13,8 +13,8 @@ pub(super) struct Skimmed {
 }
 
 /// Returns `None` unless `bytes` are exactly `count` typical records.
-pub(super) fn skim(mut bytes: &[u8], count: i32) -> Option<Skimmed> {
-    let mut all = Skimmed {
+pub(super) fn skim(mut bytes: &[u8], count: i32) -> Option<RecordsSummary> {
+    let mut summary = RecordsSummary {
         timestamp_delta_min: i32::MAX,
         timestamp_delta_max: i32::MIN,
         record_bytes_max: 0,
@@ -28,12 +28,12 @@ pub(super) fn skim(mut bytes: &[u8], count: i32) -> Option<Skimmed> {
         if offset_delta != index || (rest != NO_HEADERS && !are_headers(rest)?) {
             return None;
         }
-        all.timestamp_delta_min = all.timestamp_delta_min.min(timestamp_delta);
-        all.timestamp_delta_max = all.timestamp_delta_max.max(timestamp_delta);
-        all.record_bytes_max = all.record_bytes_max.max(record.len());
-        all.all_have_keys &= key.is_some();
+        summary.timestamp_delta_min = summary.timestamp_delta_min.min(timestamp_delta);
+        summary.timestamp_delta_max = summary.timestamp_delta_max.max(timestamp_delta);
+        summary.record_bytes_max = summary.record_bytes_max.max(record.len());
+        summary.all_have_keys &= key.is_some();
     }
-    (count > 0 && bytes.is_empty()).then_some(all)
+    (count > 0 && bytes.is_empty()).then_some(summary)
 }
 
 const NO_HEADERS: [u8; 1] = [0];
@@ -77,10 +77,10 @@ mod tests {
     use crate::records::builder::BatchBuilder;
     use crate::records::record::{Header, records};
 
-    fn one_by_one(bytes: &[u8], count: i32) -> Option<Skimmed> {
+    fn summarize_by_decoding(bytes: &[u8], count: i32) -> Option<RecordsSummary> {
         let all: Vec<_> = records(bytes, count).collect::<Result<_, _>>().ok()?;
         let deltas = || all.iter().map(|record| record.timestamp_delta);
-        (0..).zip(&all).all(|(index, record)| record.offset_delta == index).then_some(Skimmed {
+        (0..).zip(&all).all(|(index, record)| record.offset_delta == index).then_some(RecordsSummary {
             timestamp_delta_min: deltas().min()?.try_into().ok()?,
             timestamp_delta_max: deltas().max()?.try_into().ok()?,
             record_bytes_max: all.iter().map(|record| record.len()).max()?,
@@ -89,28 +89,28 @@ mod tests {
     }
 
     #[test]
-    fn it_says_what_reading_each_record_says_whichever_byte_is_changed() {
+    fn skim_matches_full_decoding_for_any_changed_byte() {
         let headers = [Header { key: b"h", value: Some(b"1") }, Header { key: b"", value: None }];
         let mut builder = BatchBuilder::new(BatchHeader::default());
         builder.append(5_000_000, Some(b"k"), Some(&[0; 70]), &[]).unwrap();
         builder.append(4_999_990, Some(b""), None, &headers).unwrap();
         builder.append(9_000_000, Some(b"key"), Some(b"v"), &[]).unwrap();
-        let whole = builder.build().unwrap().split_off(HEADER_BYTES);
+        let intact = builder.build().unwrap().split_off(HEADER_BYTES);
         assert_eq!(
-            skim(&whole, 3).map(|it| (it.timestamp_delta_min, it.timestamp_delta_max)),
+            skim(&intact, 3).map(|it| (it.timestamp_delta_min, it.timestamp_delta_max)),
             Some((-10, 4_000_000))
         );
         for count in [-1, 0, 2, 4] {
-            assert_eq!(skim(&whole, count), None);
+            assert_eq!(skim(&intact, count), None);
         }
-        for at in 0..whole.len() {
-            assert_eq!(skim(&whole[..at], 3), None);
+        for at in 0..intact.len() {
+            assert_eq!(skim(&intact[..at], 3), None);
             for byte in 0..=u8::MAX {
-                let mut bytes = whole.clone();
+                let mut bytes = intact.clone();
                 bytes[at] = byte;
                 // Setting a continuation bit may make a varint too long for `skim`.
-                let is_left = byte >= 0x80 && skim(&bytes, 3).is_none();
-                assert!(is_left || skim(&bytes, 3) == one_by_one(&bytes, 3), "{byte} at {at}");
+                let is_declined = byte >= 0x80 && skim(&bytes, 3).is_none();
+                assert!(is_declined || skim(&bytes, 3) == summarize_by_decoding(&bytes, 3), "{byte} at {at}");
             }
         }
     }

@@ -32,8 +32,8 @@ pub(crate) fn batches() -> Vec<Row> {
 /// workspace.
 pub(crate) fn facts(file: &str) -> Option<String> {
     let beside = || PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/kafka"));
-    let folder = std::env::var_os("MILLSTREAM_KAFKA_FACTS").map_or_else(beside, PathBuf::from);
-    std::fs::read_to_string(folder.join(file)).ok()
+    let directory = std::env::var_os("MILLSTREAM_KAFKA_FACTS").map_or_else(beside, PathBuf::from);
+    std::fs::read_to_string(directory.join(file)).ok()
 }
 
 fn row(line: &str) -> Row {

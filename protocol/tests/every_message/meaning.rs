@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 /// A value parsed from `{:?}` output.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Shown {
+pub(crate) enum DebugValue {
     /// Numbers, booleans, uuids, `None`.
     Word(String),
     Text(String),
@@ -16,12 +16,12 @@ pub(crate) enum Shown {
     Struct(Vec<(String, Self)>),
 }
 
-impl Shown {
+impl DebugValue {
     pub(crate) fn parse(text: &str) -> Self {
         let mut parser = Parser { rest: text };
-        let shown = parser.value();
+        let parsed = parser.value();
         assert_eq!(parser.rest, "", "unparsed remainder of {text}");
-        shown
+        parsed
     }
 
     /// Returns an error that locates the first difference from Kafka's JSON. Fields absent from the JSON are
@@ -30,24 +30,26 @@ impl Shown {
         let differ = || Err(format!("{place}: {self:?} is not {json}"));
         match (self, json) {
             (Self::Word(word), Json::Null) if word == "None" => Ok(()),
-            (Self::Word(word), Json::Bool(wanted)) if *word == wanted.to_string() => Ok(()),
-            (Self::Word(word), Json::Number(wanted)) if same_number(word, wanted) => Ok(()),
-            (Self::Word(word) | Self::Text(word), Json::String(wanted)) if word == wanted => Ok(()),
-            (Self::Bytes(bytes), Json::String(wanted)) if base64(bytes) == *wanted => Ok(()),
-            (Self::List(list), Json::Array(wanted)) if list.len() == wanted.len() => {
-                let mut pairs = list.iter().zip(wanted).enumerate();
-                pairs.try_for_each(|(at, (value, wanted))| value.compare(wanted, &format!("{place}[{at}]")))
+            (Self::Word(word), Json::Bool(expected)) if *word == expected.to_string() => Ok(()),
+            (Self::Word(word), Json::Number(expected)) if same_number(word, expected) => Ok(()),
+            (Self::Word(word) | Self::Text(word), Json::String(expected)) if word == expected => Ok(()),
+            (Self::Bytes(bytes), Json::String(expected)) if base64(bytes) == *expected => Ok(()),
+            (Self::List(list), Json::Array(expected)) if list.len() == expected.len() => {
+                let mut pairs = list.iter().zip(expected).enumerate();
+                pairs.try_for_each(|(at, (value, expected))| {
+                    value.compare(expected, &format!("{place}[{at}]"))
+                })
             }
-            (Self::Struct(fields), Json::Object(wanted)) => {
-                wanted.iter().try_for_each(|(key, json)| compare_field(fields, key, json, place))
+            (Self::Struct(fields), Json::Object(expected)) => {
+                expected.iter().try_for_each(|(key, json)| compare_field(fields, key, json, place))
             }
-            (Self::Word(_), Json::Object(wanted)) if wanted.is_empty() => Ok(()),
+            (Self::Word(_), Json::Object(expected)) if expected.is_empty() => Ok(()),
             _ => differ(),
         }
     }
 }
 
-fn compare_field(fields: &[(String, Shown)], key: &str, json: &Json, place: &str) -> Result<(), String> {
+fn compare_field(fields: &[(String, DebugValue)], key: &str, json: &Json, place: &str) -> Result<(), String> {
     let find = |key: &str| {
         let name = protocol_generator::snake_case(&format!("{}{}", key[..1].to_uppercase(), &key[1..]));
         fields.iter().find(|field| field.0 == name).map(|field| &field.1)
@@ -56,13 +58,13 @@ fn compare_field(fields: &[(String, Shown)], key: &str, json: &Json, place: &str
     match (find(key), key.strip_suffix("SizeInBytes").and_then(find)) {
         (Some(field), _) => field.compare(json, &place),
         // The JSON form has only the size of a records field.
-        (None, Some(Shown::Bytes(bytes))) if json.as_u64() == Some(bytes.len() as u64) => Ok(()),
+        (None, Some(DebugValue::Bytes(bytes))) if json.as_u64() == Some(bytes.len() as u64) => Ok(()),
         _ => Err(format!("{place}: no such field")),
     }
 }
 
-fn same_number(word: &str, wanted: &serde_json::Number) -> bool {
-    if wanted.is_f64() { word.parse().ok() == wanted.as_f64() } else { word == wanted.to_string() }
+fn same_number(word: &str, expected: &serde_json::Number) -> bool {
+    if expected.is_f64() { word.parse().ok() == expected.as_f64() } else { word == expected.to_string() }
 }
 
 fn base64(bytes: &[u8]) -> String {
@@ -89,28 +91,28 @@ impl Parser<'_> {
         rest.is_some()
     }
 
-    fn value(&mut self) -> Shown {
+    fn value(&mut self) -> DebugValue {
         if self.eat("Some(") {
             let inner = self.value();
             assert!(self.eat(")"), "{}", self.rest);
             return inner;
         }
         if self.eat("[") {
-            return Shown::List(self.until("]", Self::value));
+            return DebugValue::List(self.until("]", Self::value));
         }
         if self.eat("b\"") {
-            return Shown::Bytes(self.quoted());
+            return DebugValue::Bytes(self.quoted());
         }
         if self.eat("\"") {
-            return Shown::Text(String::from_utf8(self.quoted()).unwrap());
+            return DebugValue::Text(String::from_utf8(self.quoted()).unwrap());
         }
         let end = self.rest.find([' ', ',', ')', ']']).unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         self.rest = rest;
         if !self.eat(" { ") {
-            return Shown::Word(word.to_owned());
+            return DebugValue::Word(word.to_owned());
         }
-        Shown::Struct(self.until(" }", |parser| {
+        DebugValue::Struct(self.until(" }", |parser| {
             let (name, rest) = parser.rest.split_once(": ").unwrap();
             parser.rest = rest;
             (name.to_owned(), parser.value())

@@ -3,9 +3,9 @@
 #![allow(dead_code, reason = "shared by several test binaries")]
 
 /// A seeded random number generator (xorshift64*).
-pub(crate) struct Dice(u64);
+pub(crate) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
@@ -41,24 +41,24 @@ const EDGES: &[&[u8]] = &[
 ];
 
 /// Applies one to four random mutations.
-pub(crate) fn mutate(bytes: &mut Vec<u8>, dice: &mut Dice) {
-    for _ in 0..1 + dice.below(4) {
-        let at = dice.below(bytes.len());
-        match dice.below(7) {
-            _ if bytes.is_empty() => bytes.push(dice.next() as u8),
-            0 => bytes[at] ^= 1 << dice.below(8),
-            1 => bytes[at] = dice.next() as u8,
+pub(crate) fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {
+    for _ in 0..1 + rng.below(4) {
+        let at = rng.below(bytes.len());
+        match rng.below(7) {
+            _ if bytes.is_empty() => bytes.push(rng.next() as u8),
+            0 => bytes[at] ^= 1 << rng.below(8),
+            1 => bytes[at] = rng.next() as u8,
             2 => bytes.truncate(at),
-            3 => bytes.insert(at, dice.next() as u8),
+            3 => bytes.insert(at, rng.next() as u8),
             4 => drop(bytes.remove(at)),
             5 => {
                 // Duplicate a range of the message.
-                let end = (at + 1 + dice.below(16)).min(bytes.len());
+                let end = (at + 1 + rng.below(16)).min(bytes.len());
                 let stretch = bytes[at..end].to_vec();
                 bytes.splice(at..at, stretch);
             }
             _ => {
-                let edge = EDGES[dice.below(EDGES.len())];
+                let edge = EDGES[rng.below(EDGES.len())];
                 let end = (at + edge.len()).min(bytes.len());
                 bytes.splice(at..end, edge.iter().copied());
             }

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::{
-    AbortedTransaction, EpochEndOffset, FetchAnswer, FetchRequestView, FetchResponseView,
+    AbortedTransaction, EpochEndOffset, FetchPartitionResponse, FetchRequestView, FetchResponseView,
     FetchResponseWriter, SnapshotId,
 };
 use protocol::leader_hint::{CurrentLeader, NodeEndpoint};
@@ -13,7 +13,9 @@ use protocol::messages::{
     produce_request,
 };
 use protocol::primitives::{EncodeError, Writer};
-use protocol::produce::{ProduceAnswer, ProduceRequestView, ProduceResponseWriter, RecordErrorAnswer};
+use protocol::produce::{
+    ProducePartitionResponse, ProduceRequestView, ProduceResponseWriter, RecordErrorResponse,
+};
 use protocol::topic_key::TopicKey;
 
 fn text(bytes: &[u8]) -> String {
@@ -156,16 +158,16 @@ pub(crate) fn write_produce_response(
     for topic in &response.responses {
         writer.topic(key(version, &topic.name, topic.topic_id), topic.partition_responses.len())?;
         for partition in &topic.partition_responses {
-            let record_errors: Vec<RecordErrorAnswer<'_>> = partition
+            let record_errors: Vec<RecordErrorResponse<'_>> = partition
                 .record_errors
                 .iter()
-                .map(|error| RecordErrorAnswer {
+                .map(|error| RecordErrorResponse {
                     batch_index: error.batch_index,
                     message: error.batch_index_error_message.as_deref(),
                 })
                 .collect();
             let leader = &partition.current_leader;
-            writer.partition(&ProduceAnswer {
+            writer.partition(&ProducePartitionResponse {
                 index: partition.index,
                 error_code: ErrorCode(partition.error_code),
                 base_offset: partition.base_offset,
@@ -239,7 +241,7 @@ fn fetch_partition(
     });
     let (diverging, leader, snapshot) =
         (&partition.diverging_epoch, &partition.current_leader, &partition.snapshot_id);
-    let answer = FetchAnswer {
+    let response = FetchPartitionResponse {
         index: partition.partition_index,
         error_code: ErrorCode(partition.error_code),
         high_watermark: partition.high_watermark,
@@ -258,5 +260,5 @@ fn fetch_partition(
     let pieces = std::iter::from_fn(move || {
         (!records.is_empty()).then(|| records.split_to(records.len().min(piece_bytes)))
     });
-    writer.partition(&answer, pieces)
+    writer.partition(&response, pieces)
 }

@@ -4,7 +4,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::checkpoint::EpochStart;
-use crate::compaction::Facts;
+use crate::compaction::CompactionSummary;
 use crate::format::SEGMENT_BYTES_MAX;
 use crate::log::SegmentInfo;
 use crate::producers::{Producer, Producers, Sequence};
@@ -79,9 +79,9 @@ pub struct SavedBatch {
 impl Entry {
     /// Describes an internal inconsistency, if there is one. The checksum detects corruption; this detects
     /// our own bugs.
-    pub(super) fn contradiction(&self) -> Option<&'static str> {
-        let follows = |pair: &[Segment]| pair[0].next_offset <= pair[1].base_offset;
-        let is_sound = |segment: &Segment| {
+    pub(super) fn find_inconsistency(&self) -> Option<&'static str> {
+        let is_ordered = |pair: &[Segment]| pair[0].next_offset <= pair[1].base_offset;
+        let is_valid = |segment: &Segment| {
             segment.base_offset >= 0
                 && segment.next_offset >= segment.base_offset
                 && u64::from(segment.bytes) <= SEGMENT_BYTES_MAX
@@ -91,7 +91,7 @@ impl Entry {
             (active.map_or(0, |active| active.base_offset), active.map(|active| active.next_offset));
         if self.partition < 0 || self.topic.is_empty() || self.topic.contains('/') {
             Some("invalid topic name or partition number")
-        } else if !self.segments.iter().all(is_sound) || !self.segments.windows(2).all(follows) {
+        } else if !self.segments.iter().all(is_valid) || !self.segments.windows(2).all(is_ordered) {
             Some("segments are invalid or do not follow each other")
         } else if self.log_start_offset < 0 || end.is_some_and(|end| self.log_start_offset > end) {
             Some("log start offset is outside the log")
@@ -117,12 +117,12 @@ impl Entry {
     }
 
     /// The compaction summary that the log would return if it were open.
-    pub fn compaction_facts(&self) -> Facts {
-        let undecided = self.producers.iter().filter_map(|producer| producer.transaction_start).min();
-        Facts {
+    pub fn compaction_summary(&self) -> CompactionSummary {
+        let first_unstable = self.producers.iter().filter_map(|producer| producer.transaction_start).min();
+        CompactionSummary {
             segments: self.segment_infos().collect(),
             start_offset: self.log_start_offset,
-            stable_offset: undecided.unwrap_or(i64::MAX).min(self.recovery.offset),
+            stable_offset: first_unstable.unwrap_or(i64::MAX).min(self.recovery.offset),
         }
     }
 

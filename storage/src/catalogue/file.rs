@@ -13,7 +13,7 @@ use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
 use super::entry::{ArchivedEntry, Entry};
-use crate::format::{CATALOGUE_MAGIC, CATALOGUE_VERSION, Damage, number};
+use crate::format::{CATALOGUE_MAGIC, CATALOGUE_VERSION, Corruption, bytes_at};
 
 /// Records the clean-shutdown marker and the recovery point checkpoint as they were when the logs were
 /// closed. If both still match, no broker (including Apache Kafka) has written to the directory since.
@@ -46,7 +46,7 @@ pub struct Decoded {
     pub header: Header,
     pub entries: Vec<Entry>,
     /// The corruption at which decoding stopped, if any.
-    pub damage: Option<Damage>,
+    pub damage: Option<Corruption>,
 }
 
 /// A core's file name, such as `millstream-catalogue-3`.
@@ -103,10 +103,13 @@ pub fn encode(header: &Header, frames: &[Frame]) -> Vec<u8> {
 
 /// Decodes a catalogue file. An error means that none of it is usable. Entries before a corrupt frame are
 /// valid.
-pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Damage> {
+pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Corruption> {
     let (header, count, frame_bytes) = decode_header(bytes)?;
     if header.directory_id != directory_id {
-        return Err(Damage::new(32, format!("catalogue belongs to directory {}, not {directory_id}", header.directory_id)));
+        return Err(Corruption::new(
+            32,
+            format!("catalogue belongs to directory {}, not {directory_id}", header.directory_id),
+        ));
     }
     let mut decoded = Decoded { header, entries: Vec::new(), damage: None };
     let mut at = HEADER_BYTES;
@@ -117,40 +120,43 @@ pub fn decode(bytes: &[u8], directory_id: Uuid) -> Result<Decoded, Damage> {
                 at += length;
             }
             Err(found) => {
-                decoded.damage = Some(Damage::new(at, found));
+                decoded.damage = Some(Corruption::new(at, found));
                 return Ok(decoded);
             }
         }
     }
     if decoded.entries.len() as u64 != u64::from(count) || (at - HEADER_BYTES) as u64 != frame_bytes {
         let found = format!("found {} partitions, but the header announced {count}", decoded.entries.len());
-        decoded.damage = Some(Damage::new(at, found));
+        decoded.damage = Some(Corruption::new(at, found));
     }
     Ok(decoded)
 }
 
-fn decode_header(bytes: &[u8]) -> Result<(Header, u32, u64), Damage> {
+fn decode_header(bytes: &[u8]) -> Result<(Header, u32, u64), Corruption> {
     if bytes.len() < HEADER_BYTES {
-        return Err(Damage::new(bytes.len(), "catalogue header is truncated"));
+        return Err(Corruption::new(bytes.len(), "catalogue header is truncated"));
     }
-    let int = |at| u32::from_le_bytes(number(bytes, at));
-    let long = |at| u64::from_le_bytes(number(bytes, at));
+    let int = |at| u32::from_le_bytes(bytes_at(bytes, at));
+    let long = |at| u64::from_le_bytes(bytes_at(bytes, at));
     if bytes[..8] != CATALOGUE_MAGIC {
-        return Err(Damage::new(0, "not a catalogue file (wrong magic number)"));
+        return Err(Corruption::new(0, "not a catalogue file (wrong magic number)"));
     }
     if int(8) != CATALOGUE_VERSION {
-        return Err(Damage::new(8, format!("unsupported catalogue version {}, expected {CATALOGUE_VERSION}", int(8))));
+        return Err(Corruption::new(
+            8,
+            format!("unsupported catalogue version {}, expected {CATALOGUE_VERSION}", int(8)),
+        ));
     }
     if int(12) != crc32c(&bytes[HEADER_CHECKED_FROM..HEADER_BYTES]) {
-        return Err(Damage::new(12, "catalogue header checksum mismatch"));
+        return Err(Corruption::new(12, "catalogue header checksum mismatch"));
     }
-    let seal = Seal { broker_epoch: i64::from_le_bytes(number(bytes, 48)), recovery_points_crc: int(56) };
+    let seal = Seal { broker_epoch: i64::from_le_bytes(bytes_at(bytes, 48)), recovery_points_crc: int(56) };
     let header = Header {
         core: int(16),
         sequence: long(24),
-        directory_id: Uuid(number(bytes, 32)),
+        directory_id: Uuid(bytes_at(bytes, 32)),
         seal: (int(20) == 1).then_some(seal),
-        epoch: i32::from_le_bytes(number(bytes, 72)),
+        epoch: i32::from_le_bytes(bytes_at(bytes, 72)),
     };
     Ok((header, int(60), long(64)))
 }
@@ -160,12 +166,15 @@ fn decode_frame(bytes: &[u8]) -> Result<(Entry, usize), String> {
     if bytes.len() < FRAME_HEADER_BYTES {
         return Err("catalogue frame header is truncated".to_owned());
     }
-    let len = u32::from_le_bytes(number(bytes, 0)) as usize;
+    let len = u32::from_le_bytes(bytes_at(bytes, 0)) as usize;
     let end = FRAME_HEADER_BYTES + len;
     let Some(frame) = bytes.get(..end) else {
-        return Err(format!("catalogue frame needs {len} bytes, but only {} remain", bytes.len() - FRAME_HEADER_BYTES));
+        return Err(format!(
+            "catalogue frame needs {len} bytes, but only {} remain",
+            bytes.len() - FRAME_HEADER_BYTES
+        ));
     };
-    if u32::from_le_bytes(number(bytes, 4)) != frame_crc(frame) {
+    if u32::from_le_bytes(bytes_at(bytes, 4)) != frame_crc(frame) {
         return Err("catalogue frame checksum mismatch".to_owned());
     }
     // `rkyv::access` validates every internal reference before it is dereferenced.
@@ -174,7 +183,7 @@ fn decode_frame(bytes: &[u8]) -> Result<(Entry, usize), String> {
     let archived =
         rkyv::access::<ArchivedEntry, rancor::Error>(&aligned).map_err(|error| error.to_string())?;
     let entry = rkyv::deserialize::<Entry, rancor::Error>(archived).map_err(|error| error.to_string())?;
-    match entry.contradiction() {
+    match entry.find_inconsistency() {
         None => Ok((entry, end.next_multiple_of(ALIGNMENT).min(bytes.len()))),
         Some(found) => Err(format!("{}-{}: {found}", entry.topic, entry.partition)),
     }

@@ -64,7 +64,7 @@ fn some_entries() -> Vec<Entry> {
 }
 
 #[test]
-fn entries_come_back_as_they_were() {
+fn entries_round_trip() {
     let seal = Some(Seal { broker_epoch: 14, recovery_points_crc: 77 });
     let header = Header { seal, ..header(3, 42) };
     let decoded = decode(&file_of(&header, &some_entries()), DIRECTORY).unwrap();
@@ -72,7 +72,7 @@ fn entries_come_back_as_they_were() {
 }
 
 #[test]
-fn producers_and_epochs_survive_with_their_whole_window() {
+fn entry_keeps_epochs_and_all_producer_batches() {
     let entry = entry("a", 0, 100);
     let producers = entry.producers();
     assert_eq!(producers.get(9).unwrap().batches().len(), 5);
@@ -91,12 +91,12 @@ fn catalogue_of_another_directory_or_version_is_not_used() {
 }
 
 #[test]
-fn damaged_frame_costs_only_what_follows() {
+fn entries_before_a_corrupt_frame_are_kept() {
     let bytes = file_of(&header(0, 1), &some_entries());
     let first = Frame::new(&some_entries()[0]).as_bytes().len();
-    let mut damaged = bytes.clone();
-    damaged[80 + first + 40] ^= 1;
-    let decoded = decode(&damaged, DIRECTORY).unwrap();
+    let mut corrupt = bytes.clone();
+    corrupt[80 + first + 40] ^= 1;
+    let decoded = decode(&corrupt, DIRECTORY).unwrap();
     assert_eq!(decoded.entries, some_entries()[..1]);
     assert_eq!(decoded.damage.unwrap().position, 80 + first as u64);
 
@@ -106,7 +106,7 @@ fn damaged_frame_costs_only_what_follows() {
 }
 
 #[test]
-fn entry_that_contradicts_itself_is_not_used() {
+fn inconsistent_entry_is_rejected() {
     let check = |change: fn(&mut Entry), what: &str| {
         let mut wrong = entry("a", 0, 100);
         change(&mut wrong);
@@ -132,7 +132,7 @@ fn later_file_wins_when_partitions_changed_cores() {
         (file_name(3), decoded(&old, &[entry("a", 0, 60), entry("b", 0, 60)])),
         (file_name(2), decode(b"junk", DIRECTORY)),
     ];
-    let known = Known::merge(files, 0);
+    let known = MergedCatalogue::merge(files, 0);
     assert_eq!(known.entries[&("a".to_owned(), 0)].recovery.offset, 100);
     assert_eq!(known.entries[&("b".to_owned(), 0)].recovery.offset, 60);
     assert_eq!((known.next_sequence, known.cores), (10, vec![1, 2, 3]));
@@ -140,10 +140,10 @@ fn later_file_wins_when_partitions_changed_cores() {
 }
 
 #[test]
-fn file_from_before_somebody_else_ran_is_outdated() {
+fn file_from_an_earlier_epoch_is_outdated() {
     let merged = |epoch, since| {
         let file = file_of(&Header { epoch, ..header(0, 8) }, &[entry("a", 0, 100)]);
-        Known::merge([(file_name(0), decode(&file, DIRECTORY))], since)
+        MergedCatalogue::merge([(file_name(0), decode(&file, DIRECTORY))], since)
     };
     for (epoch, since) in [(0, 0), (3, 0), (3, 3), (4, 3)] {
         assert_eq!((merged(epoch, since).entries.len(), merged(epoch, since).outdated.len()), (1, 0));
@@ -151,23 +151,27 @@ fn file_from_before_somebody_else_ran_is_outdated() {
     for (epoch, since) in [(0, 1), (3, 4)] {
         let known = merged(epoch, since);
         assert_eq!((known.entries.len(), known.outdated, known.seal), (0, vec![file_name(0)], None));
-        assert_eq!((known.cores, known.next_sequence), (vec![0], 9), "the outdated file still counts for cores and sequence");
+        assert_eq!(
+            (known.cores, known.next_sequence),
+            (vec![0], 9),
+            "the outdated file still counts for cores and sequence"
+        );
     }
 }
 
 #[test]
-fn header_of_a_version_without_epochs_is_read_and_the_other_way_round() {
+fn header_is_compatible_with_versions_without_epochs() {
     let bytes = encode(&Header { epoch: 0, ..header(3, 42) }, &[]);
     assert!(bytes[72..].iter().all(|byte| *byte == 0), "older versions wrote zeros here");
     assert_eq!(decode(&bytes, DIRECTORY).unwrap().header.epoch, 0);
 }
 
 #[test]
-fn seal_counts_only_if_all_files_bear_it() {
+fn seal_counts_only_if_all_files_agree() {
     let seal = |broker_epoch| Some(Seal { broker_epoch, recovery_points_crc: 5 });
     let merged = |seals: [Option<Seal>; 2]| {
         let file = |core: usize| Header { seal: seals[core], ..header(core as u32, 1) };
-        Known::merge(
+        MergedCatalogue::merge(
             [0, 1].map(|core| (file_name(core as u32), decode(&file_of(&file(core), &[]), DIRECTORY))),
             0,
         )
@@ -206,9 +210,9 @@ fn power_loss_leaves_the_old_or_the_new_catalogue() {
         let disk = MemoryDisk::new(seed);
         disk.put(&file_name(0), &file_of(&header(0, 1), &[entry("a", 0, 60)]));
         let executor = Executor::new(seed);
-        let theirs = disk.clone();
+        let task_disk = disk.clone();
         executor.spawn(async move {
-            write(&theirs, &header(0, 2), &[Frame::new(&entry("a", 0, 100))]).await.unwrap();
+            write(&task_disk, &header(0, 2), &[Frame::new(&entry("a", 0, 100))]).await.unwrap();
         });
         executor.run_for(seed % 30);
         let after = disk.crash(seed);
@@ -222,7 +226,7 @@ fn power_loss_leaves_the_old_or_the_new_catalogue() {
 /// Recomputes the checksum after corrupting a frame, so that the validation behind the checksum is exercised
 /// too.
 #[test]
-fn arbitrary_damage_behind_a_right_checksum_does_no_harm() {
+fn corruption_with_a_valid_checksum_is_decoded_safely() {
     let clean = Frame::new(&entry("a", 0, 100));
     let head = encode(&header(0, 1), std::slice::from_ref(&clean));
     let mut random = Random::new(11);

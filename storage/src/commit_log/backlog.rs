@@ -94,8 +94,8 @@ impl Backlog {
     pub(super) fn has_due(&self) -> bool {
         let Some((first, _)) = self.queue.first_key_value().filter(|_| !self.is_paused) else { return false };
         // The last quarter of the budget is reserved for batches that arrive while writes are in flight.
-        let is_short = self.memory_bytes > self.limits.unwritten_bytes / 4 * 3;
-        !first.can_grow || is_short || (self.aged_left > 0 && first.ticket < self.ticks[0])
+        let is_memory_low = self.memory_bytes > self.limits.unwritten_bytes / 4 * 3;
+        !first.can_grow || is_memory_low || (self.aged_left > 0 && first.ticket < self.ticks[0])
     }
 
     pub(super) fn take_due(&mut self) -> Option<Rc<dyn Member>> {

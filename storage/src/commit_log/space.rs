@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
 
-use super::group::FileHead;
+use super::group::FileHeader;
+use super::maintenance::WRITES_IN_FLIGHT;
 use super::regions::{Participant, Step};
-use super::upkeep::WRITES_IN_FLIGHT;
 use super::{CommitLog, MARKER, Member};
 use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
@@ -16,7 +16,7 @@ use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
 const FLUSHES_BEFORE_FILE: u32 = 64;
 /// Each failure to create the file doubles the number of flushes before the next attempt, up to this many
 /// times.
-const REFUSALS_MAX: u32 = 10;
+const CREATE_BACKOFF_DOUBLINGS_MAX: u32 = 10;
 const ZEROS_BYTES: usize = 256 << 10;
 /// Concurrent fsyncs share the filesystem's journal commit and the device's cache flush.
 const SYNCS_IN_FLIGHT: usize = 32;
@@ -28,8 +28,8 @@ pub(super) struct Space {
     /// `None` until the file has been created.
     file: Option<Rc<dyn File>>,
     /// Flushes that bypassed the commit log because the file did not exist yet.
-    missed: u32,
-    refusals: u32,
+    missed_flushes: u32,
+    create_failures: u32,
     /// Growing or reclaiming failed and is paused until the next tick.
     is_growth_paused: bool,
     is_reclaim_paused: bool,
@@ -42,7 +42,7 @@ impl Space {
     }
 
     pub(super) fn has_file_for_flush(&mut self) -> bool {
-        self.missed = self.missed.saturating_add(self.file.is_none().into());
+        self.missed_flushes = self.missed_flushes.saturating_add(self.file.is_none().into());
         self.file.is_some()
     }
 
@@ -53,41 +53,41 @@ impl Space {
 }
 
 /// Guard for the single task that creates, grows or reclaims the file.
-pub(super) struct MakingSpace(Rc<CommitLog>);
+pub(super) struct SpaceTask(Rc<CommitLog>);
 
-impl Drop for MakingSpace {
+impl Drop for SpaceTask {
     fn drop(&mut self) {
         self.0.space.borrow_mut().is_running = false;
         self.0.wake_all();
     }
 }
 
-impl MakingSpace {
-    pub(super) fn try_begin(commit_log: &Rc<CommitLog>) -> Option<Self> {
+impl SpaceTask {
+    pub(super) fn try_start(commit_log: &Rc<CommitLog>) -> Option<Self> {
         let was_running = std::mem::replace(&mut commit_log.space.borrow_mut().is_running, true);
         (!was_running).then(|| Self(Rc::clone(commit_log)))
     }
 
-    async fn begin(commit_log: &Rc<CommitLog>) -> Self {
-        commit_log.until(|| !commit_log.space.borrow().is_running).await;
-        Self::try_begin(commit_log).expect("no other space task is running")
+    async fn start(commit_log: &Rc<CommitLog>) -> Self {
+        commit_log.wait_until(|| !commit_log.space.borrow().is_running).await;
+        Self::try_start(commit_log).expect("no other space task is running")
     }
 
     /// Runs all due steps, continuing after a failure, and returns the first error.
     pub(super) async fn run(self) -> Result<(), Error> {
         let mut result = Ok(());
         while let Some(step) = self.0.next_step() {
-            let done = match step {
+            let outcome = match step {
                 Step::Grow if self.0.space.borrow().file.is_none() => self.0.create().await,
                 Step::Grow => self.0.grow().await,
                 Step::Reclaim => self.0.reclaim().await,
             };
-            if done.is_err() {
+            if outcome.is_err() {
                 let mut space = self.0.space.borrow_mut();
                 space.is_growth_paused |= step == Step::Grow;
                 space.is_reclaim_paused |= step == Step::Reclaim;
             }
-            result = result.and(done);
+            result = result.and(outcome);
         }
         result
     }
@@ -100,7 +100,8 @@ impl CommitLog {
             return None;
         }
         if space.file.is_none() {
-            let is_due = space.missed >= FLUSHES_BEFORE_FILE << space.refusals.min(REFUSALS_MAX);
+            let is_due = space.missed_flushes
+                >= FLUSHES_BEFORE_FILE << space.create_failures.min(CREATE_BACKOFF_DOUBLINGS_MAX);
             return is_due.then_some(Step::Grow);
         }
         self.regions.borrow().next_step(!space.is_growth_paused, !space.is_reclaim_paused)
@@ -114,7 +115,7 @@ impl CommitLog {
             if is_ready() {
                 return Ok(());
             }
-            let _running = MakingSpace::begin(&this).await;
+            let _running = SpaceTask::start(&this).await;
             this.failure().map_or(Ok(()), Err)?;
             if is_ready() { Ok(()) } else { this.create().await }
         })
@@ -123,7 +124,7 @@ impl CommitLog {
     /// Tries to free space immediately, for a caller that cannot proceed without it. The caller checks
     /// afterwards whether that worked.
     pub(super) async fn make_space_now(self: &Rc<Self>) {
-        let running = MakingSpace::begin(self).await;
+        let running = SpaceTask::start(self).await;
         self.space.borrow_mut().tick();
         let _ = running.run().await;
     }
@@ -138,8 +139,8 @@ impl CommitLog {
             Err(error) => {
                 {
                     let mut space = self.space.borrow_mut();
-                    space.missed = 0;
-                    space.refusals += 1;
+                    space.missed_flushes = 0;
+                    space.create_failures += 1;
                 }
                 // Remove the partial file, whose space others may need. If that fails too, the next attempt
                 // or startup removes it.
@@ -154,7 +155,7 @@ impl CommitLog {
         file.allocate(0, BLOCK_BYTES as u64).await?;
         self.write_zeros(&*file).await?;
         // Order: the header makes the file valid, so it is written last.
-        self.write_head(&*file, 1).await?;
+        self.write_header(&*file, 1).await?;
         file.sync().await?;
         self.disk.create_dir(MARKER).await?;
         self.disk.sync_dir("").await?;
@@ -164,10 +165,10 @@ impl CommitLog {
     async fn grow(&self) -> Result<(), Error> {
         let (file, region_bytes) = (self.space.borrow().file(), self.regions.borrow().region_bytes());
         // Some filesystems report no size.
-        let room = self.disk.space().ok().filter(|room| room.total_bytes > 0);
+        let disk_space = self.disk.space().ok().filter(|disk_space| disk_space.total_bytes > 0);
         // A single region is never reclaimed, and once it was full no log could record a truncation.
         let regions_min = if self.regions.borrow().count() > 1 { FREE_REGIONS_MIN } else { 1 };
-        if room.is_some_and(|room| room.free_bytes < regions_min * region_bytes) {
+        if disk_space.is_some_and(|disk_space| disk_space.free_bytes < regions_min * region_bytes) {
             self.space.borrow_mut().is_growth_paused = true;
             return Ok(());
         }
@@ -181,7 +182,7 @@ impl CommitLog {
         let (start, bytes) = (self.regions.borrow().end(), self.regions.borrow().region_bytes());
         file.allocate(start, bytes).await?;
         let mut zeros = self.disk.buffer(ZEROS_BYTES);
-        zeros.whole()[..ZEROS_BYTES].fill(0);
+        zeros.as_mut_capacity()[..ZEROS_BYTES].fill(0);
         zeros.set_len(ZEROS_BYTES);
         let zeros = zeros.freeze();
         let write = |from: u64| {
@@ -195,10 +196,10 @@ impl CommitLog {
         writes.fold(Ok(()), |first: io::Result<()>, next| async { first.and(next) }).await
     }
 
-    async fn write_head(&self, file: &dyn File, first_generation: u64) -> io::Result<()> {
+    async fn write_header(&self, file: &dyn File, first_generation: u64) -> io::Result<()> {
         let region_bytes = self.regions.borrow().region_bytes();
         let mut block = self.disk.buffer(BLOCK_BYTES);
-        block.extend(&FileHead { salt: self.salt, region_bytes, first_generation }.encode());
+        block.extend(&FileHeader { salt: self.salt, region_bytes, first_generation }.encode());
         block.pad_to_block();
         file.write_at(0, block.freeze(), Sync::Durable, Class::Background).await
     }
@@ -209,13 +210,13 @@ impl CommitLog {
             for_each(batch, WRITES_IN_FLIGHT, Member::write_back).await?;
             for_each(batch, SYNCS_IN_FLIGHT, Member::sync_back).await?;
         }
-        if self.is_kept.get() {
+        if self.must_keep_file.get() {
             return Err(Error::Fenced(
                 "a log was closed with records that only the commit log has".to_owned(),
             ));
         }
         let file = self.space.borrow().file();
-        self.write_head(&*file, generation + 1).await.map_err(|error| Error::io(&self.name, error))?;
+        self.write_header(&*file, generation + 1).await.map_err(|error| Error::io(&self.name, error))?;
         self.regions.borrow_mut().free_oldest();
         Ok(())
     }
@@ -227,8 +228,8 @@ type Work = fn(Rc<dyn Member>, i64) -> LocalFuture<'static, Result<(), Error>>;
 async fn for_each(members: &[Participant], in_flight: usize, work: Work) -> Result<(), Error> {
     let members = members.iter().filter_map(|(member, offset)| Some((member.upgrade()?, *offset)));
     let run = |(member, offset): (Rc<dyn Member>, i64)| async move {
-        let done = work(Rc::clone(&member), offset).await;
-        if member.needs_commit_log() { done } else { Ok(()) }
+        let outcome = work(Rc::clone(&member), offset).await;
+        if member.needs_commit_log() { outcome } else { Ok(()) }
     };
     let results = stream::iter(members).map(run).buffer_unordered(in_flight);
     results.fold(Ok(()), |first: Result<(), Error>, next| async { first.and(next) }).await

@@ -5,9 +5,9 @@ use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 
-use super::group::{FrameHead, GROUP_BYTES_MAX, GroupBuilder};
+use super::group::{FrameHeader, GROUP_BYTES_MAX, GroupBuilder};
 use super::regions::Slot;
-use super::{CommitLog, Member, Membership, Written};
+use super::{CommitLog, Member, Membership, WriteStats};
 use crate::Error;
 use crate::disk::{Class, File, Sync};
 use crate::log::Flushed;
@@ -24,7 +24,7 @@ pub(crate) enum Staging {
     GroupFull(GroupId),
     /// The file has no space, or the tails are over their memory budget, until maintenance catches up.
     Busy,
-    Refused,
+    Rejected,
 }
 
 #[derive(Default)]
@@ -40,7 +40,7 @@ pub(super) struct Writer {
     completed: GroupId,
     last_failure: Option<(GroupId, Error)>,
     sequence: u32,
-    pub(super) written: Written,
+    pub(super) written: WriteStats,
 }
 
 impl CommitLog {
@@ -48,26 +48,30 @@ impl CommitLog {
     pub(crate) fn stage<'a>(
         &self,
         membership: &Membership,
-        head: FrameHead,
+        header: FrameHeader,
         batches: impl ExactSizeIterator<Item = &'a [u8]>,
     ) -> Staging {
         if self.backlog.borrow().is_over_budget() {
             return Staging::Busy;
         }
-        let staging = self.stage_frame(head, batches);
+        let staging = self.stage_frame(header, batches);
         if let Staging::Staged(..) = staging {
             self.writer.borrow_mut().staged.push(Weak::clone(&membership.member));
         }
         staging
     }
 
-    fn stage_frame<'a>(&self, head: FrameHead, batches: impl ExactSizeIterator<Item = &'a [u8]>) -> Staging {
+    fn stage_frame<'a>(
+        &self,
+        header: FrameHeader,
+        batches: impl ExactSizeIterator<Item = &'a [u8]>,
+    ) -> Staging {
         if self.failure.borrow().is_some() || !self.space.borrow_mut().has_file_for_flush() {
-            return Staging::Refused;
+            return Staging::Rejected;
         }
         let (mut writer, mut regions) = (self.writer.borrow_mut(), self.regions.borrow_mut());
-        let bytes = writer.builder.bytes_with(head);
-        if bytes > GROUP_BYTES_MAX || !regions.fits(bytes as u64, head.bytes == 0) {
+        let bytes = writer.builder.bytes_with(header);
+        if bytes > GROUP_BYTES_MAX || !regions.fits(bytes as u64, header.bytes == 0) {
             if !writer.builder.is_empty() {
                 return Staging::GroupFull(writer.next);
             }
@@ -77,28 +81,28 @@ impl CommitLog {
                 return Staging::GroupFull(writer.completed);
             }
             if !regions.advance(bytes as u64) {
-                return if bytes as u64 > regions.region_bytes() { Staging::Refused } else { Staging::Busy };
+                return if bytes as u64 > regions.region_bytes() { Staging::Rejected } else { Staging::Busy };
             }
         }
-        let flushed = Flushed::committed(batches.len(), head.bytes);
-        writer.builder.push(&*self.disk, head, batches);
+        let flushed = Flushed::committed(batches.len(), header.bytes);
+        writer.builder.push(&*self.disk, header, batches);
         writer.written.frames += 1;
         Staging::Staged(writer.next, flushed)
     }
 
     /// Durably records that a log's batches beyond `header.follows` in this commit log are revoked.
-    pub(crate) async fn revoke(self: &Rc<Self>, head: FrameHead) -> Result<(), Error> {
+    pub(crate) async fn revoke(self: &Rc<Self>, header: FrameHeader) -> Result<(), Error> {
         self.prepare().await?;
         let mut has_made_space = false;
         loop {
-            match self.stage_frame(head, [].into_iter()) {
+            match self.stage_frame(header, [].into_iter()) {
                 Staging::Staged(group, _) => return self.commit_soon(group).await,
                 // That group's result matters only to the logs in it.
                 Staging::GroupFull(group) => drop(self.commit(group).await),
-                Staging::Busy | Staging::Refused if has_made_space => {
+                Staging::Busy | Staging::Rejected if has_made_space => {
                     return Err(self.failure().unwrap_or(Error::Full));
                 }
-                Staging::Busy | Staging::Refused => {
+                Staging::Busy | Staging::Rejected => {
                     has_made_space = true;
                     self.make_space_now().await;
                 }
@@ -117,7 +121,7 @@ impl CommitLog {
     /// disk is unknown.
     pub(crate) async fn commit(&self, group: GroupId) -> Result<(), Error> {
         let is_completed = || self.writer.borrow().completed > group;
-        self.until(|| is_completed() || !self.writer.borrow().is_writing).await;
+        self.wait_until(|| is_completed() || !self.writer.borrow().is_writing).await;
         if !is_completed() {
             self.write_group().await;
         }
@@ -127,7 +131,7 @@ impl CommitLog {
     }
 
     async fn write_group(&self) {
-        let (mut write, file, data) = self.begin_write();
+        let (mut write, file, data) = self.start_write();
         write.outcome = Some(match self.failure() {
             Some(failure) => Err(failure),
             None => {
@@ -137,7 +141,7 @@ impl CommitLog {
         });
     }
 
-    fn begin_write(&self) -> (GroupWrite<'_>, Rc<dyn File>, Bytes) {
+    fn start_write(&self) -> (GroupWrite<'_>, Rc<dyn File>, Bytes) {
         let mut writer = self.writer.borrow_mut();
         let writer = &mut *writer;
         let slot = self.regions.borrow_mut().allocate(writer.builder.bytes() as u64);
@@ -167,7 +171,7 @@ impl Drop for GroupWrite<'_> {
         let outcome = self.outcome.take().unwrap_or_else(cancelled);
         match &outcome {
             Ok(()) => {}
-            Err(error) if error.passes() => commit_log.regions.borrow_mut().release(self.slot),
+            Err(error) if error.is_transient() => commit_log.regions.borrow_mut().release(self.slot),
             Err(error) => commit_log.fail(error.clone()),
         }
         for member in self.members.drain(..).filter_map(|member| member.upgrade()) {

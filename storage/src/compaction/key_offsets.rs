@@ -26,9 +26,12 @@ impl KeyOffsets {
     pub(crate) fn new(secret: [u64; 2], base_offset: i64, end: i64, bytes_max: usize, load: f64) -> Self {
         let load = if load > 0.0 { load.min(LOAD_MAX) } else { LOAD_MAX };
         let wanted = usize::try_from(end.saturating_sub(base_offset)).unwrap_or(usize::MAX);
-        let room = (bytes_max / SLOT_BYTES).max(SLOTS_MIN);
-        let slots =
-            if (wanted as f64) < room as f64 * load { (wanted as f64 / load) as usize + 2 } else { room };
+        let slots_max = (bytes_max / SLOT_BYTES).max(SLOTS_MIN);
+        let slots = if (wanted as f64) < slots_max as f64 * load {
+            (wanted as f64 / load) as usize + 2
+        } else {
+            slots_max
+        };
         let len_max = ((slots as f64 * load) as usize).clamp(1, slots - 1);
         Self { secret, base_offset, slots: vec![[0; 5]; slots], len: 0, len_max, next_offset: base_offset }
     }
@@ -36,7 +39,7 @@ impl KeyOffsets {
     /// Records that `key` occurs at `offset`, which must exceed all offsets inserted so far.
     pub(crate) fn put(&mut self, key: &[u8], offset: i64) -> Result<(), Full> {
         let relative = offset - self.base_offset;
-        let mark = u32::try_from(relative + 1).map_err(|_| Full)?;
+        let encoded_offset = u32::try_from(relative + 1).map_err(|_| Full)?;
         let hash = self.hash(key);
         let at = self.find(hash);
         if self.slots[at][4] == 0 {
@@ -45,20 +48,20 @@ impl KeyOffsets {
             }
             self.len += 1;
         }
-        self.slots[at] = [hash[0], hash[1], hash[2], hash[3], mark];
+        self.slots[at] = [hash[0], hash[1], hash[2], hash[3], encoded_offset];
         self.next_offset = offset + 1;
         Ok(())
     }
 
     /// Records that all records below `next_offset` were processed.
-    pub(crate) fn reached(&mut self, next_offset: i64) {
+    pub(crate) fn advance_to(&mut self, next_offset: i64) {
         self.next_offset = self.next_offset.max(next_offset);
     }
 
     /// The newest offset of `key`, if it was inserted.
     pub(crate) fn get(&self, key: &[u8]) -> Option<i64> {
-        let mark = self.slots[self.find(self.hash(key))][4];
-        (mark > 0).then(|| self.base_offset + i64::from(mark) - 1)
+        let encoded_offset = self.slots[self.find(self.hash(key))][4];
+        (encoded_offset > 0).then(|| self.base_offset + i64::from(encoded_offset) - 1)
     }
 
     /// The offset from which on no keys have been collected.
@@ -136,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hash_is_the_published_one() {
+    fn hash_matches_the_reference_vectors() {
         let secret = [0x0706_0504_0302_0100, 0x0f0e_0d0c_0b0a_0908];
         let hash = siphash(secret, b"").map(u64::to_le_bytes).concat();
         let published =
@@ -163,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_what_is_needed_and_never_more_than_allowed() {
+    fn map_is_sized_to_need_within_the_memory_limit() {
         let slots = |end, bytes| KeyOffsets::new([1, 2], 0, end, bytes, 0.9).slots.len();
         assert_eq!(slots(900, usize::MAX), 1002);
         assert_eq!(slots(i64::MAX, 20_000), 1000);
@@ -172,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn full_map_takes_known_keys_and_says_how_far_it_came() {
+    fn full_map_updates_known_keys_and_reports_its_progress() {
         let mut keys = KeyOffsets::new([1, 2], 0, i64::MAX, 2000, 0.9);
         let mut offset = 0_i64;
         while keys.put(&offset.to_be_bytes(), offset).is_ok() {

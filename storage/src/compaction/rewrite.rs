@@ -18,8 +18,8 @@ use protocol::records::compression::{Codec, Decompressor};
 use protocol::records::record::Record;
 
 use super::key_offsets::{Full, KeyOffsets};
-use super::transactions::{Ended, Transactions};
-use crate::facts::{Facts, Writer};
+use super::transactions::{TransactionRemains, Transactions};
+use crate::batch_info::{BatchInfo, BatchOrigin};
 use crate::producers::Producers;
 use crate::segment::aborted_index::AbortedTransaction;
 
@@ -41,7 +41,7 @@ pub(crate) fn last_written(producers: &Producers) -> BTreeMap<i64, LastWritten> 
 }
 
 /// First pass: collects the newest offset of each key.
-pub(crate) struct Gather {
+pub(crate) struct KeyCollector {
     pub(crate) keys: KeyOffsets,
     pub(crate) transactions: Transactions,
     /// Records below this offset were processed by an earlier compaction.
@@ -49,41 +49,41 @@ pub(crate) struct Gather {
     pub(crate) decompressor: Decompressor,
 }
 
-impl Gather {
+impl KeyCollector {
     /// Adds a batch's keys to the map. Returns true if the map is full.
-    pub(crate) fn take_in(&mut self, batch: &BatchView<'_>) -> Result<bool, String> {
+    pub(crate) fn add_batch(&mut self, batch: &BatchView<'_>) -> Result<bool, String> {
         if batch.is_control() {
-            if let Some(is_commit) = marker_of(batch) {
-                self.transactions.end(batch, is_commit);
+            if let Some(is_commit) = is_commit_marker(batch) {
+                self.transactions.complete(batch, is_commit);
             }
         } else if !self.transactions.is_aborted(batch) {
-            let records = batch.records(&mut self.decompressor, UNPACKED_BYTES_MAX);
+            let records = batch.records(&mut self.decompressor, DECOMPRESSED_BYTES_MAX);
             for record in records.map_err(|error| error.to_string())? {
                 let record = record.map_err(|error| error.to_string())?;
                 let offset = batch.offset_of(&record);
                 let Some(key) = record.key.filter(|_| offset >= self.from) else { continue };
                 if self.keys.put(key, offset) == Err(Full) {
                     // The earlier records of this batch are in the map.
-                    self.keys.reached(offset);
+                    self.keys.advance_to(offset);
                     return Ok(true);
                 }
             }
         }
-        self.keys.reached(batch.next_offset());
+        self.keys.advance_to(batch.next_offset());
         Ok(false)
     }
 }
 
 /// The part of a batch that compaction retains.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Left {
+pub(crate) enum Retained {
     All,
     Some(Vec<u8>),
     Nothing,
 }
 
 /// Second pass: filters every batch.
-pub(crate) struct Rewrite {
+pub(crate) struct BatchFilter {
     pub(crate) keys: KeyOffsets,
     pub(crate) transactions: Transactions,
     pub(crate) last_written: BTreeMap<i64, LastWritten>,
@@ -98,69 +98,77 @@ pub(crate) struct Rewrite {
     pub(crate) records_kept: u64,
 }
 
-impl Rewrite {
+impl BatchFilter {
     /// Filters one batch. If it is the marker of an aborted transaction that still has batches in the log,
     /// also returns that transaction.
-    pub(crate) fn decide(
+    pub(crate) fn filter_batch(
         &mut self,
         batch: &BatchView<'_>,
-    ) -> Result<(Left, Option<AbortedTransaction>), String> {
+    ) -> Result<(Retained, Option<AbortedTransaction>), String> {
         self.records_read += u64::try_from(batch.count()).unwrap_or(0);
         if !batch.is_control() {
-            let goes = self.transactions.is_aborted(batch);
-            let left = if goes { self.emptied(batch)? } else { self.filtered(batch)? };
-            return Ok((left, None));
+            let is_aborted = self.transactions.is_aborted(batch);
+            let retained = if is_aborted { self.drop_records(batch)? } else { self.filter_records(batch)? };
+            return Ok((retained, None));
         }
-        let ended = match marker_of(batch) {
-            Some(is_commit) => self.transactions.end(batch, is_commit),
+        let marker_state = match is_commit_marker(batch) {
+            Some(is_commit) => self.transactions.complete(batch, is_commit),
             // An empty control batch was cleaned earlier. Other kinds of control record are retained.
-            None if batch.count() == 0 => Ended::Gone,
-            None => Ended::There,
+            None if batch.count() == 0 => TransactionRemains::Empty,
+            None => TransactionRemains::HasBatches,
         };
-        let left = match ended {
-            Ended::Gone
+        let retained = match marker_state {
+            TransactionRemains::Empty
                 if batch.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= self.expired_ms) =>
             {
-                self.emptied(batch)?
+                self.drop_records(batch)?
             }
-            Ended::Gone if batch.count() == 0 => self.emptied(batch)?,
-            Ended::Gone if !batch.has_delete_horizon() => self.with_horizon(batch)?,
-            _ => self.all(batch),
+            TransactionRemains::Empty if batch.count() == 0 => self.drop_records(batch)?,
+            TransactionRemains::Empty if !batch.has_delete_horizon() => self.with_horizon(batch)?,
+            _ => self.retain_all(batch),
         };
-        let aborted = if let Ended::ThereAborted(aborted) = ended { Some(aborted) } else { None };
-        Ok((left, aborted))
+        let aborted = if let TransactionRemains::HasAbortedBatches(aborted) = marker_state {
+            Some(aborted)
+        } else {
+            None
+        };
+        Ok((retained, aborted))
     }
 
-    fn filtered(&mut self, batch: &BatchView<'_>) -> Result<Left, String> {
+    fn filter_records(&mut self, batch: &BatchView<'_>) -> Result<Retained, String> {
         let (mut kept, mut has_tombstone) = (0, false);
-        let mut unpacker = std::mem::take(&mut self.decompressor);
-        let unpacked = batch.records(&mut unpacker, UNPACKED_BYTES_MAX).map_err(|error| error.to_string())?;
+        let mut decompressor = std::mem::take(&mut self.decompressor);
+        let decompressed =
+            batch.records(&mut decompressor, DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
         // Remember which records are retained, so that each key is looked up only once.
-        let mut stays =
+        let mut retained_records =
             Vec::with_capacity(usize::try_from(batch.count()).unwrap_or(0).min(batch.batch_len()));
-        for record in unpacked.clone() {
+        for record in decompressed.clone() {
             let record = record.map_err(|error| error.to_string())?;
-            let stay = self.stays(batch, &record);
-            kept += i32::from(stay);
-            has_tombstone |= stay && record.value.is_none();
-            stays.push(stay);
+            let is_retained = self.should_retain(batch, &record);
+            kept += i32::from(is_retained);
+            has_tombstone |= is_retained && record.value.is_none();
+            retained_records.push(is_retained);
         }
         let needs_horizon = has_tombstone && !batch.has_delete_horizon();
-        let left = if kept == 0 {
-            self.emptied(batch)
+        let retained = if kept == 0 {
+            self.drop_records(batch)
         } else if kept == batch.count() && !needs_horizon {
-            Ok(Left::All)
+            Ok(Retained::All)
         } else {
-            let stays = unpacked.zip(&stays).filter(|(_, stay)| **stay).map(|(record, _)| record);
-            let records = stays.map(|record| record.expect("the record was already parsed once"));
-            self.rewritten(batch, records, needs_horizon)
+            let retained_records = decompressed
+                .zip(&retained_records)
+                .filter(|(_, is_retained)| **is_retained)
+                .map(|(record, _)| record);
+            let records = retained_records.map(|record| record.expect("the record was already parsed once"));
+            self.rebuild(batch, records, needs_horizon)
         };
         self.records_kept += u64::try_from(kept).unwrap_or(0);
-        self.decompressor = unpacker;
-        left
+        self.decompressor = decompressor;
+        retained
     }
 
-    fn stays(&self, batch: &BatchView<'_>, record: &Record<'_>) -> bool {
+    fn should_retain(&self, batch: &BatchView<'_>, record: &Record<'_>) -> bool {
         let offset = batch.offset_of(record);
         if offset >= self.keys.next_offset() {
             return true;
@@ -171,30 +179,32 @@ impl Rewrite {
         is_newest && (record.value.is_some() || !is_expired())
     }
 
-    fn all(&mut self, batch: &BatchView<'_>) -> Left {
+    fn retain_all(&mut self, batch: &BatchView<'_>) -> Retained {
         self.records_kept += u64::try_from(batch.count()).unwrap_or(0);
-        Left::All
+        Retained::All
     }
 
     /// Rewrites a marker unchanged except for a new delete horizon.
-    fn with_horizon(&mut self, batch: &BatchView<'_>) -> Result<Left, String> {
+    fn with_horizon(&mut self, batch: &BatchView<'_>) -> Result<Retained, String> {
         let mut records = Vec::new();
-        let mut unpacker = std::mem::take(&mut self.decompressor);
-        for record in batch.records(&mut unpacker, UNPACKED_BYTES_MAX).map_err(|error| error.to_string())? {
+        let mut decompressor = std::mem::take(&mut self.decompressor);
+        for record in
+            batch.records(&mut decompressor, DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?
+        {
             records.push(record.map_err(|error| error.to_string())?);
         }
         self.records_kept += records.len() as u64;
-        let left = self.rewritten(batch, records.into_iter(), true);
-        self.decompressor = unpacker;
-        left
+        let retained = self.rebuild(batch, records.into_iter(), true);
+        self.decompressor = decompressor;
+        retained
     }
 
-    fn rewritten<'r>(
+    fn rebuild<'r>(
         &self,
         batch: &BatchView<'_>,
         records: impl Iterator<Item = Record<'r>>,
         needs_horizon: bool,
-    ) -> Result<Left, String> {
+    ) -> Result<Retained, String> {
         let mut header = BatchHeader::of(batch).ok_or("unknown compression codec")?;
         if needs_horizon {
             header.delete_horizon = true;
@@ -206,21 +216,21 @@ impl Rewrite {
                 .append_record(&record, record.offset_delta, batch.timestamp_of(&record))
                 .map_err(|full| full.to_string())?;
         }
-        Ok(Left::Some(builder.build().map_err(|full| full.to_string())?))
+        Ok(Retained::Some(builder.build().map_err(|full| full.to_string())?))
     }
 
     /// Handles a batch with no retained records: drops it or keeps it as an empty batch.
-    fn emptied(&self, batch: &BatchView<'_>) -> Result<Left, String> {
+    fn drop_records(&self, batch: &BatchView<'_>) -> Result<Retained, String> {
         if batch.next_offset() != self.end && !self.is_last_of_producer(batch) {
-            return Ok(Left::Nothing);
+            return Ok(Retained::Nothing);
         }
         if batch.count() == 0 {
-            return Ok(Left::All);
+            return Ok(Retained::All);
         }
         let header = BatchHeader::of(batch).ok_or("unknown compression codec")?;
         let header =
             BatchHeader { codec: Codec::None, base_timestamp: NO_TIMESTAMP, delete_horizon: false, ..header };
-        Ok(Left::Some(BatchBuilder::new(header).build().map_err(|full| full.to_string())?))
+        Ok(Retained::Some(BatchBuilder::new(header).build().map_err(|full| full.to_string())?))
     }
 
     fn is_last_of_producer(&self, batch: &BatchView<'_>) -> bool {
@@ -233,12 +243,12 @@ impl Rewrite {
 }
 
 /// Whether a marker is a commit. `None` if the batch is not a marker or was emptied.
-fn marker_of(batch: &BatchView<'_>) -> Option<bool> {
-    match Facts::of(batch)?.writer {
-        Writer::Coordinator(marker) => Some(marker.is_commit),
+fn is_commit_marker(batch: &BatchView<'_>) -> Option<bool> {
+    match BatchInfo::of(batch)?.origin {
+        BatchOrigin::Coordinator(marker) => Some(marker.is_commit),
         _ => None,
     }
 }
 
 /// Batches that decompress to more than this are not processed.
-const UNPACKED_BYTES_MAX: usize = 256 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;

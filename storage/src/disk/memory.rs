@@ -45,10 +45,10 @@ struct State {
     random: Random,
     /// The maximum number of times that an operation yields, both before it takes effect and before it
     /// returns.
-    turns: u64,
+    yields_max: u64,
     /// The modification time reported for every file, since this disk has no clock.
     modified_ms: i64,
-    is_off: bool,
+    has_crashed: bool,
 }
 
 #[derive(Clone)]
@@ -74,9 +74,9 @@ impl MemoryDisk {
             faults: Faults::default(),
             capacity_blocks: DEFAULT_CAPACITY_BYTES / BLOCK_BYTES as u64,
             random: Random::new(seed),
-            turns: 4,
+            yields_max: 4,
             modified_ms: 0,
-            is_off: false,
+            has_crashed: false,
         })
     }
 
@@ -86,7 +86,7 @@ impl MemoryDisk {
 
     /// Makes every operation complete when first polled.
     pub fn immediate(self) -> Self {
-        self.state.borrow_mut().turns = 0;
+        self.state.borrow_mut().yields_max = 0;
         self
     }
 
@@ -95,16 +95,16 @@ impl MemoryDisk {
     pub fn crash(&self, seed: u64) -> Self {
         let mut random = Random::new(seed);
         let mut state = self.state.borrow_mut();
-        state.is_off = true;
-        let tree = state.tree.after_power_cut(&mut random);
+        state.has_crashed = true;
+        let tree = state.tree.after_power_loss(&mut random);
         let live: Vec<Node> = tree.paths().into_iter().map(|(_, node)| node).collect();
         let mut files = BTreeMap::new();
         for (node, content) in state.files.iter().filter(|(node, _)| live.contains(node)) {
-            let mut left = content.after_power_cut(&mut random);
+            let mut surviving = content.after_power_loss(&mut random);
             for write in state.writes.values().filter(|write| write.node == *node) {
-                left.after_torn_write(write.position, &write.data, &mut random);
+                surviving.after_torn_write(write.position, &write.data, &mut random);
             }
-            files.insert(*node, left);
+            files.insert(*node, surviving);
         }
         Self::with(state.successor(tree, files, random))
     }
@@ -114,7 +114,7 @@ impl MemoryDisk {
     pub fn kill(&self, seed: u64) -> Self {
         let mut random = Random::new(seed);
         let mut state = self.state.borrow_mut();
-        state.is_off = true;
+        state.has_crashed = true;
         let mut files: BTreeMap<Node, Content> =
             state.files.iter().map(|(node, content)| (*node, content.after_kill())).collect();
         for write in state.writes.values() {
@@ -157,7 +157,7 @@ impl MemoryDisk {
         let mut state = self.state.borrow_mut();
         let node = state.tree.find(path).expect("the file to corrupt exists");
         let content = state.files.get_mut(&node).expect("the path to corrupt is a file");
-        content.seen.flip_bit(position, bit);
+        content.visible.flip_bit(position, bit);
         content.durable.flip_bit(position, bit);
     }
 
@@ -178,7 +178,7 @@ impl MemoryDisk {
         let ends = path.match_indices('/').map(|(at, _)| at);
         for end in ends {
             let parent = path[..end].rsplit_once('/').map_or("", |(parent, _)| parent);
-            state.tree.create_folder(&path[..end]).expect("the parent path is a valid directory");
+            state.tree.create_directory(&path[..end]).expect("the parent path is a valid directory");
             let parent = state.tree.find(parent).expect("the parent directory was just created");
             state.tree.sync(parent);
         }
@@ -196,7 +196,7 @@ impl MemoryDisk {
     pub fn contents(&self, path: &str) -> Option<Vec<u8>> {
         let state = self.state.borrow();
         let content = state.files.get(&state.tree.find(path).ok()?)?;
-        Some(content.seen.read(0, usize::try_from(content.seen.len).ok()?))
+        Some(content.visible.read(0, usize::try_from(content.visible.len).ok()?))
     }
 
     /// Whether both the file's content and its directory entry are on stable storage.
@@ -219,7 +219,7 @@ impl MemoryDisk {
     }
 
     /// Runs one operation: yields, injects a fault or applies `work`, yields again and returns the result.
-    fn on_names<T: 'static>(
+    fn run_operation<T: 'static>(
         &self,
         operation: Operation,
         path: &str,
@@ -227,12 +227,12 @@ impl MemoryDisk {
     ) -> LocalFuture<'static, io::Result<T>> {
         let (state, path) = (Rc::clone(&self.state), path.to_owned());
         Box::pin(async move {
-            turns(&state).await;
+            random_delay(&state).await;
             let result = {
                 let mut state = state.borrow_mut();
-                state.faults.begin(operation, &path).and_then(|()| work(&mut state))
+                state.faults.check(operation, &path).and_then(|()| work(&mut state))
             };
-            turns(&state).await;
+            random_delay(&state).await;
             result
         })
     }
@@ -249,15 +249,15 @@ impl State {
             faults: Faults::default(),
             capacity_blocks: self.capacity_blocks,
             random,
-            turns: self.turns,
+            yields_max: self.yields_max,
             modified_ms: self.modified_ms,
-            is_off: false,
+            has_crashed: false,
         }
     }
 
     fn open(&mut self, path: &str, mode: Mode) -> io::Result<Node> {
         let node = match self.tree.find(path) {
-            Ok(node) if self.tree.is_folder(node) => return Err(io::ErrorKind::IsADirectory.into()),
+            Ok(node) if self.tree.is_directory(node) => return Err(io::ErrorKind::IsADirectory.into()),
             Ok(node) => node,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if matches!(mode, Mode::Direct | Mode::Buffered) {
@@ -277,22 +277,22 @@ impl State {
     }
 
     fn list(&self, path: &str) -> io::Result<Vec<Entry>> {
-        let folder = self.tree.find(path)?;
-        if !self.tree.is_folder(folder) {
+        let directory = self.tree.find(path)?;
+        if !self.tree.is_directory(directory) {
             return Err(io::ErrorKind::NotADirectory.into());
         }
         let entry = |(name, node): (&String, &Node)| Entry {
             name: name.clone(),
-            is_dir: self.tree.is_folder(*node),
-            bytes: self.files.get(node).map_or(0, |content| content.seen.len),
+            is_dir: self.tree.is_directory(*node),
+            bytes: self.files.get(node).map_or(0, |content| content.visible.len),
             modified_ms: self.modified_ms,
         };
-        Ok(self.tree.names(folder).map(entry).collect())
+        Ok(self.tree.names(directory).map(entry).collect())
     }
 
     fn sync_dir(&mut self, path: &str) -> io::Result<()> {
-        let folder = self.tree.find(path)?;
-        self.tree.sync(folder);
+        let directory = self.tree.find(path)?;
+        self.tree.sync(directory);
         let reachable = self.tree.reachable();
         let handles = &self.handles;
         self.files.retain(|node, _| reachable.contains(node) || handles.contains_key(node));
@@ -303,8 +303,8 @@ impl State {
         self.files.get_mut(&node).expect("an open file keeps its content")
     }
 
-    fn has_room(&mut self, node: Node, position: u64, bytes: u64) -> io::Result<()> {
-        let wanted = self.content(node).blocks_wanted(position, bytes);
+    fn check_capacity(&mut self, node: Node, position: u64, bytes: u64) -> io::Result<()> {
+        let wanted = self.content(node).blocks_needed(position, bytes);
         // Check a cheap upper bound first, which includes removed files.
         let used_max = || self.files.values().map(Content::allocated_blocks).sum::<u64>();
         if wanted > 0 && wanted + used_max() > self.capacity_blocks && wanted > self.free_blocks() {
@@ -314,7 +314,7 @@ impl State {
     }
 
     fn free_blocks(&self) -> u64 {
-        let named = self.tree.seen_files();
+        let named = self.tree.visible_files();
         let held = |node: &Node| named.contains(node) || self.handles.contains_key(node);
         let used: u64 = self
             .files
@@ -330,12 +330,12 @@ impl State {
         if !self.files.contains_key(&write.node) {
             return Ok(()); // an orphaned write whose file was removed
         }
-        if let Err(error) = self.faults.begin(Operation::Write, &write.path) {
+        if let Err(error) = self.faults.check(Operation::Write, &write.path) {
             let mut random = self.random.fork();
             self.content(write.node).write_some(write.position, &write.data, &mut random);
             return Err(error);
         }
-        self.has_room(write.node, write.position, write.data.len() as u64)?;
+        self.check_capacity(write.node, write.position, write.data.len() as u64)?;
         self.faults.counters.bytes_written += write.data.len() as u64;
         self.faults.counters.durable_writes += u64::from(write.is_durable);
         self.content(write.node).write(write.position, &write.data, write.is_durable);
@@ -343,7 +343,7 @@ impl State {
     }
 
     /// Applies a random subset of the writes whose futures were dropped.
-    fn let_orphans_happen(&mut self) {
+    fn apply_some_orphans(&mut self) {
         let orphans: Vec<u64> =
             self.writes.iter().filter(|(_, write)| write.is_orphan).map(|(id, _)| *id).collect();
         for id in orphans {
@@ -364,7 +364,7 @@ impl Disk for MemoryDisk {
 
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
         let (disk, name) = (self.clone(), path.to_owned());
-        self.on_names(Operation::Open, path, move |state| {
+        self.run_operation(Operation::Open, path, move |state| {
             let node = state.open(&name, mode)?;
             let is_direct = matches!(mode, Mode::Direct | Mode::DirectCreate);
             Ok(Rc::new(MemoryFile { disk, node, path: name.into(), is_direct }) as Rc<dyn File>)
@@ -373,27 +373,27 @@ impl Disk for MemoryDisk {
 
     fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>> {
         let name = path.to_owned();
-        self.on_names(Operation::List, path, move |state| state.list(&name))
+        self.run_operation(Operation::List, path, move |state| state.list(&name))
     }
 
     fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let name = path.to_owned();
-        self.on_names(Operation::CreateDir, path, move |state| state.tree.create_folder(&name))
+        self.run_operation(Operation::CreateDir, path, move |state| state.tree.create_directory(&name))
     }
 
     fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
         let (source, target) = (from.to_owned(), to.to_owned());
-        self.on_names(Operation::Rename, from, move |state| state.tree.rename(&source, &target))
+        self.run_operation(Operation::Rename, from, move |state| state.tree.rename(&source, &target))
     }
 
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let name = path.to_owned();
-        self.on_names(Operation::Remove, path, move |state| state.tree.remove(&name))
+        self.run_operation(Operation::Remove, path, move |state| state.tree.remove(&name))
     }
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let name = path.to_owned();
-        self.on_names(Operation::SyncDir, path, move |state| state.sync_dir(&name))
+        self.run_operation(Operation::SyncDir, path, move |state| state.sync_dir(&name))
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -411,20 +411,20 @@ struct MemoryFile {
 }
 
 impl MemoryFile {
-    fn on_content<T: 'static>(
+    fn run_file_operation<T: 'static>(
         &self,
         operation: Operation,
         work: impl FnOnce(&mut State, Node) -> io::Result<T> + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
         let node = self.node;
-        self.disk.on_names(operation, &self.path, move |state| work(state, node))
+        self.disk.run_operation(operation, &self.path, move |state| work(state, node))
     }
 }
 
 impl File for MemoryFile {
     fn read_at(&self, position: u64, bytes: usize, _class: Class) -> LocalFuture<'_, io::Result<Bytes>> {
-        self.on_content(Operation::Read, move |state, node| {
-            let data = state.content(node).seen.read(position, bytes);
+        self.run_file_operation(Operation::Read, move |state, node| {
+            let data = state.content(node).visible.read(position, bytes);
             state.faults.counters.bytes_read += data.len() as u64;
             Ok(Bytes::from(data))
         })
@@ -455,44 +455,44 @@ impl File for MemoryFile {
         };
         let write = Write::issue(&self.disk.state, write);
         Box::pin(async move {
-            turns(&write.state).await;
-            let result = write.happen();
-            turns(&write.state).await;
+            random_delay(&write.state).await;
+            let result = write.apply();
+            random_delay(&write.state).await;
             result
         })
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
         let (state, node, path) = (Rc::clone(&self.disk.state), self.node, Rc::clone(&self.path));
-        let mark = state.borrow_mut().content(node).flush_mark();
+        let mark = state.borrow_mut().content(node).sync_mark();
         Box::pin(async move {
-            turns(&state).await;
+            random_delay(&state).await;
             let result = {
                 let mut state = state.borrow_mut();
-                let result = state.faults.begin(Operation::Sync, &path);
+                let result = state.faults.check(Operation::Sync, &path);
                 let mut random = state.random.fork();
                 let content = state.content(node);
                 match result {
-                    Ok(()) => content.flush(mark),
-                    Err(_) => content.fail_flush(mark, &mut random),
+                    Ok(()) => content.sync(mark),
+                    Err(_) => content.fail_sync(mark, &mut random),
                 }
                 result
             };
-            turns(&state).await;
+            random_delay(&state).await;
             result
         })
     }
 
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.on_content(Operation::Allocate, move |state, node| {
-            state.has_room(node, position, bytes)?;
+        self.run_file_operation(Operation::Allocate, move |state, node| {
+            state.check_capacity(node, position, bytes)?;
             state.content(node).allocate(position, bytes);
             Ok(())
         })
     }
 
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.on_content(Operation::Truncate, move |state, node| {
+        self.run_file_operation(Operation::Truncate, move |state, node| {
             state.content(node).set_len(bytes);
             Ok(())
         })
@@ -502,8 +502,8 @@ impl File for MemoryFile {
         let state = Rc::clone(&self.disk.state);
         let node = self.node;
         Box::pin(async move {
-            turns(&state).await;
-            let len = state.borrow_mut().content(node).seen.len;
+            random_delay(&state).await;
+            let len = state.borrow_mut().content(node).visible.len;
             Ok(len)
         })
     }
@@ -539,7 +539,7 @@ impl Write {
         Self { state: Rc::clone(state), id }
     }
 
-    fn happen(&self) -> io::Result<()> {
+    fn apply(&self) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         let write = state.writes.remove(&self.id).expect("a write is applied only once");
         state.perform(&write)
@@ -555,17 +555,17 @@ impl Drop for Write {
 }
 
 /// Yields a random number of times, or forever once the disk has crashed.
-async fn turns(state: &Rc<RefCell<State>>) {
+async fn random_delay(state: &Rc<RefCell<State>>) {
     let count = {
         let mut state = state.borrow_mut();
-        let bound = state.turns;
+        let bound = state.yields_max;
         state.random.below(bound + u64::from(bound > 0))
     };
     pause(count).await;
-    if state.borrow().is_off {
+    if state.borrow().has_crashed {
         std::future::pending::<()>().await;
     }
-    state.borrow_mut().let_orphans_happen();
+    state.borrow_mut().apply_some_orphans();
 }
 
 const DEFAULT_CAPACITY_BYTES: u64 = 1 << 40;

@@ -15,7 +15,7 @@ pub(super) enum Activity {
     Sync,
     /// A segment file is created or opened, or its preallocated space changes.
     Open,
-    Upkeep,
+    Maintenance,
     Compact,
     /// Compaction is replacing segments. No segment is removed from the log meanwhile.
     Replace,
@@ -23,10 +23,10 @@ pub(super) enum Activity {
     Swap,
     Truncate,
     /// The log is closed or deleted. This activity never finishes.
-    End,
+    Close,
 }
 
-struct Rule {
+struct Exclusions {
     /// The activity does not start while any of these is running.
     blocked_by: &'static [Activity],
     /// Once started, the activity waits for these to finish. Starting first keeps the activities that it
@@ -35,21 +35,21 @@ struct Rule {
 }
 
 impl Activity {
-    const fn rule(self) -> Rule {
-        use Activity::{Compact, End, Flush, Open, Replace, Swap, Sync, Truncate, Upkeep, Write};
+    const fn exclusions(self) -> Exclusions {
+        use Activity::{Close, Compact, Flush, Maintenance, Open, Replace, Swap, Sync, Truncate, Write};
         let (blocked_by, waits_for): (&[Self], &[Self]) = match self {
             Flush => (&[Flush], &[]),
             Write => (&[Write], &[]),
             Sync => (&[Sync], &[]),
             Open => (&[Open], &[]),
-            Upkeep => (&[Upkeep, Truncate, End], &[]),
-            Compact => (&[Compact, Truncate, End], &[]),
+            Maintenance => (&[Maintenance, Truncate, Close], &[]),
+            Compact => (&[Compact, Truncate, Close], &[]),
             Replace => (&[Replace], &[]),
             Swap => (&[Swap], &[]),
-            Truncate => (&[Truncate, End], &[Flush, Write, Upkeep, Compact]),
-            End => (&[], &[Flush, Write, Upkeep, Compact, Truncate]),
+            Truncate => (&[Truncate, Close], &[Flush, Write, Maintenance, Compact]),
+            Close => (&[], &[Flush, Write, Maintenance, Compact, Truncate]),
         };
-        Rule { blocked_by, waits_for }
+        Exclusions { blocked_by, waits_for }
     }
 
     const fn bit(self) -> u16 {
@@ -62,7 +62,7 @@ impl Activity {
 pub(super) struct Activities {
     running: u16,
     /// How many times [`Activity::Swap`] has started or finished.
-    swaps: u64,
+    swap_count: u64,
 }
 
 impl Activities {
@@ -75,35 +75,35 @@ impl Activities {
     }
 
     pub(super) fn allows(&self, activity: Activity) -> bool {
-        !self.has_any(activity.rule().blocked_by)
+        !self.has_any(activity.exclusions().blocked_by)
     }
 
-    pub(super) fn swaps(&self) -> u64 {
-        self.swaps
+    pub(super) fn swap_count(&self) -> u64 {
+        self.swap_count
     }
 
-    pub(super) fn begin(&mut self, activity: Activity) {
+    pub(super) fn start(&mut self, activity: Activity) {
         assert!(self.allows(activity), "{activity:?} must not start during {self:?}");
         self.running |= activity.bit();
-        self.swaps += u64::from(activity == Activity::Swap);
+        self.swap_count += u64::from(activity == Activity::Swap);
     }
 
-    fn end(&mut self, activity: Activity) {
+    fn finish(&mut self, activity: Activity) {
         assert!(self.has(activity), "{activity:?} finished without having started");
         self.running &= !activity.bit();
-        self.swaps += u64::from(activity == Activity::Swap);
+        self.swap_count += u64::from(activity == Activity::Swap);
     }
 }
 
 /// A guard that finishes its activity when dropped.
 #[must_use]
-pub(super) struct Running<'a> {
+pub(super) struct ActivityGuard<'a> {
     log: &'a Log,
     activity: Activity,
     is_critical: bool,
 }
 
-impl Running<'_> {
+impl ActivityGuard<'_> {
     /// Runs I/O that must not be cancelled. Cancellation leaves the state on disk unknown, so it fences the
     /// log.
     pub(super) async fn critical<T>(&mut self, work: impl Future<Output = T>) -> T {
@@ -114,12 +114,12 @@ impl Running<'_> {
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for ActivityGuard<'_> {
     fn drop(&mut self) {
         if self.is_critical {
             self.log.fence(&Error::Fenced(format!("{:?} was cancelled", self.activity)));
         }
-        self.log.end_activity(self.activity);
+        self.log.finish_activity(self.activity);
     }
 }
 
@@ -129,47 +129,48 @@ impl Log {
     }
 
     /// Starts an activity if the exclusion table allows it now.
-    pub(super) fn try_begin(&self, activity: Activity) -> Option<Running<'_>> {
+    pub(super) fn try_start(&self, activity: Activity) -> Option<ActivityGuard<'_>> {
         let activities = &mut self.state.borrow_mut().activities;
         activities.allows(activity).then(|| {
-            activities.begin(activity);
-            Running { log: self, activity, is_critical: false }
+            activities.start(activity);
+            ActivityGuard { log: self, activity, is_critical: false }
         })
     }
 
     /// Starts an activity as soon as the exclusion table allows it. Fails if the log is closed or deleted
     /// first.
-    pub(super) async fn begin(&self, activity: Activity) -> Result<Running<'_>, Error> {
-        let is_final = activity.rule().blocked_by.contains(&Activity::End);
-        let is_decided = |now: Activities| now.allows(activity) || (is_final && now.has(Activity::End));
-        self.waiting.until(|| is_decided(self.state.borrow().activities)).await;
-        let running = self.try_begin(activity).ok_or_else(being_closed)?;
+    pub(super) async fn start(&self, activity: Activity) -> Result<ActivityGuard<'_>, Error> {
+        let is_blocked_by_close = activity.exclusions().blocked_by.contains(&Activity::Close);
+        let is_decided =
+            |now: Activities| now.allows(activity) || (is_blocked_by_close && now.has(Activity::Close));
+        self.waiters.wait_until(|| is_decided(self.state.borrow().activities)).await;
+        let running = self.try_start(activity).ok_or_else(closing_error)?;
         self.wait_for_others(activity).await;
         Ok(running)
     }
 
     /// Starts [`Activity::Close`] immediately. The future resolves when the other activities have finished.
-    pub(super) fn begin_ending(&self) -> impl Future<Output = ()> {
-        self.state.borrow_mut().activities.begin(Activity::End);
-        self.wait_for_others(Activity::End)
+    pub(super) fn start_closing(&self) -> impl Future<Output = ()> {
+        self.state.borrow_mut().activities.start(Activity::Close);
+        self.wait_for_others(Activity::Close)
     }
 
     async fn wait_for_others(&self, activity: Activity) {
-        let others = activity.rule().waits_for;
+        let others = activity.exclusions().waits_for;
         if !others.is_empty() {
             // Wake a waiting compaction, so that it aborts.
-            self.waiting.wake_idle();
-            self.waiting.until(|| !self.state.borrow().activities.has_any(others)).await;
+            self.waiters.wake_idle();
+            self.waiters.wait_until(|| !self.state.borrow().activities.has_any(others)).await;
         }
     }
 
     /// Finishes an activity, including one that was started without a guard.
-    pub(super) fn end_activity(&self, activity: Activity) {
-        self.state.borrow_mut().activities.end(activity);
-        self.waiting.wake_idle();
+    pub(super) fn finish_activity(&self, activity: Activity) {
+        self.state.borrow_mut().activities.finish(activity);
+        self.waiters.wake_idle();
     }
 }
 
-pub(super) fn being_closed() -> Error {
+pub(super) fn closing_error() -> Error {
     Error::Fenced("the log is being closed".to_owned())
 }

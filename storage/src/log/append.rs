@@ -2,12 +2,12 @@
 //! synchronously.
 
 use protocol::records::batch::{self, BatchError};
-use protocol::records::old::Entry;
+use protocol::records::legacy::Entry;
 
-use super::{Log, State, Undo, is_time};
+use super::{Log, State, Undo, has_timestamp};
 use crate::Error;
+use crate::batch_info::{BatchInfo, BatchOrigin};
 use crate::config::LogConfig;
-use crate::facts::{Facts, Writer};
 use crate::format::SEGMENT_BYTES_MAX;
 use crate::producers::{Check, CheckMarker};
 use crate::segment::{OnDisk, Segment};
@@ -69,7 +69,7 @@ impl AppendError {
     pub fn into_storage(self) -> Error {
         match self {
             Self::Storage(error) => error,
-            refused => Error::Fenced(refused.to_string()),
+            rejected => Error::Fenced(rejected.to_string()),
         }
     }
 }
@@ -79,77 +79,77 @@ impl Log {
     /// offsets, but is neither durable nor visible. Call [`Self::needs_flush`] and [`Self::durable`] before
     /// the next await.
     pub fn append(&self, batch: &[u8], stamp: Stamp, now_ms: i64) -> Result<Appended, AppendError> {
-        if let Err(error) = self.accepts() {
+        if let Err(error) = self.check_writable() {
             if error.is_full()
-                && let Ok(facts) = Facts::of_whole(batch, stamp.offsets)
+                && let Ok(info) = BatchInfo::of_single_batch(batch, stamp.offsets)
             {
-                self.state.borrow_mut().refuse(&facts.writer);
+                self.state.borrow_mut().record_rejection(&info.origin);
             }
             return Err(error.into());
         }
         let config = self.config();
-        let mut facts = Facts::of_whole(batch, stamp.offsets)?;
+        let mut info = BatchInfo::of_single_batch(batch, stamp.offsets)?;
         let mut state = self.state.borrow_mut();
         match stamp.offsets {
             Offsets::Assign => {
-                if let Some(duplicate) = state.check(&facts)? {
+                if let Some(duplicate) = state.check(&info)? {
                     return Ok(duplicate);
                 }
-                facts.stamp(state.end_offset, &stamp)?;
+                info.stamp(state.end_offset, &stamp)?;
             }
-            Offsets::Keep if facts.base_offset < state.end_offset => {
-                let (base_offset, end_offset) = (facts.base_offset, state.end_offset);
+            Offsets::Keep if info.base_offset < state.end_offset => {
+                let (base_offset, end_offset) = (info.base_offset, state.end_offset);
                 return Err(AppendError::NotNext { base_offset, end_offset });
             }
             Offsets::Keep => {}
         }
         // A follower accepts any batch that the leader accepted.
-        if facts.bytes > config.segment_bytes && stamp.offsets == Offsets::Assign {
+        if info.bytes > config.segment_bytes && stamp.offsets == Offsets::Assign {
             return Err(AppendError::TooLarge { bytes: batch.len(), segment_bytes: config.segment_bytes });
         }
-        if self.must_roll(state.active(), &facts, &config, now_ms) {
-            state.roll_for(&facts, &config, now_ms);
+        if self.must_roll(state.active(), &info, &config, now_ms) {
+            state.roll_for(&info, &config, now_ms);
         }
-        state.put(batch, &facts, &stamp, now_ms);
+        state.push_batch(batch, &info, &stamp, now_ms);
         Ok(Appended {
-            base_offset: facts.base_offset,
-            last_offset: facts.last_offset,
+            base_offset: info.base_offset,
+            last_offset: info.last_offset,
             log_append_time: stamp.log_append_time.unwrap_or(batch::NO_TIMESTAMP),
             log_start_offset: state.start_offset,
             duplicate: false,
         })
     }
 
-    fn accepts(&self) -> Result<(), Error> {
+    fn check_writable(&self) -> Result<(), Error> {
         if let Some(fence) = &self.state.borrow().fence {
             return Err(fence.clone());
         }
-        if self.lacks_room() || self.is_stalled() { Err(Error::Full) } else { Ok(()) }
+        if self.is_disk_full() || self.is_stalled() { Err(Error::Full) } else { Ok(()) }
     }
 
     /// Whether to roll a new segment. Checks Kafka's conditions, in Kafka's order.
-    fn must_roll(&self, active: &Segment, facts: &Facts, config: &LogConfig, now_ms: i64) -> bool {
+    fn must_roll(&self, active: &Segment, info: &BatchInfo, config: &LogConfig, now_ms: i64) -> bool {
         let open = active.open.as_ref().expect("the active segment is open");
-        let is_distant = !facts.fits(active.base_offset);
+        let overflows_offsets = !info.fits(active.base_offset);
         if active.bytes == 0 {
-            return is_distant;
+            return overflows_offsets;
         }
-        let waited_ms = if is_time(open.first_timestamp) {
-            facts.max_timestamp.saturating_sub(open.first_timestamp)
+        let age_ms = if has_timestamp(open.first_timestamp) {
+            info.max_timestamp.saturating_sub(open.first_timestamp)
         } else {
             now_ms.saturating_sub(open.created_ms)
         };
-        u64::from(active.bytes) + u64::from(facts.bytes)
+        u64::from(active.bytes) + u64::from(info.bytes)
             > u64::from(config.segment_bytes).min(SEGMENT_BYTES_MAX)
-            || waited_ms > config.segment_ms.saturating_sub(self.jitter_ms(active.base_offset, config))
+            || age_ms > config.segment_ms.saturating_sub(self.jitter_ms(active.base_offset, config))
             || open.indexes.are_full()
-            || is_distant
+            || overflows_offsets
     }
 
     /// Spreads out the rolls of logs that were created together. The value is the same in every run.
     fn jitter_ms(&self, base_offset: i64, config: &LogConfig) -> i64 {
-        let most = config.segment_jitter_ms.min(config.segment_ms);
-        if most <= 0 {
+        let jitter_max = config.segment_jitter_ms.min(config.segment_ms);
+        if jitter_max <= 0 {
             return 0;
         }
         let name =
@@ -157,22 +157,22 @@ impl Log {
         let hash = name.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
-        i64::try_from((hash >> 1) % most.unsigned_abs()).expect("the remainder fits in i64")
+        i64::try_from((hash >> 1) % jitter_max.unsigned_abs()).expect("the remainder fits in i64")
     }
 }
 
 impl State {
     /// Kafka's idempotence checks. Returns `Some` if the batch is a duplicate.
-    fn check(&self, facts: &Facts) -> Result<Option<Appended>, AppendError> {
-        match &facts.writer {
-            Writer::Nobody => Ok(None),
-            Writer::Coordinator(marker) => match self.producers.check_marker(marker) {
+    fn check(&self, info: &BatchInfo) -> Result<Option<Appended>, AppendError> {
+        match &info.origin {
+            BatchOrigin::Anonymous => Ok(None),
+            BatchOrigin::Coordinator(marker) => match self.producers.check_marker(marker) {
                 CheckMarker::Append => Ok(None),
                 CheckMarker::InvalidEpoch => Err(AppendError::InvalidProducerEpoch),
                 CheckMarker::CoordinatorFenced => Err(AppendError::CoordinatorFenced),
             },
-            Writer::Producer(batch) => match self.producers.check(batch) {
-                Check::Append if self.is_ahead(batch) => Err(AppendError::OutOfOrderSequence),
+            BatchOrigin::Producer(batch) => match self.producers.check(batch) {
+                Check::Append if self.overtakes_rejected(batch) => Err(AppendError::OutOfOrderSequence),
                 Check::Append => Ok(None),
                 Check::OutOfOrder => Err(AppendError::OutOfOrderSequence),
                 Check::InvalidEpoch => Err(AppendError::InvalidProducerEpoch),
@@ -188,14 +188,14 @@ impl State {
         }
     }
 
-    fn roll_for(&mut self, facts: &Facts, config: &LogConfig, now_ms: i64) {
-        let base_offset = if facts.fits(self.end_offset) { self.end_offset } else { facts.base_offset };
+    fn roll_for(&mut self, info: &BatchInfo, config: &LogConfig, now_ms: i64) {
+        let base_offset = if info.fits(self.end_offset) { self.end_offset } else { info.base_offset };
         self.roll(base_offset, config, now_ms);
     }
 
     /// Rolls a new active segment. Its file is created by its first flush.
     pub(super) fn roll(&mut self, base_offset: i64, config: &LogConfig, now_ms: i64) {
-        let is_unused = |open: &crate::segment::Open| matches!(open.on_disk, OnDisk::Nothing);
+        let is_unused = |open: &crate::segment::OpenSegment| matches!(open.on_disk, OnDisk::NotCreated);
         if self.active().bytes == 0 && self.active().open.as_deref().is_some_and(is_unused) {
             self.segments.pop();
         }
@@ -206,41 +206,41 @@ impl State {
         self.segments.push(segment);
     }
 
-    fn put(&mut self, batch: &[u8], facts: &Facts, stamp: &Stamp, now_ms: i64) {
-        if let Some(producer_id) = facts.writer.producer_id() {
+    fn push_batch(&mut self, batch: &[u8], info: &BatchInfo, stamp: &Stamp, now_ms: i64) {
+        if let Some(producer_id) = info.origin.producer_id() {
             let before = self.producers.get(producer_id).cloned();
-            let sequence = match &facts.writer {
-                Writer::Producer(batch) if batch.base_sequence >= 0 => {
+            let sequence = match &info.origin {
+                BatchOrigin::Producer(batch) if batch.base_sequence >= 0 => {
                     Some((batch.epoch, batch.base_sequence))
                 }
                 _ => None,
             };
-            self.undo.push_back(Undo { last_offset: facts.last_offset, producer_id, sequence, before });
-            self.has_begun(producer_id);
+            self.undo.push_back(Undo { last_offset: info.last_offset, producer_id, sequence, before });
+            self.clear_rejection(producer_id);
         }
         let segment = self.segments.last_mut().expect("a log has a segment");
         let open = segment.open.as_mut().expect("the active segment is open");
         let end = open.tail.end().end;
         assert_eq!(end.position, segment.bytes, "the tail must end where the segment ends");
         let mut latest = segment.latest;
-        latest.see(facts);
-        open.tail.push(batch, facts.base_offset..facts.last_offset + 1, latest, |copy| {
+        latest.record_batch(info);
+        open.tail.push(batch, info.base_offset..info.last_offset + 1, latest, |copy| {
             if stamp.offsets == Offsets::Assign {
-                batch::stamp(copy, facts.base_offset, stamp.leader_epoch, stamp.log_append_time);
+                batch::stamp(copy, info.base_offset, stamp.leader_epoch, stamp.log_append_time);
             }
         });
-        facts.apply(&mut self.producers, &mut open.indexes.aborted);
-        if let Some(producer_id) = facts.writer.producer_id() {
-            self.producers.heard(producer_id, now_ms);
+        info.apply(&mut self.producers, &mut open.indexes.aborted);
+        if let Some(producer_id) = info.origin.producer_id() {
+            self.producers.record_write(producer_id, now_ms);
         }
-        self.epochs_changed |= self.epochs.assign(facts.leader_epoch, facts.base_offset);
-        segment.see(facts, end.position);
-        self.end_offset = facts.last_offset + 1;
+        self.epochs_changed |= self.epochs.assign(info.leader_epoch, info.base_offset);
+        segment.record_batch(info, end.position);
+        self.end_offset = info.last_offset + 1;
     }
 }
 
-impl Facts {
-    fn of_whole(bytes: &[u8], offsets: Offsets) -> Result<Self, AppendError> {
+impl BatchInfo {
+    fn of_single_batch(bytes: &[u8], offsets: Offsets) -> Result<Self, AppendError> {
         let entry = Entry::parse(bytes).map_err(|error| AppendError::NotABatch(reason(&error)))?;
         if entry.stored().len() != bytes.len() {
             return Err(AppendError::NotABatch("trailing bytes after the batch"));
@@ -249,8 +249,8 @@ impl Facts {
         if entry.magic() != 2 && offsets == Offsets::Assign {
             return Err(AppendError::NotABatch("its magic is not 2"));
         }
-        let facts = Self::of(&entry.batch()).ok_or(AppendError::NotABatch("its offsets are out of range"))?;
-        Ok(Self { bytes: u32::try_from(bytes.len()).expect("lengths are 32-bit"), ..facts })
+        let info = Self::of(&entry.batch()).ok_or(AppendError::NotABatch("its offsets are out of range"))?;
+        Ok(Self { bytes: u32::try_from(bytes.len()).expect("lengths are 32-bit"), ..info })
     }
 
     fn stamp(&mut self, end_offset: i64, stamp: &Stamp) -> Result<(), AppendError> {

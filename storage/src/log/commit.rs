@@ -7,9 +7,9 @@ use std::rc::{Rc, Weak};
 use super::activity::Activity;
 use super::{Durability, Flushed, Log, State};
 use crate::Error;
-use crate::commit_log::{CommitLog, FrameHead, Member, Membership, Staging, TailSize};
+use crate::commit_log::{CommitLog, FrameHeader, Member, Membership, Staging, TailSize};
 use crate::disk::{BLOCK_BYTES, LocalFuture};
-use crate::segment::{Mark, Open};
+use crate::segment::{Mark, OpenSegment};
 
 pub(super) struct Committer {
     pub(super) commit_log: Rc<CommitLog>,
@@ -30,7 +30,7 @@ impl Log {
                 commit_log,
                 membership: Membership::new(log),
                 staged: Cell::new(None),
-                committed_offset: Cell::new(self.left_offset.get()),
+                committed_offset: Cell::new(self.leftover_offset.get()),
             }));
         }
     }
@@ -47,28 +47,28 @@ impl Log {
     /// Stages the pending batches in the commit log's next group, unless they exceed `bytes_max`.
     pub(crate) fn stage(&self, bytes_max: usize) -> Staging {
         let Some(committer) = self.committer.get().filter(|_| self.needs_flush()) else {
-            return Staging::Refused;
+            return Staging::Rejected;
         };
         let mut state = self.state.borrow_mut();
-        let Some((base_offset, open)) = state.stageable() else { return Staging::Refused };
+        let Some((base_offset, open)) = state.stageable() else { return Staging::Rejected };
         let (from, to) = (open.durable.end, open.tail.end());
         let bytes = (to.end.position - from.position) as usize;
         if bytes > bytes_max || open.unwritten_bytes() + bytes > committer.commit_log.tail_bytes_max() {
-            return Staging::Refused;
+            return Staging::Rejected;
         }
         let batches = open.tail.batches_from(from.offset).map(|batch| &batch.data[..]);
-        let head = self.frame_head(from.offset, bytes);
-        let staging = committer.commit_log.stage(&committer.membership, head, batches);
+        let header = self.frame_header(from.offset, bytes);
+        let staging = committer.commit_log.stage(&committer.membership, header, batches);
         if let Staging::Staged(..) = staging {
-            state.activities.begin(Activity::Flush);
+            state.activities.start(Activity::Flush);
             committer.staged.set(Some((base_offset, to)));
             committer.committed_offset.set(to.end.offset);
         }
         staging
     }
 
-    fn frame_head(&self, follows: i64, bytes: usize) -> FrameHead {
-        FrameHead { topic_id: self.dir.topic_id, partition: self.dir.partition, follows, bytes }
+    fn frame_header(&self, follows: i64, bytes: usize) -> FrameHeader {
+        FrameHeader { topic_id: self.dir.topic_id, partition: self.dir.partition, follows, bytes }
     }
 
     /// Revokes rolled-back or truncated batches from `end_offset` on that may be in a commit log. Must
@@ -85,13 +85,13 @@ impl Log {
     /// what the commit log holds, so a crash would otherwise restore data that it truncates. Does nothing if
     /// the log's own files are incomplete.
     pub async fn revoke_committed(&self) -> Result<(), Error> {
-        assert!(self.is_running(Activity::End), "the log must be closed before its batches are revoked");
+        assert!(self.is_running(Activity::Close), "the log must be closed before its batches are revoked");
         if self.needs_commit_log() { Ok(()) } else { self.revoke(0).await }
     }
 
     pub(super) async fn write_revocation(&self, end_offset: i64) -> Result<(), Error> {
         let Some(commit_log) = self.commit_log() else { return Ok(()) };
-        commit_log.revoke(self.frame_head(end_offset, 0)).await
+        commit_log.revoke(self.frame_header(end_offset, 0)).await
     }
 
     /// Reports the tail's size to the commit log, which schedules its write-back. `was_written` resets the
@@ -114,7 +114,7 @@ impl Log {
         let Some(committer) = self.committer.get() else { return };
         committer.commit_log.track(&committer.membership, TailSize::default(), true);
         if self.needs_commit_log() {
-            committer.commit_log.keep_all();
+            committer.commit_log.keep_file();
         }
     }
 }
@@ -122,14 +122,15 @@ impl Log {
 impl State {
     /// The segment whose pending batches may go to the commit log. Its file must be open and preallocated for
     /// them, so that the later write-back cannot hit a full disk.
-    fn stageable(&self) -> Option<(i64, &Open)> {
-        if self.has_remains || self.activities.has_any(&[Activity::Truncate, Activity::End]) {
+    fn stageable(&self) -> Option<(i64, &OpenSegment)> {
+        if self.has_rolled_back_data || self.activities.has_any(&[Activity::Truncate, Activity::Close]) {
             return None;
         }
         let base_offset = self.first_pending()?;
         let open = self.segment(base_offset)?.open.as_deref()?;
         let end = u64::from(open.tail.end().end.position).next_multiple_of(BLOCK_BYTES as u64);
-        let is_ready = open.on_disk.is_ready() && open.tail.missing().is_none() && open.room.reserved >= end;
+        let is_ready =
+            open.on_disk.is_ready() && open.tail.missing().is_none() && open.preallocation.reserved >= end;
         is_ready.then_some((base_offset, open))
     }
 }
@@ -147,7 +148,7 @@ impl Member for Log {
             Ok(()) => self.advance_durable(base_offset, mark),
             Err(error) => self.fail_flush(error),
         }
-        self.end_activity(Activity::Flush);
+        self.finish_activity(Activity::Flush);
         self.report_tail(false);
         self.durable_offset()
     }
@@ -166,7 +167,7 @@ impl Member for Log {
 
     fn needs_commit_log(&self) -> bool {
         let state = self.state.borrow();
-        !state.doomed_unsynced.is_empty()
+        !state.unsynced_deletions.is_empty()
             || state.first_unwritten(i64::MAX).is_some()
             || state.first_unsynced(i64::MAX).is_some()
     }

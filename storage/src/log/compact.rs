@@ -12,16 +12,18 @@ use std::task::Poll;
 use bytes::Bytes;
 use protocol::records::compression::Decompressor;
 
-use self::windows::{Windows, walk};
-use super::activity::{Activity, being_closed};
+use self::windows::{WindowReader, scan_window};
+use super::activity::{Activity, closing_error};
 use super::remove::FILES;
 use super::{Log, State, read_aborted};
 use crate::Error;
 use crate::compaction::key_offsets::KeyOffsets;
-use crate::compaction::made::{EncodedIndexes, Made};
-use crate::compaction::rewrite::{Gather, Rewrite, last_written};
+use crate::compaction::rewrite::{BatchFilter, KeyCollector, last_written};
+use crate::compaction::segment_builder::{EncodedIndexes, SegmentBuilder};
 use crate::compaction::transactions::Transactions;
-use crate::compaction::{Compacted, Facts, Job, Means, Source, Task, groups};
+use crate::compaction::{
+    CompactionHooks, CompactionStats, CompactionSummary, Job, SourceSegment, Task, groups,
+};
 use crate::disk::{Class, File, LocalFuture, Mode, Sync};
 use crate::format::{CLEANED, SegmentFile};
 use crate::recovery::scan::first_timestamp;
@@ -30,13 +32,13 @@ use crate::segment::aborted_index::AbortedTransaction;
 
 impl Log {
     /// The state needed to decide whether to compact this log.
-    pub fn compaction_facts(&self) -> Facts {
+    pub fn compaction_summary(&self) -> CompactionSummary {
         let (start_offset, stable_offset) = {
             let state = self.state.borrow();
-            let undecided = state.producers.first_unstable_offset().unwrap_or(i64::MAX);
-            (state.start_offset, undecided.min(state.durable_offset).min(state.sealed_end()))
+            let first_unstable = state.producers.first_unstable_offset().unwrap_or(i64::MAX);
+            (state.start_offset, first_unstable.min(state.durable_offset).min(state.sealed_end()))
         };
-        Facts { segments: self.segments(), start_offset, stable_offset }
+        CompactionSummary { segments: self.segments(), start_offset, stable_offset }
     }
 
     /// The earliest first-batch timestamp among the sealed segments that overlap `[from, end)`.
@@ -66,9 +68,9 @@ impl Log {
     pub fn compact(
         self: &Rc<Self>,
         task: Task,
-        means: Means,
-    ) -> LocalFuture<'static, Result<Compacted, Error>> {
-        self.compact_expiring(task.now_ms, task, means)
+        hooks: CompactionHooks,
+    ) -> LocalFuture<'static, Result<CompactionStats, Error>> {
+        self.compact_expiring(task.now_ms, task, hooks)
     }
 
     /// As [`Self::compact`], but removes tombstones and markers only if their delete horizon is `expired_ms`
@@ -77,31 +79,31 @@ impl Log {
         self: &Rc<Self>,
         expired_ms: i64,
         task: Task,
-        means: Means,
-    ) -> LocalFuture<'static, Result<Compacted, Error>> {
+        hooks: CompactionHooks,
+    ) -> LocalFuture<'static, Result<CompactionStats, Error>> {
         let log = Rc::clone(self);
         Box::pin(async move {
-            log.waiting.until(|| !log.is_running(Activity::Truncate)).await;
-            log.may_compact()?;
-            let Some(_running) = log.try_begin(Activity::Compact) else {
+            log.waiters.wait_until(|| !log.is_running(Activity::Truncate)).await;
+            log.check_can_compact()?;
+            let Some(_running) = log.try_start(Activity::Compact) else {
                 return Err(Error::Fenced("a compaction is already in progress".to_owned()));
             };
             let mut compaction =
-                Compaction { log: &log, expired_ms, task, means, done: Compacted::default() };
+                Compaction { log: &log, expired_ms, task, hooks, stats: CompactionStats::default() };
             match compaction.run().await {
                 // A truncation aborted the compaction, which is not a failure.
                 Err(_) if log.is_running(Activity::Truncate) => {}
                 ended => ended?,
             }
-            Ok(compaction.done)
+            Ok(compaction.stats)
         })
     }
 
-    fn may_compact(&self) -> Result<(), Error> {
+    fn check_can_compact(&self) -> Result<(), Error> {
         let state = self.state.borrow();
         match &state.fence {
             Some(fence) => Err(fence.clone()),
-            None if state.activities.has(Activity::End) => Err(being_closed()),
+            None if state.activities.has(Activity::Close) => Err(closing_error()),
             None if state.activities.has(Activity::Truncate) => {
                 Err(Error::Fenced("the log is being truncated".to_owned()))
             }
@@ -110,13 +112,16 @@ impl Log {
     }
 
     /// Runs `read`, and repeats it if segment files were swapped meanwhile.
-    pub(super) async fn steadily<T>(&self, look: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+    pub(super) async fn retry_on_swap<T>(
+        &self,
+        read: impl AsyncFn() -> Result<T, Error>,
+    ) -> Result<T, Error> {
         loop {
-            self.waiting.until(|| !self.is_running(Activity::Swap)).await;
-            let swaps = self.swaps();
-            let found = look().await;
-            if self.swaps() == swaps {
-                return found;
+            self.waiters.wait_until(|| !self.is_running(Activity::Swap)).await;
+            let swaps = self.swap_count();
+            let result = read().await;
+            if self.swap_count() == swaps {
+                return result;
             }
         }
     }
@@ -126,25 +131,25 @@ struct Compaction<'a> {
     log: &'a Rc<Log>,
     expired_ms: i64,
     task: Task,
-    means: Means,
-    done: Compacted,
+    hooks: CompactionHooks,
+    stats: CompactionStats,
 }
 
 impl Compaction<'_> {
     async fn run(&mut self) -> Result<(), Error> {
         let cleanable = self.task.cleanable;
-        self.done.first_dirty = cleanable.first_dirty;
+        self.stats.first_dirty = cleanable.first_dirty;
         let sources = self.log.state.borrow().sources(cleanable.end);
         if sources.is_empty() || cleanable.end <= cleanable.first_dirty {
             return Ok(());
         }
         self.finish_journal().await?;
-        let keys = self.gather(&sources).await?;
+        let keys = self.key_pass(&sources).await?;
         let next_offset = keys.next_offset();
         let count = sources.partition_point(|source| source.base_offset < next_offset);
         let sources = &sources[..count];
         let (Some(first), Some(last)) = (sources.first(), sources.last()) else { return Ok(()) };
-        let mut rewrite = Rewrite {
+        let mut filter = BatchFilter {
             keys,
             transactions: Transactions::new(self.aborted(first.base_offset, last.next_offset).await?),
             last_written: last_written(&self.log.producers()),
@@ -157,11 +162,11 @@ impl Compaction<'_> {
             records_kept: 0,
         };
         for group in groups(sources, self.log.config().segment_bytes) {
-            let cleaned = self.clean(&sources[group.clone()], rewrite).await;
+            let cleaned = self.clean(&sources[group.clone()], filter).await;
             if cleaned.is_err() && self.log.fenced().is_none() {
                 self.remove_cleaned(sources[group.start].base_offset).await;
             }
-            rewrite = match cleaned {
+            filter = match cleaned {
                 // The log start offset has moved past this group, so its output is no longer needed.
                 Err(_) if self.log.state.borrow().segment(sources[group.start].base_offset).is_none() => {
                     return Ok(());
@@ -169,11 +174,11 @@ impl Compaction<'_> {
                 cleaned => cleaned?,
             };
         }
-        self.done.first_dirty = next_offset;
-        self.done.records_read = rewrite.records_read;
-        self.done.records_kept = rewrite.records_kept;
+        self.stats.first_dirty = next_offset;
+        self.stats.records_read = filter.records_read;
+        self.stats.records_kept = filter.records_kept;
         // Freeing a large key map is slow too.
-        self.offload(move || drop(rewrite)).await;
+        self.offload(move || drop(filter)).await;
         Ok(())
     }
 
@@ -182,98 +187,102 @@ impl Compaction<'_> {
     }
 
     /// Builds the key map for the dirty section, or for as much of it as fits in memory.
-    async fn gather(&mut self, sources: &[Source]) -> Result<KeyOffsets, Error> {
+    async fn key_pass(&mut self, sources: &[SourceSegment]) -> Result<KeyOffsets, Error> {
         let (from, end) = (self.task.cleanable.first_dirty, self.task.cleanable.end);
         let dirty = &sources[sources.partition_point(|source| source.next_offset <= from)..];
-        let begin = dirty.first().map_or(from, |first| first.base_offset);
+        let base_offset = dirty.first().map_or(from, |first| first.base_offset);
         let (bytes_max, load) = (self.task.key_bytes_max, self.task.key_load);
-        let mut gather = Gather {
+        let mut key_pass = KeyCollector {
             keys: KeyOffsets::new(self.task.secret, from, end, bytes_max, load),
-            transactions: Transactions::new(self.aborted(begin, end).await?),
+            transactions: Transactions::new(self.aborted(base_offset, end).await?),
             from,
             decompressor: Decompressor::new(),
         };
         for source in dirty {
-            let mut windows = Windows::open(self.log, *source).await?;
+            let mut windows = WindowReader::open(self.log, *source).await?;
             while let Some(window) = windows.next().await? {
                 let bytes = window.len() as u64;
                 let expected = windows.expected;
-                let walked;
-                (gather, walked) = self
+                let progress;
+                (key_pass, progress) = self
                     .offload(move || {
-                        let walked = walk(&window, expected, |batch| gather.take_in(batch));
-                        (gather, walked)
+                        let progress = scan_window(&window, expected, |batch| key_pass.add_batch(batch));
+                        (key_pass, progress)
                     })
                     .await;
-                windows.advance(&walked)?;
+                windows.advance(&progress)?;
                 self.read(bytes).await?;
-                if walked.is_stopped {
-                    return Ok(gather.keys);
+                if progress.is_stopped {
+                    return Ok(key_pass.keys);
                 }
             }
             // No records exist between this segment's last batch and the next segment.
-            gather.keys.reached(source.next_offset);
+            key_pass.keys.advance_to(source.next_offset);
         }
-        Ok(gather.keys)
+        Ok(key_pass.keys)
     }
 }
 
 impl Compaction<'_> {
     /// Writes the retained records of adjacent segments into one new segment, and swaps it in.
-    async fn clean(&mut self, group: &[Source], mut rewrite: Rewrite) -> Result<Rewrite, Error> {
+    async fn clean(
+        &mut self,
+        group: &[SourceSegment],
+        mut filter: BatchFilter,
+    ) -> Result<BatchFilter, Error> {
         let config = self.log.config();
         let base_offset = group[0].base_offset;
-        let mut made = Made::new(base_offset, &config);
-        let mut target = Target::create(self.log, base_offset).await?;
+        let mut builder = SegmentBuilder::new(base_offset, &config);
+        let mut target = CleanedFile::create(self.log, base_offset).await?;
         for source in group {
-            let mut windows = Windows::open(self.log, *source).await?;
+            let mut windows = WindowReader::open(self.log, *source).await?;
             while let Some(window) = windows.next().await? {
                 let bytes = window.len() as u64;
                 let expected = windows.expected;
-                let walked;
-                (made, rewrite, walked) = self
+                let progress;
+                (builder, filter, progress) = self
                     .offload(move || {
-                        let walked = walk(&window, expected, |batch| {
-                            made.take_in(batch, &mut rewrite).map(|()| false)
+                        let progress = scan_window(&window, expected, |batch| {
+                            builder.add_batch(batch, &mut filter).map(|()| false)
                         });
-                        (made, rewrite, walked)
+                        (builder, filter, progress)
                     })
                     .await;
-                windows.advance(&walked)?;
+                windows.advance(&progress)?;
                 self.read(bytes).await?;
-                for data in made.take_full() {
+                for data in builder.take_full() {
                     self.write(&mut target, data).await?;
                 }
             }
         }
-        self.write(&mut target, made.take_rest()).await?;
+        self.write(&mut target, builder.take_rest()).await?;
         let before: u64 = group.iter().map(|source| u64::from(source.bytes)).sum();
-        self.done.bytes_before += before;
-        self.done.bytes_after += u64::from(made.bytes);
-        if group.len() == 1 && !made.is_changed {
+        self.stats.bytes_before += before;
+        self.stats.bytes_after += u64::from(builder.bytes);
+        if group.len() == 1 && !builder.is_changed {
             // The output is identical to the input, so discard it.
             self.remove_cleaned(base_offset).await;
-            return Ok(rewrite);
+            return Ok(filter);
         }
-        target.finish(made.bytes).await?;
-        let (bytes, latest) = (made.bytes, made.latest);
-        let encoded = self.offload(move || made.encode_indexes()).await;
+        target.finish(builder.bytes).await?;
+        let (bytes, latest) = (builder.bytes, builder.latest);
+        let encoded = self.offload(move || builder.encode_indexes()).await;
         self.write_indexes(base_offset, encoded).await?;
-        self.log.put_in_place(group, bytes, latest, self.task.now_ms).await?;
-        Ok(rewrite)
+        self.log.install_segment(group, bytes, latest, self.task.now_ms).await?;
+        Ok(filter)
     }
 
     /// Writes the new segment's indexes. The aborted transaction index is written even if it has become
     /// empty.
     async fn write_indexes(&self, base_offset: i64, encoded: EncodedIndexes) -> Result<(), Error> {
-        let folder = self.log.dir.folder();
-        let had_aborted = !read_aborted(&*self.log.disk, &folder, base_offset).await?.is_empty();
+        let directory = self.log.dir.directory();
+        let had_aborted = !read_aborted(&*self.log.disk, &directory, base_offset).await?.is_empty();
         if had_aborted || !encoded.aborted.is_empty() {
             self.write_cleaned(base_offset, SegmentFile::AbortedIndex, encoded.aborted).await?;
         }
         self.write_cleaned(base_offset, SegmentFile::TimeIndex, encoded.times).await?;
         self.write_cleaned(base_offset, SegmentFile::OffsetIndex, encoded.offsets).await?;
-        self.log.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error))
+        self.log.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))
     }
 
     async fn write_cleaned(&self, base_offset: i64, file: SegmentFile, bytes: Vec<u8>) -> Result<(), Error> {
@@ -308,39 +317,39 @@ impl Compaction<'_> {
     }
 
     async fn read(&mut self, bytes: u64) -> Result<(), Error> {
-        self.done.read_bytes += bytes;
+        self.stats.read_bytes += bytes;
         self.pause(bytes).await
     }
 
-    async fn write(&mut self, target: &mut Target, data: Bytes) -> Result<(), Error> {
+    async fn write(&mut self, target: &mut CleanedFile, data: Bytes) -> Result<(), Error> {
         let bytes = target.write(data).await?;
-        self.done.written_bytes += bytes;
+        self.stats.written_bytes += bytes;
         self.pause(bytes).await
     }
 
     /// Yields and throttles after `bytes` of I/O. Fails as soon as the compaction has to abort, even during a
     /// long pause.
     async fn pause(&self, bytes: u64) -> Result<(), Error> {
-        let mut pausing = (self.means.pause)(bytes);
-        let mut ended = pin!(self.log.waiting.until(|| self.log.may_compact().is_err()));
+        let mut pausing = (self.hooks.pause)(bytes);
+        let mut ended = pin!(self.log.waiters.wait_until(|| self.log.check_can_compact().is_err()));
         poll_fn(|context| {
             let is_over =
                 pausing.as_mut().poll(context).is_ready() || ended.as_mut().poll(context).is_ready();
             if is_over { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
-        self.log.may_compact()
+        self.log.check_can_compact()
     }
 
     /// Runs `work` through the caller's `offload` hook and returns its result.
     async fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let slot = Arc::new(Mutex::new(None));
-        let theirs = Arc::clone(&slot);
+        let job_slot = Arc::clone(&slot);
         let job: Job = Box::new(move || {
             let result = work();
-            *theirs.lock().expect("the result lock is not poisoned") = Some(result);
+            *job_slot.lock().expect("the result lock is not poisoned") = Some(result);
         });
-        (self.means.offload)(job).await;
+        (self.hooks.offload)(job).await;
         let result = slot.lock().expect("the result lock is not poisoned").take();
         result.expect("the offloaded job has run")
     }
@@ -354,10 +363,10 @@ impl State {
     }
 
     /// Sealed segments up to `end`.
-    fn sources(&self, end: i64) -> Vec<Source> {
+    fn sources(&self, end: i64) -> Vec<SourceSegment> {
         let end = end.min(self.sealed_end());
         let pairs = self.segments.windows(2).take_while(|pair| pair[1].base_offset <= end);
-        let source = |pair: &[Segment]| Source {
+        let source = |pair: &[Segment]| SourceSegment {
             base_offset: pair[0].base_offset,
             bytes: pair[0].bytes,
             next_offset: pair[1].base_offset,
@@ -367,13 +376,13 @@ impl State {
 }
 
 /// The `.log.cleaned` file of a new segment.
-struct Target {
+struct CleanedFile {
     file: Rc<dyn File>,
     path: String,
     position: u64,
 }
 
-impl Target {
+impl CleanedFile {
     async fn create(log: &Log, base_offset: i64) -> Result<Self, Error> {
         let path = format!("{}{CLEANED}", log.path(base_offset, SegmentFile::Log));
         let file =

@@ -7,16 +7,16 @@ use std::rc::Rc;
 use super::activity::Activity;
 use super::{Log, LogConfig};
 use crate::Error;
-use crate::checkpoint::{print_partition_metadata, read_whole, write_atomically};
+use crate::checkpoint::{print_partition_metadata, read_small_file, write_atomically};
 use crate::disk::{Class, Disk, File, Mode};
 use crate::format::{
-    Damage, OFFSET_INDEX_ENTRY_BYTES, PARTITION_METADATA, SegmentFile, number, segment_file_name,
+    Corruption, OFFSET_INDEX_ENTRY_BYTES, PARTITION_METADATA, SegmentFile, bytes_at, segment_file_name,
 };
 use crate::recovery::scan::{first_timestamp, index_segment};
 use crate::segment::aborted_index::AbortedIndex;
 use crate::segment::offset_index::OffsetIndex;
 use crate::segment::time_index::TimeIndex;
-use crate::segment::{Indexes, OnDisk, Padded, Segment};
+use crate::segment::{Indexes, OnDisk, PaddedFile, Segment};
 
 /// A sealed segment that is open for reading.
 pub(super) struct Reader {
@@ -30,7 +30,7 @@ impl Reader {
     fn new(base_offset: i64, file: Rc<dyn File>, offsets: &OffsetIndex) -> Self {
         let mut next = 0;
         let mut is_far = |entry: &&[u8]| {
-            let position = u32::from_be_bytes(number(entry, 4));
+            let position = u32::from_be_bytes(bytes_at(entry, 4));
             let is_far = position >= next;
             if is_far {
                 next = position.saturating_add(READER_INTERVAL_BYTES);
@@ -60,14 +60,14 @@ impl Readers {
     }
 
     fn put(&mut self, reader: Rc<Reader>) {
-        self.forget(reader.base_offset);
+        self.remove(reader.base_offset);
         if self.slots.len() >= READERS_MAX {
             self.slots.pop_front();
         }
         self.slots.push_back(reader);
     }
 
-    pub(super) fn forget(&mut self, base_offset: i64) {
+    pub(super) fn remove(&mut self, base_offset: i64) {
         self.slots.retain(|reader| reader.base_offset != base_offset);
     }
 }
@@ -78,7 +78,7 @@ impl Log {
         let is_new = {
             let state = self.state.borrow();
             let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
-            open.is_some_and(|open| matches!(open.on_disk, OnDisk::Nothing))
+            open.is_some_and(|open| matches!(open.on_disk, OnDisk::NotCreated))
         };
         let file = if is_new { self.create(base_offset).await? } else { self.open_file(base_offset).await? };
         let missing = {
@@ -92,7 +92,9 @@ impl Log {
             let read = file.read_at(u64::from(missing.start), bytes, Class::Append).await;
             let read = read.map_err(|error| Error::io(&path, error))?;
             if read.len() < bytes {
-                return Err(Damage::new(missing.start as usize + read.len(), "unexpected end of file").at(&path));
+                return Err(
+                    Corruption::new(missing.start as usize + read.len(), "unexpected end of file").at(&path)
+                );
             }
             let mut state = self.state.borrow_mut();
             if let Some(open) = state.open_mut(base_offset) {
@@ -105,34 +107,34 @@ impl Log {
     /// Creates a segment's file, and the log's directory if needed.
     pub(super) async fn create(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
         // Two tasks creating the same file concurrently would truncate each other's writes.
-        let _running = self.begin(Activity::Open).await?;
+        let _running = self.start(Activity::Open).await?;
         match self.ready_file(base_offset)? {
             Some(file) => Ok(file),
-            None => self.create_alone(base_offset).await,
+            None => self.create_exclusively(base_offset).await,
         }
     }
 
     fn ready_file(&self, base_offset: i64) -> Result<Option<Rc<dyn File>>, Error> {
         let state = self.state.borrow();
-        let segment = state.segment(base_offset).ok_or_else(|| gone(base_offset))?;
+        let segment = state.segment(base_offset).ok_or_else(|| segment_not_found(base_offset))?;
         Ok(segment.open.as_ref().and_then(|open| open.on_disk.file()))
     }
 
-    async fn create_alone(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
+    async fn create_exclusively(&self, base_offset: i64) -> Result<Rc<dyn File>, Error> {
         // Order: the existence of a segment file implies that all earlier data is on stable storage.
         self.sync_durable().await?;
         self.trim_before(base_offset).await?;
-        let folder = self.dir.folder();
-        self.create_folder(&folder).await?;
+        let directory = self.dir.directory();
+        self.ensure_directory(&directory).await?;
         let path = self.path(base_offset, SegmentFile::Log);
         let failed = |error| Error::io(&path, error);
         let file =
             self.disk.open(&path, Mode::DirectCreate).await.map_err(|error| Error::opening(&path, error))?;
         if file.len().await.map_err(failed)? > 0 {
             // The data is left over from an append that was rolled back.
-            self.cut_to(&*file, 0).await.map_err(failed)?;
+            self.truncate_and_sync(&*file, 0).await.map_err(failed)?;
         }
-        self.disk.sync_dir(&folder).await.map_err(failed)?;
+        self.disk.sync_dir(&directory).await.map_err(failed)?;
         let mut state = self.state.borrow_mut();
         if let Some(open) = state.open_mut(base_offset) {
             open.on_disk = OnDisk::Ready(Rc::clone(&file));
@@ -143,30 +145,32 @@ impl Log {
     /// Truncates earlier segments to their content. After a crash, Apache Kafka treats zeros after a
     /// segment's last batch as corruption and deletes all later segments.
     async fn trim_before(&self, base_offset: i64) -> Result<(), Error> {
-        let padded: Vec<Padded> = {
+        let padded: Vec<PaddedFile> = {
             let state = self.state.borrow();
-            let doomed = state.doomed.iter().filter_map(|doomed| doomed.padded.clone());
+            let deleted = state.pending_deletion.iter().filter_map(|deleted| deleted.padded.clone());
             let earlier = state.open_segments().filter(|segment| segment.base_offset < base_offset);
-            doomed.chain(earlier.filter_map(Segment::padded)).collect()
+            deleted.chain(earlier.filter_map(Segment::padded)).collect()
         };
-        for Padded { file, bytes } in padded {
-            self.cut_to(&*file, bytes).await.map_err(|error| Error::io(&self.dir.folder(), error))?;
+        for PaddedFile { file, bytes } in padded {
+            self.truncate_and_sync(&*file, bytes)
+                .await
+                .map_err(|error| Error::io(&self.dir.directory(), error))?;
         }
         Ok(())
     }
 
-    pub(super) async fn create_folder(&self, folder: &str) -> Result<(), Error> {
-        if self.state.borrow().has_folder {
+    pub(super) async fn ensure_directory(&self, directory: &str) -> Result<(), Error> {
+        if self.state.borrow().has_directory {
             return Ok(());
         }
-        let failed = |error| Error::io(folder, error);
-        self.disk.create_dir(folder).await.map_err(|error| Error::opening(folder, error))?;
+        let failed = |error| Error::io(directory, error);
+        self.disk.create_dir(directory).await.map_err(|error| Error::opening(directory, error))?;
         self.disk.sync_dir("").await.map_err(failed)?;
         if !self.dir.topic_id.is_zero() {
-            let path = format!("{folder}/{PARTITION_METADATA}");
+            let path = format!("{directory}/{PARTITION_METADATA}");
             write_atomically(&*self.disk, &path, print_partition_metadata(self.dir.topic_id)).await?;
         }
-        self.state.borrow_mut().has_folder = true;
+        self.state.borrow_mut().has_directory = true;
         Ok(())
     }
 
@@ -176,28 +180,29 @@ impl Log {
             return Ok(file);
         }
         // A concurrent second open would mistake the first one's new writes for corruption.
-        let _running = self.begin(Activity::Open).await?;
+        let _running = self.start(Activity::Open).await?;
         if let Some(file) = self.ready_file(base_offset)? {
             return Ok(file);
         }
         let bytes = {
             let state = self.state.borrow();
-            state.segment(base_offset).ok_or_else(|| gone(base_offset))?.written_bytes()
+            state.segment(base_offset).ok_or_else(|| segment_not_found(base_offset))?.written_bytes()
         };
         let path = self.path(base_offset, SegmentFile::Log);
         let file = self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
         let len = file.len().await.map_err(|error| Error::io(&path, error))?;
         if len != u64::from(bytes) {
-            let position = usize::try_from(len.min(u64::from(bytes))).expect("a segment position fits in usize");
+            let position =
+                usize::try_from(len.min(u64::from(bytes))).expect("a segment position fits in usize");
             let found = format!("the file has {len} bytes, but had {bytes} at the last clean shutdown");
-            return Err(Damage::new(position, found).at(&path));
+            return Err(Corruption::new(position, found).at(&path));
         }
         let config = self.config();
         let loaded = self.indexes(&file, &path, base_offset, bytes).await?;
         let first_timestamp = first_timestamp(&*file, &path).await?;
         let mut state = self.state.borrow_mut();
-        let segment = state.segment_mut(base_offset).ok_or_else(|| gone(base_offset))?;
-        Ok(segment.take_in(file, loaded, first_timestamp, &config))
+        let segment = state.segment_mut(base_offset).ok_or_else(|| segment_not_found(base_offset))?;
+        Ok(segment.attach_file(file, loaded, first_timestamp, &config))
     }
 
     /// Loads a segment's indexes from their files, or rebuilds them from its batches.
@@ -208,34 +213,34 @@ impl Log {
         base_offset: i64,
         bytes: u32,
     ) -> Result<Indexes, Error> {
-        let (config, folder) = (self.config(), self.dir.folder());
-        if let Some(indexes) = read_indexes(&*self.disk, &folder, base_offset, &config).await? {
+        let (config, directory) = (self.config(), self.dir.directory());
+        if let Some(indexes) = read_indexes(&*self.disk, &directory, base_offset, &config).await? {
             return Ok(indexes);
         }
-        let aborted = read_aborted(&*self.disk, &folder, base_offset).await?;
-        let made = index_segment(file, path, base_offset, bytes, &config).await?;
-        Ok(Indexes { aborted, ..made })
+        let aborted = read_aborted(&*self.disk, &directory, base_offset).await?;
+        let rebuilt = index_segment(file, path, base_offset, bytes, &config).await?;
+        Ok(Indexes { aborted, ..rebuilt })
     }
 
     /// Rebuilds the offset index from the segment's batches, after a well-formed index file proved wrong.
-    pub(super) async fn remake_indexes(&self, base_offset: i64) -> Result<(), Error> {
-        let swaps = self.swaps();
+    pub(super) async fn rebuild_indexes(&self, base_offset: i64) -> Result<(), Error> {
+        let swaps = self.swap_count();
         let (file, is_open) = match self.is_open(base_offset) {
             true => (self.open_file(base_offset).await?, true),
             false => (Rc::clone(&self.reader(base_offset).await?.file), false),
         };
-        let Some(place) = self.state.borrow().segment_place(base_offset) else { return Ok(()) };
+        let Some(extent) = self.state.borrow().segment_extent(base_offset) else { return Ok(()) };
         let path = self.path(base_offset, SegmentFile::Log);
-        let made = index_segment(&file, &path, base_offset, place.bytes, &self.config()).await?;
+        let rebuilt = index_segment(&file, &path, base_offset, extent.bytes, &self.config()).await?;
         let mut state = self.state.borrow_mut();
-        if state.activities.swaps() != swaps {
+        if state.activities.swap_count() != swaps {
             return Ok(());
         }
         if !is_open {
-            state.readers.put(Rc::new(Reader::new(base_offset, file, &made.offsets)));
+            state.readers.put(Rc::new(Reader::new(base_offset, file, &rebuilt.offsets)));
         } else if let Some(open) = state.open_mut(base_offset) {
             // Batches appended meanwhile are not indexed, which is safe because an index may omit entries.
-            open.indexes.offsets = made.offsets;
+            open.indexes.offsets = rebuilt.offsets;
         }
         Ok(())
     }
@@ -243,9 +248,10 @@ impl Log {
     /// Loads a sealed segment's time index. It is rarely needed and so not cached.
     pub(super) async fn times(&self, base_offset: i64) -> Result<TimeIndex, Error> {
         let reader = self.reader(base_offset).await?;
-        let place = self.state.borrow().segment_place(base_offset).ok_or_else(|| gone(base_offset))?;
+        let extent =
+            self.state.borrow().segment_extent(base_offset).ok_or_else(|| segment_not_found(base_offset))?;
         let path = self.path(base_offset, SegmentFile::Log);
-        Ok(self.indexes(&reader.file, &path, base_offset, place.bytes).await?.times)
+        Ok(self.indexes(&reader.file, &path, base_offset, extent.bytes).await?.times)
     }
 
     /// Returns the file and offset index of a sealed segment.
@@ -255,8 +261,8 @@ impl Log {
             let bytes = state.segment(base_offset).map(|segment| segment.bytes);
             (
                 state.readers.get(base_offset),
-                bytes.ok_or_else(|| gone(base_offset))?,
-                state.activities.swaps(),
+                bytes.ok_or_else(|| segment_not_found(base_offset))?,
+                state.activities.swap_count(),
             )
         };
         if let Some(reader) = known {
@@ -269,7 +275,7 @@ impl Log {
         let mut state = self.state.borrow_mut();
         // Do not cache a file that was opened while segments were being swapped.
         if state.segment(base_offset).is_some()
-            && state.activities.swaps() == swaps
+            && state.activities.swap_count() == swaps
             && !state.activities.has(Activity::Swap)
         {
             state.readers.put(Rc::clone(&reader));
@@ -281,7 +287,7 @@ impl Log {
 impl Segment {
     /// Attaches the opened file, and puts its loaded indexes before the entries added since the log was
     /// opened.
-    fn take_in(
+    fn attach_file(
         &mut self,
         file: Rc<dyn File>,
         loaded: Indexes,
@@ -289,7 +295,7 @@ impl Segment {
         config: &LogConfig,
     ) -> Rc<dyn File> {
         let Some(open) = self.open.as_mut() else { return file };
-        open.indexes.go_on_from(loaded, self.base_offset, config);
+        open.indexes.prepend(loaded, self.base_offset, config);
         open.first_timestamp = first_timestamp;
         open.on_disk = OnDisk::Ready(Rc::clone(&file));
         file
@@ -300,22 +306,26 @@ impl Segment {
 /// be rebuilt.
 pub(crate) async fn read_indexes(
     disk: &dyn Disk,
-    folder: &str,
+    directory: &str,
     base_offset: i64,
     config: &LogConfig,
 ) -> Result<Option<Indexes>, Error> {
-    let path = |file| format!("{folder}/{}", segment_file_name(base_offset, file));
+    let path = |file| format!("{directory}/{}", segment_file_name(base_offset, file));
     let index_bytes = config.segment_index_bytes as usize;
     let bytes_max = index_bytes.max(INDEX_BYTES_MAX);
-    let Some(bytes) = readable(read_whole(disk, &path(SegmentFile::OffsetIndex), bytes_max).await)? else {
+    let Some(bytes) =
+        ignore_corruption(read_small_file(disk, &path(SegmentFile::OffsetIndex), bytes_max).await)?
+    else {
         return Ok(None);
     };
     let Ok(offsets) = OffsetIndex::decode(base_offset, index_bytes, &bytes) else { return Ok(None) };
-    let Some(bytes) = readable(read_whole(disk, &path(SegmentFile::TimeIndex), bytes_max).await)? else {
+    let Some(bytes) =
+        ignore_corruption(read_small_file(disk, &path(SegmentFile::TimeIndex), bytes_max).await)?
+    else {
         return Ok(None);
     };
     let Ok(times) = TimeIndex::decode(base_offset, index_bytes, &bytes) else { return Ok(None) };
-    let aborted = read_aborted(disk, folder, base_offset).await?;
+    let aborted = read_aborted(disk, directory, base_offset).await?;
     Ok(Some(Indexes { offsets, times, aborted, ..Indexes::new(base_offset, config) }))
 }
 
@@ -323,22 +333,22 @@ pub(crate) async fn read_indexes(
 /// because rebuilding it requires the producer state at the start of the segment.
 pub(crate) async fn read_aborted(
     disk: &dyn Disk,
-    folder: &str,
+    directory: &str,
     base_offset: i64,
 ) -> Result<AbortedIndex, Error> {
-    let path = format!("{folder}/{}", segment_file_name(base_offset, SegmentFile::AbortedIndex));
-    let bytes = read_whole(disk, &path, INDEX_BYTES_MAX).await?.unwrap_or_default();
-    AbortedIndex::decode(&bytes).map_err(|damage| damage.at(&path))
+    let path = format!("{directory}/{}", segment_file_name(base_offset, SegmentFile::AbortedIndex));
+    let bytes = read_small_file(disk, &path, INDEX_BYTES_MAX).await?.unwrap_or_default();
+    AbortedIndex::decode(&bytes).map_err(|corruption| corruption.at(&path))
 }
 
-fn readable<T>(read: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+fn ignore_corruption<T>(read: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
     match read {
         Err(Error::Corrupt { .. }) => Ok(None),
         read => read,
     }
 }
 
-fn gone(base_offset: i64) -> Error {
+fn segment_not_found(base_offset: i64) -> Error {
     Error::io(&segment_file_name(base_offset, SegmentFile::Log), io::ErrorKind::NotFound.into())
 }
 

@@ -5,7 +5,7 @@
 use std::rc::Rc;
 
 use super::activity::Activity;
-use super::write::Extent;
+use super::write::WriteScope;
 use super::{Log, State};
 use crate::Error;
 use crate::commit_log::Staging;
@@ -60,16 +60,16 @@ impl Log {
 
     /// Writes the oldest pending batches to their segment, together with any earlier batches in its tail.
     pub(crate) async fn flush_directly(&self) -> Flushed {
-        let running = self.needs_flush().then(|| self.try_begin(Activity::Flush));
+        let running = self.needs_flush().then(|| self.try_start(Activity::Flush));
         let Some(mut running) = running.flatten() else { return Flushed::default() };
         let flushing = async {
             match self.write_pending().await {
                 Ok(flushed) => return flushed,
                 Err(error) => self.fail_flush(&error),
             }
-            match self.clear_remains().await {
+            match self.erase_rolled_back_data().await {
                 // After a transient error, the next flush retries the cleanup before it writes anything.
-                Err(error) if !error.passes() => self.fence(&error),
+                Err(error) if !error.is_transient() => self.fence(&error),
                 _ => {}
             }
             Flushed::default()
@@ -78,18 +78,18 @@ impl Log {
     }
 
     async fn write_pending(&self) -> Result<Flushed, Error> {
-        self.clear_remains().await?;
+        self.erase_rolled_back_data().await?;
         let first = self.state.borrow().first_pending();
         let Some(base_offset) = first else { return Ok(Flushed::default()) };
         self.prepare_file(base_offset).await?;
-        self.write_segment(base_offset, Extent::Pending).await
+        self.write_segment(base_offset, WriteScope::Pending).await
     }
 
     /// Writes every batch to its segment file or rolls it back, before the log is closed or truncated.
     pub(super) async fn flush_to_segments(&self) -> Result<(), Error> {
         self.resume();
         loop {
-            self.waiting.until(|| !self.is_running(Activity::Flush)).await;
+            self.waiters.wait_until(|| !self.is_running(Activity::Flush)).await;
             if !self.needs_flush() {
                 break;
             }
@@ -99,7 +99,7 @@ impl Log {
             return Err(Error::Full);
         }
         self.fenced().map_or(Ok(()), Err)?;
-        self.clear_remains().await?;
+        self.erase_rolled_back_data().await?;
         self.write_durable().await
     }
 
@@ -112,18 +112,18 @@ impl Log {
             }
             let before = std::mem::replace(&mut state.durable_offset, mark.end.offset);
             assert!(before < mark.end.offset, "the durable offset must increase");
-            state.thin_undo(before);
-            state.upkeep_refused = false;
-            state.removal_refused = false;
+            state.prune_undo(before);
+            state.is_maintenance_paused = false;
+            state.is_removal_paused = false;
         }
-        self.waiting.advance(mark.end.offset);
+        self.waiters.advance(mark.end.offset);
     }
 
     /// Handles a failed flush. After a lack of space, file descriptors or memory, the pending appends are
     /// rolled back: their waiters get the error, and the next append reuses their offsets. Any other error
     /// fences the log.
     pub(super) fn fail_flush(&self, error: &Error) {
-        if !error.passes() {
+        if !error.is_transient() {
             return self.fence(error);
         }
         let durable_offset = {
@@ -135,11 +135,11 @@ impl Log {
                 return;
             }
             state.roll_back();
-            state.has_remains = true;
+            state.has_rolled_back_data = true;
             state.durable_offset
         };
         let error = if error.is_full() { Error::Full } else { error.clone() };
-        self.waiting.fail(durable_offset, false, &error);
+        self.waiters.fail(durable_offset, false, &error);
     }
 
     /// Whether a flush found no space for batches that a follower has already fetched. They stay pending, and
@@ -155,8 +155,8 @@ impl Log {
 
     /// Truncates or revokes any rolled-back data that reached the disk. This must happen before its offsets
     /// are reused, or a crash could bring it back after the new batches.
-    async fn clear_remains(&self) -> Result<(), Error> {
-        if !self.state.borrow().has_remains {
+    async fn erase_rolled_back_data(&self) -> Result<(), Error> {
+        if !self.state.borrow().has_rolled_back_data {
             return Ok(());
         }
         // Order: write the tail first, because truncating the file releases the space preallocated for it.
@@ -171,15 +171,15 @@ impl Log {
         if let Some((base_offset, file, bytes)) = last {
             // Order: exclude preallocation by maintenance, which would rely on space that the truncation
             // releases.
-            let _opening = self.begin(Activity::Open).await?;
-            let cut = self.cut_to(&*file, bytes).await;
+            let _opening = self.start(Activity::Open).await?;
+            let truncated = self.truncate_and_sync(&*file, bytes).await;
             if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
-                open.room.reserved = 0;
+                open.preallocation.reserved = 0;
             }
-            cut.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+            truncated.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
         }
         self.revoke(self.durable_offset()).await?;
-        self.state.borrow_mut().has_remains = false;
+        self.state.borrow_mut().has_rolled_back_data = false;
         Ok(())
     }
 }
@@ -201,9 +201,9 @@ impl State {
         while self.undo.back().is_some_and(|undo| undo.last_offset >= durable_offset) {
             let undo = self.undo.pop_back().expect("the undo log is not empty");
             if let Some(first) = undo.sequence.filter(|_| undo.before.is_none()) {
-                self.refuse_first(undo.producer_id, first);
+                self.record_rollback(undo.producer_id, first);
             }
-            self.producers.take_back(undo.producer_id, undo.before);
+            self.producers.roll_back(undo.producer_id, undo.before);
         }
         let epoch = self.epochs.latest();
         self.epochs_changed |= self.epochs.truncate_end(durable_offset);
@@ -218,7 +218,7 @@ impl State {
     /// Drops unneeded undo entries from `offset` on. Durable batches are undone only for a checkpoint, and
     /// only back to the end of a segment write, which needs just each producer's first batch after that
     /// write.
-    fn thin_undo(&mut self, offset: i64) {
+    fn prune_undo(&mut self, offset: i64) {
         let from = self.undo.iter().rposition(|undo| undo.last_offset < offset).map_or(0, |at| at + 1);
         let mut kept = from;
         for at in from..self.undo.len() {

@@ -7,19 +7,19 @@ use std::rc::Rc;
 use bytes::Bytes;
 use protocol::records::batch::NO_TIMESTAMP;
 use protocol::records::compression::Decompressor;
-use protocol::records::old::Entry;
+use protocol::records::legacy::Entry;
 
-use super::read::{Checked, SegmentPlace};
-use super::{Log, is_time, read_aborted};
+use super::read::{BatchValidator, SegmentExtent};
+use super::{Log, has_timestamp, read_aborted};
 use crate::Error;
 use crate::disk::LocalFuture;
-use crate::format::{Damage, SegmentFile};
+use crate::format::{Corruption, SegmentFile};
 use crate::segment::aborted_index::AbortedTransaction;
-use crate::segment::reader::{Step, Walk};
+use crate::segment::reader::{BatchCursor, Step};
 
 /// The result of a timestamp lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timestamped {
+pub struct TimestampAndOffset {
     pub timestamp: i64,
     pub offset: i64,
     pub leader_epoch: i32,
@@ -27,11 +27,11 @@ pub struct Timestamped {
 
 /// The record to search for in a segment.
 #[derive(Clone, Copy)]
-enum Wanted {
+enum TimestampQuery {
     /// The first record with this timestamp or a later one.
-    AsLateAs(i64),
+    AtLeast(i64),
     /// The first record with exactly this timestamp.
-    At(i64),
+    Exactly(i64),
 }
 
 impl Log {
@@ -39,46 +39,46 @@ impl Log {
     pub fn offset_for_timestamp(
         self: &Rc<Self>,
         timestamp: i64,
-    ) -> LocalFuture<'static, Result<Option<Timestamped>, Error>> {
+    ) -> LocalFuture<'static, Result<Option<TimestampAndOffset>, Error>> {
         let log = Rc::clone(self);
-        Box::pin(async move { log.steadily(async || log.find_as_late_as(timestamp).await).await })
+        Box::pin(async move { log.retry_on_swap(async || log.find_by_timestamp(timestamp).await).await })
     }
 
-    async fn find_as_late_as(&self, timestamp: i64) -> Result<Option<Timestamped>, Error> {
+    async fn find_by_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, Error> {
         let mut from = self.start_offset();
-        while let Some(place) = self.next_with(from, |latest| latest >= timestamp) {
-            let offset = self.offset_before(place, timestamp).await?.max(self.start_offset());
-            if let Some(found) = self.search(place, offset, Wanted::AsLateAs(timestamp)).await? {
+        while let Some(extent) = self.find_segment(from, |latest| latest >= timestamp) {
+            let offset = self.offset_before(extent, timestamp).await?.max(self.start_offset());
+            if let Some(found) = self.search(extent, offset, TimestampQuery::AtLeast(timestamp)).await? {
                 return Ok(Some(found));
             }
             // The segment's matching records are all below the log start offset.
-            let Some(next) = place.next else { break };
+            let Some(next) = extent.next else { break };
             from = next;
         }
         Ok(None)
     }
 
     /// Finds the first durable record with the largest timestamp. `None` if no record has a timestamp.
-    pub fn max_timestamp(self: &Rc<Self>) -> LocalFuture<'static, Result<Option<Timestamped>, Error>> {
+    pub fn max_timestamp(self: &Rc<Self>) -> LocalFuture<'static, Result<Option<TimestampAndOffset>, Error>> {
         let log = Rc::clone(self);
-        Box::pin(async move { log.steadily(async || log.find_latest().await).await })
+        Box::pin(async move { log.retry_on_swap(async || log.find_max_timestamp().await).await })
     }
 
-    async fn find_latest(&self) -> Result<Option<Timestamped>, Error> {
+    async fn find_max_timestamp(&self) -> Result<Option<TimestampAndOffset>, Error> {
         let start = self.start_offset();
-        let Some((place, largest)) = self.largest_from(start) else { return Ok(None) };
-        let offset = self.offset_before(place, largest).await?.max(start);
-        if let Some(found) = self.search(place, offset, Wanted::At(largest)).await? {
+        let Some((extent, largest)) = self.largest_from(start) else { return Ok(None) };
+        let offset = self.offset_before(extent, largest).await?.max(start);
+        if let Some(found) = self.search(extent, offset, TimestampQuery::Exactly(largest)).await? {
             return Ok(Some(found));
         }
         // That timestamp belongs to a record below the log start offset, which is possible only in the first
         // segment.
-        let kept = self.largest_in(place, start).await?;
-        let later = place.next.and_then(|next| self.largest_from(next));
+        let kept = self.largest_in(extent, start).await?;
+        let later = extent.next.and_then(|next| self.largest_from(next));
         let later = later.filter(|(_, largest)| kept.is_none_or(|kept| kept.timestamp < *largest));
-        let Some((place, largest)) = later else { return Ok(kept) };
-        let offset = self.offset_before(place, largest).await?;
-        self.search(place, offset, Wanted::At(largest)).await
+        let Some((extent, largest)) = later else { return Ok(kept) };
+        let offset = self.offset_before(extent, largest).await?;
+        self.search(extent, offset, TimestampQuery::Exactly(largest)).await
     }
 
     /// The aborted transactions that overlap `[from, before)`. Their markers may be beyond that range.
@@ -88,17 +88,17 @@ impl Log {
         before: i64,
     ) -> LocalFuture<'static, Result<Vec<AbortedTransaction>, Error>> {
         let log = Rc::clone(self);
-        Box::pin(async move { log.steadily(async || log.find_aborted(from, before).await).await })
+        Box::pin(async move { log.retry_on_swap(async || log.find_aborted(from, before).await).await })
     }
 
     async fn find_aborted(&self, from: i64, before: i64) -> Result<Vec<AbortedTransaction>, Error> {
         let mut found = Vec::new();
         let mut next = Some(from.max(self.start_offset()));
-        while let Some(place) = next.map(|offset| self.place_of(offset)).transpose()?.flatten() {
-            if self.collect_aborted(place.base_offset, from, before, &mut found).await? {
+        while let Some(extent) = next.map(|offset| self.extent_of(offset)).transpose()?.flatten() {
+            if self.collect_aborted(extent.base_offset, from, before, &mut found).await? {
                 break;
             }
-            next = place.next;
+            next = extent.next;
         }
         Ok(found)
     }
@@ -125,11 +125,11 @@ impl Log {
         let aborted = match known {
             Some(aborted) => aborted,
             None => {
-                let swaps = self.swaps();
-                let read = read_aborted(&*self.disk, &self.dir.folder(), base_offset).await;
-                let aborted = Rc::new(read.map_err(|error| self.blame(error, from))?);
+                let swaps = self.swap_count();
+                let read = read_aborted(&*self.disk, &self.dir.directory(), base_offset).await;
+                let aborted = Rc::new(read.map_err(|error| self.out_of_range_or(error, from))?);
                 let mut state = self.state.borrow_mut();
-                if state.activities.swaps() == swaps
+                if state.activities.swap_count() == swaps
                     && let Some(segment) = state.segment_mut(base_offset)
                 {
                     segment.aborted = Some(Rc::clone(&aborted));
@@ -141,7 +141,7 @@ impl Log {
     }
 
     /// Each segment's base offset, largest durable timestamp and next base offset, oldest first.
-    fn durable_latest(&self) -> Vec<(i64, i64, Option<i64>)> {
+    fn durable_max_timestamps(&self) -> Vec<(i64, i64, Option<i64>)> {
         let state = self.state.borrow();
         let nexts = state.segments.iter().skip(1).map(|next| Some(next.base_offset)).chain([None]);
         let latest = |segment: &crate::segment::Segment| match &segment.open {
@@ -158,55 +158,59 @@ impl Log {
 
     /// The first segment, starting with the one that holds `from`, whose largest timestamp satisfies
     /// `predicate`.
-    fn next_with(&self, from: i64, will_do: impl Fn(i64) -> bool) -> Option<SegmentPlace> {
-        let ahead =
-            self.durable_latest().into_iter().filter(|(_, _, next)| next.is_none_or(|next| next > from));
-        let (base_offset, _, _) = ahead.into_iter().find(|(_, latest, _)| will_do(*latest))?;
+    fn find_segment(&self, from: i64, predicate: impl Fn(i64) -> bool) -> Option<SegmentExtent> {
+        let ahead = self
+            .durable_max_timestamps()
+            .into_iter()
+            .filter(|(_, _, next)| next.is_none_or(|next| next > from));
+        let (base_offset, _, _) = ahead.into_iter().find(|(_, latest, _)| predicate(*latest))?;
         let state = self.state.borrow();
-        state.segment_place(base_offset)
+        state.segment_extent(base_offset)
     }
 
     /// The largest timestamp in the segments from the one that holds `from` on, and the first segment that
     /// has it.
-    fn largest_from(&self, from: i64) -> Option<(SegmentPlace, i64)> {
-        let ahead =
-            self.durable_latest().into_iter().filter(|(_, _, next)| next.is_none_or(|next| next > from));
-        let largest = ahead.map(|(_, latest, _)| latest).max().filter(|latest| is_time(*latest))?;
-        Some((self.next_with(from, |latest| latest == largest)?, largest))
+    fn largest_from(&self, from: i64) -> Option<(SegmentExtent, i64)> {
+        let ahead = self
+            .durable_max_timestamps()
+            .into_iter()
+            .filter(|(_, _, next)| next.is_none_or(|next| next > from));
+        let largest = ahead.map(|(_, latest, _)| latest).max().filter(|latest| has_timestamp(*latest))?;
+        Some((self.find_segment(from, |latest| latest == largest)?, largest))
     }
 
     /// An offset in the segment below which all records are older than `timestamp`.
-    async fn offset_before(&self, place: SegmentPlace, timestamp: i64) -> Result<i64, Error> {
-        if self.is_open(place.base_offset) {
-            self.open_file(place.base_offset).await?;
+    async fn offset_before(&self, extent: SegmentExtent, timestamp: i64) -> Result<i64, Error> {
+        if self.is_open(extent.base_offset) {
+            self.open_file(extent.base_offset).await?;
             let state = self.state.borrow();
-            if let Some(open) = state.segment(place.base_offset).and_then(|segment| segment.open.as_ref()) {
+            if let Some(open) = state.segment(extent.base_offset).and_then(|segment| segment.open.as_ref()) {
                 return Ok(open.indexes.times.lookup(timestamp));
             }
         }
-        Ok(self.times(place.base_offset).await?.lookup(timestamp))
+        Ok(self.times(extent.base_offset).await?.lookup(timestamp))
     }
 
     /// Searches a segment's records, starting at the batch that holds `from`.
     async fn search(
         &self,
-        place: SegmentPlace,
+        extent: SegmentExtent,
         from: i64,
-        wanted: Wanted,
-    ) -> Result<Option<Timestamped>, Error> {
-        let path = self.path(place.base_offset, SegmentFile::Log);
-        let mut walk = self.walk_durable(place, from).await?;
-        let mut checked = Checked { path: &path, expected: place.base_offset, next: place.next };
+        query: TimestampQuery,
+    ) -> Result<Option<TimestampAndOffset>, Error> {
+        let path = self.path(extent.base_offset, SegmentFile::Log);
+        let mut cursor = self.durable_cursor(extent, from).await?;
+        let mut validator = BatchValidator { path: &path, expected: extent.base_offset, next: extent.next };
         let mut decompressor = Decompressor::new();
         loop {
-            let step = walk.next().await.map_err(|error| Error::io(&path, error))?;
+            let step = cursor.next().await.map_err(|error| Error::io(&path, error))?;
             let bytes = if let Step::Batch { bytes, .. } = &step { bytes.clone() } else { Bytes::new() };
-            let Some((position, batch)) = checked.batch(step)? else { return Ok(None) };
-            if batch.last_offset < from || !wanted.may_be_in(batch.max_timestamp) {
+            let Some((position, batch)) = validator.batch(step)? else { return Ok(None) };
+            if batch.last_offset < from || !query.may_be_in(batch.max_timestamp) {
                 continue;
             }
-            let found = record_in(&bytes, from, wanted, &mut decompressor);
-            match found.map_err(|found| Damage::new(position as usize, found).at(&path))? {
+            let found = record_in(&bytes, from, query, &mut decompressor);
+            match found.map_err(|found| Corruption::new(position as usize, found).at(&path))? {
                 Some(found) => return Ok(Some(found)),
                 // The batch's max timestamp belongs to a record below the log start offset, or was wrong to
                 // begin with.
@@ -217,15 +221,15 @@ impl Log {
 }
 
 /// Iterates over a segment's durable batches: first those in its file, then those in its tail.
-struct DurableWalk {
-    file: Option<Walk>,
+struct DurableCursor {
+    file: Option<BatchCursor>,
     tail: VecDeque<Step>,
 }
 
-impl DurableWalk {
+impl DurableCursor {
     async fn next(&mut self) -> io::Result<Step> {
         let step = match &mut self.file {
-            Some(walk) => walk.next().await?,
+            Some(cursor) => cursor.next().await?,
             None => Step::End,
         };
         Ok(if matches!(step, Step::End) { self.tail.pop_front().unwrap_or(Step::End) } else { step })
@@ -234,86 +238,93 @@ impl DurableWalk {
 
 impl Log {
     /// Returns a cursor that starts at or before the batch that holds `from`.
-    async fn walk_durable(&self, place: SegmentPlace, from: i64) -> Result<DurableWalk, Error> {
+    async fn durable_cursor(&self, extent: SegmentExtent, from: i64) -> Result<DurableCursor, Error> {
         // Order: capture the file's extent and the tail without an await in between, since a write moves
         // batches from the tail to the file.
-        let (place, tail, needs_file) = {
+        let (extent, tail, needs_file) = {
             let state = self.state.borrow();
-            let open = state.segment(place.base_offset).and_then(|segment| segment.open.as_ref());
+            let open = state.segment(extent.base_offset).and_then(|segment| segment.open.as_ref());
             let durable = open.into_iter().flat_map(|open| {
                 let batches = open.tail.batches_from(from);
                 batches.take_while(|batch| batch.mark.end.offset <= open.durable.end.offset)
             });
             let tail = durable.map(|it| Step::Batch { position: it.position(), bytes: it.data.clone() });
-            let bytes = state.segment_place(place.base_offset).map_or(place.bytes, |now| now.bytes);
+            let bytes = state.segment_extent(extent.base_offset).map_or(extent.bytes, |now| now.bytes);
             let needs_file = open.is_none_or(|open| from < open.tail.written().end.offset);
-            (SegmentPlace { bytes, ..place }, tail.collect(), needs_file)
+            (SegmentExtent { bytes, ..extent }, tail.collect(), needs_file)
         };
-        let file = if needs_file { Some(self.walk_to(place, from, |_| SEARCH_BYTES).await?) } else { None };
-        Ok(DurableWalk { file, tail })
+        let file = if needs_file { Some(self.seek(extent, from, |_| SEARCH_BYTES).await?) } else { None };
+        Ok(DurableCursor { file, tail })
     }
 }
 
 /// The batches that, according to their headers, may hold a segment's largest timestamp.
 #[derive(Default)]
-struct Largest {
+struct MaxTimestampCandidates {
     /// The batch that straddles `from`. Its max timestamp may belong to an earlier record.
-    cut: Bytes,
-    whole: Bytes,
+    straddling: Bytes,
+    best_batch: Bytes,
     timestamp: Option<i64>,
 }
 
 impl Log {
     /// Finds the segment's first record with the largest timestamp among those from `from` on.
-    async fn largest_in(&self, place: SegmentPlace, from: i64) -> Result<Option<Timestamped>, Error> {
-        let path = self.path(place.base_offset, SegmentFile::Log);
-        let mut walk = self.walk_durable(place, from).await?;
-        let mut checked = Checked { path: &path, expected: place.base_offset, next: place.next };
-        let mut largest = Largest::default();
+    async fn largest_in(
+        &self,
+        extent: SegmentExtent,
+        from: i64,
+    ) -> Result<Option<TimestampAndOffset>, Error> {
+        let path = self.path(extent.base_offset, SegmentFile::Log);
+        let mut cursor = self.durable_cursor(extent, from).await?;
+        let mut validator = BatchValidator { path: &path, expected: extent.base_offset, next: extent.next };
+        let mut largest = MaxTimestampCandidates::default();
         loop {
-            let step = walk.next().await.map_err(|error| Error::io(&path, error))?;
+            let step = cursor.next().await.map_err(|error| Error::io(&path, error))?;
             let bytes = if let Step::Batch { bytes, .. } = &step { bytes.clone() } else { Bytes::new() };
-            let Some((_, batch)) = checked.batch(step)? else { break };
+            let Some((_, batch)) = validator.batch(step)? else { break };
             if batch.last_offset < from {
                 continue;
             }
             if batch.base_offset < from {
-                largest.cut = bytes;
-            } else if is_time(batch.max_timestamp) && largest.timestamp < Some(batch.max_timestamp) {
-                (largest.whole, largest.timestamp) = (bytes, Some(batch.max_timestamp));
+                largest.straddling = bytes;
+            } else if has_timestamp(batch.max_timestamp) && largest.timestamp < Some(batch.max_timestamp) {
+                (largest.best_batch, largest.timestamp) = (bytes, Some(batch.max_timestamp));
             }
         }
-        largest.record(from).map_err(|found| Damage::new(0, found).at(&path))
+        largest.record(from).map_err(|found| Corruption::new(0, found).at(&path))
     }
 }
 
-impl Largest {
-    fn record(&self, from: i64) -> Result<Option<Timestamped>, String> {
+impl MaxTimestampCandidates {
+    fn record(&self, from: i64) -> Result<Option<TimestampAndOffset>, String> {
         let mut decompressor = Decompressor::new();
         let mut best = None;
-        if !self.cut.is_empty() {
-            let latest = latest_in(&self.cut, from, &mut decompressor)?;
-            best = record_in(&self.cut, from, Wanted::At(latest), &mut decompressor)?;
+        if !self.straddling.is_empty() {
+            let latest = max_timestamp_in(&self.straddling, from, &mut decompressor)?;
+            best = record_in(&self.straddling, from, TimestampQuery::Exactly(latest), &mut decompressor)?;
         }
-        let whole = self.timestamp.filter(|whole| best.is_none_or(|best| best.timestamp < *whole));
-        match whole {
-            Some(whole) => record_in(&self.whole, from, Wanted::At(whole), &mut decompressor),
-            None => Ok(best.filter(|best| is_time(best.timestamp))),
+        let batch_max =
+            self.timestamp.filter(|batch_max| best.is_none_or(|best| best.timestamp < *batch_max));
+        match batch_max {
+            Some(batch_max) => {
+                record_in(&self.best_batch, from, TimestampQuery::Exactly(batch_max), &mut decompressor)
+            }
+            None => Ok(best.filter(|best| has_timestamp(best.timestamp))),
         }
     }
 }
 
-impl Wanted {
+impl TimestampQuery {
     fn may_be_in(self, max_timestamp: i64) -> bool {
         match self {
-            Self::AsLateAs(timestamp) | Self::At(timestamp) => max_timestamp >= timestamp,
+            Self::AtLeast(timestamp) | Self::Exactly(timestamp) => max_timestamp >= timestamp,
         }
     }
 
-    fn is(self, timestamp: i64) -> bool {
+    fn matches(self, timestamp: i64) -> bool {
         match self {
-            Self::AsLateAs(wanted) => timestamp >= wanted,
-            Self::At(wanted) => timestamp == wanted,
+            Self::AtLeast(query) => timestamp >= query,
+            Self::Exactly(query) => timestamp == query,
         }
     }
 }
@@ -321,35 +332,37 @@ impl Wanted {
 fn record_in(
     bytes: &[u8],
     from: i64,
-    wanted: Wanted,
+    query: TimestampQuery,
     decompressor: &mut Decompressor,
-) -> Result<Option<Timestamped>, String> {
+) -> Result<Option<TimestampAndOffset>, String> {
     let entry = Entry::parse(bytes).map_err(|error| error.to_string())?;
     let batch = entry.batch();
     let leader_epoch = batch.leader_epoch();
     if batch.has_log_append_time() {
         let (timestamp, offset) = (batch.max_timestamp(), batch.base_offset().max(from));
-        return Ok(Some(Timestamped { timestamp, offset, leader_epoch }).filter(|_| wanted.is(timestamp)));
+        return Ok(
+            Some(TimestampAndOffset { timestamp, offset, leader_epoch }).filter(|_| query.matches(timestamp))
+        );
     }
-    for record in batch.outlines(decompressor, UNPACKED_BYTES_MAX).map_err(|error| error.to_string())? {
+    for record in batch.outlines(decompressor, DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())? {
         let record = record.map_err(|error| error.to_string())?;
         let (timestamp, offset) = (batch.timestamp_of(&record), batch.offset_of(&record));
-        if offset >= from && wanted.is(timestamp) {
-            return Ok(Some(Timestamped { timestamp, offset, leader_epoch }));
+        if offset >= from && query.matches(timestamp) {
+            return Ok(Some(TimestampAndOffset { timestamp, offset, leader_epoch }));
         }
     }
     Ok(None)
 }
 
 /// The largest timestamp among a batch's records from `from` on.
-fn latest_in(bytes: &[u8], from: i64, decompressor: &mut Decompressor) -> Result<i64, String> {
+fn max_timestamp_in(bytes: &[u8], from: i64, decompressor: &mut Decompressor) -> Result<i64, String> {
     let entry = Entry::parse(bytes).map_err(|error| error.to_string())?;
     let batch = entry.batch();
     if batch.has_log_append_time() {
         return Ok(batch.max_timestamp());
     }
     let mut latest = NO_TIMESTAMP;
-    for record in batch.outlines(decompressor, UNPACKED_BYTES_MAX).map_err(|error| error.to_string())? {
+    for record in batch.outlines(decompressor, DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())? {
         let record = record.map_err(|error| error.to_string())?;
         if batch.offset_of(&record) >= from {
             latest = latest.max(batch.timestamp_of(&record));
@@ -362,4 +375,4 @@ fn latest_in(bytes: &[u8], from: i64, decompressor: &mut Decompressor) -> Result
 const SEARCH_BYTES: usize = 64 << 10;
 /// Batches that decompress to more than this are not searched. The output is not buffered, so the limit only
 /// bounds the time spent.
-const UNPACKED_BYTES_MAX: usize = i32::MAX as usize;
+const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;

@@ -7,7 +7,7 @@ use std::io;
 use super::Log;
 use super::activity::Activity;
 use crate::Error;
-use crate::format::{Damage, Fate, SegmentFile, parse_segment_file_name};
+use crate::format::{Corruption, FileState, SegmentFile, parse_segment_file_name};
 use crate::segment::{OnDisk, Segment};
 
 impl Log {
@@ -16,23 +16,25 @@ impl Log {
     pub async fn check_files(&self) -> Result<(), Error> {
         let (expected, swaps): (Vec<_>, _) = {
             let state = self.state.borrow();
-            (state.segments.iter().filter_map(least_file_bytes).collect(), state.activities.swaps())
+            (state.segments.iter().filter_map(min_file_bytes).collect(), state.activities.swap_count())
         };
         if expected.is_empty() {
             return Ok(());
         }
         let found = self.segment_file_lengths().await?;
         let state = self.state.borrow();
-        if state.activities.swaps() != swaps || state.activities.has_any(&[Activity::Swap, Activity::End]) {
+        if state.activities.swap_count() != swaps
+            || state.activities.has_any(&[Activity::Swap, Activity::Close])
+        {
             return Ok(());
         }
         for (base_offset, bytes) in expected.into_iter().filter(|(base, _)| state.segment(*base).is_some()) {
-            let damage = match found.get(&base_offset) {
+            let corruption = match found.get(&base_offset) {
                 Some(len) if *len >= u64::from(bytes) => continue,
                 Some(len) => format!("the file has {len} bytes, but {bytes} were written"),
                 None => "the file is missing".to_owned(),
             };
-            return Err(Damage::new(0, damage).at(&self.path(base_offset, SegmentFile::Log)));
+            return Err(Corruption::new(0, corruption).at(&self.path(base_offset, SegmentFile::Log)));
         }
         Ok(())
     }
@@ -44,18 +46,18 @@ impl Log {
         let state = self.state.borrow();
         let is_named = |segment: &Segment| *path == self.path(segment.base_offset, SegmentFile::Log);
         source.kind() == io::ErrorKind::NotFound
-            && !state.activities.has_any(&[Activity::Swap, Activity::End])
+            && !state.activities.has_any(&[Activity::Swap, Activity::Close])
             && state.segments.iter().any(is_named)
     }
 
     async fn segment_file_lengths(&self) -> Result<BTreeMap<i64, u64>, Error> {
-        let folder = self.dir.folder();
-        let entries = match self.disk.list(&folder).await {
+        let directory = self.dir.directory();
+        let entries = match self.disk.list(&directory).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            listed => listed.map_err(|error| Error::opening(&folder, error))?,
+            listed => listed.map_err(|error| Error::opening(&directory, error))?,
         };
         let length = |entry: crate::disk::Entry| match parse_segment_file_name(&entry.name)? {
-            (base_offset, SegmentFile::Log, Fate::InUse) => Some((base_offset, entry.bytes)),
+            (base_offset, SegmentFile::Log, FileState::InUse) => Some((base_offset, entry.bytes)),
             _ => None,
         };
         Ok(entries.into_iter().filter_map(length).collect())
@@ -63,10 +65,10 @@ impl Log {
 }
 
 /// A segment's base offset and the minimum length of its file, or `None` if it has no file yet.
-fn least_file_bytes(segment: &Segment) -> Option<(i64, u32)> {
+fn min_file_bytes(segment: &Segment) -> Option<(i64, u32)> {
     let bytes = match &segment.open {
         None => segment.bytes,
-        Some(open) if matches!(open.on_disk, OnDisk::Nothing) => return None,
+        Some(open) if matches!(open.on_disk, OnDisk::NotCreated) => return None,
         Some(open) => open.synced.end.position,
     };
     Some((segment.base_offset, bytes))

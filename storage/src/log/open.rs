@@ -6,18 +6,18 @@ use std::num::NonZero;
 use std::rc::Rc;
 
 use super::activity::Activities;
-use super::remove::Doomed;
-use super::waiting::Waiting;
-use super::{Log, LogConfig, LogDir, State, Unusual, files};
+use super::remove::PendingDeletion;
+use super::waiters::Waiters;
+use super::{Log, LogConfig, LogIdentity, RareState, State, files};
 use crate::Error;
-use crate::cache::{Shelf, TailCache};
+use crate::cache::{ChunkList, TailCache};
 use crate::catalogue::{self, Entry};
 use crate::disk::{Disk, LocalFuture};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producers::Producers;
 use crate::recovery::{Recovered, recover, truncation};
-use crate::segment::tail::Place;
-use crate::segment::{Latest, Mark, OnDisk, Segment};
+use crate::segment::tail::BatchBoundary;
+use crate::segment::{Mark, MaxTimestamp, OnDisk, Segment};
 
 impl Log {
     /// Opens a log, or creates an empty one. `known` is its catalogue entry. A clean entry is trusted without
@@ -29,7 +29,7 @@ impl Log {
     /// is called.
     pub fn open(
         disk: Rc<dyn Disk>,
-        dir: LogDir,
+        dir: LogIdentity,
         config: impl Into<Rc<LogConfig>>,
         known: Option<Entry>,
         cache: Rc<TailCache>,
@@ -38,11 +38,11 @@ impl Log {
         let config = config.into();
         Box::pin(async move {
             // Ignore the entry of a deleted topic that had the same name.
-            let is_ours = |known: &Entry| dir.topic_id.is_zero() || known.topic_id == dir.topic_id.0;
-            let known = known.filter(is_ours);
+            let is_same_topic = |known: &Entry| dir.topic_id.is_zero() || known.topic_id == dir.topic_id.0;
+            let known = known.filter(is_same_topic);
             let known = match known {
                 Some(known) if !known.is_clean => {
-                    Some(truncation::believable(&*disk, &dir.folder(), known).await?)
+                    Some(truncation::trusted_entry(&*disk, &dir.directory(), known).await?)
                 }
                 known => known,
             };
@@ -52,27 +52,27 @@ impl Log {
                     let recovered = recover(&*disk, &dir, &config, known.as_ref(), now_ms).await?;
                     match recovered {
                         Some(recovered) => State::from_recovered(recovered),
-                        None => State::begin(known.as_ref().map_or(0, first_offset), &config, now_ms),
+                        None => State::empty(known.as_ref().map_or(0, first_offset), &config, now_ms),
                     }
                 }
             };
-            state.producers.heard_all(now_ms);
-            state.start_is_saved();
-            let is_recovered = state.has_folder && known.is_none_or(|known| !known.is_clean);
+            state.producers.reset_idle_times(now_ms);
+            state.mark_start_saved();
+            let is_recovered = state.has_directory && known.is_none_or(|known| !known.is_clean);
             let log = Rc::new(Self {
                 disk,
                 ahead: OnceCell::new(),
                 cache,
-                tails: Rc::new(Shelf::default()),
-                windows: Rc::new(Shelf::default()),
+                tails: Rc::new(ChunkList::default()),
+                windows: Rc::new(ChunkList::default()),
                 dir,
                 config: RefCell::new(config),
                 is_full: RefCell::new(None),
                 state: RefCell::new(state),
-                waiting: Waiting::default(),
+                waiters: Waiters::default(),
                 committer: OnceCell::new(),
                 is_scheduled: Cell::new(false),
-                left_offset: Cell::new(0),
+                leftover_offset: Cell::new(0),
             });
             if is_recovered {
                 log.restore_start(now_ms).await?;
@@ -88,14 +88,14 @@ fn first_offset(known: &Entry) -> i64 {
 
 impl State {
     /// The state of an empty log that starts at `offset`.
-    fn begin(offset: i64, config: &LogConfig, now_ms: i64) -> Self {
+    fn empty(offset: i64, config: &LogConfig, now_ms: i64) -> Self {
         Self {
             segments: vec![Segment::fresh(offset, config, now_ms)],
             first_open: 0,
             start_offset: offset,
             start_moved_ms: i64::MIN,
             saved_start_offset: offset,
-            wants_start_saved: false,
+            needs_start_checkpoint: false,
             end_offset: offset,
             durable_offset: offset,
             replicated_offset: 0,
@@ -105,18 +105,18 @@ impl State {
             epochs_changed: false,
             undo: VecDeque::new(),
             fence: None,
-            has_remains: false,
-            has_folder: false,
+            has_rolled_back_data: false,
+            has_directory: false,
             is_stalled: false,
             activities: Activities::default(),
-            doomed: VecDeque::new(),
-            doomed_unsynced: Vec::new(),
-            aside: VecDeque::new(),
-            upkeep_refused: false,
-            removal_refused: false,
+            pending_deletion: VecDeque::new(),
+            unsynced_deletions: Vec::new(),
+            renamed: VecDeque::new(),
+            is_maintenance_paused: false,
+            is_removal_paused: false,
             readers: files::Readers::default(),
             stray_snapshot: None,
-            unusual: None,
+            rare: None,
         }
     }
 
@@ -124,14 +124,14 @@ impl State {
         let Some((active, sealed)) = known.segments.split_last() else {
             return Self {
                 epochs: LeaderEpochs::new(known.epochs()),
-                ..Self::begin(first_offset(known), config, now_ms)
+                ..Self::empty(first_offset(known), config, now_ms)
             };
         };
         let mut segments = Vec::with_capacity(known.segments.len());
         segments.extend(
             sealed.iter().map(|segment| Segment::sealed(segment.base_offset, segment.bytes, latest(segment))),
         );
-        segments.push(untouched(active, config, now_ms));
+        segments.push(unopened_active_segment(active, config, now_ms));
         Self {
             first_open: segments.len() - 1,
             segments,
@@ -141,10 +141,10 @@ impl State {
             last_write_offset: active.next_offset,
             producers: known.producers(),
             epochs: LeaderEpochs::new(known.epochs()),
-            has_folder: true,
+            has_directory: true,
             stray_snapshot: NonZero::new(active.next_offset)
                 .filter(|offset| offset.get() != active.base_offset),
-            ..Self::begin(0, config, now_ms)
+            ..Self::empty(0, config, now_ms)
         }
     }
 
@@ -158,11 +158,15 @@ impl State {
             producers: recovered.producers,
             epochs: recovered.epochs,
             epochs_changed: true,
-            has_folder: true,
-            unusual: (!recovered.cuts.is_empty())
-                .then(|| Box::new(Unusual { cuts: recovered.cuts, ..Unusual::default() })),
-            doomed: recovered.doomed.into_iter().map(Doomed::long_since).collect(),
-            ..Self::begin(0, &LogConfig::default(), 0)
+            has_directory: true,
+            rare: (!recovered.truncations.is_empty())
+                .then(|| Box::new(RareState { truncations: recovered.truncations, ..RareState::default() })),
+            pending_deletion: recovered
+                .pending_deletion
+                .into_iter()
+                .map(PendingDeletion::from_earlier_run)
+                .collect(),
+            ..Self::empty(0, &LogConfig::default(), 0)
         };
         state.skip_sealed();
         state
@@ -170,20 +174,20 @@ impl State {
 }
 
 /// The active segment of a cleanly closed log. Its file is opened on first use.
-fn untouched(active: &catalogue::Segment, config: &LogConfig, now_ms: i64) -> Segment {
-    let end = Place { position: active.bytes, offset: active.next_offset };
+fn unopened_active_segment(active: &catalogue::Segment, config: &LogConfig, now_ms: i64) -> Segment {
+    let end = BatchBoundary { position: active.bytes, offset: active.next_offset };
     let mut segment = Segment::fresh(active.base_offset, config, now_ms);
     segment.bytes = active.bytes;
     segment.latest = latest(active);
     if let Some(open) = &mut segment.open {
         open.continue_at(active.base_offset, Mark { end, latest: segment.latest });
         open.first_timestamp = active.first_timestamp;
-        open.on_disk = OnDisk::Untouched;
+        open.on_disk = OnDisk::Unopened;
         open.indexed_bytes = active.bytes;
     }
     segment
 }
 
-fn latest(segment: &catalogue::Segment) -> Latest {
-    Latest { timestamp: segment.max_timestamp, offset: segment.offset_of_max_timestamp }
+fn latest(segment: &catalogue::Segment) -> MaxTimestamp {
+    MaxTimestamp { timestamp: segment.max_timestamp, offset: segment.offset_of_max_timestamp }
 }

@@ -4,15 +4,15 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use protocol::records::batch::{BatchError, BatchView};
-use protocol::records::old::Entry;
+use protocol::records::legacy::Entry;
 
 use super::{Log, State};
 use crate::Error;
+use crate::batch_info::BatchInfo;
 use crate::cache::Chunk;
 use crate::disk::{Class, File, LocalFuture};
-use crate::facts::Facts;
-use crate::format::{Damage, SegmentFile};
-use crate::segment::reader::{Step, Walk};
+use crate::format::{Corruption, SegmentFile};
+use crate::segment::reader::{BatchCursor, Step};
 
 /// Consecutive batches, exactly as stored in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum ReadOutcome {
 
 /// The parameters of a read.
 #[derive(Clone, Copy)]
-struct Ask {
+struct ReadRequest {
     from: i64,
     bytes_max: usize,
     /// Only batches entirely below this offset are returned.
@@ -54,7 +54,12 @@ impl Log {
         before: i64,
         at_least_one: bool,
     ) -> ReadOutcome {
-        self.read_range(Ask { from, bytes_max, before: before.min(self.durable_offset()), at_least_one })
+        self.read_range(ReadRequest {
+            from,
+            bytes_max,
+            before: before.min(self.durable_offset()),
+            at_least_one,
+        })
     }
 
     /// As [`Self::read`], but up to the log end offset, so that a follower's fsync overlaps with the
@@ -72,7 +77,7 @@ impl Log {
         // back.
         let is_in_memory = !self.state.borrow().is_in_file(from) || self.tails.find(from).is_some();
         let before = if is_in_memory { before } else { self.durable_offset() };
-        let outcome = self.read_range(Ask { from, bytes_max, before, at_least_one });
+        let outcome = self.read_range(ReadRequest { from, bytes_max, before, at_least_one });
         if let ReadOutcome::Now(Ok(slices)) = &outcome
             && slices.bytes > 0
         {
@@ -89,8 +94,8 @@ impl Log {
         state.replicated_offset = state.end_offset;
     }
 
-    fn read_range(self: &Rc<Self>, ask: Ask) -> ReadOutcome {
-        let Ask { from, bytes_max, before, at_least_one } = ask;
+    fn read_range(self: &Rc<Self>, request: ReadRequest) -> ReadOutcome {
+        let ReadRequest { from, bytes_max, before, at_least_one } = request;
         let (start, end) = (self.start_offset(), self.end_offset());
         if from < start || from > end {
             return ReadOutcome::Now(Err(Error::OutOfRange { offset: from, start, end }));
@@ -99,57 +104,59 @@ impl Log {
         if from >= before || (bytes_max == 0 && !at_least_one) {
             return ReadOutcome::Now(Ok(slices));
         }
-        if self.gather_recent(&ask, &mut slices) {
+        if self.gather_recent(&request, &mut slices) {
             return ReadOutcome::Now(Ok(slices));
         }
         if let Some(chunk) = self.find_window(from) {
-            self.gather_window(chunk, &ask, &mut slices);
+            self.gather_window(chunk, &request, &mut slices);
             return ReadOutcome::Now(Ok(slices));
         }
         let log = Rc::clone(self);
-        ReadOutcome::Later(Box::pin(async move { log.steadily(async || log.read_disk(ask).await).await }))
+        ReadOutcome::Later(Box::pin(
+            async move { log.retry_on_swap(async || log.read_disk(request).await).await },
+        ))
     }
 
     /// Finds a cached window that holds `offset`, from any earlier read or from read-ahead.
     fn find_window(&self, offset: i64) -> Option<Chunk> {
         self.windows.find_any(offset).or_else(|| {
             let chunk = self.ahead().take(offset)?;
-            self.cache.keep_window(&self.windows, chunk.clone());
+            self.cache.insert_window(&self.windows, chunk.clone());
             Some(chunk)
         })
     }
 
     /// As [`Self::gather`], for a lagging reader. Also plans read-ahead from the end of the window.
-    fn gather_window(&self, chunk: Chunk, ask: &Ask, slices: &mut Slices) {
+    fn gather_window(&self, chunk: Chunk, request: &ReadRequest, slices: &mut Slices) {
         let next = chunk.next_offset;
-        self.ahead().reached(&chunk);
-        self.gather(chunk, ask, slices);
-        self.expect_reader_at(next, window_bytes(ask.bytes_max));
+        self.ahead().record_window_end(&chunk);
+        self.gather(chunk, request, slices);
+        self.expect_reader_at(next, window_bytes(request.bytes_max));
     }
 
     /// Collects the requested batches from a chunk that holds `request.from`, and from the data that follows
     /// it in memory.
-    fn gather(&self, chunk: Chunk, ask: &Ask, slices: &mut Slices) {
+    fn gather(&self, chunk: Chunk, request: &ReadRequest, slices: &mut Slices) {
         let mut chunk = chunk;
         loop {
-            let is_complete = take(&chunk, self.hint(&chunk, slices.next_offset), ask, slices);
-            if !is_complete || slices.next_offset >= ask.before {
+            let is_complete = copy_batches(&chunk, self.hint(&chunk, slices.next_offset), request, slices);
+            if !is_complete || slices.next_offset >= request.before {
                 return;
             }
             match self.tails.find(slices.next_offset) {
                 Some(next) => chunk = next,
-                None => return self.state.borrow().gather_unwritten(slices.next_offset, ask, slices),
+                None => return self.state.borrow().gather_unwritten(slices.next_offset, request, slices),
             }
         }
     }
 
     /// Reads from the tail or the tail cache. Returns false if neither holds `request.from`.
-    fn gather_recent(&self, ask: &Ask, slices: &mut Slices) -> bool {
-        if !self.state.borrow().is_in_file(ask.from) {
-            self.state.borrow().gather_unwritten(ask.from, ask, slices);
+    fn gather_recent(&self, request: &ReadRequest, slices: &mut Slices) -> bool {
+        if !self.state.borrow().is_in_file(request.from) {
+            self.state.borrow().gather_unwritten(request.from, request, slices);
             return true;
         }
-        self.tails.find(ask.from).map(|chunk| self.gather(chunk, ask, slices)).is_some()
+        self.tails.find(request.from).map(|chunk| self.gather(chunk, request, slices)).is_some()
     }
 
     /// A batch boundary in the chunk at or before the batch that holds `offset`.
@@ -160,42 +167,43 @@ impl Log {
         if indexed < chunk.end() { indexed.max(chunk.first_position) } else { chunk.first_position }
     }
 
-    async fn read_disk(&self, ask: Ask) -> Result<Slices, Error> {
-        let mut slices = Slices { first_offset: ask.from, next_offset: ask.from, ..Slices::default() };
-        self.ahead().wait(ask.from).await;
-        if let Some(chunk) = self.find_window(ask.from) {
-            self.gather_window(chunk, &ask, &mut slices);
+    async fn read_disk(&self, request: ReadRequest) -> Result<Slices, Error> {
+        let mut slices =
+            Slices { first_offset: request.from, next_offset: request.from, ..Slices::default() };
+        self.ahead().wait(request.from).await;
+        if let Some(chunk) = self.find_window(request.from) {
+            self.gather_window(chunk, &request, &mut slices);
             return Ok(slices);
         }
-        let _reading = self.ahead().begin_reading(ask.from);
-        let reads_in_order = self.ahead().border(ask.from).is_some();
-        let mut from = ask.from;
-        let swaps = self.swaps();
-        while from < ask.before {
-            if self.gather_recent(&Ask { from, ..ask }, &mut slices) {
+        let _reading = self.ahead().start_reading(request.from);
+        let is_sequential = self.ahead().window_end(request.from).is_some();
+        let mut from = request.from;
+        let swaps = self.swap_count();
+        while from < request.before {
+            if self.gather_recent(&ReadRequest { from, ..request }, &mut slices) {
                 break;
             }
-            let Some(place) = self.place_of(from)? else { break };
-            match self.read_segment(place, from, ask.bytes_max).await {
+            let Some(extent) = self.extent_of(from)? else { break };
+            match self.read_segment(extent, from, request.bytes_max).await {
                 Ok(Some(chunk)) => {
                     let next = chunk.next_offset;
                     // Cache the window unless compaction has replaced its segment meanwhile.
-                    if self.swaps() == swaps {
-                        self.ahead().reached(&chunk);
-                        self.cache.keep_window(&self.windows, chunk.clone());
+                    if self.swap_count() == swaps {
+                        self.ahead().record_window_end(&chunk);
+                        self.cache.insert_window(&self.windows, chunk.clone());
                     }
-                    self.gather(chunk, &Ask { from, ..ask }, &mut slices);
-                    if reads_in_order {
-                        self.expect_reader_at(next, window_bytes(ask.bytes_max));
+                    self.gather(chunk, &ReadRequest { from, ..request }, &mut slices);
+                    if is_sequential {
+                        self.expect_reader_at(next, window_bytes(request.bytes_max));
                     }
                     break;
                 }
                 // Compaction removed the rest of this segment's batches.
-                Ok(None) => match place.next {
+                Ok(None) => match extent.next {
                     Some(next) => from = next,
                     None => break,
                 },
-                Err(error) => return Err(self.blame(error, from)),
+                Err(error) => return Err(self.out_of_range_or(error, from)),
             }
         }
         Ok(slices)
@@ -204,31 +212,31 @@ impl Log {
     /// Reads a window of a segment, starting at the batch that holds `from` or else the next one.
     pub(super) async fn read_segment(
         &self,
-        place: SegmentPlace,
+        extent: SegmentExtent,
         from: i64,
         bytes: usize,
     ) -> Result<Option<Chunk>, Error> {
-        let path = self.path(place.base_offset, SegmentFile::Log);
-        let mut walk =
-            self.walk_to(place, from, |position| bytes_to_border(position, window_bytes(bytes))).await?;
-        let mut checked = Checked { path: &path, expected: place.base_offset, next: place.next };
+        let path = self.path(extent.base_offset, SegmentFile::Log);
+        let mut cursor =
+            self.seek(extent, from, |position| bytes_to_window_end(position, window_bytes(bytes))).await?;
+        let mut validator = BatchValidator { path: &path, expected: extent.base_offset, next: extent.next };
         loop {
-            let step = walk.next().await.map_err(|error| Error::io(&path, error))?;
-            let Some((position, batch)) = checked.batch(step)? else { return Ok(None) };
+            let step = cursor.next().await.map_err(|error| Error::io(&path, error))?;
+            let Some((position, batch)) = validator.batch(step)? else { return Ok(None) };
             if batch.last_offset < from {
                 continue;
             }
-            let (start, data) = walk.window();
+            let (start, data) = cursor.window();
             let mut end = position + batch.bytes;
             let mut next_offset = batch.last_offset + 1;
-            while let Some(step) = walk.next_at_hand() {
+            while let Some(step) = cursor.next_buffered() {
                 // Return the valid batches first. The next read reports the corruption.
-                let Ok(Some((position, batch))) = checked.batch(step) else { break };
+                let Ok(Some((position, batch))) = validator.batch(step) else { break };
                 end = position + batch.bytes;
                 next_offset = batch.last_offset + 1;
             }
             return Ok(Some(Chunk {
-                segment: place.base_offset,
+                segment: extent.base_offset,
                 start,
                 first_position: position,
                 first_offset: batch.base_offset,
@@ -241,34 +249,37 @@ impl Log {
 
     /// Returns a cursor at or before the batch that holds `offset`. Rebuilds the offset index if it points
     /// anywhere else.
-    pub(super) async fn walk_to(
+    pub(super) async fn seek(
         &self,
-        place: SegmentPlace,
+        extent: SegmentExtent,
         offset: i64,
         read_bytes: impl Fn(u32) -> usize,
-    ) -> Result<Walk, Error> {
-        let base_offset = place.base_offset;
-        let walk_from =
-            |file, position| Walk::new(file, position, place.bytes, read_bytes(position), Class::Read);
+    ) -> Result<BatchCursor, Error> {
+        let base_offset = extent.base_offset;
+        let cursor_at = |file, position| {
+            BatchCursor::new(file, position, extent.bytes, read_bytes(position), Class::Read)
+        };
         // A sequential reader continues where its last window ended; the index would point to an earlier
         // batch.
-        if let Some(border) = self.ahead().border(offset).filter(|border| border.segment == base_offset) {
+        if let Some(window_end) =
+            self.ahead().window_end(offset).filter(|window_end| window_end.segment == base_offset)
+        {
             let (file, _) = self.locate(base_offset, offset).await?;
-            return Ok(walk_from(file, border.position));
+            return Ok(cursor_at(file, window_end.position));
         }
         let (file, position) = self.locate(base_offset, offset).await?;
-        let mut walk = walk_from(file, position);
+        let mut cursor = cursor_at(file, position);
         if position == 0 {
-            return Ok(walk);
+            return Ok(cursor);
         }
         let failed = |error| Error::io(&self.path(base_offset, SegmentFile::Log), error);
-        if leads_to_batch_below(&walk.next().await.map_err(failed)?, offset) {
-            walk.rewind(position);
-            return Ok(walk);
+        if leads_to_batch_below(&cursor.next().await.map_err(failed)?, offset) {
+            cursor.rewind(position);
+            return Ok(cursor);
         }
-        self.remake_indexes(base_offset).await?;
+        self.rebuild_indexes(base_offset).await?;
         let (file, position) = self.locate(base_offset, offset).await?;
-        Ok(walk_from(file, position))
+        Ok(cursor_at(file, position))
     }
 
     /// The segment's file, and the position from which to search for `offset` according to the index.
@@ -290,19 +301,19 @@ impl Log {
     }
 
     /// The segment that holds or would hold `offset`.
-    pub(super) fn place_of(&self, offset: i64) -> Result<Option<SegmentPlace>, Error> {
+    pub(super) fn extent_of(&self, offset: i64) -> Result<Option<SegmentExtent>, Error> {
         let state = self.state.borrow();
         let (start, end) = (state.start_offset, state.end_offset);
         if offset < start {
             return Err(Error::OutOfRange { offset, start, end });
         }
-        Ok(state.segment_of(offset).map(|at| state.place_at(at)))
+        Ok(state.segment_of(offset).map(|at| state.extent_at(at)))
     }
 
     /// Replaces `error` with `OutOfRange` if the log start offset has passed `offset`, since a missing file
     /// is then expected.
-    pub(super) fn blame(&self, error: Error, offset: i64) -> Error {
-        match self.place_of(offset) {
+    pub(super) fn out_of_range_or(&self, error: Error, offset: i64) -> Error {
+        match self.extent_of(offset) {
             Err(out_of_range) => out_of_range,
             Ok(_) => error,
         }
@@ -321,15 +332,15 @@ impl State {
     }
 
     /// Collects batches from the tails, unless the next batch from `from` on is in a file.
-    fn gather_unwritten(&self, from: i64, ask: &Ask, slices: &mut Slices) {
+    fn gather_unwritten(&self, from: i64, request: &ReadRequest, slices: &mut Slices) {
         let Some(first) = self.segment_of(from).filter(|_| !self.is_in_file(from)) else { return };
         for open in self.segments[first..].iter().filter_map(|segment| segment.open.as_ref()) {
             let batches = open.tail.batches_from(from);
             slices.parts.reserve(batches.len().min(PARTS_RESERVED_MAX));
             for batch in batches {
-                let is_forced = ask.at_least_one && slices.bytes == 0;
-                let fits = slices.bytes + batch.data.len() <= ask.bytes_max;
-                if batch.mark.end.offset > ask.before || !(fits || is_forced) {
+                let is_forced = request.at_least_one && slices.bytes == 0;
+                let fits = slices.bytes + batch.data.len() <= request.bytes_max;
+                if batch.mark.end.offset > request.before || !(fits || is_forced) {
                     return;
                 }
                 if slices.bytes == 0 {
@@ -342,22 +353,22 @@ impl State {
         }
     }
 
-    fn place_at(&self, at: usize) -> SegmentPlace {
-        SegmentPlace {
+    fn extent_at(&self, at: usize) -> SegmentExtent {
+        SegmentExtent {
             base_offset: self.segments[at].base_offset,
             bytes: self.segments[at].written_bytes(),
             next: self.segments.get(at + 1).map(|next| next.base_offset),
         }
     }
 
-    pub(super) fn segment_place(&self, base_offset: i64) -> Option<SegmentPlace> {
+    pub(super) fn segment_extent(&self, base_offset: i64) -> Option<SegmentExtent> {
         let at = self.segments.binary_search_by_key(&base_offset, |segment| segment.base_offset).ok()?;
-        Some(self.place_at(at))
+        Some(self.extent_at(at))
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SegmentPlace {
+pub(super) struct SegmentExtent {
     pub(super) base_offset: i64,
     /// Size of the batches in the segment's file.
     pub(super) bytes: u32,
@@ -365,71 +376,76 @@ pub(super) struct SegmentPlace {
 }
 
 /// Validates batches read from disk: they must be complete, match their checksum and be in offset order.
-pub(super) struct Checked<'a> {
+pub(super) struct BatchValidator<'a> {
     pub(super) path: &'a str,
     /// The lowest valid base offset for the next batch.
     pub(super) expected: i64,
     pub(super) next: Option<i64>,
 }
 
-impl Checked<'_> {
+impl BatchValidator<'_> {
     /// Validates one step of a cursor. Returns `None` at the end of the content.
-    pub(super) fn batch(&mut self, step: Step) -> Result<Option<(u32, Facts)>, Error> {
+    pub(super) fn batch(&mut self, step: Step) -> Result<Option<(u32, BatchInfo)>, Error> {
         let (position, bytes) = match step {
             Step::End => return Ok(None),
-            Step::Bad { position, found } => return Err(Damage::new(position as usize, found).at(self.path)),
+            Step::Invalid { position, found } => {
+                return Err(Corruption::new(position as usize, found).at(self.path));
+            }
             Step::Batch { position, bytes } => (position, bytes),
         };
-        let damaged = |found: String| Damage::new(position as usize, found).at(self.path);
-        let facts = Facts::read(&bytes).map_err(damaged)?;
-        if facts.base_offset < self.expected || self.next.is_some_and(|next| facts.last_offset >= next) {
-            let (first, last) = (facts.base_offset, facts.last_offset);
-            return Err(damaged(format!("batch has unexpected offsets {first} to {last}; the next offset is {}", self.expected)));
+        let corrupt = |found: String| Corruption::new(position as usize, found).at(self.path);
+        let info = BatchInfo::read(&bytes).map_err(corrupt)?;
+        if info.base_offset < self.expected || self.next.is_some_and(|next| info.last_offset >= next) {
+            let (first, last) = (info.base_offset, info.last_offset);
+            return Err(corrupt(format!(
+                "batch has unexpected offsets {first} to {last}; the next offset is {}",
+                self.expected
+            )));
         }
-        self.expected = facts.last_offset + 1;
-        Ok(Some((position, facts)))
+        self.expected = info.last_offset + 1;
+        Ok(Some((position, info)))
     }
 }
 
 /// Whether an index entry is usable: it must point to a batch that ends at or before `offset`.
 fn leads_to_batch_below(step: &Step, offset: i64) -> bool {
     let Step::Batch { bytes, .. } = step else { return false };
-    Facts::read(bytes).is_ok_and(|batch| batch.last_offset <= offset)
+    BatchInfo::read(bytes).is_ok_and(|batch| batch.last_offset <= offset)
 }
 
 /// Appends the chunk's batches to `slices`, starting with the one that holds `slices.next_offset`. `hint`
 /// should be the position of a batch at or before that one. Returns true if the rest of the chunk was
 /// consumed.
-fn take(chunk: &Chunk, hint: u32, ask: &Ask, slices: &mut Slices) -> bool {
+fn copy_batches(chunk: &Chunk, hint: u32, request: &ReadRequest, slices: &mut Slices) -> bool {
     let from = slices.next_offset;
     // The hint comes from an index, which may be wrong.
     let is_good = |batch: Span| (chunk.first_offset..=from).contains(&batch.base_offset);
-    let mut begin = if batch_at(chunk, hint).is_some_and(is_good) { hint } else { chunk.first_position };
+    let mut start = if batch_at(chunk, hint).is_some_and(is_good) { hint } else { chunk.first_position };
     let first = loop {
-        let Some(batch) = batch_at(chunk, begin) else { return false };
+        let Some(batch) = batch_at(chunk, start) else { return false };
         if batch.last_offset >= from {
             break batch;
         }
-        begin += batch.bytes;
+        start += batch.bytes;
     };
     let first_offset = first.base_offset;
-    let left = ask.bytes_max.saturating_sub(slices.bytes);
-    let (mut end, mut next_offset) = (begin, from);
-    if chunk.next_offset <= ask.before && (chunk.end() - begin) as usize <= left {
+    let left = request.bytes_max.saturating_sub(slices.bytes);
+    let (mut end, mut next_offset) = (start, from);
+    if chunk.next_offset <= request.before && (chunk.end() - start) as usize <= left {
         (end, next_offset) = (chunk.end(), chunk.next_offset);
     } else {
         while let Some(batch) = batch_at(chunk, end) {
-            let bytes = (end - begin + batch.bytes) as usize;
-            let is_forced = ask.at_least_one && slices.bytes == 0 && end == begin;
-            if batch.last_offset + 1 > ask.before || (bytes > left && !is_forced) {
+            let bytes = (end - start + batch.bytes) as usize;
+            let is_forced = request.at_least_one && slices.bytes == 0 && end == start;
+            if batch.last_offset + 1 > request.before || (bytes > left && !is_forced) {
                 break;
             }
             end += batch.bytes;
             next_offset = batch.last_offset + 1;
         }
     }
-    if end > begin {
-        let part = chunk.data.slice((begin - chunk.start) as usize..(end - chunk.start) as usize);
+    if end > start {
+        let part = chunk.data.slice((start - chunk.start) as usize..(end - chunk.start) as usize);
         if slices.bytes == 0 {
             slices.first_offset = first_offset;
         }
@@ -473,7 +489,7 @@ fn window_bytes(bytes_max: usize) -> usize {
 }
 
 /// Aligns window ends to fixed positions, so that successive readers can share the same windows.
-fn bytes_to_border(position: u32, window_bytes: usize) -> usize {
+fn bytes_to_window_end(position: u32, window_bytes: usize) -> usize {
     let left = window_bytes - position as usize % window_bytes;
     if left < window_bytes / 4 { left + window_bytes } else { left }
 }

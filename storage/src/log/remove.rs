@@ -8,37 +8,37 @@ use std::io;
 use std::rc::Rc;
 
 use super::activity::Activity;
-use super::{Log, State, is_time};
+use super::{Log, State, has_timestamp};
 use crate::Error;
 use crate::disk::{File, LocalFuture};
-use crate::format::{DELETED, Fate, SegmentFile, parse_segment_file_name};
-use crate::retention::{Due, Limits, due};
-use crate::segment::Padded;
+use crate::format::{DELETED, FileState, SegmentFile, parse_segment_file_name};
+use crate::retention::{DeletableSegments, Limits, deletable_segments};
+use crate::segment::PaddedFile;
 
 /// A segment that has left the log, but whose files are not renamed yet.
 #[derive(Clone)]
-pub(super) struct Doomed {
+pub(super) struct PendingDeletion {
     pub(super) base_offset: i64,
     pub(super) since_ms: i64,
     /// Set if the segment was not sealed.
-    pub(super) padded: Option<Padded>,
+    pub(super) padded: Option<PaddedFile>,
 }
 
-impl Doomed {
+impl PendingDeletion {
     /// A deletion left over from an earlier run, whose delay counts as elapsed.
-    pub(super) fn long_since(base_offset: i64) -> Self {
+    pub(super) fn from_earlier_run(base_offset: i64) -> Self {
         Self { base_offset, since_ms: i64::MIN, padded: None }
     }
 }
 
 /// A segment pending deletion whose file is not fully fsynced.
-pub(super) struct DoomedUnsynced {
+pub(super) struct UnsyncedDeletion {
     pub(super) base_offset: i64,
     pub(super) file: Rc<dyn File>,
 }
 
 /// A segment whose files were renamed to `.deleted`.
-pub(super) struct Aside {
+pub(super) struct RenamedSegment {
     pub(super) base_offset: i64,
     /// When the files may be unlinked.
     pub(super) due_ms: i64,
@@ -47,7 +47,11 @@ pub(super) struct Aside {
 impl Log {
     /// Applies retention: deletes the segments beyond `limits` or below the log start offset. They leave the
     /// log immediately; maintenance and later [`Self::sweep`] remove their files.
-    pub fn expire(self: &Rc<Self>, limits: Limits, now_ms: i64) -> LocalFuture<'static, Result<Due, Error>> {
+    pub fn expire(
+        self: &Rc<Self>,
+        limits: Limits,
+        now_ms: i64,
+    ) -> LocalFuture<'static, Result<DeletableSegments, Error>> {
         self.expire_below(i64::MAX, limits, now_ms)
     }
 
@@ -57,21 +61,21 @@ impl Log {
         high_watermark: i64,
         limits: Limits,
         now_ms: i64,
-    ) -> LocalFuture<'static, Result<Due, Error>> {
+    ) -> LocalFuture<'static, Result<DeletableSegments, Error>> {
         let (log, end_offset) = (Rc::clone(self), self.end_offset());
         Box::pin(async move {
-            let times = log.times_of_files(&limits).await?;
+            let times = log.modification_times(&limits).await?;
             // A truncation invalidates the high watermark.
             if log.is_running(Activity::Truncate) || log.end_offset() < end_offset {
-                return Ok(Due { segments: 0, bytes: 0, start_offset: log.start_offset() });
+                return Ok(DeletableSegments { segments: 0, bytes: 0, start_offset: log.start_offset() });
             }
             let mut segments = log.segments();
-            for segment in segments.iter_mut().filter(|segment| !is_time(segment.max_timestamp)) {
+            for segment in segments.iter_mut().filter(|segment| !has_timestamp(segment.max_timestamp)) {
                 // Kafka: if no record has a timestamp, the file's modification time is used.
                 segment.max_timestamp = times.get(&segment.base_offset).copied().unwrap_or(now_ms);
             }
             let bound = log.durable_offset().min(high_watermark);
-            let due = due(&segments, log.start_offset(), bound, &limits, now_ms);
+            let due = deletable_segments(&segments, log.start_offset(), bound, &limits, now_ms);
             if due.segments > 0 {
                 log.delete_before(due.start_offset, now_ms)?;
             }
@@ -80,21 +84,21 @@ impl Log {
     }
 
     /// The modification times of the segment files, if time-based retention needs them.
-    async fn times_of_files(&self, limits: &Limits) -> Result<BTreeMap<i64, i64>, Error> {
-        let is_timeless = {
+    async fn modification_times(&self, limits: &Limits) -> Result<BTreeMap<i64, i64>, Error> {
+        let lacks_timestamps = {
             let state = self.state.borrow();
-            state.segments.iter().any(|segment| segment.bytes > 0 && !is_time(segment.latest.timestamp))
+            state.segments.iter().any(|segment| segment.bytes > 0 && !has_timestamp(segment.latest.timestamp))
         };
-        if limits.ms.is_none() || !is_timeless {
+        if limits.ms.is_none() || !lacks_timestamps {
             return Ok(BTreeMap::new());
         }
-        let folder = self.dir.folder();
-        let entries = match self.disk.list(&folder).await {
+        let directory = self.dir.directory();
+        let entries = match self.disk.list(&directory).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            listed => listed.map_err(|error| Error::io(&folder, error))?,
+            listed => listed.map_err(|error| Error::io(&directory, error))?,
         };
         let time = |entry: crate::disk::Entry| match parse_segment_file_name(&entry.name)? {
-            (base_offset, SegmentFile::Log, Fate::InUse) => Some((base_offset, entry.modified_ms)),
+            (base_offset, SegmentFile::Log, FileState::InUse) => Some((base_offset, entry.modified_ms)),
             _ => None,
         };
         Ok(entries.into_iter().filter_map(time).collect())
@@ -102,12 +106,12 @@ impl Log {
 
     /// When [`Self::sweep`] next has work, or `None` if no renamed files are waiting.
     pub fn next_sweep_ms(&self) -> Option<i64> {
-        let due_ms = self.state.borrow().aside.front()?.due_ms;
-        Some(if self.lacks_room() { i64::MIN } else { due_ms })
+        let due_ms = self.state.borrow().renamed.front()?.due_ms;
+        Some(if self.is_disk_full() { i64::MIN } else { due_ms })
     }
 
     /// Whether the disk-full flag is set. Deletion delays are then skipped.
-    pub(super) fn lacks_room(&self) -> bool {
+    pub(super) fn is_disk_full(&self) -> bool {
         self.is_full.borrow().as_ref().is_some_and(|is_full| is_full.get())
     }
 
@@ -116,8 +120,8 @@ impl Log {
         let log = Rc::clone(self);
         Box::pin(async move {
             loop {
-                let now_ms = if log.lacks_room() { i64::MAX } else { now_ms };
-                let due = log.state.borrow_mut().take_aside(now_ms);
+                let now_ms = if log.is_disk_full() { i64::MAX } else { now_ms };
+                let due = log.state.borrow_mut().pop_due_renamed(now_ms);
                 let Some(base_offset) = due else { return Ok(()) };
                 log.remove_files(base_offset).await?;
             }
@@ -136,28 +140,31 @@ impl Log {
     }
 
     /// Renames the files of segments pending deletion to `.deleted`, oldest first.
-    pub(super) async fn take_names(&self) -> Result<(), Error> {
+    pub(super) async fn rename_deleted_segments(&self) -> Result<(), Error> {
         self.keep_a_segment_on_disk().await?;
-        let doomed: Vec<Doomed> = self.state.borrow().doomed.iter().take(SEGMENTS_AT_ONCE).cloned().collect();
+        let pending: Vec<PendingDeletion> =
+            self.state.borrow().pending_deletion.iter().take(SEGMENTS_PER_DIR_SYNC).cloned().collect();
         let delay_ms = self.config().file_delete_delay_ms;
-        for segment in &doomed {
+        for segment in &pending {
             // Order: changes to a directory become durable in order, so a crash leaves no hole in the log.
-            self.take_names_of(segment.base_offset).await?;
+            self.rename_to_deleted(segment.base_offset).await?;
         }
-        let folder = self.dir.folder();
-        self.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error))?;
+        let directory = self.dir.directory();
+        self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))?;
         let mut state = self.state.borrow_mut();
-        for segment in &doomed {
+        for segment in &pending {
             let base_offset = segment.base_offset;
-            assert_eq!(state.doomed.pop_front().map(|first| first.base_offset), Some(base_offset));
-            state.doomed_unsynced.retain(|doomed| doomed.base_offset != base_offset);
-            state.readers.forget(base_offset);
-            state.aside.push_back(Aside { base_offset, due_ms: segment.since_ms.saturating_add(delay_ms) });
+            assert_eq!(state.pending_deletion.pop_front().map(|first| first.base_offset), Some(base_offset));
+            state.unsynced_deletions.retain(|pending| pending.base_offset != base_offset);
+            state.readers.remove(base_offset);
+            state
+                .renamed
+                .push_back(RenamedSegment { base_offset, due_ms: segment.since_ms.saturating_add(delay_ms) });
         }
         Ok(())
     }
 
-    pub(super) async fn take_names_of(&self, base_offset: i64) -> Result<(), Error> {
+    pub(super) async fn rename_to_deleted(&self, base_offset: i64) -> Result<(), Error> {
         for file in FILES {
             let path = self.path(base_offset, file);
             match self.disk.rename(&path, &format!("{path}{DELETED}")).await {
@@ -170,12 +177,12 @@ impl Log {
 
     /// Removes the files of all deleted segments without delay, because a clean catalogue entry does not list
     /// them.
-    pub(super) async fn remove_all_doomed(&self) -> Result<(), Error> {
-        while !self.state.borrow().doomed.is_empty() {
-            self.take_names().await?;
+    pub(super) async fn remove_all_deleted(&self) -> Result<(), Error> {
+        while !self.state.borrow().pending_deletion.is_empty() {
+            self.rename_deleted_segments().await?;
         }
         loop {
-            let next = self.state.borrow_mut().take_aside(i64::MAX);
+            let next = self.state.borrow_mut().pop_due_renamed(i64::MAX);
             let Some(base_offset) = next else { return Ok(()) };
             self.remove_files(base_offset).await?;
         }
@@ -195,7 +202,7 @@ impl Log {
                 Err(_) if self.state.borrow().segment(base_offset).is_none() => {}
                 // It is unknown whether the file's directory entry is durable, so it must not receive
                 // records.
-                Err(error) if !error.passes() => {
+                Err(error) if !error.is_transient() => {
                     self.fence(&error);
                     return Err(error);
                 }
@@ -207,9 +214,9 @@ impl Log {
 
 impl State {
     /// Dequeues the next renamed segment whose deletion delay has elapsed.
-    fn take_aside(&mut self, now_ms: i64) -> Option<i64> {
-        let first = self.aside.front().filter(|first| first.due_ms <= now_ms)?.base_offset;
-        self.aside.pop_front();
+    fn pop_due_renamed(&mut self, now_ms: i64) -> Option<i64> {
+        let first = self.renamed.front().filter(|first| first.due_ms <= now_ms)?.base_offset;
+        self.renamed.pop_front();
         Some(first)
     }
 }
@@ -224,4 +231,4 @@ pub(super) const FILES: [SegmentFile; 5] = [
 ];
 
 /// The number of segments renamed per directory fsync.
-const SEGMENTS_AT_ONCE: usize = 32;
+const SEGMENTS_PER_DIR_SYNC: usize = 32;

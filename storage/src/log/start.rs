@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::activity::Activity;
 use super::{Log, State};
 use crate::Error;
-use crate::checkpoint::{parse_log_start, print_log_start, read_whole, write_atomically};
+use crate::checkpoint::{parse_log_start, print_log_start, read_small_file, write_atomically};
 use crate::format::LOG_START;
 
 /// Size limit of the file, which has one line.
@@ -22,17 +22,17 @@ impl Log {
     /// Makes the next [`Self::maintain`] persist the log start offset.
     pub fn save_start_later(&self) {
         let mut state = self.state.borrow_mut();
-        state.wants_start_saved = state.saved_start_offset < state.start_offset;
+        state.needs_start_checkpoint = state.saved_start_offset < state.start_offset;
     }
 
     /// Makes the log start offset durable. If that fails, as on a full disk, [`Self::saved_start_offset`]
     /// lags until later maintenance succeeds. Do not cancel the future, because that may fence the log.
     pub async fn save_start(self: &Rc<Self>) {
         self.save_start_later();
-        let is_saved = || !self.state.borrow().wants_start_saved;
-        self.waiting.until(|| is_saved() || !self.is_running(Activity::Upkeep)).await;
+        let is_saved = || !self.state.borrow().needs_start_checkpoint;
+        self.waiters.wait_until(|| is_saved() || !self.is_running(Activity::Maintenance)).await;
         if !is_saved() {
-            self.upkeep().await;
+            self.maintain().await;
         }
     }
 
@@ -43,13 +43,13 @@ impl Log {
         write_atomically(&*self.disk, &self.start_path(), print_log_start(offset)).await?;
         let mut state = self.state.borrow_mut();
         state.saved_start_offset = offset;
-        state.wants_start_saved = offset < state.start_offset;
+        state.needs_start_checkpoint = offset < state.start_offset;
         Ok(())
     }
 
     /// Restores the saved log start offset after recovery.
     pub(super) async fn restore_start(&self, now_ms: i64) -> Result<(), Error> {
-        let Some(bytes) = read_whole(&*self.disk, &self.start_path(), BYTES_MAX).await? else {
+        let Some(bytes) = read_small_file(&*self.disk, &self.start_path(), BYTES_MAX).await? else {
             return Ok(());
         };
         match parse_log_start(&bytes) {
@@ -65,7 +65,7 @@ impl Log {
     }
 
     /// Removes the saved start offset before a truncation to `offset`, if that is below the log start offset.
-    pub(super) async fn disown_start(&self, offset: i64) -> Result<(), Error> {
+    pub(super) async fn invalidate_saved_start(&self, offset: i64) -> Result<(), Error> {
         if offset < self.start_offset() {
             self.state.borrow_mut().saved_start_offset = 0;
             self.remove_start().await?;
@@ -74,23 +74,23 @@ impl Log {
     }
 
     async fn remove_start(&self) -> Result<(), Error> {
-        let (path, folder) = (self.start_path(), self.dir.folder());
+        let (path, directory) = (self.start_path(), self.dir.directory());
         match self.disk.remove(&path).await {
-            Ok(()) => self.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error)),
+            Ok(()) => self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(Error::io(&path, error)),
         }
     }
 
     fn start_path(&self) -> String {
-        format!("{}/{LOG_START}", self.dir.folder())
+        format!("{}/{LOG_START}", self.dir.directory())
     }
 }
 
 impl State {
     /// Records that the log's files already reflect the current start offset.
-    pub(super) fn start_is_saved(&mut self) {
+    pub(super) fn mark_start_saved(&mut self) {
         self.saved_start_offset = self.start_offset;
-        self.wants_start_saved = false;
+        self.needs_start_checkpoint = false;
     }
 }

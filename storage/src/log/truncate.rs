@@ -9,18 +9,18 @@ use std::future::Future;
 use std::io;
 use std::rc::Rc;
 
-use super::activity::{Activity, Running};
-use super::read::Checked;
+use super::activity::{Activity, ActivityGuard};
+use super::read::BatchValidator;
 use super::{Log, State};
 use crate::Error;
 use crate::catalogue::Entry;
 use crate::checkpoint::Truncation;
 use crate::disk::{LocalFuture, Mode};
-use crate::format::{Damage, Fate, LEADER_EPOCHS, SegmentFile, parse_segment_file_name};
+use crate::format::{Corruption, FileState, LEADER_EPOCHS, SegmentFile, parse_segment_file_name};
 use crate::recovery::{Recovered, recover, truncation};
 
 /// The point at which a log is truncated.
-struct Border {
+struct TruncationPoint {
     /// Base offset of the segment.
     segment: i64,
     position: u32,
@@ -41,14 +41,14 @@ impl Log {
             if offset < log.start_offset() {
                 return log.restart_at(offset).await;
             }
-            let _running = log.begin_truncating(offset).await?;
+            let _running = log.start_truncation(offset).await?;
             if offset < log.end_offset() {
-                let border = log.border(offset).await?;
-                log.disown(border.offset).await?;
-                log.disown_start(border.offset).await?;
-                log.cut(log.cut_files(&border)).await?;
+                let point = log.find_truncation_point(offset).await?;
+                log.record_truncation(point.offset).await?;
+                log.invalidate_saved_start(point.offset).await?;
+                log.change_files_and_reload(log.truncate_files(&point)).await?;
             }
-            log.cut_epochs().await
+            log.truncate_epochs().await
         })
     }
 
@@ -61,28 +61,28 @@ impl Log {
                 let (start, end) = (log.start_offset(), log.end_offset());
                 return Err(Error::OutOfRange { offset, start, end });
             }
-            let _running = log.begin_truncating(i64::MIN).await?;
+            let _running = log.start_truncation(i64::MIN).await?;
             let first = log.first_file(offset).await?;
-            log.disown(first.min(offset)).await?;
-            log.disown_start(offset).await?;
-            log.cut(log.replace_files(first, offset)).await?;
-            log.state.borrow_mut().start_is_saved();
+            log.record_truncation(first.min(offset)).await?;
+            log.invalidate_saved_start(offset).await?;
+            log.change_files_and_reload(log.replace_files(first, offset)).await?;
+            log.state.borrow_mut().mark_start_saved();
             log.state.borrow_mut().epochs.clear();
-            log.cut_epochs().await
+            log.truncate_epochs().await
         })
     }
 
     /// Waits for running activities, then fsyncs everything in the log's own files. Waiters for appends
     /// beyond `offset` get an error.
-    async fn begin_truncating(&self, offset: i64) -> Result<Running<'_>, Error> {
+    async fn start_truncation(&self, offset: i64) -> Result<ActivityGuard<'_>, Error> {
         let fail_waiters =
-            || self.waiting.fail(offset, false, &Error::Fenced("the log is being truncated".to_owned()));
+            || self.waiters.fail(offset, false, &Error::Fenced("the log is being truncated".to_owned()));
         // Order: fail the waiters first, so that a flush in flight cannot acknowledge data that is about to
         // be removed.
         if self.state.borrow().activities.allows(Activity::Truncate) {
             fail_waiters();
         }
-        let running = self.begin(Activity::Truncate).await?;
+        let running = self.start(Activity::Truncate).await?;
         fail_waiters();
         self.flush_to_segments().await?;
         self.sync_durable().await?;
@@ -91,57 +91,60 @@ impl Log {
 
     /// Runs `file_changes` and reloads the log. A failure fences the log, and the next open recovers from
     /// there.
-    async fn cut(&self, cutting: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
-        let _opening = self.begin(Activity::Open).await?;
-        let mut swapping = self.begin(Activity::Swap).await?;
-        let cutting = async {
-            cutting.await?;
-            self.read_again().await
+    async fn change_files_and_reload(
+        &self,
+        file_changes: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        let _opening = self.start(Activity::Open).await?;
+        let mut swapping = self.start(Activity::Swap).await?;
+        let file_changes = async {
+            file_changes.await?;
+            self.reload().await
         };
-        swapping.critical(cutting).await.inspect_err(|error| self.fence(error))
+        swapping.critical(file_changes).await.inspect_err(|error| self.fence(error))
     }
 
     /// Finds the start of the first batch with an offset at or above `offset`, or else the end of the segment
     /// that would hold it.
-    async fn border(&self, offset: i64) -> Result<Border, Error> {
-        let place = self.place_of(offset)?.expect("the offset is within the log");
-        let segment = place.base_offset;
+    async fn find_truncation_point(&self, offset: i64) -> Result<TruncationPoint, Error> {
+        let extent = self.extent_of(offset)?.expect("the offset is within the log");
+        let segment = extent.base_offset;
         let path = self.path(segment, SegmentFile::Log);
-        let mut walk = self.walk_to(place, offset, |_| SEARCH_BYTES).await?;
-        let mut checked = Checked { path: &path, expected: segment, next: place.next };
+        let mut cursor = self.seek(extent, offset, |_| SEARCH_BYTES).await?;
+        let mut validator = BatchValidator { path: &path, expected: segment, next: extent.next };
         loop {
-            let expected = checked.expected;
-            let step = walk.next().await.map_err(|error| Error::io(&path, error))?;
-            match checked.batch(step)? {
+            let expected = validator.expected;
+            let step = cursor.next().await.map_err(|error| Error::io(&path, error))?;
+            match validator.batch(step)? {
                 Some((_, batch)) if batch.last_offset < offset => {}
-                Some((position, _)) => return Ok(Border { segment, position, offset: expected }),
-                None => return Ok(Border { segment, position: place.bytes, offset: expected }),
+                Some((position, _)) => return Ok(TruncationPoint { segment, position, offset: expected }),
+                None => return Ok(TruncationPoint { segment, position: extent.bytes, offset: expected }),
             }
         }
     }
 
     /// Ensures that neither a catalogue nor a commit log restores data from `offset` on. That data is all in
     /// the log's own files, so nothing is lost if the truncation then does not happen.
-    async fn disown(&self, offset: i64) -> Result<(), Error> {
+    async fn record_truncation(&self, offset: i64) -> Result<(), Error> {
         let truncation = Truncation { offset, end_offset: self.end_offset() };
-        truncation::note(&*self.disk, &self.dir.folder(), truncation).await?;
-        self.disown_compacted(offset).await?;
+        truncation::record(&*self.disk, &self.dir.directory(), truncation).await?;
+        self.truncate_journal(offset).await?;
         self.revoke(offset).await
     }
 
-    async fn cut_files(&self, border: &Border) -> Result<(), Error> {
-        let lasts = |file| matches!(file, SegmentFile::Log | SegmentFile::Snapshot);
-        let stays = |base_offset, file| {
-            base_offset < border.segment || (base_offset == border.segment && lasts(file))
+    async fn truncate_files(&self, point: &TruncationPoint) -> Result<(), Error> {
+        let is_kept_type = |file| matches!(file, SegmentFile::Log | SegmentFile::Snapshot);
+        let is_kept = |base_offset, file| {
+            base_offset < point.segment || (base_offset == point.segment && is_kept_type(file))
         };
-        self.remove_all_but(stays).await?;
-        self.cut_log(border.segment, border.position).await
+        self.remove_all_but(is_kept).await?;
+        self.truncate_segment(point.segment, point.position).await
     }
 
     /// The base offset of the oldest segment with a file. If there is none, creates one at `offset`.
     async fn first_file(&self, offset: i64) -> Result<i64, Error> {
-        let folder = self.dir.folder();
-        self.create_folder(&folder).await?;
+        let directory = self.dir.directory();
+        self.ensure_directory(&directory).await?;
         let files = self.files().await?;
         if let Some((first, _)) = files.iter().rfind(|(_, file)| *file == SegmentFile::Log) {
             return Ok(*first);
@@ -155,10 +158,10 @@ impl Log {
     /// continues.
     async fn replace_files(&self, first: i64, offset: i64) -> Result<(), Error> {
         self.remove_all_but(|base_offset, file| base_offset == first && file == SegmentFile::Log).await?;
-        self.cut_log(first, 0).await?;
-        let folder = self.dir.folder();
-        let failed = |error| Error::io(&folder, error);
-        match self.disk.remove(&format!("{folder}/{LEADER_EPOCHS}")).await {
+        self.truncate_segment(first, 0).await?;
+        let directory = self.dir.directory();
+        let failed = |error| Error::io(&directory, error);
+        match self.disk.remove(&format!("{directory}/{LEADER_EPOCHS}")).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
             _ => {}
         }
@@ -166,77 +169,77 @@ impl Log {
             let (from, to) = (self.path(first, SegmentFile::Log), self.path(offset, SegmentFile::Log));
             self.disk.rename(&from, &to).await.map_err(failed)?;
         }
-        self.disk.sync_dir(&folder).await.map_err(failed)
+        self.disk.sync_dir(&directory).await.map_err(failed)
     }
 
     /// Lists the segment files, newest segment first, with each `.log` before its auxiliary files.
     async fn files(&self) -> Result<Vec<(i64, SegmentFile)>, Error> {
-        let folder = self.dir.folder();
-        let entries = self.disk.list(&folder).await.map_err(|error| Error::io(&folder, error))?;
+        let directory = self.dir.directory();
+        let entries = self.disk.list(&directory).await.map_err(|error| Error::io(&directory, error))?;
         let names = entries.iter().filter_map(|entry| parse_segment_file_name(&entry.name));
-        let in_use = names.filter(|(_, _, fate)| *fate == Fate::InUse);
+        let in_use = names.filter(|(_, _, state)| *state == FileState::InUse);
         let mut files: Vec<(i64, SegmentFile)> =
             in_use.map(|(base_offset, file, _)| (base_offset, file)).collect();
         files.sort_unstable_by_key(|(base_offset, file)| (Reverse(*base_offset), *file));
         Ok(files)
     }
 
-    async fn remove_all_but(&self, stays: impl Fn(i64, SegmentFile) -> bool) -> Result<(), Error> {
+    async fn remove_all_but(&self, is_kept: impl Fn(i64, SegmentFile) -> bool) -> Result<(), Error> {
         // Order: changes to a directory become durable in order, so a crash leaves no hole in the log.
         for (base_offset, file) in self.files().await? {
-            if !stays(base_offset, file) {
+            if !is_kept(base_offset, file) {
                 let path = self.path(base_offset, file);
                 self.disk.remove(&path).await.map_err(|error| Error::io(&path, error))?;
             }
         }
-        let folder = self.dir.folder();
-        self.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error))
+        let directory = self.dir.directory();
+        self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))
     }
 
-    async fn cut_log(&self, base_offset: i64, bytes: u32) -> Result<(), Error> {
+    async fn truncate_segment(&self, base_offset: i64, bytes: u32) -> Result<(), Error> {
         let path = self.path(base_offset, SegmentFile::Log);
         let file = self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
-        self.cut_to(&*file, bytes).await.map_err(|error| Error::io(&path, error))
+        self.truncate_and_sync(&*file, bytes).await.map_err(|error| Error::io(&path, error))
     }
 
     /// Reloads the log's state from its files.
-    async fn read_again(&self) -> Result<(), Error> {
-        let (log_start_offset, made_ms) = {
+    async fn reload(&self) -> Result<(), Error> {
+        let (log_start_offset, created_ms) = {
             let state = self.state.borrow();
             (state.start_offset, state.active().open.as_ref().map_or(0, |open| open.created_ms))
         };
         let known = Entry { log_start_offset, ..Entry::default() };
-        let recovered = recover(&*self.disk, &self.dir, &self.config(), Some(&known), made_ms).await?;
+        let recovered = recover(&*self.disk, &self.dir, &self.config(), Some(&known), created_ms).await?;
         let recovered =
-            recovered.ok_or_else(|| Damage::new(0, "no segment is left").at(&self.dir.folder()))?;
+            recovered.ok_or_else(|| Corruption::new(0, "no segment is left").at(&self.dir.directory()))?;
         let end_offset = recovered.end_offset;
         let start_offset = self.start_offset().min(end_offset);
-        self.state.borrow_mut().go_on_from(recovered);
-        self.cache.forget(&self.tails, &self.windows);
-        self.forget_ahead();
-        self.waiting.advance(end_offset);
-        self.delete_before(start_offset, made_ms).map(drop)
+        self.state.borrow_mut().reset_to(recovered);
+        self.cache.evict_log(&self.tails, &self.windows);
+        self.clear_read_ahead();
+        self.waiters.advance(end_offset);
+        self.delete_before(start_offset, created_ms).map(drop)
     }
 
     /// Kafka: also removes an epoch that starts at the log end offset. Its leader never wrote in it, and the
     /// next leader's batches at that offset may have an older epoch.
-    async fn cut_epochs(&self) -> Result<(), Error> {
-        let is_behind = {
+    async fn truncate_epochs(&self) -> Result<(), Error> {
+        let needs_save = {
             let mut state = self.state.borrow_mut();
             let end_offset = state.end_offset;
             state.epochs_changed |= state.epochs.truncate_end(end_offset);
             state.epochs_changed && state.is_on_disk()
         };
         // Order: save now, because recovery trusts the file over the batches that are appended next.
-        if is_behind { self.save_epochs().await } else { Ok(()) }
+        if needs_save { self.save_epochs().await } else { Ok(()) }
     }
 }
 
 impl State {
-    fn go_on_from(&mut self, recovered: Recovered) {
+    fn reset_to(&mut self, recovered: Recovered) {
         let read = Self::from_recovered(recovered);
         let later = std::mem::replace(&mut self.producers, read.producers);
-        self.producers.remember(&later);
+        self.producers.inherit_from(&later);
         self.segments = read.segments;
         self.first_open = read.first_open;
         self.start_offset = read.start_offset;
@@ -246,7 +249,7 @@ impl State {
         self.last_write_offset = read.last_write_offset;
         self.epochs_changed = true;
         self.undo.clear();
-        self.doomed = read.doomed;
+        self.pending_deletion = read.pending_deletion;
         self.readers = read.readers;
         self.stray_snapshot = None;
     }

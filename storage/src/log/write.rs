@@ -20,11 +20,11 @@ use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Sync};
 use crate::format::SegmentFile;
 use crate::segment::tail::{SegmentWrite, WRITE_BYTES_MAX};
-use crate::segment::{Mark, Open};
+use crate::segment::{Mark, OpenSegment};
 
 /// How much of a tail a write covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extent {
+pub(super) enum WriteScope {
     /// Only the batches that are already durable in a commit log. No client waits for the write, and the
     /// fsync comes later.
     Durable,
@@ -33,7 +33,7 @@ pub(super) enum Extent {
 }
 
 /// A segment write that is ready to be issued.
-struct Prepared {
+struct PreparedWrite {
     write: SegmentWrite,
     file: Rc<dyn File>,
     /// Bytes written to the file earlier and not yet fsynced.
@@ -53,10 +53,10 @@ impl Log {
         loop {
             let first = self.state.borrow().first_unwritten(offset);
             let Some(base_offset) = first else { return Ok(()) };
-            let written = self.write_segment(base_offset, Extent::Durable).await;
+            let written = self.write_segment(base_offset, WriteScope::Durable).await;
             match written {
                 Ok(_) => {}
-                Err(error) if error.passes() => {
+                Err(error) if error.is_transient() => {
                     // The batches stay in the tail and in the commit log, which retries the write-back later.
                     self.report_tail(false);
                     return Err(error);
@@ -70,19 +70,19 @@ impl Log {
     }
 
     /// Issues one write of a segment's tail. The segment's file must be open.
-    pub(super) async fn write_segment(&self, base_offset: i64, extent: Extent) -> Result<Flushed, Error> {
-        let mut running = self.begin(Activity::Write).await?;
+    pub(super) async fn write_segment(&self, base_offset: i64, scope: WriteScope) -> Result<Flushed, Error> {
+        let mut running = self.start(Activity::Write).await?;
         self.fenced().map_or(Ok(()), Err)?;
-        let Some(prepared) = self.prepare_write(base_offset, extent) else { return Ok(Flushed::default()) };
-        let written = running.critical(self.perform(&prepared, extent)).await;
+        let Some(prepared) = self.prepare_write(base_offset, scope) else { return Ok(Flushed::default()) };
+        let written = running.critical(self.perform(&prepared, scope)).await;
         let is_synced =
             written.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
         self.fenced().map_or(Ok(()), Err)?;
-        let Prepared { write, pending_batches, .. } = prepared;
+        let PreparedWrite { write, pending_batches, .. } = prepared;
         let (mark, bytes) = (write.mark, write.bytes() as u64);
         self.state.borrow_mut().complete_write(base_offset, &write, is_synced);
         if self.config().keeps_tail {
-            write.chunks.into_iter().for_each(|chunk| self.cache.keep_tail(&self.tails, chunk));
+            write.chunks.into_iter().for_each(|chunk| self.cache.insert_tail(&self.tails, chunk));
         }
         if pending_batches > 0 {
             self.advance_durable(base_offset, mark);
@@ -92,15 +92,18 @@ impl Log {
         Ok(Flushed { batches: u32::try_from(pending_batches).expect("the batch count fits in u32"), bytes })
     }
 
-    fn prepare_write(&self, base_offset: i64, extent: Extent) -> Option<Prepared> {
+    fn prepare_write(&self, base_offset: i64, scope: WriteScope) -> Option<PreparedWrite> {
         let mut state = self.state.borrow_mut();
         let open = state.open_mut(base_offset)?;
-        let limit = if extent == Extent::Durable { open.durable.end.position } else { u32::MAX };
+        let limit = if scope == WriteScope::Durable { open.durable.end.position } else { u32::MAX };
         let write = open.tail.next_write(&*self.disk, limit)?;
         let end = write.mark.end;
-        assert!(end.position >= open.durable.end.position, "one write must cover all batches that are only in the commit log");
+        assert!(
+            end.position >= open.durable.end.position,
+            "one write must cover all batches that are only in the commit log"
+        );
         let count = |offset| open.tail.batches_from(offset).len();
-        let prepared = Prepared {
+        let prepared = PreparedWrite {
             file: open.on_disk.file().expect("the segment file is open"),
             unsynced_bytes: open.unsynced_bytes(),
             pending_batches: count(open.durable.end.offset) - count(end.offset),
@@ -111,8 +114,8 @@ impl Log {
     }
 
     /// Performs the write. Returns whether the entire file is on stable storage afterwards.
-    async fn perform(&self, prepared: &Prepared, extent: Extent) -> io::Result<bool> {
-        let Prepared { write, file, .. } = prepared;
+    async fn perform(&self, prepared: &PreparedWrite, scope: WriteScope) -> io::Result<bool> {
+        let PreparedWrite { write, file, .. } = prepared;
         let must_sync = self.config().durability == Durability::Synced;
         let mut has_unsynced = prepared.unsynced_bytes > 0;
         if must_sync
@@ -123,7 +126,7 @@ impl Log {
             self.sync_file(&**file).await?;
             has_unsynced = false;
         }
-        let is_awaited = extent == Extent::Pending;
+        let is_awaited = scope == WriteScope::Pending;
         let class = if is_awaited { Class::Append } else { Class::Background };
         // If an fsync was just forced, make this write durable too, so that the next fsync is not due
         // immediately.
@@ -158,20 +161,26 @@ impl Log {
     pub(super) async fn sync_below(&self, offset: i64) -> Result<(), Error> {
         self.write_below(offset).await?;
         loop {
-            let doomed = {
+            let deleted = {
                 let state = self.state.borrow();
-                state.doomed_unsynced.first().map(|doomed| (doomed.base_offset, Rc::clone(&doomed.file)))
+                state
+                    .unsynced_deletions
+                    .first()
+                    .map(|deleted| (deleted.base_offset, Rc::clone(&deleted.file)))
             };
-            if let Some((base_offset, file)) = doomed {
+            if let Some((base_offset, file)) = deleted {
                 self.sync_segment(base_offset, &*file).await?;
-                self.state.borrow_mut().doomed_unsynced.retain(|doomed| doomed.base_offset != base_offset);
+                self.state
+                    .borrow_mut()
+                    .unsynced_deletions
+                    .retain(|deleted| deleted.base_offset != base_offset);
                 continue;
             }
-            let (next, swaps) = (self.state.borrow().first_unsynced(offset), self.swaps());
+            let (next, swaps) = (self.state.borrow().first_unsynced(offset), self.swap_count());
             let Some((base_offset, file, mark)) = next else { return Ok(()) };
             self.sync_segment(base_offset, &*file).await?;
             // After a swap the segment may have been truncated, which invalidates `mark`.
-            if self.swaps() == swaps {
+            if self.swap_count() == swaps {
                 self.state.borrow_mut().set_synced(base_offset, mark);
             }
         }
@@ -184,19 +193,19 @@ impl Log {
     }
 
     /// Truncates a file and fsyncs it.
-    pub(super) async fn cut_to(&self, file: &dyn File, bytes: u32) -> io::Result<()> {
+    pub(super) async fn truncate_and_sync(&self, file: &dyn File, bytes: u32) -> io::Result<()> {
         file.truncate(u64::from(bytes)).await?;
         self.sync_file(file).await
     }
 
     /// Fsyncs a file. Any error fences the log, because a later fsync would not report the lost data.
     async fn sync_file(&self, file: &dyn File) -> io::Result<()> {
-        let _running = self.begin(Activity::Sync).await.map_err(io::Error::other)?;
+        let _running = self.start(Activity::Sync).await.map_err(io::Error::other)?;
         self.fenced().map_or(Ok(()), |fence| Err(io::Error::other(fence)))?;
         file.sync().await.map_err(|error| {
             let error = io::Error::other(format!("fsync failed: {error}"));
             // Order: fence the log before the next fsync can start.
-            self.fence(&Error::io(&self.dir.folder(), io::Error::other(error.to_string())));
+            self.fence(&Error::io(&self.dir.directory(), io::Error::other(error.to_string())));
             error
         })
     }
@@ -208,7 +217,7 @@ impl State {
         if is_synced {
             self.set_synced(base_offset, write.mark);
         }
-        self.doom_segments(self.start_moved_ms);
+        self.evict_segments_below_start(self.start_moved_ms);
     }
 
     fn set_synced(&mut self, base_offset: i64, mark: Mark) {
@@ -221,21 +230,22 @@ impl State {
         self.undo.drain(..self.undo.partition_point(|undo| undo.last_offset < mark.end.offset));
     }
 
-    fn opens(&self) -> impl Iterator<Item = (i64, &Open)> {
+    fn open_states(&self) -> impl Iterator<Item = (i64, &OpenSegment)> {
         self.open_segments().filter_map(|segment| Some((segment.base_offset, segment.open.as_deref()?)))
     }
 
     /// The first segment with durable batches below `offset` that are not in its file.
     pub(super) fn first_unwritten(&self, offset: i64) -> Option<i64> {
-        let is_behind = |open: &Open| open.unwritten_bytes() > 0 && open.tail.written().end.offset < offset;
-        self.opens().find(|(_, open)| is_behind(open)).map(|(base_offset, _)| base_offset)
+        let is_behind =
+            |open: &OpenSegment| open.unwritten_bytes() > 0 && open.tail.written().end.offset < offset;
+        self.open_states().find(|(_, open)| is_behind(open)).map(|(base_offset, _)| base_offset)
     }
 
     /// The first segment with written but unsynced data below `offset`, with its file and the end of its
     /// written data.
     pub(super) fn first_unsynced(&self, offset: i64) -> Option<(i64, Rc<dyn File>, Mark)> {
-        let is_behind = |open: &Open| open.unsynced_bytes() > 0 && open.synced.end.offset < offset;
-        let (base_offset, open) = self.opens().find(|(_, open)| is_behind(open))?;
+        let is_behind = |open: &OpenSegment| open.unsynced_bytes() > 0 && open.synced.end.offset < offset;
+        let (base_offset, open) = self.open_states().find(|(_, open)| is_behind(open))?;
         Some((base_offset, open.on_disk.file()?, open.tail.written()))
     }
 }

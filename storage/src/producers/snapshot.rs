@@ -3,7 +3,7 @@
 use protocol::crc32c::crc32c;
 
 use super::{Producer, Sequence};
-use crate::format::{Damage, SNAPSHOT_ENTRY_BYTES, SNAPSHOT_HEADER_BYTES, SNAPSHOT_VERSION, number};
+use crate::format::{Corruption, SNAPSHOT_ENTRY_BYTES, SNAPSHOT_HEADER_BYTES, SNAPSHOT_VERSION, bytes_at};
 
 /// One producer in a snapshot file. -1 means that a field has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,38 +69,47 @@ pub fn encode_snapshot(entries: &[SnapshotEntry]) -> Vec<u8> {
     out
 }
 
-pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, Damage> {
+pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, Corruption> {
     if bytes.len() < SNAPSHOT_HEADER_BYTES {
-        return Err(Damage::new(bytes.len(), "producer snapshot is truncated"));
+        return Err(Corruption::new(bytes.len(), "producer snapshot is truncated"));
     }
-    let version = i16::from_be_bytes(number(bytes, 0));
+    let version = i16::from_be_bytes(bytes_at(bytes, 0));
     if version != SNAPSHOT_VERSION {
-        return Err(Damage::new(0, format!("unsupported producer snapshot version {version}, expected {SNAPSHOT_VERSION}")));
+        return Err(Corruption::new(
+            0,
+            format!("unsupported producer snapshot version {version}, expected {SNAPSHOT_VERSION}"),
+        ));
     }
-    let (stored, computed) = (u32::from_be_bytes(number(bytes, 2)), crc32c(&bytes[CHECKED_FROM..]));
+    let (stored, computed) = (u32::from_be_bytes(bytes_at(bytes, 2)), crc32c(&bytes[CHECKED_FROM..]));
     if stored != computed {
-        return Err(Damage::new(2, format!("checksum mismatch: stored {stored:08x}, computed {computed:08x}")));
+        return Err(Corruption::new(
+            2,
+            format!("checksum mismatch: stored {stored:08x}, computed {computed:08x}"),
+        ));
     }
-    let count = i32::from_be_bytes(number(bytes, CHECKED_FROM));
+    let count = i32::from_be_bytes(bytes_at(bytes, CHECKED_FROM));
     let entries = &bytes[SNAPSHOT_HEADER_BYTES..];
     if usize::try_from(count).ok().and_then(|count| count.checked_mul(SNAPSHOT_ENTRY_BYTES))
         != Some(entries.len())
     {
-        return Err(Damage::new(CHECKED_FROM, format!("{count} entries do not match a size of {} bytes", entries.len())));
+        return Err(Corruption::new(
+            CHECKED_FROM,
+            format!("{count} entries do not match a size of {} bytes", entries.len()),
+        ));
     }
     Ok(entries.chunks_exact(SNAPSHOT_ENTRY_BYTES).map(decode_entry).collect())
 }
 
 fn decode_entry(bytes: &[u8]) -> SnapshotEntry {
     SnapshotEntry {
-        producer_id: i64::from_be_bytes(number(bytes, 0)),
-        epoch: i16::from_be_bytes(number(bytes, 8)),
-        last_sequence: i32::from_be_bytes(number(bytes, 10)),
-        last_offset: i64::from_be_bytes(number(bytes, 14)),
-        offset_delta: i32::from_be_bytes(number(bytes, 22)),
-        timestamp: i64::from_be_bytes(number(bytes, 26)),
-        coordinator_epoch: i32::from_be_bytes(number(bytes, 34)),
-        transaction_start: i64::from_be_bytes(number(bytes, 38)),
+        producer_id: i64::from_be_bytes(bytes_at(bytes, 0)),
+        epoch: i16::from_be_bytes(bytes_at(bytes, 8)),
+        last_sequence: i32::from_be_bytes(bytes_at(bytes, 10)),
+        last_offset: i64::from_be_bytes(bytes_at(bytes, 14)),
+        offset_delta: i32::from_be_bytes(bytes_at(bytes, 22)),
+        timestamp: i64::from_be_bytes(bytes_at(bytes, 26)),
+        coordinator_epoch: i32::from_be_bytes(bytes_at(bytes, 34)),
+        transaction_start: i64::from_be_bytes(bytes_at(bytes, 38)),
     }
 }
 

@@ -29,13 +29,13 @@ fn unknown_producer_may_start_at_any_sequence() {
 }
 
 #[test]
-fn id_without_an_epoch_is_refused_of_a_producer_that_had_one() {
+fn missing_epoch_is_rejected_for_a_known_producer() {
     assert_eq!(producers_with(0, 0..1).check(&batch(-1, 1, 1)), Check::InvalidEpoch);
     assert_eq!(Producers::default().check(&batch(-1, 0, 1)), Check::Append, "as Kafka does");
 }
 
 #[test]
-fn retry_within_the_last_five_batches_is_answered_with_where_it_is() {
+fn retry_of_the_last_five_batches_returns_the_original_offsets() {
     let producers = producers_with(0, 0..7);
     for sequence in 2..7 {
         let offset = 100 + i64::from(sequence);
@@ -55,7 +55,11 @@ fn batches_without_sequences_are_checked_by_their_epoch_alone() {
     let offsets = |epoch| Batch { is_transactional: true, ..batch(epoch, -1, 3) };
     let mut producers = Producers::default();
     for base_offset in [10, 13] {
-        assert_eq!(producers.check(&offsets(1)), Check::Append, "batches without sequences are never duplicates");
+        assert_eq!(
+            producers.check(&offsets(1)),
+            Check::Append,
+            "batches without sequences are never duplicates"
+        );
         producers.apply(&offsets(1), base_offset, 1000);
     }
     assert_eq!(producers.check(&offsets(0)), Check::InvalidEpoch);
@@ -71,12 +75,16 @@ fn gap_is_out_of_order() {
 }
 
 #[test]
-fn newer_epoch_starts_at_zero_and_older_is_refused() {
+fn newer_epoch_starts_at_zero_and_older_is_rejected() {
     let producers = producers_with(4, 0..3);
     assert_eq!(producers.check(&batch(5, 0, 1)), Check::Append);
     assert_eq!(producers.check(&batch(5, 3, 1)), Check::OutOfOrder);
     assert_eq!(producers.check(&batch(3, 0, 1)), Check::InvalidEpoch);
-    assert_eq!(producers.check(&batch(3, 2, 1)), Check::InvalidEpoch, "a batch of an older epoch is not a duplicate");
+    assert_eq!(
+        producers.check(&batch(3, 2, 1)),
+        Check::InvalidEpoch,
+        "a batch of an older epoch is not a duplicate"
+    );
 }
 
 #[test]
@@ -115,7 +123,7 @@ fn after_a_marker_that_raised_the_epoch_the_producer_starts_at_zero() {
 }
 
 #[test]
-fn plain_batch_in_an_open_transaction_is_refused() {
+fn non_transactional_batch_in_an_open_transaction_is_rejected() {
     let mut producers = Producers::default();
     producers.apply(&transactional(7, 0), 10, 0);
     assert_eq!(producers.check(&batch(0, 1, 1)), Check::InvalidTransactionState);
@@ -140,7 +148,7 @@ fn open_transactions_hold_back_readers_of_committed_records() {
 }
 
 #[test]
-fn marker_of_a_replaced_coordinator_or_producer_is_refused() {
+fn marker_of_a_fenced_coordinator_or_producer_is_rejected() {
     let mut producers = Producers::default();
     producers.apply_marker(&marker(7, 4, true), 1, 0);
     assert_eq!(producers.check_marker(&marker(7, 3, true)), CheckMarker::InvalidEpoch);
@@ -150,7 +158,7 @@ fn marker_of_a_replaced_coordinator_or_producer_is_refused() {
 }
 
 #[test]
-fn silent_producer_expires_unless_its_transaction_is_open() {
+fn idle_producer_expires_unless_its_transaction_is_open() {
     let mut producers = Producers::default();
     producers.apply(&batch(0, 0, 1), 0, 1000);
     producers.apply(&transactional(8, 0), 1, 1000);
@@ -161,11 +169,11 @@ fn silent_producer_expires_unless_its_transaction_is_open() {
 }
 
 #[test]
-fn producer_of_old_records_is_known_as_long_as_it_writes() {
+fn expiry_uses_write_time_not_record_timestamps() {
     let now_ms = 100 * DAY_MS;
     let mut producers = Producers::default();
     producers.apply(&batch(0, 0, 1), 0, 1000);
-    producers.heard(batch(0, 0, 1).producer_id, now_ms);
+    producers.record_write(batch(0, 0, 1).producer_id, now_ms);
     producers.expire(now_ms + DAY_MS - 1, DAY_MS);
     assert_eq!(producers.len(), 1);
     producers.expire(now_ms + DAY_MS, DAY_MS);
@@ -173,7 +181,7 @@ fn producer_of_old_records_is_known_as_long_as_it_writes() {
 }
 
 #[test]
-fn producers_are_bounded_and_the_longest_silent_go_first() {
+fn producer_limit_evicts_the_longest_idle() {
     let mut producers = Producers::default();
     producers.apply(&transactional(-5, 0), 0, 0);
     for id in 0..PRODUCERS_MAX as i64 + 10 {
@@ -185,7 +193,7 @@ fn producers_are_bounded_and_the_longest_silent_go_first() {
 }
 
 #[test]
-fn snapshot_restores_what_decides() {
+fn snapshot_restores_sequence_and_transaction_state() {
     let mut producers = producers_with(2, 0..8);
     producers.apply(&transactional(9, 0), 300, 4000);
     producers.apply_marker(&marker(10, 1, true), 301, 4001);
@@ -206,13 +214,13 @@ fn expired_producers_do_not_come_back_from_a_snapshot() {
 }
 
 #[test]
-fn damaged_snapshot_is_refused() {
+fn corrupt_snapshot_is_rejected() {
     let bytes = producers_with(0, 0..1).to_snapshot();
     assert_eq!(bytes.len(), 56);
     for at in 0..bytes.len() {
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 1;
-        assert!(decode_snapshot(&damaged).is_err(), "byte {at}");
+        let mut corrupt = bytes.clone();
+        corrupt[at] ^= 1;
+        assert!(decode_snapshot(&corrupt).is_err(), "byte {at}");
         assert!(decode_snapshot(&bytes[..at]).is_err(), "truncated at {at}");
     }
 }

@@ -8,7 +8,9 @@ use super::swaps;
 use crate::Error;
 use crate::catalogue::{self, Entry};
 use crate::disk::{self, Disk};
-use crate::format::{ASIDE, Damage, Fate, SegmentFile, parse_segment_file_name, segment_file_name};
+use crate::format::{
+    Corruption, FileState, SegmentFile, TEMP_SUFFIX, parse_segment_file_name, segment_file_name,
+};
 
 pub(super) struct Listing<'a> {
     /// The catalogue entry, if there is one, reduced to what is still valid.
@@ -19,61 +21,63 @@ pub(super) struct Listing<'a> {
     pub(super) indexed: BTreeSet<i64>,
     pub(super) snapshots: BTreeSet<i64>,
     /// Segments entirely below the log start offset, which are pending deletion.
-    pub(super) doomed: VecDeque<i64>,
+    pub(super) pending_deletion: VecDeque<i64>,
 }
 
 impl<'a> Listing<'a> {
     /// Lists the directory. Returns `None` if it has no segment and none was expected.
     pub(super) async fn read(
         disk: &dyn Disk,
-        folder: &str,
+        directory: &str,
         known: Option<&'a Entry>,
     ) -> Result<Option<Self>, Error> {
-        let mut entries = list(disk, folder).await?;
-        let settled = swaps::settle(disk, folder, &entries).await?;
+        let mut entries = list(disk, directory).await?;
+        let settled = swaps::complete_swaps(disk, directory, &entries).await?;
         if settled.has_changed {
-            entries = list(disk, folder).await?;
+            entries = list(disk, directory).await?;
         }
         let (mut logs, mut snapshots, mut indexed) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         let (mut leftovers, mut indexes) = (Vec::new(), Vec::new());
         for entry in entries.into_iter().filter(|entry| !entry.is_dir) {
             match parse_segment_file_name(&entry.name) {
-                Some((base_offset, SegmentFile::Log, Fate::InUse)) => {
+                Some((base_offset, SegmentFile::Log, FileState::InUse)) => {
                     logs.insert(base_offset, entry.bytes);
                 }
-                Some((offset, SegmentFile::Snapshot, Fate::InUse)) => {
+                Some((offset, SegmentFile::Snapshot, FileState::InUse)) => {
                     snapshots.insert(offset);
                 }
-                Some((base_offset, file, Fate::InUse)) => {
+                Some((base_offset, file, FileState::InUse)) => {
                     if file == SegmentFile::OffsetIndex {
                         indexed.insert(base_offset);
                     }
                     indexes.push((base_offset, entry.name));
                 }
-                Some((_, _, Fate::Deleted | Fate::Cleaned | Fate::Swap)) => leftovers.push(entry.name),
-                None if entry.name.ends_with(ASIDE) => leftovers.push(entry.name),
+                Some((_, _, FileState::Deleted | FileState::Cleaned | FileState::Swap)) => {
+                    leftovers.push(entry.name)
+                }
+                None if entry.name.ends_with(TEMP_SUFFIX) => leftovers.push(entry.name),
                 None => {}
             }
         }
         let orphans = indexes.into_iter().filter(|(base_offset, _)| !logs.contains_key(base_offset));
         leftovers.extend(orphans.map(|(_, name)| name));
         for name in leftovers {
-            let path = format!("{folder}/{name}");
+            let path = format!("{directory}/{name}");
             match disk.remove(&path).await {
                 // The log is in use, and another task removed the file first.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(|error| Error::io(&path, error))?,
             }
         }
-        let known = known.map(|known| swaps::adopt(known, &settled.compacted));
-        let mut listing = Self { known, logs, indexed, snapshots, doomed: VecDeque::new() };
-        listing.set_doomed_aside();
-        listing.compare_with_known(folder)?;
+        let known = known.map(|known| swaps::apply_compactions(known, &settled.compacted));
+        let mut listing = Self { known, logs, indexed, snapshots, pending_deletion: VecDeque::new() };
+        listing.find_pending_deletions();
+        listing.compare_with_catalogue(directory)?;
         Ok((!listing.logs.is_empty()).then_some(listing))
     }
 
     /// Moves segments whose deletion a crash interrupted to `pending_deletion`.
-    fn set_doomed_aside(&mut self) {
+    fn find_pending_deletions(&mut self) {
         let Some(known) = &self.known else { return };
         let start_offset = known.log_start_offset;
         let first_known = known.segments.first().map_or(0, |first| first.base_offset);
@@ -81,7 +85,7 @@ impl<'a> Listing<'a> {
         for pair in bases.windows(2) {
             if pair[0] < first_known || pair[1] <= start_offset {
                 self.logs.remove(&pair[0]);
-                self.doomed.push_back(pair[0]);
+                self.pending_deletion.push_back(pair[0]);
             }
         }
     }
@@ -89,12 +93,12 @@ impl<'a> Listing<'a> {
     /// Compares the files with the catalogue. Segments may be missing at the front, where they are deleted.
     /// If the files end earlier than the catalogue, as in a copy of a running broker, the files win and the
     /// catalogue's segments are ignored. A hole in the middle is corruption.
-    fn compare_with_known(&mut self, folder: &str) -> Result<(), Error> {
+    fn compare_with_catalogue(&mut self, directory: &str) -> Result<(), Error> {
         let Some(known) = &self.known else { return Ok(()) };
         let Some(last) = known.segments.last() else { return Ok(()) };
         let missing = |base_offset| {
-            let path = format!("{folder}/{}", segment_file_name(base_offset, SegmentFile::Log));
-            Err(Damage::new(0, "the file is missing").at(&path))
+            let path = format!("{directory}/{}", segment_file_name(base_offset, SegmentFile::Log));
+            Err(Corruption::new(0, "the file is missing").at(&path))
         };
         let (Some(first), Some(newest)) = (self.logs.keys().next(), self.logs.last_key_value()) else {
             return missing(last.base_offset);
@@ -133,9 +137,9 @@ impl<'a> Listing<'a> {
     }
 }
 
-async fn list(disk: &dyn Disk, folder: &str) -> Result<Vec<disk::Entry>, Error> {
-    match disk.list(folder).await {
+async fn list(disk: &dyn Disk, directory: &str) -> Result<Vec<disk::Entry>, Error> {
+    match disk.list(directory).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        listed => listed.map_err(|error| Error::io(folder, error)),
+        listed => listed.map_err(|error| Error::io(directory, error)),
     }
 }

@@ -4,34 +4,39 @@
 
 use super::Recovery;
 use super::listing::Listing;
-use super::scan::{Start, scan};
+use super::scan::{ScanStart, scan};
 use crate::Error;
-use crate::facts::Writer;
+use crate::batch_info::BatchOrigin;
 use crate::format::SegmentFile;
 use crate::log::read_indexes;
 use crate::segment::offset_index::OffsetIndex;
 
 /// How far back to scan: five batches of Kafka's default maximum size.
-const BEFORE_BYTES: u32 = 5 << 20;
+const LOOKBACK_BYTES: u32 = 5 << 20;
 
 impl Recovery<'_> {
     /// Adds earlier batches to the producers loaded from the snapshot at `offset`. Corruption found here is
     /// left for a reader to report.
-    pub(super) async fn expect_retries(&mut self, offset: i64, listing: &Listing<'_>) -> Result<(), Error> {
+    pub(super) async fn load_recent_batches(
+        &mut self,
+        offset: i64,
+        listing: &Listing<'_>,
+    ) -> Result<(), Error> {
         let before = listing.logs.range(..offset).next_back().filter(|_| !self.producers.is_empty());
         let Some((&base_offset, Ok(len))) = before.map(|(base, len)| (base, u32::try_from(*len))) else {
             return Ok(());
         };
-        let indexes = match read_indexes(self.disk, &self.folder, base_offset, self.config).await {
+        let indexes = match read_indexes(self.disk, &self.directory, base_offset, self.config).await {
             Err(Error::Corrupt { .. }) => return Ok(()),
             read => read?,
         };
-        let (position, stop) = indexes.map_or((0, len), |indexes| just_before(&indexes.offsets, offset, len));
+        let (position, stop) =
+            indexes.map_or((0, len), |indexes| lookback_range(&indexes.offsets, offset, len));
         let path = self.path(base_offset, SegmentFile::Log);
         let file = self.open(&path).await?;
-        let start = Start { position, ..Start::at_the_beginning(base_offset, self.config) };
+        let start = ScanStart { position, ..ScanStart::at_the_beginning(base_offset, self.config) };
         let scanning = scan(file, base_offset, start, stop, |facts, _| {
-            if let Writer::Producer(batch) = &facts.writer {
+            if let BatchOrigin::Producer(batch) = &facts.origin {
                 self.producers.add_earlier(batch, facts.base_offset, facts.max_timestamp);
             }
         });
@@ -40,11 +45,11 @@ impl Recovery<'_> {
 }
 
 /// The byte range to scan before `offset`, in a segment of `len` bytes.
-fn just_before(index: &OffsetIndex, offset: i64, len: u32) -> (u32, u32) {
+fn lookback_range(index: &OffsetIndex, offset: i64, len: u32) -> (u32, u32) {
     let stop = index.position_beyond(index.lookup(offset), 1).unwrap_or(len).min(len);
     let positions = index.entries().map(|(_, position)| position);
     (
-        positions.take_while(|position| *position <= stop.saturating_sub(BEFORE_BYTES)).last().unwrap_or(0),
+        positions.take_while(|position| *position <= stop.saturating_sub(LOOKBACK_BYTES)).last().unwrap_or(0),
         stop,
     )
 }

@@ -6,26 +6,26 @@ use std::rc::Rc;
 use protocol::records::batch::{HEADER_BYTES, NO_TIMESTAMP};
 
 use crate::Error;
+use crate::batch_info::BatchInfo;
 use crate::config::LogConfig;
 use crate::disk::{Class, File};
-use crate::facts::Facts;
-use crate::format::{Damage, number};
+use crate::format::{Corruption, bytes_at};
 use crate::segment::aborted_index::AbortedIndex;
-use crate::segment::reader::{Step, Walk};
-use crate::segment::tail::Place;
-use crate::segment::{Indexes, Latest};
+use crate::segment::reader::{BatchCursor, Step};
+use crate::segment::tail::BatchBoundary;
+use crate::segment::{Indexes, MaxTimestamp};
 
 /// Where a scan starts, and the known state of the segment before that point.
-pub(crate) struct Start {
+pub(crate) struct ScanStart {
     pub(crate) position: u32,
-    pub(crate) expected: Expected,
-    pub(crate) latest: Latest,
+    pub(crate) expected: ExpectedOffset,
+    pub(crate) latest: MaxTimestamp,
     pub(crate) indexes: Indexes,
 }
 
 /// The expected offsets of the next batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Expected {
+pub(crate) enum ExpectedOffset {
     /// The batch starts at this offset or later. Compaction, here or on another leader, may have left a gap.
     From(i64),
     /// The batch ends with this offset, according to the index.
@@ -33,42 +33,45 @@ pub(crate) enum Expected {
 }
 
 /// The result of a scan.
-pub(crate) struct Scanned {
+pub(crate) struct ScanResult {
     /// Everything before this point consists of valid batches in offset order.
-    pub(crate) end: Place,
-    pub(crate) latest: Latest,
+    pub(crate) end: BatchBoundary,
+    pub(crate) latest: MaxTimestamp,
     pub(crate) indexes: Indexes,
     /// Why the scan stopped, unless it reached the end of the range.
     pub(crate) stop: Option<String>,
 }
 
-impl Start {
+impl ScanStart {
     pub(crate) fn at_the_beginning(base_offset: i64, config: &LogConfig) -> Self {
         Self {
             position: 0,
-            expected: Expected::From(base_offset),
-            latest: Latest::NONE,
+            expected: ExpectedOffset::From(base_offset),
+            latest: MaxTimestamp::NONE,
             indexes: Indexes::new(base_offset, config),
         }
     }
 
     /// Starts at the last indexed batch below `offset`, and drops the index entries beyond it.
-    pub(crate) fn in_the_index(mut indexes: Indexes, offset: i64) -> Option<Self> {
+    pub(crate) fn from_index(mut indexes: Indexes, offset: i64) -> Option<Self> {
         indexes.offsets.truncate(offset);
         let (last_offset, position) = indexes.offsets.last()?;
         indexes.times.truncate(last_offset + 1);
         let latest = indexes.times.last();
-        let latest = latest.map_or(Latest::NONE, |(timestamp, offset)| Latest { timestamp, offset });
+        let latest =
+            latest.map_or(MaxTimestamp::NONE, |(timestamp, offset)| MaxTimestamp { timestamp, offset });
         indexes.unindexed = 0;
-        Some(Self { position, expected: Expected::Ending(last_offset), latest, indexes })
+        Some(Self { position, expected: ExpectedOffset::Ending(last_offset), latest, indexes })
     }
 }
 
-impl Expected {
-    fn mismatch(self, batch: &Facts) -> Option<String> {
+impl ExpectedOffset {
+    fn mismatch(self, batch: &BatchInfo) -> Option<String> {
         let (first, last) = (batch.base_offset, batch.last_offset);
         match self {
-            Self::From(offset) if first < offset => Some(format!("batch starts at offset {first}, expected at least {offset}")),
+            Self::From(offset) if first < offset => {
+                Some(format!("batch starts at offset {first}, expected at least {offset}"))
+            }
             Self::Ending(offset) if last != offset => {
                 Some(format!("batch ends at offset {last}, but the index has {offset}"))
             }
@@ -89,48 +92,51 @@ impl Expected {
 pub(crate) async fn scan(
     file: Rc<dyn File>,
     base_offset: i64,
-    start: Start,
+    start: ScanStart,
     stop: u32,
-    mut each: impl FnMut(&Facts, &mut AbortedIndex),
-) -> io::Result<Scanned> {
-    let Start { position, mut expected, latest, indexes } = start;
-    let end = Place { position, offset: expected.offset(base_offset) };
-    let mut scanned = Scanned { end, latest, indexes, stop: None };
-    let mut walk = Walk::scan(file, position, stop);
+    mut each: impl FnMut(&BatchInfo, &mut AbortedIndex),
+) -> io::Result<ScanResult> {
+    let ScanStart { position, mut expected, latest, indexes } = start;
+    let end = BatchBoundary { position, offset: expected.offset(base_offset) };
+    let mut scanned = ScanResult { end, latest, indexes, stop: None };
+    let mut cursor = BatchCursor::scan(file, position, stop);
     loop {
-        let (position, bytes) = match walk.next().await? {
+        let (position, bytes) = match cursor.next().await? {
             Step::Batch { position, bytes } => (position, bytes),
             Step::End => return Ok(scanned),
-            Step::Bad { found, .. } => {
+            Step::Invalid { found, .. } => {
                 scanned.stop = Some(found);
                 return Ok(scanned);
             }
         };
-        let batch = match judge(&bytes, base_offset, expected) {
+        let batch = match validate_batch(&bytes, base_offset, expected) {
             Ok(batch) => batch,
             Err(stop) => {
                 scanned.stop = Some(stop);
                 return Ok(scanned);
             }
         };
-        scanned.latest.see(&batch);
-        scanned.indexes.see(&batch, position, scanned.latest);
-        scanned.end = Place { position: position + batch.bytes, offset: batch.last_offset + 1 };
-        expected = Expected::From(scanned.end.offset);
+        scanned.latest.record_batch(&batch);
+        scanned.indexes.record_batch(&batch, position, scanned.latest);
+        scanned.end = BatchBoundary { position: position + batch.bytes, offset: batch.last_offset + 1 };
+        expected = ExpectedOffset::From(scanned.end.offset);
         each(&batch, &mut scanned.indexes.aborted);
     }
 }
 
 /// Checks that `bytes` is a valid batch with the expected offsets.
-fn judge(bytes: &[u8], base_offset: i64, expected: Expected) -> Result<Facts, String> {
-    let facts = Facts::read(bytes)?;
-    if let Some(mismatch) = expected.mismatch(&facts) {
+fn validate_batch(bytes: &[u8], base_offset: i64, expected: ExpectedOffset) -> Result<BatchInfo, String> {
+    let info = BatchInfo::read(bytes)?;
+    if let Some(mismatch) = expected.mismatch(&info) {
         return Err(mismatch);
     }
-    if facts.last_offset - base_offset > i64::from(i32::MAX) {
-        return Err(format!("offset {} is out of range for the segment with base offset {base_offset}", facts.last_offset));
+    if info.last_offset - base_offset > i64::from(i32::MAX) {
+        return Err(format!(
+            "offset {} is out of range for the segment with base offset {base_offset}",
+            info.last_offset
+        ));
     }
-    Ok(facts)
+    Ok(info)
 }
 
 /// Rebuilds the offset and time indexes of a segment whose first `bytes` should be valid.
@@ -141,12 +147,12 @@ pub(crate) async fn index_segment(
     bytes: u32,
     config: &LogConfig,
 ) -> Result<Indexes, Error> {
-    let start = Start::at_the_beginning(base_offset, config);
+    let start = ScanStart::at_the_beginning(base_offset, config);
     let scanned = scan(Rc::clone(file), base_offset, start, bytes, |_, _| {}).await;
     let scanned = scanned.map_err(|error| Error::io(path, error))?;
     match scanned.stop {
         None => Ok(scanned.indexes),
-        Some(found) => Err(Damage::new(scanned.end.position as usize, found).at(path)),
+        Some(found) => Err(Corruption::new(scanned.end.position as usize, found).at(path)),
     }
 }
 
@@ -155,12 +161,12 @@ pub(crate) async fn complete_indexes(
     file: &Rc<dyn File>,
     path: &str,
     base_offset: i64,
-    gap: Place,
+    gap: BatchBoundary,
     indexes: Indexes,
     config: &LogConfig,
 ) -> Result<Indexes, Error> {
     if let Some(start) =
-        Start::in_the_index(indexes, gap.offset).filter(|start| start.position < gap.position)
+        ScanStart::from_index(indexes, gap.offset).filter(|start| start.position < gap.position)
     {
         let scanned = scan(Rc::clone(file), base_offset, start, gap.position, |_, _| {}).await;
         let scanned = scanned.map_err(|error| Error::io(path, error))?;
@@ -178,7 +184,7 @@ pub(crate) async fn leader_epoch(file: &dyn File, path: &str, position: u32) -> 
     if bytes.get(MAGIC_AT) != Some(&2) {
         return Ok((0, -1));
     }
-    Ok((i64::from_be_bytes(number(&bytes, 0)), i32::from_be_bytes(number(&bytes, 12))))
+    Ok((i64::from_be_bytes(bytes_at(&bytes, 0)), i32::from_be_bytes(bytes_at(&bytes, 12))))
 }
 
 /// The max timestamp of a segment's first batch, or -1 if there is none.
@@ -192,7 +198,9 @@ pub(crate) async fn first_timestamp(file: &dyn File, path: &str) -> Result<i64, 
         _ => 35,
     };
     let field = bytes.get(at..at + 8);
-    Ok(field.map_or(NO_TIMESTAMP, |field| i64::from_be_bytes(field.try_into().expect("the slice has eight bytes"))))
+    Ok(field.map_or(NO_TIMESTAMP, |field| {
+        i64::from_be_bytes(field.try_into().expect("the slice has eight bytes"))
+    }))
 }
 
 const MAGIC_AT: usize = 16;

@@ -6,22 +6,22 @@ use std::rc::Rc;
 use protocol::records::batch::HEADER_BYTES;
 
 use super::Recovery;
-use super::cut::{Cut, Reason};
 use super::listing::Listing;
-use super::scan::{Expected, Scanned, Start, first_timestamp, leader_epoch, scan};
-use super::tail::{Verdict, is_cut_short, judge};
+use super::report::{TruncatedRange, TruncationReason};
+use super::scan::{ExpectedOffset, ScanResult, ScanStart, first_timestamp, leader_epoch, scan};
+use super::tail::{TailVerdict, classify_tail, is_incomplete};
 use crate::Error;
 use crate::catalogue;
 use crate::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
-use crate::format::{Damage, SEGMENT_BYTES_MAX, SegmentFile};
+use crate::format::{Corruption, SEGMENT_BYTES_MAX, SegmentFile};
 use crate::log::{read_aborted, read_indexes};
 use crate::segment::reader::SCAN_BYTES;
-use crate::segment::tail::{Place, WRITE_BYTES_MAX};
-use crate::segment::{Indexes, Latest, Mark, OnDisk, Segment};
+use crate::segment::tail::{BatchBoundary, WRITE_BYTES_MAX};
+use crate::segment::{Indexes, Mark, MaxTimestamp, OnDisk, Segment};
 
 /// A segment file found in the directory listing.
 #[derive(Clone, Copy)]
-struct Found {
+struct ListedSegment {
     base_offset: i64,
     len: u64,
     /// The base offset of the next segment, or `None` for the last.
@@ -31,9 +31,9 @@ struct Found {
 impl Recovery<'_> {
     /// Checks that the files still match the catalogue, by sampling the ends of those that were written to.
     /// If they do not, the files win.
-    pub(super) async fn check_described(&mut self, listing: &Listing<'_>) -> Result<(), Error> {
-        let Some(last) = self.described().last().copied() else { return Ok(()) };
-        for segment in self.described().to_vec() {
+    pub(super) async fn check_catalogue(&mut self, listing: &Listing<'_>) -> Result<(), Error> {
+        let Some(last) = self.catalogued_segments().last().copied() else { return Ok(()) };
+        for segment in self.catalogued_segments().to_vec() {
             let Some(len) = listing.logs.get(&segment.base_offset).copied() else { continue };
             let is_last = segment.base_offset == last.base_offset;
             // A file that is too short is detected and reported later.
@@ -45,13 +45,13 @@ impl Recovery<'_> {
             }
             let path = self.path(segment.base_offset, SegmentFile::Log);
             let file = self.open(&path).await?;
-            let holds = match is_last {
+            let matches = match is_last {
                 true => !ends_in_zeros(&*file, &path, segment.bytes).await?,
                 // Only preallocated space may follow the catalogued content.
                 false => is_blank(&*file, &path, segment.bytes).await?,
             };
-            if !holds {
-                self.is_described = false;
+            if !matches {
+                self.trusts_catalogue = false;
                 return Ok(());
             }
         }
@@ -64,86 +64,93 @@ impl Recovery<'_> {
         self.scanned_offset = 0;
         let nexts = listing.logs.keys().skip(1).copied().map(Some).chain([None]);
         for ((base_offset, len), next) in listing.logs.iter().zip(nexts) {
-            let found = Found { base_offset: *base_offset, len: *len, next };
-            let described = self.described();
-            let at = described.iter().position(|segment| segment.base_offset == *base_offset);
-            match at.filter(|at| at + 1 < described.len()) {
+            let listed = ListedSegment { base_offset: *base_offset, len: *len, next };
+            let catalogued = self.catalogued_segments();
+            let at = catalogued.iter().position(|segment| segment.base_offset == *base_offset);
+            match at.filter(|at| at + 1 < catalogued.len()) {
                 Some(at) => {
                     let is_indexed = listing.indexed.contains(base_offset);
-                    self.take_described(described[at], found, is_indexed).await?;
+                    self.recover_from_catalogue(catalogued[at], listed, is_indexed).await?;
                 }
-                None => self.read_segment(found).await?,
+                None => self.read_segment(listed).await?,
             }
         }
         Ok(())
     }
 
     /// Recovers a segment entirely below the recovery point from its catalogue entry, without scanning it.
-    async fn take_described(
+    async fn recover_from_catalogue(
         &mut self,
         segment: catalogue::Segment,
-        found: Found,
+        listed: ListedSegment,
         is_indexed: bool,
     ) -> Result<(), Error> {
-        let path = self.path(found.base_offset, SegmentFile::Log);
+        let path = self.path(listed.base_offset, SegmentFile::Log);
         let bytes = segment.bytes;
-        check_length(found, bytes, &path)?;
-        let latest = Latest { timestamp: segment.max_timestamp, offset: segment.offset_of_max_timestamp };
-        if is_indexed && found.len == u64::from(bytes) {
-            self.segments.push(Segment::sealed(found.base_offset, bytes, latest));
+        check_length(listed, bytes, &path)?;
+        let latest =
+            MaxTimestamp { timestamp: segment.max_timestamp, offset: segment.offset_of_max_timestamp };
+        if is_indexed && listed.len == u64::from(bytes) {
+            self.segments.push(Segment::sealed(listed.base_offset, bytes, latest));
             return Ok(());
         }
         // The segment was not yet sealed when the catalogue was written.
         let file = self.open(&path).await?;
-        cut(&*file, &path, bytes).await?;
-        let indexes = self.known_indexes(found.base_offset, segment.next_offset).await?;
-        let end = Place { position: bytes, offset: segment.next_offset };
-        let scanned = Scanned { end, latest, indexes, stop: None };
-        let mut segment = self.opened(found, scanned, segment.first_timestamp, file);
+        truncate_and_sync(&*file, &path, bytes).await?;
+        let indexes = self.known_indexes(listed.base_offset, segment.next_offset).await?;
+        let end = BatchBoundary { position: bytes, offset: segment.next_offset };
+        let scanned = ScanResult { end, latest, indexes, stop: None };
+        let mut segment = self.opened(listed, scanned, segment.first_timestamp, file);
         segment.open.as_mut().expect("a recovered segment is open").gap = Some(end);
         self.segments.push(segment);
         Ok(())
     }
 
-    async fn read_segment(&mut self, found: Found) -> Result<(), Error> {
-        let path = self.path(found.base_offset, SegmentFile::Log);
-        let len = u32::try_from(found.len).ok().filter(|len| u64::from(*len) <= SEGMENT_BYTES_MAX + 1);
-        let len =
-            len.ok_or_else(|| Damage::new(0, format!("the file has {} bytes, more than a segment can hold", found.len)).at(&path))?;
+    async fn read_segment(&mut self, listed: ListedSegment) -> Result<(), Error> {
+        let path = self.path(listed.base_offset, SegmentFile::Log);
+        let len = u32::try_from(listed.len).ok().filter(|len| u64::from(*len) <= SEGMENT_BYTES_MAX + 1);
+        let len = len.ok_or_else(|| {
+            Corruption::new(0, format!("the file has {} bytes, more than a segment can hold", listed.len))
+                .at(&path)
+        })?;
         let file = self.open(&path).await?;
         // Snapshot the producer state before this segment's first batch, if it is known.
-        let is_known = !self.segments.is_empty() && found.base_offset >= self.replay_from;
+        let is_known = !self.segments.is_empty() && listed.base_offset >= self.replay_from;
         let snapshot = is_known.then(|| self.producers.to_snapshot());
-        let (scanned, indexed) = self.scan(&file, &path, found, len).await?;
-        match found.next {
+        let (scanned, indexed) = self.scan(&file, &path, listed, len).await?;
+        match listed.next {
             Some(next) => self.check_end(&*file, &path, &scanned, next).await?,
             None => {
-                let cut = self.judge_end(&file, &path, &scanned, len).await?;
+                let truncation = self.classify_end(&file, &path, &scanned, len).await?;
                 // A second scan with an older producer snapshot ends at the same position; report it only
                 // once.
-                let is_told = |cut: &Cut| self.cuts.iter().any(|told| told.position == cut.position);
-                let cut = cut.filter(|cut| !is_told(cut));
-                self.cuts.extend(cut);
+                let is_reported = |truncation: &TruncatedRange| {
+                    self.truncations.iter().any(|reported| reported.position == truncation.position)
+                };
+                let truncation = truncation.filter(|truncation| !is_reported(truncation));
+                self.truncations.extend(truncation);
             }
         }
-        let is_cut = scanned.end.position < len;
-        if found.next.is_none() {
-            self.write_unsynced_again(&*file, &path, scanned.end.position, found).await?;
+        let needs_truncation = scanned.end.position < len;
+        if listed.next.is_none() {
+            self.rewrite_unsynced(&*file, &path, scanned.end.position, listed).await?;
         }
-        if found.next.is_none() || is_cut {
-            cut(&*file, &path, scanned.end.position).await?;
+        if listed.next.is_none() || needs_truncation {
+            truncate_and_sync(&*file, &path, scanned.end.position).await?;
         } else {
             file.sync().await.map_err(|error| Error::io(&path, error))?;
         }
-        let is_sealed = found.next.is_some() && !is_cut && indexed == Some(scanned.indexes.offsets.len());
+        let is_sealed =
+            listed.next.is_some() && !needs_truncation && indexed == Some(scanned.indexes.offsets.len());
         if is_sealed {
-            self.segments.push(Segment::sealed(found.base_offset, scanned.end.position, scanned.latest));
+            self.segments.push(Segment::sealed(listed.base_offset, scanned.end.position, scanned.latest));
             return Ok(());
         }
         let first_timestamp = first_timestamp(&*file, &path).await?;
-        let gap =
-            self.last_described(found).map(|last| Place { position: last.bytes, offset: last.next_offset });
-        let mut segment = self.opened(found, scanned, first_timestamp, file);
+        let gap = self
+            .recovery_point_segment(listed)
+            .map(|last| BatchBoundary { position: last.bytes, offset: last.next_offset });
+        let mut segment = self.opened(listed, scanned, first_timestamp, file);
         let open = segment.open.as_mut().expect("a recovered segment is open");
         open.snapshot = snapshot;
         open.gap = gap.filter(|gap| gap.position > 0);
@@ -151,12 +158,18 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    fn opened(&self, found: Found, scanned: Scanned, first_timestamp: i64, file: Rc<dyn File>) -> Segment {
-        let mut segment = Segment::fresh(found.base_offset, self.config, self.now_ms);
+    fn opened(
+        &self,
+        listed: ListedSegment,
+        scanned: ScanResult,
+        first_timestamp: i64,
+        file: Rc<dyn File>,
+    ) -> Segment {
+        let mut segment = Segment::fresh(listed.base_offset, self.config, self.now_ms);
         segment.bytes = scanned.end.position;
         segment.latest = scanned.latest;
         let open = segment.open.as_mut().expect("a new segment is open");
-        open.continue_at(found.base_offset, Mark { end: scanned.end, latest: scanned.latest });
+        open.continue_at(listed.base_offset, Mark { end: scanned.end, latest: scanned.latest });
         open.indexes = scanned.indexes;
         open.first_timestamp = first_timestamp;
         open.on_disk = OnDisk::Ready(file);
@@ -164,16 +177,16 @@ impl Recovery<'_> {
     }
 
     /// The catalogue's entry for this segment, if it contains the recovery point.
-    fn last_described(&self, found: Found) -> Option<catalogue::Segment> {
-        self.described().last().filter(|last| last.base_offset == found.base_offset).copied()
+    fn recovery_point_segment(&self, listed: ListedSegment) -> Option<catalogue::Segment> {
+        self.catalogued_segments().last().filter(|last| last.base_offset == listed.base_offset).copied()
     }
 
     /// Loads the index files and keeps the entries below the offset `below`.
     async fn known_indexes(&self, base_offset: i64, below: i64) -> Result<Indexes, Error> {
-        let mut indexes = match read_indexes(self.disk, &self.folder, base_offset, self.config).await? {
+        let mut indexes = match read_indexes(self.disk, &self.directory, base_offset, self.config).await? {
             Some(indexes) => indexes,
             None => {
-                let aborted = read_aborted(self.disk, &self.folder, base_offset).await?;
+                let aborted = read_aborted(self.disk, &self.directory, base_offset).await?;
                 Indexes { aborted, ..Indexes::new(base_offset, self.config) }
             }
         };
@@ -187,36 +200,36 @@ impl Recovery<'_> {
         &mut self,
         file: &Rc<dyn File>,
         path: &str,
-        found: Found,
+        listed: ListedSegment,
         len: u32,
-    ) -> Result<(Scanned, Option<usize>), Error> {
-        if let Some(last) = self.last_described(found) {
-            check_length(found, last.bytes, path)?;
-            let latest = Latest { timestamp: last.max_timestamp, offset: last.offset_of_max_timestamp };
-            let indexes = self.known_indexes(found.base_offset, last.next_offset).await?;
-            let expected = Expected::From(last.next_offset);
-            let start = Start { position: last.bytes, expected, latest, indexes };
-            return Ok((self.scan_from(file, path, found, len, start).await?, None));
+    ) -> Result<(ScanResult, Option<usize>), Error> {
+        if let Some(last) = self.recovery_point_segment(listed) {
+            check_length(listed, last.bytes, path)?;
+            let latest = MaxTimestamp { timestamp: last.max_timestamp, offset: last.offset_of_max_timestamp };
+            let indexes = self.known_indexes(listed.base_offset, last.next_offset).await?;
+            let expected = ExpectedOffset::From(last.next_offset);
+            let start = ScanStart { position: last.bytes, expected, latest, indexes };
+            return Ok((self.scan_from(file, path, listed, len, start).await?, None));
         }
-        let offset = self.vouched_offset(found).min(self.replay_from);
-        let indexes = read_indexes(self.disk, &self.folder, found.base_offset, self.config).await?;
+        let offset = self.trusted_offset(listed).min(self.replay_from);
+        let indexes = read_indexes(self.disk, &self.directory, listed.base_offset, self.config).await?;
         let indexed = indexes.as_ref().map(|indexes| indexes.offsets.len());
-        let start = indexes.and_then(|indexes| Start::in_the_index(indexes, offset));
+        let start = indexes.and_then(|indexes| ScanStart::from_index(indexes, offset));
         if let Some(mut start) = start.filter(|start| start.position < len)
             && self.knows_epoch_at(&**file, path, start.position).await?
         {
             start.indexes.aborted.truncate(self.replay_from);
-            let begun = start.position;
-            let scanned = self.scan_from(file, path, found, len, start).await?;
-            if scanned.end.position > begun {
+            let start_position = start.position;
+            let scanned = self.scan_from(file, path, listed, len, start).await?;
+            if scanned.end.position > start_position {
                 return Ok((scanned, indexed));
             }
             // The index does not match the batches, so scan from the start.
         }
-        let mut start = Start::at_the_beginning(found.base_offset, self.config);
-        start.indexes.aborted = read_aborted(self.disk, &self.folder, found.base_offset).await?;
+        let mut start = ScanStart::at_the_beginning(listed.base_offset, self.config);
+        start.indexes.aborted = read_aborted(self.disk, &self.directory, listed.base_offset).await?;
         start.indexes.aborted.truncate(self.replay_from);
-        Ok((self.scan_from(file, path, found, len, start).await?, None))
+        Ok((self.scan_from(file, path, listed, len, start).await?, None))
     }
 
     /// Whether the start of this batch's leader epoch is known. If not, it is in the range that starting from
@@ -230,21 +243,21 @@ impl Recovery<'_> {
         &mut self,
         file: &Rc<dyn File>,
         path: &str,
-        found: Found,
+        listed: ListedSegment,
         len: u32,
-        start: Start,
-    ) -> Result<Scanned, Error> {
+        start: ScanStart,
+    ) -> Result<ScanResult, Error> {
         let (producers, epochs, replay_from) = (&mut self.producers, &mut self.epochs, self.replay_from);
         let (saved_epochs, scanned_offset) = (&self.saved_epochs, self.scanned_offset);
         let mut is_first = true;
-        let scanned = scan(Rc::clone(file), found.base_offset, start, len, |batch, aborted| {
+        let scanned = scan(Rc::clone(file), listed.base_offset, start, len, |batch, aborted| {
             if batch.base_offset >= replay_from {
                 batch.apply(producers, aborted);
             }
             if std::mem::take(&mut is_first) {
                 // Use saved epochs only up to the first scanned batch, since later ones may describe data
                 // that the log has lost.
-                epochs.go_on_as(saved_epochs, scanned_offset, batch.base_offset);
+                epochs.extend_from(saved_epochs, scanned_offset, batch.base_offset);
             }
             // Legacy messages have no leader epoch.
             if batch.leader_epoch >= 0 && epochs.latest().is_none_or(|latest| latest < batch.leader_epoch) {
@@ -260,9 +273,9 @@ impl Recovery<'_> {
 
     /// The offset below which this segment is known to be valid. Without a recovery point, all segments but
     /// the last are trusted.
-    fn vouched_offset(&self, found: Found) -> i64 {
+    fn trusted_offset(&self, listed: ListedSegment) -> i64 {
         let recovery_offset = self.recovery_offset();
-        let is_below = found.next.is_some_and(|next| next <= recovery_offset || recovery_offset == 0);
+        let is_below = listed.next.is_some_and(|next| next <= recovery_offset || recovery_offset == 0);
         if is_below { i64::MAX } else { recovery_offset }
     }
 
@@ -271,71 +284,74 @@ impl Recovery<'_> {
         &self,
         file: &dyn File,
         path: &str,
-        scanned: &Scanned,
+        scanned: &ScanResult,
         next: i64,
     ) -> Result<(), Error> {
         let end = scanned.end;
         if let Some(stop) = &scanned.stop
             && !is_blank(file, path, end.position).await?
         {
-            return Err(Damage::new(end.position as usize, stop.clone()).at(path));
+            return Err(Corruption::new(end.position as usize, stop.clone()).at(path));
         }
         // Without a catalogue to confirm that no batch is missing, a gap may come from compaction.
-        let is_gap = next > end.offset && !self.config.is_compacted && !self.described().is_empty();
+        let is_gap = next > end.offset && !self.config.is_compacted && !self.catalogued_segments().is_empty();
         let is_jump = next.saturating_sub(end.offset) > i64::from(i32::MAX);
         if next < end.offset || (is_gap && !is_jump) {
-            let found = format!("the segment ends at offset {}, but the next segment begins at {next}", end.offset);
-            return Err(Damage::new(end.position as usize, found).at(path));
+            let message =
+                format!("the segment ends at offset {}, but the next segment begins at {next}", end.offset);
+            return Err(Corruption::new(end.position as usize, message).at(path));
         }
         Ok(())
     }
 
     /// Classifies what follows, or is missing after, the log's last valid batch. Fails on corruption;
     /// otherwise the caller truncates the file.
-    async fn judge_end(
+    async fn classify_end(
         &self,
         file: &Rc<dyn File>,
         path: &str,
-        scanned: &Scanned,
+        scanned: &ScanResult,
         len: u32,
-    ) -> Result<Option<Cut>, Error> {
+    ) -> Result<Option<TruncatedRange>, Error> {
         let (end, expected) = (scanned.end, self.recovery_offset());
         let failed = |error| Error::io(path, error);
         if end.offset >= expected && seems_blank(&**file, end.position, len).await.map_err(failed)? {
             return Ok(None);
         }
         let content = content_end(&**file, path, end.position).await?;
-        let found = scanned.stop.clone().unwrap_or_else(|| "unexpected end of file".to_owned());
-        let damaged = |found: String| Damage::new(end.position as usize, found).at(path);
+        let problem = scanned.stop.clone().unwrap_or_else(|| "unexpected end of file".to_owned());
+        let corrupt = |problem: String| Corruption::new(end.position as usize, problem).at(path);
         let (reason, last_offset) = if end.offset < expected {
-            if !is_cut_short(&**file, end.position, content, len).await.map_err(failed)? {
-                return Err(damaged(format!("{found}; everything below offset {expected} was flushed to stable storage")));
+            if !is_incomplete(&**file, end.position, content, len).await.map_err(failed)? {
+                return Err(corrupt(format!(
+                    "{problem}; everything below offset {expected} was flushed to stable storage"
+                )));
             }
-            (Reason::Missing, expected - 1)
+            (TruncationReason::Missing, expected - 1)
         } else {
-            match judge(file, end, len, &found, self.config).await.map_err(failed)? {
-                Verdict::Torn { last_whole: None } => (Reason::Torn, end.offset),
-                Verdict::Torn { last_whole: Some(last) } => (Reason::Doubtful, last),
-                Verdict::Damaged(found) => return Err(damaged(found)),
+            match classify_tail(file, end, len, &problem, self.config).await.map_err(failed)? {
+                TailVerdict::Torn { last_whole: None } => (TruncationReason::Torn, end.offset),
+                TailVerdict::Torn { last_whole: Some(last) } => (TruncationReason::Doubtful, last),
+                TailVerdict::Damaged(problem) => return Err(corrupt(problem)),
             }
         };
         let (path, bytes) = (path.to_owned(), content - end.position);
         let (first_offset, position) = (end.offset, end.position);
-        Ok(Some(Cut { first_offset, last_offset, path, position, bytes, reason, found }))
+        Ok(Some(TruncatedRange { first_offset, last_offset, path, position, bytes, reason, found: problem }))
     }
 
     /// Rewrites the end of the segment. An fsync alone does not make the data that was read durable: after a
     /// failed fsync, a later one may report success for lost data. Only the last writes can be affected. The
     /// caller truncates and fsyncs the file.
-    async fn write_unsynced_again(
+    async fn rewrite_unsynced(
         &self,
         file: &dyn File,
         path: &str,
         end: u32,
-        found: Found,
+        listed: ListedSegment,
     ) -> Result<(), Error> {
         let failed = |error| Error::io(path, error);
-        let flushed = self.last_described(found).map_or(0, |last| last.bytes);
+        let flushed = self.recovery_point_segment(listed).map_or(0, |last| last.bytes);
         let mut from = flushed.max(end.saturating_sub(WRITE_BYTES_MAX as u32));
         from -= from % BLOCK_BYTES as u32;
         while from < end {
@@ -356,12 +372,13 @@ impl Recovery<'_> {
     }
 }
 
-fn check_length(found: Found, bytes: u32, path: &str) -> Result<(), Error> {
-    if found.len >= u64::from(bytes) {
+fn check_length(listed: ListedSegment, bytes: u32, path: &str) -> Result<(), Error> {
+    if listed.len >= u64::from(bytes) {
         return Ok(());
     }
-    let len = usize::try_from(found.len).expect("the length is below a segment's size");
-    Err(Damage::new(len, format!("the file is shorter than the {bytes} bytes that were flushed")).at(path))
+    let len = usize::try_from(listed.len).expect("the length is below a segment's size");
+    Err(Corruption::new(len, format!("the file is shorter than the {bytes} bytes that were flushed"))
+        .at(path))
 }
 
 /// Whether the file holds only zeros from `position` to its end.
@@ -416,7 +433,7 @@ async fn ends_in_zeros(file: &dyn File, path: &str, bytes: u32) -> Result<bool, 
 
 /// Truncates the file to its content and fsyncs it, so that the removed data cannot reappear when the file
 /// grows.
-async fn cut(file: &dyn File, path: &str, bytes: u32) -> Result<(), Error> {
+async fn truncate_and_sync(file: &dyn File, path: &str, bytes: u32) -> Result<(), Error> {
     let failed = |error| Error::io(path, error);
     file.truncate(u64::from(bytes)).await.map_err(failed)?;
     file.sync().await.map_err(failed)

@@ -8,59 +8,72 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use crate::Error;
+use crate::batch_info::BatchInfo;
 use crate::catalogue::{self, Entry};
-use crate::checkpoint::{CompactedSegment, parse_compacted, print_compacted, read_whole, write_atomically};
-use crate::disk::{self, Disk, Mode};
-use crate::facts::Facts;
-use crate::format::{
-    COMPACTED, COMPACTED_BYTES_MAX, Damage, Fate, SegmentFile, parse_segment_file_name, segment_file_name,
+use crate::checkpoint::{
+    CompactedSegment, parse_compacted, print_compacted, read_small_file, write_atomically,
 };
-use crate::segment::reader::{Step, Walk};
+use crate::disk::{self, Disk, Mode};
+use crate::format::{
+    COMPACTED, COMPACTED_BYTES_MAX, Corruption, FileState, SegmentFile, parse_segment_file_name,
+    segment_file_name,
+};
+use crate::segment::reader::{BatchCursor, Step};
 
 /// A segment file with its parsed name.
 #[derive(Clone, Copy)]
-struct Named<'a> {
+struct ParsedFile<'a> {
     base_offset: i64,
     file: SegmentFile,
-    fate: Fate,
+    state: FileState,
     name: &'a str,
     bytes: u64,
 }
 
-pub(super) struct Settled {
+pub(super) struct SwapOutcome {
     /// The journal's lines for the compacted segments that exist.
     pub(super) compacted: Vec<CompactedSegment>,
     /// Files were renamed or removed.
     pub(super) has_changed: bool,
 }
 
-pub(super) async fn settle(disk: &dyn Disk, folder: &str, entries: &[disk::Entry]) -> Result<Settled, Error> {
-    let swaps = Swaps { disk, folder, files: entries.iter().filter_map(Named::of).collect() };
+pub(super) async fn complete_swaps(
+    disk: &dyn Disk,
+    directory: &str,
+    entries: &[disk::Entry],
+) -> Result<SwapOutcome, Error> {
+    let swaps = SwapRecovery { disk, directory, files: entries.iter().filter_map(ParsedFile::of).collect() };
     if !entries.iter().any(|entry| entry.name == COMPACTED) {
-        return Ok(Settled { compacted: Vec::new(), has_changed: swaps.finish_kafkas().await? });
+        return Ok(SwapOutcome { compacted: Vec::new(), has_changed: swaps.finish_kafka_swaps().await? });
     }
-    let path = format!("{folder}/{COMPACTED}");
-    let bytes = read_whole(disk, &path, COMPACTED_BYTES_MAX).await?.unwrap_or_default();
-    let mut compacted = parse_compacted(&bytes).map_err(|damage| damage.at(&path))?;
-    let has_changed = swaps.finish_ours(&mut compacted, &path).await?;
-    Ok(Settled { compacted, has_changed })
+    let path = format!("{directory}/{COMPACTED}");
+    let bytes = read_small_file(disk, &path, COMPACTED_BYTES_MAX).await?.unwrap_or_default();
+    let mut compacted = parse_compacted(&bytes).map_err(|corruption| corruption.at(&path))?;
+    let has_changed = swaps.finish_journaled_swaps(&mut compacted, &path).await?;
+    Ok(SwapOutcome { compacted, has_changed })
 }
 
-struct Swaps<'a> {
+struct SwapRecovery<'a> {
     disk: &'a dyn Disk,
-    folder: &'a str,
-    files: Vec<Named<'a>>,
+    directory: &'a str,
+    files: Vec<ParsedFile<'a>>,
 }
 
-impl Swaps<'_> {
-    async fn finish_ours(&self, compacted: &mut Vec<CompactedSegment>, path: &str) -> Result<bool, Error> {
+impl SwapRecovery<'_> {
+    async fn finish_journaled_swaps(
+        &self,
+        compacted: &mut Vec<CompactedSegment>,
+        path: &str,
+    ) -> Result<bool, Error> {
         let mut is_any = false;
         let count = compacted.len();
-        compacted.retain(|line| if line.is_pending { self.is_there(line) } else { self.may_be_so(line) });
+        compacted.retain(|line| {
+            if line.is_pending { self.new_segment_exists(line) } else { self.matches_files(line) }
+        });
         let is_outdated = compacted.len() < count;
         for line in compacted.iter_mut().filter(|line| line.is_pending) {
             let replaced = line.base_offset + 1..line.next_offset;
-            self.put_in_place(line.base_offset, replaced).await?;
+            self.install_segment(line.base_offset, replaced).await?;
             line.is_pending = false;
             is_any = true;
         }
@@ -74,38 +87,39 @@ impl Swaps<'_> {
 
     /// Whether the new segment exists, under a temporary or its final name. Apache Kafka removes it before it
     /// has the final name, and the segments that it was to replace must then be kept.
-    fn is_there(&self, line: &CompactedSegment) -> bool {
+    fn new_segment_exists(&self, line: &CompactedSegment) -> bool {
         self.files.iter().any(|file| {
-            let is_it = file.fate == Fate::Cleaned || file.bytes == u64::from(line.bytes);
-            file.file == SegmentFile::Log && file.base_offset == line.base_offset && is_it
+            let is_match = file.state == FileState::Cleaned || file.bytes == u64::from(line.bytes);
+            file.file == SegmentFile::Log && file.base_offset == line.base_offset && is_match
         })
     }
 
     /// Whether the files still match a journal line. Apache Kafka does not know the journal and may have
     /// compacted the log since.
-    fn may_be_so(&self, line: &CompactedSegment) -> bool {
-        let is_other = |file: &Named<'_>| {
+    fn matches_files(&self, line: &CompactedSegment) -> bool {
+        let is_other = |file: &ParsedFile<'_>| {
             (line.base_offset + 1..line.next_offset).contains(&file.base_offset)
                 || (file.base_offset == line.base_offset && file.bytes != u64::from(line.bytes))
         };
-        let in_use = |file: &&Named<'_>| file.fate == Fate::InUse && file.file == SegmentFile::Log;
+        let in_use = |file: &&ParsedFile<'_>| file.state == FileState::InUse && file.file == SegmentFile::Log;
         !self.files.iter().filter(in_use).any(is_other)
     }
 
-    async fn finish_kafkas(&self) -> Result<bool, Error> {
-        let with = |fate: Fate| self.files.iter().filter(move |file| file.fate == fate);
-        if with(Fate::Swap).next().is_none() {
+    async fn finish_kafka_swaps(&self) -> Result<bool, Error> {
+        let with = |state: FileState| self.files.iter().filter(move |file| file.state == state);
+        if with(FileState::Swap).next().is_none() {
             return Ok(false);
         }
         // Kafka: all output from the first unfinished segment on is discarded.
-        let first_unfinished = with(Fate::Cleaned).map(|file| file.base_offset).min().unwrap_or(i64::MAX);
-        for file in with(Fate::Swap) {
+        let first_unfinished =
+            with(FileState::Cleaned).map(|file| file.base_offset).min().unwrap_or(i64::MAX);
+        for file in with(FileState::Swap) {
             if file.base_offset >= first_unfinished {
                 self.remove(file.name).await?;
             } else if file.file == SegmentFile::Log {
                 let replaced = file.base_offset..self.next_offset(file).await?;
-                self.put_in_place(file.base_offset, replaced).await?;
-            } else if !with(Fate::Swap).any(|log| log.is_log_of(file)) {
+                self.install_segment(file.base_offset, replaced).await?;
+            } else if !with(FileState::Swap).any(|log| log.is_log_of(file)) {
                 self.rename(file).await?;
             }
         }
@@ -114,17 +128,17 @@ impl Swaps<'_> {
     }
 
     /// Removes the replaced segments and renames the new segment's files to their final names. Idempotent.
-    async fn put_in_place(&self, base_offset: i64, replaced: Range<i64>) -> Result<(), Error> {
-        let is_old = |file: &&Named<'_>| {
-            file.fate == Fate::InUse
+    async fn install_segment(&self, base_offset: i64, replaced: Range<i64>) -> Result<(), Error> {
+        let is_old = |file: &&ParsedFile<'_>| {
+            file.state == FileState::InUse
                 && file.file != SegmentFile::Snapshot
                 && replaced.contains(&file.base_offset)
         };
         for old in self.files.iter().filter(is_old) {
             self.remove(old.name).await?;
         }
-        let is_new = |file: &&Named<'_>| {
-            file.base_offset == base_offset && matches!(file.fate, Fate::Cleaned | Fate::Swap)
+        let is_new = |file: &&ParsedFile<'_>| {
+            file.base_offset == base_offset && matches!(file.state, FileState::Cleaned | FileState::Swap)
         };
         let (logs, indexes): (Vec<_>, Vec<_>) =
             self.files.iter().filter(is_new).partition(|file| file.file == SegmentFile::Log);
@@ -134,7 +148,7 @@ impl Swaps<'_> {
         Ok(())
     }
 
-    async fn rename(&self, file: &Named<'_>) -> Result<(), Error> {
+    async fn rename(&self, file: &ParsedFile<'_>) -> Result<(), Error> {
         let (from, to) = (self.path(file.name), self.path(&segment_file_name(file.base_offset, file.file)));
         self.disk.rename(&from, &to).await.map_err(|error| Error::io(&from, error))
     }
@@ -145,39 +159,43 @@ impl Swaps<'_> {
     }
 
     async fn sync(&self) -> Result<(), Error> {
-        self.disk.sync_dir(self.folder).await.map_err(|error| Error::io(self.folder, error))
+        self.disk.sync_dir(self.directory).await.map_err(|error| Error::io(self.directory, error))
     }
 
     fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.folder)
+        format!("{}/{name}", self.directory)
     }
 
     /// The end offset of a `.log.swap` file that Kafka has finished writing.
-    async fn next_offset(&self, file: &Named<'_>) -> Result<i64, Error> {
+    async fn next_offset(&self, file: &ParsedFile<'_>) -> Result<i64, Error> {
         let path = self.path(file.name);
         let failed = |error| Error::io(&path, error);
         let opened =
             self.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
-        let len = u32::try_from(file.bytes)
-            .map_err(|_| Damage::new(0, format!("the file has {} bytes, more than a segment can hold", file.bytes)).at(&path))?;
-        let mut walk = Walk::scan(opened, 0, len);
+        let len = u32::try_from(file.bytes).map_err(|_| {
+            Corruption::new(0, format!("the file has {} bytes, more than a segment can hold", file.bytes))
+                .at(&path)
+        })?;
+        let mut cursor = BatchCursor::scan(opened, 0, len);
         let mut next_offset = file.base_offset;
         loop {
-            match walk.next().await.map_err(failed)? {
+            match cursor.next().await.map_err(failed)? {
                 Step::End => return Ok(next_offset),
-                Step::Bad { position, found } => return Err(Damage::new(position as usize, found).at(&path)),
+                Step::Invalid { position, found } => {
+                    return Err(Corruption::new(position as usize, found).at(&path));
+                }
                 Step::Batch { bytes, .. } => {
-                    next_offset = Facts::read(&bytes).map_or(next_offset, |batch| batch.last_offset + 1);
+                    next_offset = BatchInfo::read(&bytes).map_or(next_offset, |batch| batch.last_offset + 1);
                 }
             }
         }
     }
 }
 
-impl<'a> Named<'a> {
+impl<'a> ParsedFile<'a> {
     fn of(entry: &'a disk::Entry) -> Option<Self> {
-        let (base_offset, file, fate) = parse_segment_file_name(&entry.name)?;
-        Some(Self { base_offset, file, fate, name: &entry.name, bytes: entry.bytes })
+        let (base_offset, file, state) = parse_segment_file_name(&entry.name)?;
+        Some(Self { base_offset, file, state, name: &entry.name, bytes: entry.bytes })
     }
 
     fn is_log_of(&self, other: &Self) -> bool {
@@ -186,7 +204,7 @@ impl<'a> Named<'a> {
 }
 
 /// Updates a catalogue entry with the segments that compaction has written since.
-pub(super) fn adopt<'a>(known: &'a Entry, compacted: &[CompactedSegment]) -> Cow<'a, Entry> {
+pub(super) fn apply_compactions<'a>(known: &'a Entry, compacted: &[CompactedSegment]) -> Cow<'a, Entry> {
     let (Some(first), Some(last)) = (known.segments.first(), known.segments.last()) else {
         return Cow::Borrowed(known);
     };
@@ -249,12 +267,12 @@ mod tests {
 
     fn adopted(bounds: &[(i64, i64)], lines: &[CompactedSegment]) -> Vec<(i64, i64, u32)> {
         let entry = entry(bounds);
-        let adopted = adopt(&entry, lines);
+        let adopted = apply_compactions(&entry, lines);
         adopted.segments.iter().map(|one| (one.base_offset, one.next_offset, one.bytes)).collect()
     }
 
     #[test]
-    fn segments_made_since_take_the_place_of_the_old_ones() {
+    fn compacted_segments_replace_catalogued_ones() {
         let bounds = [(0, 10), (10, 20), (20, 30), (30, 35)];
         assert_eq!(adopted(&bounds, &[line(0, 20)]), [(0, 20, 70), (20, 30, 100), (30, 35, 100)]);
         assert_eq!(
@@ -264,13 +282,13 @@ mod tests {
     }
 
     #[test]
-    fn recovery_point_in_a_segment_made_since_is_all_that_stays() {
+    fn compaction_across_the_recovery_point_clears_the_segments() {
         assert_eq!(adopted(&[(0, 10), (10, 15)], &[line(0, 20)]), []);
         assert_eq!(adopted(&[], &[line(0, 20)]), []);
     }
 
     #[test]
-    fn what_was_made_and_deleted_before_is_passed_over() {
+    fn compacted_segment_that_was_deleted_is_ignored() {
         assert_eq!(adopted(&[(20, 30), (30, 35)], &[line(0, 20)]), [(20, 30, 100), (30, 35, 100)]);
     }
 }

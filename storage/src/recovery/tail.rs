@@ -7,14 +7,14 @@ use std::rc::Rc;
 use protocol::crc32c::crc32c;
 use protocol::records::batch::{BatchView, HEADER_BYTES, LENGTH_OVERHEAD_BYTES};
 
+use crate::batch_info::BatchInfo;
 use crate::config::{Durability, LogConfig};
 use crate::disk::{BLOCK_BYTES, Class, File};
-use crate::facts::Facts;
-use crate::segment::reader::{SCAN_BYTES, Step, Walk};
-use crate::segment::tail::{Place, WRITE_BYTES_MAX};
+use crate::segment::reader::{BatchCursor, SCAN_BYTES, Step};
+use crate::segment::tail::{BatchBoundary, WRITE_BYTES_MAX};
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum TailVerdict {
     /// As far as can be determined, a write was in flight. The file is truncated.
     Torn {
         /// The last offset of the last valid batch after the invalid one, if any. That batch may belong to a
@@ -30,38 +30,47 @@ const BLOCK: u64 = BLOCK_BYTES as u64;
 
 /// Classifies the bytes at `end` in a file of `len` bytes. `found` describes why they are not a valid batch.
 /// Does not modify the file.
-pub async fn judge(
+pub async fn classify_tail(
     file: &Rc<dyn File>,
-    end: Place,
+    end: BatchBoundary,
     len: u32,
     found: &str,
     config: &LogConfig,
-) -> io::Result<Verdict> {
-    let bad = Bad::read(&**file, end, len).await?;
-    if !bad.is_unwritten_in_part(&**file).await? {
-        return Ok(Verdict::Damaged(found.to_owned()));
+) -> io::Result<TailVerdict> {
+    let invalid = InvalidBatch::read(&**file, end, len).await?;
+    if !invalid.may_be_torn(&**file).await? {
+        return Ok(TailVerdict::Damaged(found.to_owned()));
     }
-    let behind = bad.whole_batches_behind(file).await?;
-    if let Some(position) = behind.with_wrong_length {
-        return Ok(Verdict::Damaged(format!("the batch has a wrong length field: it actually ends at byte {position}")));
+    let following = invalid.find_following_batches(file).await?;
+    if let Some(position) = following.with_wrong_length {
+        return Ok(TailVerdict::Damaged(format!(
+            "the batch has a wrong length field: it actually ends at byte {position}"
+        )));
     }
-    match behind.later_write.filter(|_| config.durability == Durability::Synced) {
-        Some(position) => Ok(Verdict::Damaged(format!("{found}, but a later batch starts at byte {position}"))),
-        None => Ok(Verdict::Torn { last_whole: behind.last_offset }),
+    match following.later_write.filter(|_| config.durability == Durability::Synced) {
+        Some(position) => {
+            Ok(TailVerdict::Damaged(format!("{found}, but a later batch starts at byte {position}")))
+        }
+        None => Ok(TailVerdict::Torn { last_whole: following.last_offset }),
     }
 }
 
 /// Whether the batch expected at `position` is incomplete because the file ends, or holds only zeros from a
 /// block boundary on. `content` is the position after the last nonzero byte.
-pub(super) async fn is_cut_short(file: &dyn File, position: u32, content: u32, len: u32) -> io::Result<bool> {
+pub(super) async fn is_incomplete(
+    file: &dyn File,
+    position: u32,
+    content: u32,
+    len: u32,
+) -> io::Result<bool> {
     let header = file.read_at(u64::from(position), HEADER_BYTES, Class::Background).await?;
     let end = u64::from(position) + claimed_bytes(&header).max(LENGTH_OVERHEAD_BYTES) as u64;
     Ok(content == position || end > u64::from(len) || end > u64::from(content).next_multiple_of(BLOCK))
 }
 
 /// The invalid batch at the end of the valid data.
-struct Bad {
-    end: Place,
+struct InvalidBatch {
+    end: BatchBoundary,
     /// The length of the file.
     len: u64,
     /// As much of the batch header as the file holds.
@@ -70,7 +79,7 @@ struct Bad {
 
 /// The valid batches found after the invalid one.
 #[derive(Default)]
-struct Behind {
+struct FollowingBatches {
     /// The last offset of the last valid batch.
     last_offset: Option<i64>,
     /// The position of a batch that cannot belong to the same write as the invalid one.
@@ -79,8 +88,8 @@ struct Behind {
     with_wrong_length: Option<u64>,
 }
 
-impl Bad {
-    async fn read(file: &dyn File, end: Place, len: u32) -> io::Result<Self> {
+impl InvalidBatch {
+    async fn read(file: &dyn File, end: BatchBoundary, len: u32) -> io::Result<Self> {
         let header = file.read_at(u64::from(end.position), HEADER_BYTES, Class::Background).await?;
         Ok(Self { end, len: u64::from(len), header })
     }
@@ -91,14 +100,14 @@ impl Bad {
 
     /// The position at which the batch ends according to its header, if that is present.
     fn claimed_end(&self) -> Option<u64> {
-        let is_there = self.header.len() == HEADER_BYTES && (0..=2).contains(&self.header[MAGIC_AT]);
+        let has_header = self.header.len() == HEADER_BYTES && (0..=2).contains(&self.header[MAGIC_AT]);
         let claimed = claimed_bytes(&self.header);
-        (is_there && claimed > HEADER_BYTES).then(|| self.position() + claimed as u64)
+        (has_header && claimed > HEADER_BYTES).then(|| self.position() + claimed as u64)
     }
 
     /// Rule 1: whether some sector of the batch may never have been written. Such a sector holds zeros up to
     /// its end, from its start or from the end of the previous content.
-    async fn is_unwritten_in_part(&self, file: &dyn File) -> io::Result<bool> {
+    async fn may_be_torn(&self, file: &dyn File) -> io::Result<bool> {
         let header_end = self.position() + HEADER_BYTES as u64;
         let end = self.claimed_end().unwrap_or(header_end);
         if end > self.len {
@@ -127,8 +136,8 @@ impl Bad {
     }
 
     /// Rule 2: searches for valid batches after the invalid one.
-    async fn whole_batches_behind(&self, file: &Rc<dyn File>) -> io::Result<Behind> {
-        let mut behind = Behind::default();
+    async fn find_following_batches(&self, file: &Rc<dyn File>) -> io::Result<FollowingBatches> {
+        let mut following = FollowingBatches::default();
         let next_block = (self.position() + 1).next_multiple_of(BLOCK);
         let claimed_end = self.claimed_end();
         // Skip the invalid batch itself, since a record value may contain bytes that look like batches.
@@ -137,28 +146,29 @@ impl Bad {
         let first = next_batch(&**file, from, self.end.offset, self.len).await?;
         if first.is_none_or(|first| Some(first) != claimed_end)
             && let Some(next) = next_batch(&**file, self.position() + 1, self.end.offset, self.len).await?
-            && self.is_whole_up_to(&**file, next).await?
+            && self.is_valid_up_to(&**file, next).await?
         {
-            return Ok(Behind { with_wrong_length: Some(next), ..behind });
+            return Ok(FollowingBatches { with_wrong_length: Some(next), ..following });
         }
         if claimed_end.is_some_and(|end| end >= self.len) {
-            return Ok(behind);
+            return Ok(following);
         }
         while let Some(found) = next_batch(&**file, from, self.end.offset, self.len).await? {
             from = found + 1;
-            if claimed_end.is_none() && behind.last_offset.is_none() {
+            if claimed_end.is_none() && following.last_offset.is_none() {
                 // The invalid batch's size is unknown, so this batch may share its last block.
                 limit = limit.max(from.next_multiple_of(BLOCK));
             }
-            let as_position = |position: u64| u32::try_from(position).expect("a segment position fits in u32");
-            let mut walk = Walk::scan(Rc::clone(file), as_position(found), as_position(self.len));
-            while let Step::Batch { position, bytes } = walk.next().await? {
-                let Some(batch) = whole(&bytes) else { break };
+            let as_position =
+                |position: u64| u32::try_from(position).expect("a segment position fits in u32");
+            let mut cursor = BatchCursor::scan(Rc::clone(file), as_position(found), as_position(self.len));
+            while let Step::Batch { position, bytes } = cursor.next().await? {
+                let Some(batch) = parse_valid_batch(&bytes) else { break };
                 let position = u64::from(position);
                 if position >= limit {
-                    return Ok(Behind { later_write: Some(position), ..behind });
+                    return Ok(FollowingBatches { later_write: Some(position), ..following });
                 }
-                behind.last_offset = Some(batch.last_offset);
+                following.last_offset = Some(batch.last_offset);
                 from = position + u64::from(batch.bytes);
                 // A batch larger than the write limit may have been written together with small ones that
                 // share its blocks.
@@ -167,12 +177,12 @@ impl Bad {
                 }
             }
         }
-        Ok(behind)
+        Ok(following)
     }
 
     /// Whether the batch matches its checksum if it ends at `end`. The checksum does not cover the length
     /// field, which may be the only thing wrong.
-    async fn is_whole_up_to(&self, file: &dyn File, end: u64) -> io::Result<bool> {
+    async fn is_valid_up_to(&self, file: &dyn File, end: u64) -> io::Result<bool> {
         const CRC_AT: usize = 17;
         const CHECKED_FROM: usize = 21;
         // A length field that spans a sector boundary may be torn.
@@ -185,13 +195,16 @@ impl Bad {
             return Ok(false);
         }
         let batch = file.read_at(self.position(), bytes, Class::Background).await?;
-        let stored = batch.get(CRC_AT..CHECKED_FROM).map(|crc| crc.try_into().expect("the slice has four bytes"));
+        let stored =
+            batch.get(CRC_AT..CHECKED_FROM).map(|crc| crc.try_into().expect("the slice has four bytes"));
         Ok(batch.len() == bytes && stored.map(u32::from_be_bytes) == Some(crc32c(&batch[CHECKED_FROM..])))
     }
 }
 
 fn has_blank_sector(position: u64, bytes: &[u8]) -> bool {
-    let head = usize::try_from(SECTOR_BYTES - position % SECTOR_BYTES).expect("a sector size fits in usize").min(bytes.len());
+    let head = usize::try_from(SECTOR_BYTES - position % SECTOR_BYTES)
+        .expect("a sector size fits in usize")
+        .min(bytes.len());
     let (head, rest) = bytes.split_at(head);
     let is_blank = |sector: &[u8]| !sector.is_empty() && sector.iter().all(|byte| *byte == 0);
     is_blank(head) || rest.chunks(SECTOR_BYTES as usize).any(is_blank)
@@ -228,17 +241,19 @@ async fn is_batch(file: &dyn File, position: u64, header: &[u8]) -> io::Result<b
     if bytes > BATCH_BYTES_MAX {
         return Ok(false);
     }
-    Ok(whole(&file.read_at(position, bytes, Class::Background).await?).is_some())
+    Ok(parse_valid_batch(&file.read_at(position, bytes, Class::Background).await?).is_some())
 }
 
-fn whole(bytes: &[u8]) -> Option<Facts> {
+fn parse_valid_batch(bytes: &[u8]) -> Option<BatchInfo> {
     let batch = BatchView::parse(bytes).ok().filter(|batch| batch.verify_crc().is_ok())?;
-    Facts::of(&batch)
+    BatchInfo::of(&batch)
 }
 
 /// The batch size according to its length field, or 0 if the field is missing or negative.
 fn claimed_bytes(header: &[u8]) -> usize {
-    let length = header.get(8..12).map(|length| i32::from_be_bytes(length.try_into().expect("the slice has four bytes")));
+    let length = header
+        .get(8..12)
+        .map(|length| i32::from_be_bytes(length.try_into().expect("the slice has four bytes")));
     length.and_then(|length| usize::try_from(length).ok()).map_or(0, |length| LENGTH_OVERHEAD_BYTES + length)
 }
 
@@ -251,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blank_sectors_are_those_of_the_device() {
+    fn blank_sectors_are_aligned_to_the_device() {
         let mut bytes = vec![1; 1200];
         assert!(!has_blank_sector(100, &bytes));
         bytes[412..923].fill(0);

@@ -7,24 +7,26 @@
 
 use crate::Error;
 use crate::catalogue::{Entry, RecoveryPoint};
-use crate::checkpoint::{Truncation, parse_truncations, print_truncations, read_whole, write_atomically};
+use crate::checkpoint::{
+    Truncation, parse_truncations, print_truncations, read_small_file, write_atomically,
+};
 use crate::disk::Disk;
 use crate::format::TRUNCATED;
 
 /// Durably records a truncation. Must be called before any file is truncated.
-pub(crate) async fn note(disk: &dyn Disk, folder: &str, truncation: Truncation) -> Result<(), Error> {
+pub(crate) async fn record(disk: &dyn Disk, directory: &str, truncation: Truncation) -> Result<(), Error> {
     // Merge with the previous record, because a catalogue from before that truncation may still exist.
-    let last = read(disk, folder).await?.unwrap_or(truncation);
+    let last = read(disk, directory).await?.unwrap_or(truncation);
     let both = Truncation {
         offset: truncation.offset.min(last.offset),
         end_offset: truncation.end_offset.max(last.end_offset),
     };
-    write_atomically(disk, &format!("{folder}/{TRUNCATED}"), print_truncations(&[both])).await
+    write_atomically(disk, &format!("{directory}/{TRUNCATED}"), print_truncations(&[both])).await
 }
 
 /// Returns the part of a catalogue entry that can be trusted.
-pub(crate) async fn believable(disk: &dyn Disk, folder: &str, known: Entry) -> Result<Entry, Error> {
-    let truncation = read(disk, folder).await?;
+pub(crate) async fn trusted_entry(disk: &dyn Disk, directory: &str, known: Entry) -> Result<Entry, Error> {
+    let truncation = read(disk, directory).await?;
     let Some(truncation) = truncation.filter(|it| known.recovery.offset <= it.end_offset) else {
         return Ok(known);
     };
@@ -37,10 +39,10 @@ pub(crate) async fn believable(disk: &dyn Disk, folder: &str, known: Entry) -> R
     })
 }
 
-async fn read(disk: &dyn Disk, folder: &str) -> Result<Option<Truncation>, Error> {
-    let path = format!("{folder}/{TRUNCATED}");
-    let Some(bytes) = read_whole(disk, &path, BYTES_MAX).await? else { return Ok(None) };
-    let lines = parse_truncations(&bytes).map_err(|damage| damage.at(&path))?;
+async fn read(disk: &dyn Disk, directory: &str) -> Result<Option<Truncation>, Error> {
+    let path = format!("{directory}/{TRUNCATED}");
+    let Some(bytes) = read_small_file(disk, &path, BYTES_MAX).await? else { return Ok(None) };
+    let lines = parse_truncations(&bytes).map_err(|corruption| corruption.at(&path))?;
     Ok(lines.first().copied())
 }
 

@@ -1,7 +1,7 @@
 //! A segment's aborted transaction index, for `read_committed` consumers. Stored as Kafka's `.txnindex`, with
 //! 34-byte entries.
 
-use crate::format::{ABORTED_INDEX_ENTRY_BYTES as ENTRY_BYTES, ABORTED_INDEX_VERSION, Damage, number};
+use crate::format::{ABORTED_INDEX_ENTRY_BYTES as ENTRY_BYTES, ABORTED_INDEX_VERSION, Corruption, bytes_at};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
@@ -22,21 +22,21 @@ pub struct AbortedIndex {
 }
 
 impl AbortedIndex {
-    pub fn decode(bytes: &[u8]) -> Result<Self, Damage> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, Corruption> {
         if !bytes.len().is_multiple_of(ENTRY_BYTES) {
-            let whole = bytes.len() - bytes.len() % ENTRY_BYTES;
-            return Err(Damage::new(whole, "incomplete transaction index entry"));
+            let complete_bytes = bytes.len() - bytes.len() % ENTRY_BYTES;
+            return Err(Corruption::new(complete_bytes, "incomplete transaction index entry"));
         }
         let mut index = Self { entries: Vec::with_capacity(bytes.len() / ENTRY_BYTES) };
         for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
-            let version = i16::from_be_bytes(number(entry, 0));
+            let version = i16::from_be_bytes(bytes_at(entry, 0));
             if version != ABORTED_INDEX_VERSION {
-                return Err(Damage::new(
+                return Err(Corruption::new(
                     count * ENTRY_BYTES,
                     format!("unsupported transaction index entry version {version}"),
                 ));
             }
-            let field = |at| i64::from_be_bytes(number(entry, at));
+            let field = |at| i64::from_be_bytes(bytes_at(entry, at));
             let transaction = AbortedTransaction {
                 producer_id: field(2),
                 first_offset: field(10),
@@ -45,7 +45,7 @@ impl AbortedIndex {
             };
             if !index.append(transaction) {
                 let found = format!("{transaction:?} does not follow the previous entry");
-                return Err(Damage::new(count * ENTRY_BYTES, found));
+                return Err(Corruption::new(count * ENTRY_BYTES, found));
             }
         }
         Ok(index)
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_that_touch_the_range_are_found() {
+    fn overlapping_transactions_are_found() {
         let index = index_of(&[aborted(0, 10, 11), aborted(5, 20, 12), aborted(30, 40, 41)]);
         let find = |from, before| {
             let mut found = Vec::new();
@@ -136,13 +136,13 @@ mod tests {
     }
 
     #[test]
-    fn bytes_come_back_as_they_were() {
+    fn index_round_trips() {
         let index = index_of(&[aborted(0, 10, 11), aborted(5, 20, 12)]);
         assert_eq!(AbortedIndex::decode(&index.encode()), Ok(index));
     }
 
     #[test]
-    fn damaged_bytes_are_refused_with_the_place() {
+    fn corrupt_index_is_rejected_with_its_position() {
         let bytes = index_of(&[aborted(0, 10, 11), aborted(5, 20, 12)]).encode();
         assert_eq!(AbortedIndex::decode(&bytes[..67]).unwrap_err().position, 34);
         let swapped = [&bytes[34..], &bytes[..34]].concat();
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_forgets_markers_that_are_cut_off() {
+    fn truncation_removes_later_transactions() {
         let mut index = index_of(&[aborted(0, 10, 11), aborted(5, 20, 12)]);
         index.truncate(20);
         assert_eq!(index.entries().len(), 1);

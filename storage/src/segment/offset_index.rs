@@ -2,7 +2,7 @@
 //!
 //! Missing entries make reads slower, never wrong. Stored as Kafka's `.index`, with 8-byte entries.
 
-use crate::format::{Damage, OFFSET_INDEX_ENTRY_BYTES as ENTRY_BYTES, number};
+use crate::format::{Corruption, OFFSET_INDEX_ENTRY_BYTES as ENTRY_BYTES, bytes_at};
 
 /// A batch's last offset, relative to the segment's base offset, and its start position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,22 +26,22 @@ impl OffsetIndex {
     }
 
     /// Decodes Kafka's format, ignoring the trailing zeros of a preallocated file that was never trimmed.
-    pub fn decode(base_offset: i64, segment_index_bytes: usize, bytes: &[u8]) -> Result<Self, Damage> {
+    pub fn decode(base_offset: i64, segment_index_bytes: usize, bytes: &[u8]) -> Result<Self, Corruption> {
         let mut index = Self::new(base_offset, segment_index_bytes);
         let used = bytes.len() - bytes.iter().rev().take_while(|byte| **byte == 0).count();
         let bytes = &bytes[..used.next_multiple_of(ENTRY_BYTES).min(bytes.len())];
         if !bytes.len().is_multiple_of(ENTRY_BYTES) {
-            return Err(Damage::new(bytes.len(), "incomplete index entry"));
+            return Err(Corruption::new(bytes.len(), "incomplete index entry"));
         }
         index.entries.reserve_exact(bytes.len() / ENTRY_BYTES);
         for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
             let entry = Entry {
-                relative_offset: u32::from_be_bytes(number(entry, 0)),
-                position: u32::from_be_bytes(number(entry, 4)),
+                relative_offset: u32::from_be_bytes(bytes_at(entry, 0)),
+                position: u32::from_be_bytes(bytes_at(entry, 4)),
             };
             if !index.may_follow(entry) {
                 let found = format!("index entry {entry:?} does not follow the previous entry");
-                return Err(Damage::new(count * ENTRY_BYTES, found));
+                return Err(Corruption::new(count * ENTRY_BYTES, found));
             }
             index.entries.push(entry);
         }
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_do_not_follow_are_left_out() {
+    fn out_of_order_entries_are_ignored() {
         let mut index = index_of(&[(110, 4096)]);
         assert!(!index.append(110, 5000) && !index.append(111, 4096) && !index.append(99, 6000));
         assert!(!index.append(101 + i64::from(i32::MAX), 6000) && !index.append(i64::MIN, 6000));
@@ -171,14 +171,14 @@ mod tests {
     }
 
     #[test]
-    fn full_index_takes_no_more() {
+    fn full_index_rejects_entries() {
         let mut index = OffsetIndex::new(0, 17);
         assert!(index.append(1, 1) && index.append(2, 2));
         assert!(index.is_full() && !index.append(3, 3));
     }
 
     #[test]
-    fn truncation_forgets_the_offset_and_what_follows() {
+    fn truncation_removes_entries_from_the_offset_on() {
         let mut index = index_of(&[(110, 4096), (120, 9000), (130, 9999)]);
         index.truncate(120);
         assert_eq!(index.last(), Some((110, 4096)));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_come_back_as_they_were_and_padding_is_left_out() {
+    fn index_round_trips_and_ignores_padding() {
         let index = index_of(&[(110, 4096), (120, 1 << 16)]);
         let mut bytes = index.encode();
         assert_eq!(OffsetIndex::decode(100, 1024, &bytes), Ok(index.clone()));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_refused_with_the_place() {
+    fn corrupt_index_is_rejected_with_its_position() {
         let bytes = index_of(&[(110, 4096), (120, 9000)]).encode();
         assert_eq!(OffsetIndex::decode(100, 1024, &bytes[..15]).unwrap_err().position, 15);
         let swapped = [&bytes[8..], &bytes[..8]].concat();

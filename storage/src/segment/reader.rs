@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use protocol::records::batch::{BatchError, LENGTH_OVERHEAD_BYTES};
-use protocol::records::old::entry_len;
+use protocol::records::legacy::entry_len;
 
 use crate::disk::{BLOCK_BYTES, Class, File};
 
@@ -14,7 +14,7 @@ pub(crate) const SCAN_BYTES: usize = 1 << 20;
 /// The size of a scan's first read, which is smaller because there is often little data.
 const FIRST_SCAN_BYTES: usize = 64 << 10;
 
-pub(crate) struct Walk {
+pub(crate) struct BatchCursor {
     file: Rc<dyn File>,
     class: Class,
     /// The size of the next read. It doubles up to `read_bytes_max`.
@@ -38,10 +38,10 @@ pub(crate) enum Step {
     /// The end of the content.
     End,
     /// Bytes that are not a batch.
-    Bad { position: u32, found: String },
+    Invalid { position: u32, found: String },
 }
 
-impl Walk {
+impl BatchCursor {
     /// Creates a cursor from the batch boundary `position` to `end`.
     pub(crate) fn new(file: Rc<dyn File>, position: u32, end: u32, read_bytes: usize, class: Class) -> Self {
         Self {
@@ -59,8 +59,8 @@ impl Walk {
 
     /// Creates a cursor for a scan to `end`, where most of the range may be preallocated space.
     pub(crate) fn scan(file: Rc<dyn File>, position: u32, end: u32) -> Self {
-        let walk = Self::new(file, position, end, FIRST_SCAN_BYTES, Class::Background);
-        Self { read_bytes_max: SCAN_BYTES, ..walk }
+        let cursor = Self::new(file, position, end, FIRST_SCAN_BYTES, Class::Background);
+        Self { read_bytes_max: SCAN_BYTES, ..cursor }
     }
 
     pub(crate) async fn next(&mut self) -> io::Result<Step> {
@@ -74,12 +74,15 @@ impl Walk {
 
     /// Moves back to a batch in the current window.
     pub(crate) fn rewind(&mut self, position: u32) {
-        assert!((self.window_start..=self.position).contains(&position), "can only rewind within the current window");
+        assert!(
+            (self.window_start..=self.position).contains(&position),
+            "can only rewind within the current window"
+        );
         self.position = position;
     }
 
     /// As [`Self::next`], but returns `None` if that needs another read.
-    pub(crate) fn next_at_hand(&mut self) -> Option<Step> {
+    pub(crate) fn next_buffered(&mut self) -> Option<Step> {
         self.in_window().ok()
     }
 
@@ -97,20 +100,22 @@ impl Walk {
         let left = (self.end - self.position) as usize;
         let wanted = wanted_bytes(rest);
         if wanted.is_some_and(|wanted| wanted <= rest.len()) {
-            return Ok(self.take());
+            return Ok(self.parse_batch());
         }
         let wanted = wanted.unwrap_or(LENGTH_OVERHEAD_BYTES);
         if wanted > left {
-            return Ok(self.bad(format!("batch of {wanted} bytes exceeds the {left} bytes left in the segment")));
+            return Ok(
+                self.invalid(format!("batch of {wanted} bytes exceeds the {left} bytes left in the segment"))
+            );
         }
         match self.file_end {
-            Some(end) => Ok(self.bad(format!("the file ends at byte {end}"))),
+            Some(end) => Ok(self.invalid(format!("the file ends at byte {end}"))),
             None => Err(wanted),
         }
     }
 
     /// Parses the batch at the current position, which is entirely in the window.
-    fn take(&mut self) -> Step {
+    fn parse_batch(&mut self) -> Step {
         let from = (self.position - self.window_start) as usize;
         match entry_len(&self.window[from..]).and_then(|len| len.ok_or(BatchError::TooShort)) {
             Ok(len) => {
@@ -119,12 +124,12 @@ impl Walk {
                 self.position += u32::try_from(bytes.len()).expect("the batch fits in the segment");
                 Step::Batch { position, bytes }
             }
-            Err(error) => self.bad(error.to_string()),
+            Err(error) => self.invalid(error.to_string()),
         }
     }
 
-    fn bad(&self, found: String) -> Step {
-        Step::Bad { position: self.position, found }
+    fn invalid(&self, found: String) -> Step {
+        Step::Invalid { position: self.position, found }
     }
 
     async fn fetch(&mut self, wanted: usize) -> io::Result<()> {
@@ -169,16 +174,16 @@ mod tests {
         builder.build().unwrap()
     }
 
-    fn walk(content: &[u8], end: usize, read_bytes: usize) -> (Vec<usize>, Step) {
+    fn scan(content: &[u8], end: usize, read_bytes: usize) -> (Vec<usize>, Step) {
         let disk = MemoryDisk::new(1).immediate();
         disk.put("f", content);
         Executor::new(1).block_on(async {
             let file = disk.open("f", Mode::Direct).await.unwrap();
             let end = u32::try_from(end).unwrap();
-            let mut walk = Walk::new(file, 0, end, read_bytes, Class::Background);
+            let mut scan = BatchCursor::new(file, 0, end, read_bytes, Class::Background);
             let mut sizes = Vec::new();
             loop {
-                match walk.next().await.unwrap() {
+                match scan.next().await.unwrap() {
                     Step::Batch { bytes, .. } => sizes.push(bytes.len()),
                     step => return (sizes, step),
                 }
@@ -190,7 +195,7 @@ mod tests {
     fn all_batches_are_found_whatever_the_size_of_a_read() {
         let content: Vec<u8> = [10, 4000, 10, 20_000, 1].into_iter().flat_map(batch).collect();
         for read_bytes in [1, 4096, 5000, 1 << 20] {
-            let (sizes, step) = walk(&content, content.len(), read_bytes);
+            let (sizes, step) = scan(&content, content.len(), read_bytes);
             assert_eq!((sizes.len(), sizes.iter().sum::<usize>()), (5, content.len()));
             assert!(matches!(step, Step::End));
         }
@@ -201,13 +206,15 @@ mod tests {
         let mut content: Vec<u8> = [10, 4000].into_iter().flat_map(batch).collect();
         let end = content.len();
         content.resize(65536, 0);
-        assert!(matches!(walk(&content, end, 4096), (sizes, Step::End) if sizes.len() == 2));
-        let (sizes, step) = walk(&content, content.len(), 4096);
-        assert!(sizes.len() == 2 && matches!(step, Step::Bad { position, .. } if position as usize == end));
+        assert!(matches!(scan(&content, end, 4096), (sizes, Step::End) if sizes.len() == 2));
+        let (sizes, step) = scan(&content, content.len(), 4096);
+        assert!(
+            sizes.len() == 2 && matches!(step, Step::Invalid { position, .. } if position as usize == end)
+        );
     }
 
     #[test]
-    fn batch_cut_short_is_bad_where_it_begins() {
+    fn truncated_batch_is_reported_at_its_start() {
         let first = batch(10);
         let content = [first.clone(), batch(9000)].concat();
         for (len, end) in [
@@ -215,10 +222,10 @@ mod tests {
             (content.len() - 1, content.len() - 1),
             (9000, content.len()),
         ] {
-            let (sizes, step) = walk(&content[..len], end, 4096);
+            let (sizes, step) = scan(&content[..len], end, 4096);
             assert_eq!(sizes, [first.len()]);
             assert!(
-                matches!(step, Step::Bad { position, .. } if position as usize == first.len()),
+                matches!(step, Step::Invalid { position, .. } if position as usize == first.len()),
                 "{step:?}"
             );
         }

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-use super::{Latest, Mark};
+use super::{Mark, MaxTimestamp};
 use crate::cache::Chunk;
 use crate::disk::{BLOCK_BYTES, Disk};
 
@@ -25,7 +25,7 @@ const BLOCK: u32 = BLOCK_BYTES as u32;
 
 /// A batch boundary in a segment: its byte position and the next offset from there on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct BatchBoundary {
     pub position: u32,
     pub offset: i64,
 }
@@ -40,7 +40,7 @@ pub(crate) struct Tail {
     /// The file's last, partial block, which the next write rewrites. `None` until it has been read.
     last_block: Option<Bytes>,
     /// The first batch that starts in `last_block`, or `written` if none does.
-    block_first: Place,
+    block_first: BatchBoundary,
 }
 
 pub(crate) struct TailBatch {
@@ -107,7 +107,7 @@ impl Tail {
         &mut self,
         batch: &[u8],
         offsets: Range<i64>,
-        latest: Latest,
+        latest: MaxTimestamp,
         stamp: impl FnOnce(&mut [u8]),
     ) {
         let shared_bytes = (self.held_bytes() / 2).min(SHARED_BYTES_MAX);
@@ -123,7 +123,8 @@ impl Tail {
             stamp(&mut own);
             Bytes::from(own)
         };
-        let end = Place { position: self.end().end.position + position(batch.len()), offset: offsets.end };
+        let end =
+            BatchBoundary { position: self.end().end.position + position(batch.len()), offset: offsets.end };
         self.batches.push_back(TailBatch { data, base_offset: offsets.start, mark: Mark { end, latest } });
     }
 
@@ -163,10 +164,10 @@ impl Tail {
             let start = block_of(self.batches[from].position());
             let to = self.count_within(from, start, BUFFER_BYTES_MAX).min(count);
             let (blocks, chunk) = self.gather(disk, &head, from..to);
-            let whole_bytes = chunk.data.len() - chunk.data.len() % BLOCK_BYTES;
-            head = chunk.data.slice(whole_bytes..);
+            let full_block_bytes = chunk.data.len() - chunk.data.len() % BLOCK_BYTES;
+            head = chunk.data.slice(full_block_bytes..);
             // A block that continues in the next buffer is written only from that buffer.
-            let blocks = if to == count { blocks } else { blocks.slice(..whole_bytes) };
+            let blocks = if to == count { blocks } else { blocks.slice(..full_block_bytes) };
             if !blocks.is_empty() {
                 write.buffers.push((u64::from(start), blocks));
             }
@@ -186,9 +187,13 @@ impl Tail {
     /// Copies `head` and then the batches into one buffer. Returns it padded to the block size, and as a
     /// cache chunk.
     fn gather(&self, disk: &dyn Disk, head: &[u8], batches: Range<usize>) -> (Bytes, Chunk) {
-        let (first, end) = (self.place_of(batches.start), self.batches[batches.end - 1].mark.end);
+        let (first, end) = (self.start_of(batches.start), self.batches[batches.end - 1].mark.end);
         let start = block_of(first.position);
-        assert_eq!(start + position(head.len()), first.position, "a buffer must continue where the previous one ended");
+        assert_eq!(
+            start + position(head.len()),
+            first.position,
+            "a buffer must continue where the previous one ended"
+        );
         let first = if batches.start == 0 { self.block_first } else { first };
         let bytes = (end.position - start) as usize;
         let mut buffer = disk.buffer(bytes);
@@ -210,7 +215,7 @@ impl Tail {
     }
 
     /// The start of the batch at `index`.
-    fn place_of(&self, index: usize) -> Place {
+    fn start_of(&self, index: usize) -> BatchBoundary {
         index.checked_sub(1).map_or(self.written.end, |before| self.batches[before].mark.end)
     }
 
@@ -218,10 +223,10 @@ impl Tail {
     pub(crate) fn complete(&mut self, write: &SegmentWrite) {
         let end = write.mark.end.position;
         let count = self.batches.partition_point(|batch| batch.mark.end.position <= end);
-        assert_eq!(self.place_of(count), write.mark.end, "the tail must still hold the written batches");
+        assert_eq!(self.start_of(count), write.mark.end, "the tail must still hold the written batches");
         if block_of(end) > self.block_first.position {
             let in_block = self.batches.partition_point(|batch| batch.position() < block_of(end));
-            self.block_first = self.place_of(in_block.min(count));
+            self.block_first = self.start_of(in_block.min(count));
         }
         let last = &write.chunks.last().expect("a write has a chunk").data;
         self.last_block = Some(Bytes::copy_from_slice(&last[last.len() - last.len() % BLOCK_BYTES..]));
@@ -256,12 +261,12 @@ mod tests {
     use crate::disk::memory::MemoryDisk;
 
     fn tail_at(position: u32, offset: i64) -> Tail {
-        Tail::new(0, Mark { end: Place { position, offset }, latest: Latest::NONE })
+        Tail::new(0, Mark { end: BatchBoundary { position, offset }, latest: MaxTimestamp::NONE })
     }
 
     fn push(tail: &mut Tail, bytes: usize, fill: u8) {
         let offset = tail.end().end.offset;
-        tail.push(&vec![0; bytes], offset..offset + 1, Latest::NONE, |copy| copy.fill(fill));
+        tail.push(&vec![0; bytes], offset..offset + 1, MaxTimestamp::NONE, |copy| copy.fill(fill));
     }
 
     /// Applies the next write to `file`, and checks that it writes no block twice.
@@ -283,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn file_is_what_was_appended_whatever_the_sizes() {
+    fn file_matches_the_appends_for_any_batch_size() {
         for sizes in [&[100; 200][..], &[5000, 1, 4095, 70_000, 3], &[4096, 4096, 8192], &[90, 2_000_000, 10]]
         {
             for every in [1, 2, 7, 1000] {
@@ -308,7 +313,10 @@ mod tests {
         (0..60).for_each(|at| push(&mut tail, 100_001, at));
         assert_eq!(tail.next_write(&MemoryDisk::new(1), 250_000).unwrap().mark.end.offset, 2);
         assert_eq!(write(&mut tail, &mut file).unwrap().mark.end.offset, 41);
-        assert_eq!(write(&mut tail, &mut file).unwrap().mark.end, Place { position: 6_000_060, offset: 60 });
+        assert_eq!(
+            write(&mut tail, &mut file).unwrap().mark.end,
+            BatchBoundary { position: 6_000_060, offset: 60 }
+        );
         assert!(file.chunks_exact(100_001).zip(0..).all(|(batch, at)| batch.iter().all(|it| *it == at)));
     }
 
@@ -326,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn chunk_knows_the_first_batch_that_begins_in_it() {
+    fn chunk_records_its_first_batch() {
         let (mut tail, mut file) = (tail_at(0, 0), Vec::new());
         [3000, 3000, 50].into_iter().for_each(|bytes| push(&mut tail, bytes, 1));
         write(&mut tail, &mut file).unwrap();
@@ -338,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_costs_what_it_holds() {
+    fn tail_memory_is_proportional_to_its_content() {
         let mut tail = tail_at(0, 0);
         assert_eq!(tail.memory_bytes(), 0);
         push(&mut tail, 100, 1);

@@ -4,7 +4,7 @@
 //! a sealed segment holds its largest timestamp.
 
 use super::offset_index::relative;
-use crate::format::{Damage, TIME_INDEX_ENTRY_BYTES as ENTRY_BYTES, number};
+use crate::format::{Corruption, TIME_INDEX_ENTRY_BYTES as ENTRY_BYTES, bytes_at};
 
 /// The largest timestamp so far, and the offset of the first batch that had it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,22 +28,22 @@ impl TimeIndex {
     }
 
     /// Decodes Kafka's format, ignoring the trailing zeros of a preallocated file that was never trimmed.
-    pub fn decode(base_offset: i64, segment_index_bytes: usize, bytes: &[u8]) -> Result<Self, Damage> {
+    pub fn decode(base_offset: i64, segment_index_bytes: usize, bytes: &[u8]) -> Result<Self, Corruption> {
         let mut index = Self::new(base_offset, segment_index_bytes);
         let used = bytes.len() - bytes.iter().rev().take_while(|byte| **byte == 0).count();
         let bytes = &bytes[..used.next_multiple_of(ENTRY_BYTES).min(bytes.len())];
         if !bytes.len().is_multiple_of(ENTRY_BYTES) {
-            return Err(Damage::new(bytes.len(), "incomplete index entry"));
+            return Err(Corruption::new(bytes.len(), "incomplete index entry"));
         }
         index.entries.reserve_exact(bytes.len() / ENTRY_BYTES);
         for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
             let entry = Entry {
-                timestamp: i64::from_be_bytes(number(entry, 0)),
-                relative_offset: u32::from_be_bytes(number(entry, 8)),
+                timestamp: i64::from_be_bytes(bytes_at(entry, 0)),
+                relative_offset: u32::from_be_bytes(bytes_at(entry, 8)),
             };
             if !index.may_follow(entry) {
                 let found = format!("index entry {entry:?} does not follow the previous entry");
-                return Err(Damage::new(count * ENTRY_BYTES, found));
+                return Err(Corruption::new(count * ENTRY_BYTES, found));
             }
             index.entries.push(entry);
         }
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn only_larger_timestamps_are_noted() {
+    fn only_larger_timestamps_are_indexed() {
         let mut index = index_of(&[(1000, 110)]);
         assert!(!index.append(1000, 120) && !index.append(999, 120) && !index.append(1001, 109));
         assert!(!TimeIndex::new(0, 1024).append(-1, 5), "no timestamp");
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn one_place_is_kept_for_the_last_entry() {
+    fn one_slot_is_reserved_for_the_last_entry() {
         let mut index = TimeIndex::new(0, 3 * 12 + 5);
         assert!(index.append(1, 1) && index.append(2, 2));
         assert!(index.is_full() && !index.append(3, 3));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_forgets_the_offset_and_what_follows() {
+    fn truncation_removes_entries_from_the_offset_on() {
         let mut index = index_of(&[(1000, 110), (2000, 110), (3000, 130)]);
         index.truncate(130);
         assert_eq!(index.last(), Some((2000, 110)));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_come_back_as_they_were_and_padding_is_left_out() {
+    fn index_round_trips_and_ignores_padding() {
         let index = index_of(&[(1000, 110), (2000, 0x100 + 100)]);
         let mut bytes = index.encode();
         assert_eq!(TimeIndex::decode(100, 1024, &bytes), Ok(index.clone()));
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_refused_with_the_place() {
+    fn corrupt_index_is_rejected_with_its_position() {
         let bytes = index_of(&[(1000, 110), (2000, 120)]).encode();
         assert_eq!(TimeIndex::decode(100, 1024, &bytes[..23]).unwrap_err().position, 23);
         let swapped = [&bytes[12..], &bytes[..12]].concat();

@@ -7,7 +7,7 @@ use storage::cache::TailCache;
 use storage::commit_log::{CommitLog, Limits};
 use storage::disk::memory::{Counters, Executor, MemoryDisk, Operation};
 use storage::group_commit::{FlushObserver, GroupCommit};
-use storage::log::{Flushed, Log, LogConfig, LogDir, ReadOutcome};
+use storage::log::{Flushed, Log, LogConfig, LogIdentity, ReadOutcome};
 
 use crate::dir;
 use crate::world::{NOW_MS, batch, stamp};
@@ -47,7 +47,7 @@ impl Core {
         executor.block_on(commit_log.prepare()).unwrap();
         let cache = Rc::new(TailCache::new(32 << 20));
         let open = |partition| {
-            let (dir, config) = (LogDir { partition, ..dir(0) }, LogConfig::default());
+            let (dir, config) = (LogIdentity { partition, ..dir(0) }, LogConfig::default());
             let opening = Log::open(Rc::new(disk.clone()), dir, config, None, Rc::clone(&cache), NOW_MS);
             let log = executor.block_on(opening).unwrap();
             log.commit_with(Rc::clone(&commit_log));
@@ -74,10 +74,10 @@ impl Core {
         };
         let offsets: Vec<i64> = logs.iter().map(append).collect();
         self.executor.run();
-        for log in logs.iter().filter(|log| log.wants_upkeep()) {
-            self.executor.spawn(log.upkeep());
+        for log in logs.iter().filter(|log| log.needs_maintenance()) {
+            self.executor.spawn(log.maintain());
         }
-        self.upkeep();
+        self.maintenance();
         for (log, offset) in logs.iter().zip(offsets) {
             let ReadOutcome::Now(read) = log.read(offset, 1, i64::MAX, true) else {
                 panic!("the read must be served from memory")
@@ -86,9 +86,9 @@ impl Core {
         }
     }
 
-    fn upkeep(&self) {
-        let upkeep = self.commit_log.upkeep();
-        self.executor.spawn(async { upkeep.await.unwrap() });
+    fn maintenance(&self) {
+        let maintenance = self.commit_log.maintain();
+        self.executor.spawn(async { maintenance.await.unwrap() });
         self.executor.run();
     }
 
@@ -150,7 +150,7 @@ fn large_appends_are_written_once() {
 }
 
 #[test]
-fn the_higher_the_load_the_more_is_written_once() {
+fn higher_load_bypasses_the_commit_log() {
     let committed = [2, 64].map(|batches| {
         let mut core = Core::new(batches as i32, Limits::default());
         let batch = batch(1, 50_000, NOW_MS);
@@ -163,18 +163,18 @@ fn the_higher_the_load_the_more_is_written_once() {
 }
 
 #[test]
-fn tails_keep_to_their_budget_even_if_nothing_is_written_in_the_background() {
+fn tails_stay_within_budget_without_write_back() {
     let core = Core::new(50, Limits { unwritten_bytes: 100_000, ..Limits::default() });
     let batch = batch(1, 1000, NOW_MS);
-    let mut most = 0;
+    let mut peak = 0;
     for log in core.logs.iter().cycle().take(1000) {
         log.append(&batch, stamp(), NOW_MS).unwrap();
         core.group_commit.schedule(log, core.observer.clone());
         core.executor.run();
         assert_eq!(log.durable_offset(), log.end_offset());
-        most = most.max(core.commit_log.unwritten_bytes());
+        peak = peak.max(core.commit_log.unwritten_bytes());
     }
-    assert!((100_000..110_000).contains(&most), "{most}");
+    assert!((100_000..110_000).contains(&peak), "{peak}");
 }
 
 #[test]
@@ -184,23 +184,23 @@ fn logs_wait_for_a_busy_commit_log_instead_of_flooding_the_device() {
         log.append(&batch(1, 100, NOW_MS), stamp(), NOW_MS).unwrap();
         core.group_commit.schedule(log, core.observer.clone());
     }
-    let mut most = 0;
+    let mut peak = 0;
     while core.executor.step() {
         let is_writing = |log: &&Rc<Log>| log.durable_offset() < log.end_offset() && !log.needs_flush();
-        most = most.max(core.logs.iter().filter(is_writing).count());
+        peak = peak.max(core.logs.iter().filter(is_writing).count());
     }
-    assert_eq!(most, 8);
+    assert_eq!(peak, 8);
     assert!(core.logs.iter().all(|log| log.durable_offset() == log.end_offset()));
 }
 
 #[test]
-fn quiet_tails_are_written_at_a_bounded_rate() {
+fn idle_tails_are_written_at_a_bounded_rate() {
     let mut core = Core::new(40, Limits::default());
     core.produce(40, &batch(1, 100, NOW_MS));
     let writes = [0; 4].map(|_| {
         core.disk.reset_counters();
         core.commit_log.tick();
-        core.upkeep();
+        core.maintenance();
         core.disk.counters().total()
     });
     assert_eq!((writes, core.commit_log.unwritten_bytes()), ([0, 32, 8, 0], 0));

@@ -51,11 +51,11 @@ fn truncated_records_do_not_return_while_other_logs_fill_the_commit_log() {
         core.warm_up();
         for _ in 0..8 {
             let (at, steps) = (core.random.below(LOGS as u64) as usize, core.random.below(60));
-            core.some_steps(steps);
+            core.run_random_steps(steps);
             let offset = (core.logs[at].durable_offset() - core.random.below(4) as i64).max(0);
             core.truncate(at, offset);
             if core.random.one_in(2) {
-                core.some_steps(steps / 4);
+                core.run_random_steps(steps / 4);
                 core.crash(true);
             }
         }
@@ -70,10 +70,10 @@ fn io_errors_lose_nothing_that_was_acknowledged() {
         core.warm_up();
         for _ in 0..3 {
             let operation = [Write, Write, Sync, Allocate, Truncate, SyncDir][core.random.below(6) as usize];
-            let place = ["commit", ".log"][core.random.below(2) as usize];
-            core.disk.fail(Fault::on(operation).path(place).after(core.random.below(12)).errno(EIO));
+            let path_part = ["commit", ".log"][core.random.below(2) as usize];
+            core.disk.fail(Fault::on(operation).path(path_part).after(core.random.below(12)).errno(EIO));
             core.has_fault = true;
-            core.some_steps(100);
+            core.run_random_steps(100);
             let loses_power = core.random.one_in(2);
             core.crash(loses_power);
         }
@@ -93,7 +93,7 @@ fn a_region_whose_first_group_found_no_space_leaves_no_gap() {
             continue;
         }
         // Another region becomes free while the first group is in flight.
-        core.executor.block_on(core.commit_log.upkeep()).unwrap();
+        core.executor.block_on(core.commit_log.maintain()).unwrap();
         core.disk.fail(Fault::on(Operation::Write).path("commit").errno(ENOSPC));
         if second.as_mut().poll(context).is_pending() {
             core.executor.spawn(second);
@@ -118,7 +118,7 @@ fn appends_resume_after_a_group_commit_ran_out_of_memory() {
 }
 
 #[test]
-fn truncations_go_on_although_the_disk_is_too_full_for_the_commit_log_to_grow() {
+fn truncation_works_when_the_commit_log_cannot_grow() {
     let mut core = Core::with(1, Limits { file_bytes: 1 << 20, ..Limits::default() }, true);
     core.config.segment_bytes = 1 << 20;
     core.disk.set_capacity(2 << 20);
@@ -134,7 +134,7 @@ fn truncations_go_on_although_the_disk_is_too_full_for_the_commit_log_to_grow() 
 }
 
 #[test]
-fn an_acknowledged_tail_has_its_space_after_an_append_was_taken_back() {
+fn acknowledged_tail_keeps_its_preallocation_after_a_rollback() {
     for seed in 0..100 {
         let mut core = Core::warm(seed, 1 << 20);
         // This append makes more preallocation due.
@@ -147,7 +147,7 @@ fn an_acknowledged_tail_has_its_space_after_an_append_was_taken_back() {
         core.append_unflushed(0, 100);
         core.executor.spawn(core.logs[0].flush());
         core.executor.run_for(core.random.below(30));
-        core.executor.spawn(core.logs[0].upkeep());
+        core.executor.spawn(core.logs[0].maintain());
         core.run_all();
         core.append(0, 20_000);
         core.executor.run();
@@ -157,7 +157,7 @@ fn an_acknowledged_tail_has_its_space_after_an_append_was_taken_back() {
 }
 
 #[test]
-fn a_full_disk_is_recovered_in_the_space_that_was_reserved() {
+fn recovery_on_a_full_disk_uses_preallocated_space() {
     for seed in 0..20 {
         let mut core = Core::warm(seed, 1 << 20);
         (0..LOGS).for_each(|at| core.append(at, 20_000));
@@ -186,7 +186,7 @@ fn a_tail_whose_write_found_no_space_is_written_later() {
 }
 
 #[test]
-fn a_log_that_was_reopened_does_not_get_back_what_it_truncated() {
+fn replay_does_not_restore_data_truncated_after_a_reopen() {
     let mut core = Core::warm(1, 1 << 20);
     let (closed, end) = (Rc::clone(&core.logs[0]), core.logs[0].end_offset());
     let entry = core.executor.block_on(closed.close()).unwrap();

@@ -11,7 +11,7 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::{Codec, Decompressor};
 use protocol::records::control::{ControlRecord, only_record};
 use storage::Error;
-use storage::compaction::{Cleanable, Compacted, Means, Task};
+use storage::compaction::{Cleanable, CompactionHooks, CompactionStats, Task};
 use storage::disk::memory::pause;
 use storage::log::Log;
 
@@ -21,7 +21,7 @@ pub(crate) type KeyValue = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 /// A record as it was appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Kept {
+pub(crate) struct StoredRecord {
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
     pub(crate) key: Option<Vec<u8>>,
@@ -36,7 +36,7 @@ pub(crate) fn keyed(header: BatchHeader, timestamp: i64, records: &[KeyValue]) -
     builder.build().unwrap()
 }
 
-pub(crate) fn one(key: &str, value: &str) -> Vec<u8> {
+pub(crate) fn single_record(key: &str, value: &str) -> Vec<u8> {
     keyed(BatchHeader::default(), 1000, &[(Some(key.into()), Some(value.into()))])
 }
 
@@ -45,8 +45,8 @@ pub(crate) fn tombstone(key: &str) -> Vec<u8> {
 }
 
 /// Hooks that run jobs inline after yielding.
-pub(crate) fn means() -> Means {
-    Means {
+pub(crate) fn hooks() -> CompactionHooks {
+    CompactionHooks {
         offload: Rc::new(|job| {
             Box::pin(async move {
                 pause(1).await;
@@ -59,7 +59,7 @@ pub(crate) fn means() -> Means {
 
 pub(crate) fn task(log: &Rc<Log>, checkpoint: i64, now_ms: i64) -> Task {
     Task {
-        cleanable: Cleanable::of(&log.compaction_facts(), checkpoint, 0, now_ms),
+        cleanable: Cleanable::of(&log.compaction_summary(), checkpoint, 0, now_ms),
         delete_retention_ms: 0,
         now_ms,
         key_bytes_max: 1 << 20,
@@ -69,23 +69,23 @@ pub(crate) fn task(log: &Rc<Log>, checkpoint: i64, now_ms: i64) -> Task {
 }
 
 impl World {
-    pub(crate) fn compact(&self, log: &Rc<Log>, task: Task) -> Result<Compacted, Error> {
-        self.executor.block_on(log.compact(task, means()))
+    pub(crate) fn compact(&self, log: &Rc<Log>, task: Task) -> Result<CompactionStats, Error> {
+        self.executor.block_on(log.compact(task, hooks()))
     }
 
     /// Compacts from the start of the log, with enough memory for all keys.
-    pub(crate) fn compact_all(&self, log: &Rc<Log>, now_ms: i64) -> Compacted {
+    pub(crate) fn compact_all(&self, log: &Rc<Log>, now_ms: i64) -> CompactionStats {
         let compacted = self.compact(log, task(log, 0, now_ms)).unwrap();
         self.settle(log);
         compacted
     }
 
-    pub(crate) fn records(&self, log: &Rc<Log>) -> Vec<Kept> {
+    pub(crate) fn records(&self, log: &Rc<Log>) -> Vec<StoredRecord> {
         self.read_all(log, 5000).unwrap().iter().flat_map(records_of).collect()
     }
 
     /// The records that a `read_committed` consumer sees, filtered as a client would.
-    pub(crate) fn committed(&self, log: &Rc<Log>) -> Vec<Kept> {
+    pub(crate) fn committed(&self, log: &Rc<Log>) -> Vec<StoredRecord> {
         let aborted = log.aborted_transactions(log.start_offset(), log.durable_offset());
         let mut aborted = self.executor.block_on(aborted).unwrap();
         aborted.sort_by_key(|transaction| transaction.first_offset);
@@ -109,7 +109,7 @@ impl World {
 }
 
 /// The records of a data batch. Empty for a control batch.
-pub(crate) fn records_of(bytes: &Bytes) -> Vec<Kept> {
+pub(crate) fn records_of(bytes: &Bytes) -> Vec<StoredRecord> {
     let batch = BatchView::parse(bytes).unwrap();
     batch.verify_crc().unwrap();
     if batch.is_control() {
@@ -117,7 +117,7 @@ pub(crate) fn records_of(bytes: &Bytes) -> Vec<Kept> {
     }
     let mut decompressor = Decompressor::new();
     let records = batch.records(&mut decompressor, 1 << 24).unwrap();
-    let kept = |record: protocol::records::record::Record<'_>| Kept {
+    let kept = |record: protocol::records::record::Record<'_>| StoredRecord {
         offset: batch.offset_of(&record),
         timestamp: batch.timestamp_of(&record),
         key: record.key.map(<[u8]>::to_vec),

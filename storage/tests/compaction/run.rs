@@ -15,19 +15,19 @@ use storage::compaction::{Cleanable, Task};
 use storage::disk::memory::{Fault, Operation, Random};
 use storage::log::{Log, LogConfig};
 
-use super::cleaning::{CODECS, Kept, KeyValue, keyed, means};
+use super::cleaning::{CODECS, KeyValue, StoredRecord, hooks, keyed};
 use super::world::{NOW_MS, World};
 
 /// An appended record and its transaction.
 struct Appended {
-    record: Kept,
+    record: StoredRecord,
     /// The record's transaction, identified by its first offset and producer id.
     transaction: Option<(i64, i64)>,
 }
 
 /// The model's state when the log ended at `end`.
 #[derive(Clone)]
-struct Then {
+struct ModelSnapshot {
     end: i64,
     outcomes: BTreeMap<(i64, i64), Option<bool>>,
     producers: BTreeMap<i64, (i32, Option<(i64, i64)>)>,
@@ -37,7 +37,7 @@ struct Then {
 struct Model {
     records: Vec<Appended>,
     /// The state after each append.
-    history: Vec<Then>,
+    history: Vec<ModelSnapshot>,
     /// Whether each transaction committed, by first offset and producer id. `None` while it is open.
     outcomes: BTreeMap<(i64, i64), Option<bool>>,
     /// The next sequence number and open transaction of each producer.
@@ -50,10 +50,10 @@ struct Model {
 impl Model {
     fn truncate(&mut self, end: i64) {
         self.records.retain(|one| one.record.offset < end);
-        self.history.retain(|then| then.end <= end);
+        self.history.retain(|snapshot| snapshot.end <= end);
         let last = self.history.last();
-        self.outcomes = last.map(|then| then.outcomes.clone()).unwrap_or_default();
-        self.producers = last.map(|then| then.producers.clone()).unwrap_or_default();
+        self.outcomes = last.map(|snapshot| snapshot.outcomes.clone()).unwrap_or_default();
+        self.producers = last.map(|snapshot| snapshot.producers.clone()).unwrap_or_default();
     }
 }
 
@@ -109,22 +109,22 @@ impl Run {
         self.check();
         self.end_all_transactions();
         self.roll();
-        self.compact_whole();
+        self.compact_fully();
         self.check();
-        self.check_that_nothing_is_there_twice();
+        self.check_no_duplicate_keys();
         self.crash(None);
         self.check();
         self.world.executor.block_on(self.log.close()).unwrap();
-        self.leave_for_kafkas_tool();
+        self.export_files();
     }
 
     /// Exports the files to `MILLSTREAM_LEAVE_IN`, if set, for checking with Kafka's dump tool outside this
     /// test.
-    fn leave_for_kafkas_tool(&self) {
-        let Ok(folder) = std::env::var("MILLSTREAM_LEAVE_IN") else { return };
+    fn export_files(&self) {
+        let Ok(directory) = std::env::var("MILLSTREAM_LEAVE_IN") else { return };
         for path in self.world.disk.paths() {
             let Some(bytes) = self.world.disk.contents(&path) else { continue };
-            let path = std::path::Path::new(&folder).join(self.seed.to_string()).join(path);
+            let path = std::path::Path::new(&directory).join(self.seed.to_string()).join(path);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, bytes).unwrap();
         }
@@ -143,7 +143,7 @@ impl Run {
             91 => self.close(),
             92..94 => self.move_start(),
             94 => self.fail_while_compacting(),
-            95..97 => self.cut_back(),
+            95..97 => self.truncate_randomly(),
             _ => {
                 let known = self.any_checkpoint();
                 self.crash(known);
@@ -199,7 +199,7 @@ impl Run {
         }
         for (at, (key, value)) in records.into_iter().enumerate() {
             let offset = appended.base_offset + at as i64;
-            let record = Kept { offset, timestamp: timestamp + at as i64, key, value };
+            let record = StoredRecord { offset, timestamp: timestamp + at as i64, key, value };
             self.model.records.push(Appended { record, transaction });
         }
         self.remember();
@@ -208,7 +208,7 @@ impl Run {
     fn remember(&mut self) {
         let Model { outcomes, producers, .. } = &self.model;
         let (outcomes, producers) = (outcomes.clone(), producers.clone());
-        self.model.history.push(Then { end: self.log.end_offset(), outcomes, producers });
+        self.model.history.push(ModelSnapshot { end: self.log.end_offset(), outcomes, producers });
     }
 
     fn end_a_transaction(&mut self) {
@@ -249,11 +249,11 @@ impl Run {
     // Compaction
 
     fn task(&mut self) -> Task {
-        let facts = self.log.compaction_facts();
+        let summary = self.log.compaction_summary();
         let min_lag_ms = if self.random.one_in(4) { 100 } else { 0 };
         self.compacted_end = self.log.end_offset();
         Task {
-            cleanable: Cleanable::of(&facts, self.first_dirty, min_lag_ms, self.now_ms),
+            cleanable: Cleanable::of(&summary, self.first_dirty, min_lag_ms, self.now_ms),
             delete_retention_ms: self.delete_retention_ms,
             now_ms: self.now_ms,
             key_bytes_max: if self.random.one_in(3) { 0 } else { 1 << 20 },
@@ -271,10 +271,10 @@ impl Run {
         }
     }
 
-    fn compact_whole(&mut self) {
+    fn compact_fully(&mut self) {
         self.first_dirty = 0;
-        let facts = self.log.compaction_facts();
-        let cleanable = Cleanable::of(&facts, 0, 0, self.now_ms);
+        let summary = self.log.compaction_summary();
+        let cleanable = Cleanable::of(&summary, 0, 0, self.now_ms);
         let task = Task { cleanable, key_bytes_max: 1 << 24, ..self.task() };
         self.first_dirty = self.world.compact(&self.log, task).unwrap().first_dirty;
         assert_eq!(self.first_dirty, cleanable.end.max(cleanable.first_dirty));
@@ -282,7 +282,7 @@ impl Run {
 
     fn spawn_compaction(&mut self) {
         let task = self.task();
-        let compacting = self.log.compact(task, means());
+        let compacting = self.log.compact(task, hooks());
         self.world.executor.spawn(async move {
             _ = compacting.await;
         });
@@ -336,7 +336,7 @@ impl Run {
 
     fn crash(&mut self, known: Option<Entry>) {
         self.crash_with(known);
-        self.take_over();
+        self.adopt_recovered();
     }
 
     fn crash_with(&mut self, known: Option<Entry>) {
@@ -369,21 +369,21 @@ impl Run {
     fn close(&mut self) {
         let entry = self.world.executor.block_on(self.log.close()).unwrap();
         self.log = self.world.open(Some(entry));
-        self.take_over();
+        self.adopt_recovered();
     }
 
     /// Truncates or restarts the log as for a new leader, possibly crashing before that completes.
-    fn cut_back(&mut self) {
-        let begins_anew = self.random.one_in(5);
-        if begins_anew && self.random.one_in(2) {
+    fn truncate_randomly(&mut self) {
+        let restarts = self.random.one_in(5);
+        if restarts && self.random.one_in(2) {
             self.spawn_compaction();
             let steps = self.random.below(300);
             self.world.executor.run_for(steps);
         }
         let (from, end) = (self.compacted_end.max(self.log.start_offset()), self.log.end_offset());
         let offset = from + self.random.below((end - from) as u64 + 1) as i64;
-        let cutting = if begins_anew { self.log.restart_at(offset) } else { self.log.truncate(offset) };
-        self.world.executor.spawn(async move { cutting.await.unwrap() });
+        let truncation = if restarts { self.log.restart_at(offset) } else { self.log.truncate(offset) };
+        self.world.executor.spawn(async move { truncation.await.unwrap() });
         let crashes = self.random.one_in(2);
         if crashes {
             let steps = self.random.below(400);
@@ -393,13 +393,13 @@ impl Run {
         } else {
             self.world.executor.run();
         }
-        if crashes && begins_anew {
+        if crashes && restarts {
             // A restart also removes replicated data, so the model cannot check the remaining records.
             self.check_batches();
             self.world.executor.block_on(self.log.restart_at(offset)).unwrap();
         }
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
-        if begins_anew {
+        if restarts {
             assert_eq!((start, end), (offset, offset));
             self.model = Model { start, start_max: start, ..Model::default() };
             self.compacted_end = 0;
@@ -408,7 +408,7 @@ impl Run {
             self.model.truncate(end);
         }
         self.first_dirty = self.first_dirty.min(end);
-        self.take_over();
+        self.adopt_recovered();
         self.check();
     }
 
@@ -421,7 +421,7 @@ impl Run {
 
     /// Checks a reopened log and updates the model. A crash may bring back recently deleted records, but
     /// changes nothing else.
-    fn take_over(&mut self) {
+    fn adopt_recovered(&mut self) {
         assert!(self.log.start_offset() <= self.model.start_max);
         self.model.start = self.log.start_offset();
         for (id, (next_sequence, open)) in &self.model.producers {
@@ -454,7 +454,7 @@ impl Run {
         let found: BTreeSet<i64> = all.iter().map(|record| record.offset).collect();
         let (start, first_dirty) = (self.model.start, self.first_dirty);
         let dirty = by_offset.range(first_dirty.max(start)..).map(|(offset, _)| offset);
-        let active = self.log.compaction_facts().segments.last().unwrap().base_offset;
+        let active = self.log.compaction_summary().segments.last().unwrap().base_offset;
         // The log may have been truncated into the compacted range.
         let stable = active.max(self.compacted_end);
         for offset in dirty.filter(|offset| **offset >= stable) {
@@ -467,7 +467,7 @@ impl Run {
     /// Checks that a `read_committed` consumer that keeps the newest record of each key matches the model.
     fn check_committed(&self) {
         let stable = self.log.producers().first_unstable_offset().unwrap_or(i64::MAX);
-        let mut expected: BTreeMap<&[u8], &Kept> = BTreeMap::new();
+        let mut expected: BTreeMap<&[u8], &StoredRecord> = BTreeMap::new();
         let (mut tombstones, mut lost) = (BTreeSet::new(), BTreeSet::new());
         for Appended { record, transaction } in &self.model.records {
             let is_committed = transaction.is_none_or(|one| self.model.outcomes[&one] == Some(true));
@@ -487,7 +487,7 @@ impl Run {
             }
         }
         let committed = self.world.committed(&self.log);
-        let mut found: BTreeMap<&[u8], &Kept> = BTreeMap::new();
+        let mut found: BTreeMap<&[u8], &StoredRecord> = BTreeMap::new();
         for record in committed.iter().filter(|one| one.offset < stable && one.offset >= self.model.start) {
             let by_offset = self.model.records.iter().find(|one| one.record.offset == record.offset).unwrap();
             let outcome = by_offset.transaction.map(|one| self.model.outcomes[&one]);
@@ -499,7 +499,7 @@ impl Run {
             }
         }
         // Among deleted records that came back after a crash, the newest may already have been removed.
-        let counts = |kept: &&Kept| kept.offset >= self.model.start_max;
+        let counts = |kept: &&StoredRecord| kept.offset >= self.model.start_max;
         found.retain(|_, kept| counts(kept));
         expected.retain(|_, kept| counts(kept));
         assert_eq!(found, expected);
@@ -509,8 +509,8 @@ impl Run {
     }
 
     /// Checks that each key's newest record is present, since no tombstone can have expired yet.
-    fn check_tombstones(&self, committed: &[Kept], stable: i64) {
-        let mut newest: BTreeMap<&[u8], &Kept> = BTreeMap::new();
+    fn check_tombstones(&self, committed: &[StoredRecord], stable: i64) {
+        let mut newest: BTreeMap<&[u8], &StoredRecord> = BTreeMap::new();
         for Appended { record, transaction } in &self.model.records {
             let is_committed = transaction.is_none_or(|one| self.model.outcomes[&one] == Some(true));
             if let Some(key) = record.key.as_deref().filter(|_| is_committed && record.offset < stable) {
@@ -532,7 +532,7 @@ impl Run {
         assert!(next <= self.log.end_offset());
     }
 
-    fn check_that_nothing_is_there_twice(&self) {
+    fn check_no_duplicate_keys(&self) {
         let mut seen = BTreeSet::new();
         for record in self.world.records(&self.log).into_iter().filter(|one| one.offset < self.first_dirty) {
             let key = record.key.expect("records without a key must have been removed");

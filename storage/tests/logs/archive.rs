@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
 /// Extracts an archive's files, keyed by their paths below its top-level directory.
-pub(crate) fn unpack(archive: &[u8]) -> Files {
+pub(crate) fn extract(archive: &[u8]) -> Files {
     const BLOCK: usize = 512;
     let text = |field: &[u8]| String::from_utf8_lossy(field).trim_end_matches('\0').trim().to_owned();
     let mut files = Files::new();

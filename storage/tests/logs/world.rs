@@ -12,7 +12,7 @@ use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
 use storage::disk::memory::{Executor, MemoryDisk};
-use storage::log::{Appended, Log, LogConfig, LogDir, Offsets, ReadOutcome, Slices, Stamp};
+use storage::log::{Appended, Log, LogConfig, LogIdentity, Offsets, ReadOutcome, Slices, Stamp};
 
 pub(crate) const NOW_MS: i64 = 1_000_000;
 pub(crate) const TOPIC_ID: Uuid = Uuid([7; 16]);
@@ -58,8 +58,8 @@ impl World {
         loop {
             if log.needs_flush() {
                 self.executor.block_on(log.flush());
-            } else if log.wants_upkeep() {
-                self.executor.block_on(log.upkeep());
+            } else if log.needs_maintenance() {
+                self.executor.block_on(log.maintain());
             } else {
                 return;
             }
@@ -107,8 +107,8 @@ impl World {
     }
 }
 
-pub(crate) fn dir() -> LogDir {
-    LogDir { topic: "topic".to_owned(), partition: 3, topic_id: TOPIC_ID }
+pub(crate) fn dir() -> LogIdentity {
+    LogIdentity { topic: "topic".to_owned(), partition: 3, topic_id: TOPIC_ID }
 }
 
 pub(crate) fn stamp() -> Stamp {

@@ -11,11 +11,11 @@ pub(crate) struct Batch {
     /// The batch as stored by the leader.
     pub(crate) bytes: Vec<u8>,
     pub(crate) timestamp: i64,
-    pub(crate) producer: Option<Sent>,
+    pub(crate) producer: Option<ProducerBatch>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sent {
+pub(crate) struct ProducerBatch {
     pub(crate) id: i64,
     pub(crate) epoch: i16,
     pub(crate) base_sequence: i32,
@@ -86,10 +86,15 @@ impl Model {
             assert_eq!(*base_offset, next, "the recovered log has a gap");
             let candidates = known.get(base_offset).map_or(&[][..], |known| known);
             let batch = candidates.iter().find(|batch| batch.bytes == *bytes);
-            let batch = batch.unwrap_or_else(|| panic!("the batch at offset {base_offset} was never appended"));
+            let batch =
+                batch.unwrap_or_else(|| panic!("the batch at offset {base_offset} was never appended"));
             if *base_offset < self.acked {
                 let acked = self.batches.iter().find(|batch| batch.base_offset == *base_offset);
-                assert_eq!(acked.map(|acked| &acked.bytes), Some(bytes), "a different batch was acknowledged at this offset");
+                assert_eq!(
+                    acked.map(|acked| &acked.bytes),
+                    Some(bytes),
+                    "a different batch was acknowledged at this offset"
+                );
             }
             next = batch.next_offset;
             batches.push((*batch).clone());
@@ -106,7 +111,7 @@ impl Model {
     }
 
     /// The first durable record with at least `timestamp`. Records within a batch are one millisecond apart.
-    pub(crate) fn first_as_late_as(&self, timestamp: i64, end: i64) -> Option<(i64, i64)> {
+    pub(crate) fn find_by_timestamp(&self, timestamp: i64, end: i64) -> Option<(i64, i64)> {
         let live = self.batches.iter().filter(|batch| batch.next_offset <= end);
         live.flat_map(|batch| {
             (batch.base_offset..batch.next_offset)

@@ -12,16 +12,16 @@ use protocol::records::batch::{BatchHeader, BatchView};
 use storage::Error;
 use storage::cache::TailCache;
 use storage::catalogue::Entry;
-use storage::commit_log::{CommitLog, Left, Limits as CommitLimits, parse_file_name};
+use storage::commit_log::{CommitLog, LeftoverCommitLog, Limits as CommitLimits, parse_file_name};
 use storage::disk::Disk;
 use storage::disk::memory::{ENOSPC, Fault, Operation, Random};
 use storage::log::{AppendError, Durability, Log, LogConfig, Offsets, ReadOutcome, Slices, Stamp};
 use storage::retention::Limits;
 
-use super::model::{Batch, Model, Sent};
+use super::model::{Batch, Model, ProducerBatch};
 use super::world::{NOW_MS, World, base_offset, dir, of_producer, split, stamp};
 
-type Ended = (i64, Result<(), Error>);
+type WaitResult = (i64, Result<(), Error>);
 
 pub(crate) struct Run {
     random: Random,
@@ -29,7 +29,7 @@ pub(crate) struct Run {
     log: Rc<Log>,
     model: Model,
     /// Completed waits: the awaited offset and the result.
-    ended: Rc<RefCell<Vec<Ended>>>,
+    ended: Rc<RefCell<Vec<WaitResult>>>,
     /// Catalogue entries, oldest first. A crash may leave any of them.
     checkpoints: Vec<Entry>,
     /// Producer ids in use.
@@ -44,12 +44,12 @@ pub(crate) struct Run {
     /// The leader epoch of new appends.
     epoch: i32,
     /// The highest log end offset at any truncation.
-    cut_end: i64,
+    truncated_end: i64,
     /// The highest log start offset since the log was last created or restarted.
     start_max: i64,
 }
 
-const ROOMY: u64 = 1 << 30;
+const LARGE_CAPACITY: u64 = 1 << 30;
 
 impl Run {
     pub(crate) fn new(seed: u64) -> Self {
@@ -64,7 +64,7 @@ impl Run {
         };
         let mut world = World::with(seed, config);
         world.cache = Rc::new(TailCache::new(pick(&[0, 20_000, 1 << 20]) as usize));
-        world.disk.set_capacity(ROOMY);
+        world.disk.set_capacity(LARGE_CAPACITY);
         let commit_log_bytes = pick(&[0, 16, 64, 512]) << 10;
         let log = world.open(None);
         let mut run = Self {
@@ -82,7 +82,7 @@ impl Run {
             commit_log: None,
             commit_logs: 0,
             epoch: 5,
-            cut_end: -1,
+            truncated_end: -1,
             start_max: 0,
         };
         run.use_commit_log();
@@ -135,18 +135,18 @@ impl Run {
             30..48 => self.append_idempotent(),
             48..52 => self.retry(),
             52..67 => self.run_a_while(),
-            67..70 => self.cut_back(),
+            67..70 => self.truncate_randomly(),
             70..78 => self.read_somewhere(),
             78..80 => self.look_up_a_time(),
             80 => self.expire(),
             81..83 => self.move_start(),
             83..86 => self.take_checkpoint(),
             86 => self.settle(),
-            87 => self.world.cache.keep_nothing(),
+            87 => self.world.cache.clear(),
             88 => self.close(),
-            89..91 => self.break_something(),
-            91..93 => self.run_out_of_room(),
-            93 => self.damage_below_the_recovery_point(),
+            89..91 => self.inject_fault(),
+            91..93 => self.fill_disk(),
+            93 => self.corrupt_below_the_recovery_point(),
             94 => self.heal(),
             95..=97 => self.reopen(true),
             98 => self.world.executor.spawn(sync(Rc::clone(&self.log))),
@@ -193,7 +193,7 @@ impl Run {
             return;
         }
         let batch = self.sent_batch(id, epoch, base_sequence, count, bytes);
-        let sent = Sent { id, epoch, base_sequence, count: count as i32 };
+        let sent = ProducerBatch { id, epoch, base_sequence, count: count as i32 };
         self.append(&batch, count, Some(sent));
     }
 
@@ -209,7 +209,7 @@ impl Run {
         of_producer(header, count, bytes, self.clock)
     }
 
-    fn append(&mut self, batch: &[u8], count: usize, producer: Option<Sent>) {
+    fn append(&mut self, batch: &[u8], count: usize, producer: Option<ProducerBatch>) {
         self.collect();
         let mut bytes = batch.to_vec();
         protocol::records::batch::stamp(&mut bytes, self.model.end(), self.epoch, None);
@@ -245,14 +245,14 @@ impl Run {
         if self.log.needs_flush() {
             self.world.executor.spawn(self.log.flush());
         }
-        if self.log.wants_upkeep() && self.random.one_in(2) {
-            self.world.executor.spawn(self.log.upkeep());
+        if self.log.needs_maintenance() && self.random.one_in(2) {
+            self.world.executor.spawn(self.log.maintain());
         }
-        if let Some(commit_log) = self.commit_log.as_ref().filter(|it| it.wants_upkeep())
+        if let Some(commit_log) = self.commit_log.as_ref().filter(|it| it.needs_maintenance())
             && self.random.one_in(3)
         {
-            let upkeep = commit_log.upkeep();
-            self.world.executor.spawn(async move { drop(upkeep.await) });
+            let maintenance = commit_log.maintain();
+            self.world.executor.spawn(async move { drop(maintenance.await) });
         }
     }
 
@@ -292,11 +292,11 @@ impl Run {
             self.collect();
             if self.log.needs_flush() {
                 self.world.executor.spawn(self.log.flush());
-            } else if self.log.wants_upkeep() {
-                self.world.executor.spawn(self.log.upkeep());
-            } else if let Some(commit_log) = self.commit_log.as_ref().filter(|it| it.wants_upkeep()) {
-                let upkeep = commit_log.upkeep();
-                self.world.executor.spawn(async move { drop(upkeep.await) });
+            } else if self.log.needs_maintenance() {
+                self.world.executor.spawn(self.log.maintain());
+            } else if let Some(commit_log) = self.commit_log.as_ref().filter(|it| it.needs_maintenance()) {
+                let maintenance = commit_log.maintain();
+                self.world.executor.spawn(async move { drop(maintenance.await) });
             } else {
                 return;
             }
@@ -314,7 +314,9 @@ impl Run {
                     self.model.acked = self.model.acked.max(next_offset);
                 }
                 Err(Error::Full) => assert!(self.has_fault, "the disk was not full"),
-                Err(Error::Fenced(why)) => assert!(self.log.fenced().is_some() || why.contains("being truncated")),
+                Err(Error::Fenced(why)) => {
+                    assert!(self.log.fenced().is_some() || why.contains("being truncated"))
+                }
                 Err(error) => panic!("{error}"),
             }
         }
@@ -375,12 +377,12 @@ impl Run {
         self.collect();
         let timestamp = self.random.below(self.clock as u64 + 10) as i64;
         let lookup = self.log.offset_for_timestamp(timestamp);
-        let before = self.model.first_as_late_as(timestamp, self.log.durable_offset());
+        let before = self.model.find_by_timestamp(timestamp, self.log.durable_offset());
         match self.world.executor.block_on(lookup) {
             Ok(found) => {
                 let found = found.map(|found| (found.timestamp, found.offset));
                 // Records that became durable during the lookup may be found too.
-                let after = self.model.first_as_late_as(timestamp, self.log.durable_offset());
+                let after = self.model.find_by_timestamp(timestamp, self.log.durable_offset());
                 assert!(found == before || found == after, "{found:?} instead of {before:?}");
             }
             Err(Error::Io { .. } | Error::Short { .. }) if self.has_fault => {}
@@ -511,7 +513,7 @@ impl Run {
         self.open_again(None);
     }
 
-    fn open_again(&mut self, anew: Option<i64>) {
+    fn open_again(&mut self, restart_offset: Option<i64>) {
         while self.random.one_in(4) {
             let known = self.any_checkpoint();
             let opening = self.opening(known);
@@ -524,33 +526,33 @@ impl Run {
             self.crash(loses_power);
         }
         if self.random.one_in(8) {
-            self.spoil_what_can_be_made_anew();
+            self.corrupt_derived_files();
         }
         let known = self.any_checkpoint();
         let opened = self.world.executor.block_on(self.opening(known.clone()));
         self.log = opened.unwrap_or_else(|error| panic!("{error}; known: {known:?}"));
-        if let Some(offset) = anew.filter(|offset| (*offset, *offset) == self.bounds()) {
+        if let Some(offset) = restart_offset.filter(|offset| (*offset, *offset) == self.bounds()) {
             self.model.restart_at(offset);
             self.start_max = offset;
         }
-        self.take_over();
+        self.adopt_recovered();
         self.use_commit_log();
     }
 
     /// Lowers the acknowledged offset to what this kind of crash must preserve.
-    fn lower_promise(&mut self, loses_power: bool) {
+    fn lower_acked_for_crash(&mut self, loses_power: bool) {
         if loses_power && self.world.config.durability == Durability::Written {
             self.model.acked = self.model.acked.min(self.log.checkpoint().recovery.offset);
         }
     }
 
     fn crash(&mut self, loses_power: bool) {
-        self.lower_promise(loses_power);
+        self.lower_acked_for_crash(loses_power);
         self.world.executor.kill();
         self.ended.take();
         let seed = self.random.any();
         self.world.disk = if loses_power { self.world.disk.crash(seed) } else { self.world.disk.kill(seed) };
-        self.world.disk.set_capacity(ROOMY);
+        self.world.disk.set_capacity(LARGE_CAPACITY);
         self.has_fault = false;
         self.world.cache = Rc::new(TailCache::new(self.random.below(100_000) as usize));
     }
@@ -560,21 +562,21 @@ impl Run {
         let (config, cache) = (self.world.config.clone(), Rc::clone(&self.world.cache));
         Box::pin(async move {
             let log = Log::open(Rc::clone(&disk), dir(), config, known, cache, NOW_MS).await?;
-            replay_left(&*disk, &log).await?;
+            replay_leftover(&*disk, &log).await?;
             Ok(log)
         })
     }
 
     /// Checks the recovered log and updates the model to match it.
-    fn take_over(&mut self) {
+    fn adopt_recovered(&mut self) {
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
         assert_eq!(self.log.durable_offset(), end);
         let found = self.all_batches().unwrap();
         self.model.adopt(start, &found, end);
-        self.check_what_follows_from_batches();
+        self.check_derived_state();
     }
 
-    fn check_what_follows_from_batches(&mut self) {
+    fn check_derived_state(&mut self) {
         let start = self.model.start;
         // Producers whose batches are all below the log start offset may have been forgotten.
         let model = &self.model;
@@ -599,7 +601,7 @@ impl Run {
 
     /// Removes or corrupts indexes and snapshots. They derive from the batches, so losing them costs only
     /// time.
-    fn spoil_what_can_be_made_anew(&mut self) {
+    fn corrupt_derived_files(&mut self) {
         let is_derived =
             |path: &String| [".index", ".timeindex", ".snapshot"].iter().any(|end| path.ends_with(end));
         let paths: Vec<String> = self.world.disk.paths().into_iter().filter(is_derived).collect();
@@ -619,7 +621,7 @@ impl Run {
 
     // Faults
 
-    fn break_something(&mut self) {
+    fn inject_fault(&mut self) {
         const OPERATIONS: [Operation; 7] = [
             Operation::Write,
             Operation::Write,
@@ -639,7 +641,7 @@ impl Run {
         self.has_fault = true;
     }
 
-    fn run_out_of_room(&mut self) {
+    fn fill_disk(&mut self) {
         let space = self.world.disk.space().unwrap();
         let used = space.total_bytes - space.free_bytes;
         self.world.disk.set_capacity(used + self.random.below(6) * 4096);
@@ -649,14 +651,14 @@ impl Run {
     /// Clears all disk faults. A fenced log stays fenced until it is reopened.
     fn heal(&mut self) {
         self.world.disk.heal();
-        self.world.disk.set_capacity(ROOMY);
+        self.world.disk.set_capacity(LARGE_CAPACITY);
     }
 
     /// Flips a bit in fsynced data. Recovery or a read must report it, and nothing may be truncated.
-    fn damage_below_the_recovery_point(&mut self) {
+    fn corrupt_below_the_recovery_point(&mut self) {
         self.reopen(true);
         self.settle();
-        if self.log.end_offset() <= self.cut_end {
+        if self.log.end_offset() <= self.truncated_end {
             // After a truncation, the catalogue is not trusted for this range.
             return;
         }
@@ -669,7 +671,7 @@ impl Run {
         if segment.bytes == 0 {
             return;
         }
-        let path = format!("{}/{:020}.log", dir().folder(), segment.base_offset);
+        let path = format!("{}/{:020}.log", dir().directory(), segment.base_offset);
         let mut position = self.random.below(segment.bytes.into());
         let content = self.world.disk.contents(&path).unwrap();
         if !is_checked(&content[..segment.bytes as usize], position) {
@@ -689,23 +691,25 @@ impl Run {
             Err(Error::Corrupt { path: blamed, .. }) => assert_eq!(blamed, path),
             Err(error) => panic!("{error}"),
             // The corruption is below the log start offset, which is never read.
-            Ok(_) => assert!(segment.base_offset < start, "undetected corruption in {path} at byte {position}"),
+            Ok(_) => {
+                assert!(segment.base_offset < start, "undetected corruption in {path} at byte {position}")
+            }
         }
         self.crash(false);
         self.world.disk.flip_bit(&path, position, 3);
         self.log = self.world.executor.block_on(self.opening(Some(known))).unwrap();
-        self.take_over();
+        self.adopt_recovered();
         self.use_commit_log();
     }
 }
 
 /// Replays the commit logs of earlier runs and then removes them.
-async fn replay_left(disk: &dyn Disk, log: &Rc<Log>) -> Result<(), Error> {
+async fn replay_leftover(disk: &dyn Disk, log: &Rc<Log>) -> Result<(), Error> {
     let mut names: Vec<String> = disk.list("").await.unwrap().into_iter().map(|entry| entry.name).collect();
     names.retain(|name| parse_file_name(name).is_some());
     let mut frames = Vec::new();
     for name in &names {
-        frames.extend(Left::read(disk, name).await?.frames);
+        frames.extend(LeftoverCommitLog::read(disk, name).await?.frames);
     }
     log.replay(frames, NOW_MS).await?;
     for name in &names {

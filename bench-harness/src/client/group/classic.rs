@@ -15,13 +15,13 @@ use protocol::messages::{
 };
 use protocol::primitives::{DecodeError, Reader, Writer};
 
-use super::{Ask, Heard, REBALANCE_TIMEOUT_MS, RETRY_NS, Standing, Terms, range};
+use super::{GroupConfig, GroupRequest, MemberState, REBALANCE_TIMEOUT_MS, RETRY_NS, ResponseOutcome, range};
 use crate::client::admin::TopicSet;
 
 const PROTOCOL_TYPE: &str = "consumer";
 const ASSIGNOR: &str = "range";
 /// The consumer protocol version that prefixes subscriptions and assignments.
-const FORMAT: i16 = 1;
+const PROTOCOL_VERSION: i16 = 1;
 
 #[derive(Debug, Default)]
 pub(super) struct Classic {
@@ -36,122 +36,140 @@ enum Step {
     Sync {
         members: Vec<String>,
     },
-    Beat,
+    Heartbeat,
 }
 
 impl Classic {
-    pub(super) fn ask(&mut self, terms: &Terms, standing: &mut Standing, now_ns: i64) -> Ask {
-        let due_ns = standing.due_ns;
+    pub(super) fn next_request(
+        &mut self,
+        config: &GroupConfig,
+        state: &mut MemberState,
+        now_ns: i64,
+    ) -> GroupRequest {
+        let due_ns = state.due_ns;
         // Unless this is a heartbeat or the response sets a backoff, the next request is due immediately.
-        standing.due_ns = now_ns;
-        let (group_id, member_id) = (terms.group.clone(), standing.id.clone());
-        if standing.wants_to_leave {
+        state.due_ns = now_ns;
+        let (group_id, member_id) = (config.group.clone(), state.id.clone());
+        if state.wants_to_leave {
             let member = MemberIdentity { member_id, ..Default::default() };
-            return Ask::Leave(LeaveGroupRequest { group_id, members: vec![member], ..Default::default() });
+            return GroupRequest::Leave(LeaveGroupRequest {
+                group_id,
+                members: vec![member],
+                ..Default::default()
+            });
         }
         match &self.step {
-            Step::Join => Ask::Join(JoinGroupRequest {
+            Step::Join => GroupRequest::Join(JoinGroupRequest {
                 group_id,
-                session_timeout_ms: terms.session_timeout_ms,
+                session_timeout_ms: config.session_timeout_ms,
                 rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
                 member_id,
                 protocol_type: PROTOCOL_TYPE.to_owned(),
                 protocols: vec![JoinGroupRequestProtocol {
                     name: ASSIGNOR.to_owned(),
-                    metadata: subscription(&terms.topics),
+                    metadata: subscription(&config.topics),
                 }],
                 ..Default::default()
             }),
-            Step::Sync { members } => Ask::Sync(SyncGroupRequest {
+            Step::Sync { members } => GroupRequest::Sync(SyncGroupRequest {
                 group_id,
-                generation_id: standing.epoch,
+                generation_id: state.epoch,
                 member_id,
                 protocol_type: Some(PROTOCOL_TYPE.to_owned()),
                 protocol_name: Some(ASSIGNOR.to_owned()),
-                assignments: assignments(&terms.topics, members),
+                assignments: assignments(&config.topics, members),
                 ..Default::default()
             }),
-            Step::Beat => {
-                standing.beat_after(due_ns);
-                let generation_id = standing.epoch;
-                Ask::Heartbeat(HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() })
+            Step::Heartbeat => {
+                state.schedule_heartbeat_after(due_ns);
+                let generation_id = state.epoch;
+                GroupRequest::Heartbeat(HeartbeatRequest {
+                    group_id,
+                    generation_id,
+                    member_id,
+                    ..Default::default()
+                })
             }
         }
     }
 
-    pub(super) fn hear(
+    pub(super) fn handle_response(
         &mut self,
-        terms: &Terms,
-        standing: &mut Standing,
+        config: &GroupConfig,
+        state: &mut MemberState,
         api: ApiKey,
         version: i16,
-        answer: &[u8],
+        response: &[u8],
         now_ns: i64,
-    ) -> Result<Heard, DecodeError> {
+    ) -> Result<ResponseOutcome, DecodeError> {
         match api {
             ApiKey::JoinGroup => {
-                let answer = JoinGroupResponse::from_bytes(answer, version)?;
-                let code = ErrorCode(answer.error_code);
+                let response = JoinGroupResponse::from_bytes(response, version)?;
+                let code = ErrorCode(response.error_code);
                 if code.is_err() {
                     if code == ErrorCode::MEMBER_ID_REQUIRED {
-                        standing.id = answer.member_id;
+                        state.id = response.member_id;
                     }
-                    return Ok(self.heed(code, standing, now_ns));
+                    return Ok(self.handle_error(code, state, now_ns));
                 }
-                let is_leader = answer.leader == answer.member_id;
+                let is_leader = response.leader == response.member_id;
                 let mut members: Vec<String> =
-                    answer.members.into_iter().map(|member| member.member_id).collect();
+                    response.members.into_iter().map(|member| member.member_id).collect();
                 members.sort_unstable();
-                (standing.id, standing.epoch) = (answer.member_id, answer.generation_id);
+                (state.id, state.epoch) = (response.member_id, response.generation_id);
                 self.step = Step::Sync { members: if is_leader { members } else { Vec::new() } };
-                Ok(Heard::Fine)
+                Ok(ResponseOutcome::Unchanged)
             }
             ApiKey::SyncGroup => {
-                let answer = SyncGroupResponse::from_bytes(answer, version)?;
-                let code = ErrorCode(answer.error_code);
+                let response = SyncGroupResponse::from_bytes(response, version)?;
+                let code = ErrorCode(response.error_code);
                 if code.is_err() {
-                    return Ok(self.heed(code, standing, now_ns));
+                    return Ok(self.handle_error(code, state, now_ns));
                 }
-                self.step = Step::Beat;
-                standing.settle(assigned(&terms.topics, &answer.assignment)?, now_ns);
-                Ok(Heard::Assigned)
+                self.step = Step::Heartbeat;
+                state.accept_assignment(assigned(&config.topics, &response.assignment)?, now_ns);
+                Ok(ResponseOutcome::Assigned)
             }
             ApiKey::LeaveGroup => {
-                let answer = LeaveGroupResponse::from_bytes(answer, version)?;
+                let response = LeaveGroupResponse::from_bytes(response, version)?;
                 self.step = Step::Join;
-                let code = ErrorCode(answer.error_code);
-                let left = standing.left();
-                Ok(if code.is_err() { Heard::Refused(code) } else { left })
+                let code = ErrorCode(response.error_code);
+                let left = state.mark_left();
+                Ok(if code.is_err() { ResponseOutcome::Fatal(code) } else { left })
             }
             _ => {
-                let answer = HeartbeatResponse::from_bytes(answer, version)?;
-                let code = ErrorCode(answer.error_code);
-                Ok(if code.is_err() { self.heed(code, standing, now_ns) } else { Heard::Fine })
+                let response = HeartbeatResponse::from_bytes(response, version)?;
+                let code = ErrorCode(response.error_code);
+                Ok(if code.is_err() {
+                    self.handle_error(code, state, now_ns)
+                } else {
+                    ResponseOutcome::Unchanged
+                })
             }
         }
     }
 
-    fn heed(&mut self, code: ErrorCode, standing: &mut Standing, now_ns: i64) -> Heard {
+    fn handle_error(&mut self, code: ErrorCode, state: &mut MemberState, now_ns: i64) -> ResponseOutcome {
         match code {
-            ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::MEMBER_ID_REQUIRED => standing.rejoin(now_ns),
+            ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::MEMBER_ID_REQUIRED => state.rejoin(now_ns),
             ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION => {
-                standing.id.clear();
-                standing.rejoin(now_ns);
+                state.id.clear();
+                state.rejoin(now_ns);
             }
             code if code.is_retriable() => {
-                standing.due_ns = now_ns + RETRY_NS;
-                return Heard::Again(code);
+                state.due_ns = now_ns + RETRY_NS;
+                return ResponseOutcome::Retry(code);
             }
-            code => return Heard::Refused(code),
+            code => return ResponseOutcome::Fatal(code),
         }
         self.step = Step::Join;
-        Heard::Again(code)
+        ResponseOutcome::Retry(code)
     }
 }
 
 fn subscription(topics: &TopicSet) -> Bytes {
     let it = ConsumerProtocolSubscription { topics: topics.names.clone(), ..Default::default() };
-    told(&it)
+    encode_versioned(&it)
 }
 
 fn assignments(topics: &TopicSet, members: &[String]) -> Vec<SyncGroupRequestAssignment> {
@@ -169,15 +187,15 @@ fn assignments(topics: &TopicSet, members: &[String]) -> Vec<SyncGroupRequestAss
             assigned_partitions: by_topic.map(topic).collect(),
             ..Default::default()
         };
-        SyncGroupRequestAssignment { member_id: member.clone(), assignment: told(&it) }
+        SyncGroupRequestAssignment { member_id: member.clone(), assignment: encode_versioned(&it) }
     };
     each.map(assignment).collect()
 }
 
-fn told<M: Message>(it: &M) -> Bytes {
+fn encode_versioned<M: Message>(it: &M) -> Bytes {
     let mut w = Writer::new();
-    w.i16(FORMAT);
-    it.encode(&mut w, FORMAT).expect("these fields exist in every version");
+    w.i16(PROTOCOL_VERSION);
+    it.encode(&mut w, PROTOCOL_VERSION).expect("these fields exist in every version");
     w.into_bytes()
 }
 
@@ -187,11 +205,12 @@ fn assigned(topics: &TopicSet, assignment: &[u8]) -> Result<Vec<u32>, DecodeErro
         return Ok(Vec::new());
     }
     let mut r = Reader::new(assignment);
-    let version = r.i16()?.clamp(0, FORMAT);
+    let version = r.i16()?.clamp(0, PROTOCOL_VERSION);
     let it = ConsumerProtocolAssignment::decode(&mut r, version)?;
     let slots = it.assigned_partitions.iter().flat_map(|topic| {
-        let place = topics.names.iter().position(|name| *name == topic.topic);
-        let slots = topic.partitions.iter().filter_map(move |partition| topics.slot(place?, *partition));
+        let topic_index = topics.names.iter().position(|name| *name == topic.topic);
+        let slots =
+            topic.partitions.iter().filter_map(move |partition| topics.slot(topic_index?, *partition));
         slots.map(|slot| slot as u32)
     });
     Ok(slots.collect())

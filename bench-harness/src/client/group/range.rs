@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_members_have_one_more_where_it_does_not_come_out_even() {
+    fn first_members_get_the_remainder() {
         let topics = TopicSet { names: vec!["one".into(), "two".into()], partitions: 5 };
         assert_eq!(assign(&topics, 2), [vec![0, 1, 2, 5, 6, 7], vec![3, 4, 8, 9]]);
         assert_eq!(assign(&topics, 1), [(0..10).collect::<Vec<_>>()]);

@@ -11,18 +11,18 @@ use super::consumer_config;
 use crate::accounts::{Delivery, Ledger};
 use crate::clock::{self, NS_PER_MS};
 use crate::load::plan::Plan;
-use crate::load::reader::{Begin, ReaderReport};
+use crate::load::reader::{FetchStart, ReaderReport};
 use crate::load::signals::Signals;
 use crate::load::tally::{Side, Tally, Tick};
 use crate::payload::Stamp;
 
-const LOOK_UP: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(in crate::load) struct Reader {
     plan: Arc<Plan>,
     signals: Arc<Signals>,
-    begin: Begin,
+    start: FetchStart,
     consumer: BaseConsumer,
     ledger: Ledger,
     offsets: Vec<i64>,
@@ -33,7 +33,7 @@ impl Reader {
     pub(in crate::load) fn new(
         plan: Arc<Plan>,
         signals: Arc<Signals>,
-        begin: Begin,
+        start: FetchStart,
         thread: usize,
         ticks: mpsc::Sender<Tick>,
     ) -> std::io::Result<Self> {
@@ -41,7 +41,7 @@ impl Reader {
         let slots = plan.topics.slots();
         Ok(Self {
             consumer,
-            begin,
+            start,
             ledger: Ledger::new(plan.run, slots),
             offsets: vec![0; slots as usize],
             tally: Tally::new(thread, Side::Reader, Arc::clone(&signals), Some(ticks)),
@@ -54,21 +54,21 @@ impl Reader {
         if let Err(error) = self.consumer.fetch_metadata(Some(self.plan.topics.name(0)), METADATA_TIMEOUT) {
             self.signals.fail(|| error.to_string());
         }
-        if self.begin == Begin::AtOnce {
+        if self.start == FetchStart::AtOnce {
             self.assign();
         }
         self.signals.report_ready();
         while !self.is_over() {
-            self.tally.turn(clock::now_ns());
-            if self.begin == Begin::WhenMeasuring
+            self.tally.advance_to(clock::now_ns());
+            if self.start == FetchStart::WhenMeasuring
                 && self.signals.times().is_some_and(|times| clock::now_ns() >= times.measure_ns)
             {
-                self.begin = Begin::AtOnce;
+                self.start = FetchStart::AtOnce;
                 self.assign();
             }
-            let left_ns =
-                (self.tally.turns_at_ns() - clock::now_ns()).clamp(NS_PER_MS, LOOK_UP.as_nanos() as i64);
-            self.take(Duration::from_nanos(left_ns as u64));
+            let left_ns = (self.tally.next_second_ns() - clock::now_ns())
+                .clamp(NS_PER_MS, POLL_INTERVAL.as_nanos() as i64);
+            self.poll(Duration::from_nanos(left_ns as u64));
         }
         self.tally.finish();
         ReaderReport {
@@ -92,12 +92,12 @@ impl Reader {
     }
 
     /// Waits up to `timeout` for a record, then processes all available records.
-    fn take(&mut self, patience: Duration) {
-        let mut next = self.consumer.poll(patience);
-        while let Some(came) = next {
+    fn poll(&mut self, timeout: Duration) {
+        let mut next = self.consumer.poll(timeout);
+        while let Some(polled) = next {
             let now_ns = clock::now_ns();
-            self.tally.turn(now_ns);
-            match came {
+            self.tally.advance_to(now_ns);
+            match polled {
                 Ok(message) => {
                     let place = self.plan.topics.names.iter().position(|name| name == message.topic());
                     let slot = place.and_then(|place| self.plan.topics.slot(place, message.partition()));
@@ -109,18 +109,19 @@ impl Reader {
                         self.tally.delivered(stamp.intended_ns, now_ns, None);
                     }
                 }
-                Err(error) => self.signals.refuse(|| error.to_string()),
+                Err(error) => self.signals.record_error(|| error.to_string()),
             }
             next = self.consumer.poll(Duration::ZERO);
         }
     }
 
     fn is_at_end(&self) -> bool {
-        let ends = self.signals.ends().unwrap_or(&[i64::MAX]);
+        let ends = self.signals.end_offsets().unwrap_or(&[i64::MAX]);
         self.offsets.iter().zip(ends).all(|(offset, end)| offset >= end)
     }
 
     fn is_over(&self) -> bool {
-        self.signals.ends().is_some() && self.is_at_end() || clock::now_ns() >= self.signals.deadline_ns()
+        self.signals.end_offsets().is_some() && self.is_at_end()
+            || clock::now_ns() >= self.signals.deadline_ns()
     }
 }

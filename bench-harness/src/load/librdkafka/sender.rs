@@ -12,8 +12,8 @@ use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseRecord, ProducerContext, ThreadedProducer};
 
 use super::producer_config;
-use crate::accounts::{Numbers, Stream};
-use crate::client::batch::Identity;
+use crate::accounts::{SequenceSet, Stream};
+use crate::client::batch::ProducerIdentity;
 use crate::clock::{self, NS_PER_MS};
 use crate::load::plan::Plan;
 use crate::load::sender::SenderReport;
@@ -26,69 +26,74 @@ use crate::schedule::Schedule;
 use crate::workload::{Arrivals, KEY_BYTES};
 
 /// The longest time that the thread sleeps.
-const LOOK_UP_NS: i64 = NS_PER_MS;
+const POLL_INTERVAL_NS: i64 = NS_PER_MS;
 /// For shorter waits, spinning is cheaper than sleeping.
 const SPIN_NS: i64 = 30_000;
 /// Without a schedule, this many records in flight keep librdkafka busy.
-const UNDER_WAY_MAX: u64 = 100_000;
-const UNDER_WAY_BYTES_MAX: usize = 256 << 20;
+const IN_FLIGHT_MAX: u64 = 100_000;
+const IN_FLIGHT_BYTES_MAX: usize = 256 << 20;
 
 pub(in crate::load) struct Sender {
     plan: Arc<Plan>,
     signals: Arc<Signals>,
     source: Source,
-    hands: Vec<Hand>,
-    turn: usize,
+    producers: Vec<ProducerState>,
+    next_producer: usize,
     value: Vec<u8>,
-    settled: Receiver<Settled>,
+    delivery: Receiver<DeliveryReport>,
     outstanding: u64,
-    refused: u64,
+    rejected: u64,
     tally: Tally,
     now_ns: i64,
 }
 
 /// One librdkafka producer and its accounting.
-struct Hand {
+struct ProducerState {
     /// Chooses partitions in the same way as the built-in client.
     picker: Producer,
-    producer: ThreadedProducer<Courier>,
+    producer: ThreadedProducer<DeliveryForwarder>,
     /// Indexed by slot.
     next_sequences: Vec<u64>,
-    acked: Vec<Numbers>,
-    under_way: u64,
+    acked: Vec<SequenceSet>,
+    in_flight: u64,
 }
 
 /// A record in flight.
-struct Parcel {
+struct InFlightRecord {
     slot: u32,
     sequence: u64,
     intended_ns: i64,
 }
 
 /// The outcome of a record in flight.
-struct Settled {
-    hand: usize,
-    parcel: Parcel,
+struct DeliveryReport {
+    producer_index: usize,
+    sent: InFlightRecord,
     at_ns: i64,
     error: Option<KafkaError>,
 }
 
 /// Forwards delivery reports from librdkafka's thread to the sender thread.
-struct Courier {
-    hand: usize,
-    out: mpsc::Sender<Settled>,
+struct DeliveryForwarder {
+    producer_index: usize,
+    out: mpsc::Sender<DeliveryReport>,
 }
 
-impl ClientContext for Courier {}
+impl ClientContext for DeliveryForwarder {}
 
-impl ProducerContext for Courier {
-    type DeliveryOpaque = Box<Parcel>;
+impl ProducerContext for DeliveryForwarder {
+    type DeliveryOpaque = Box<InFlightRecord>;
 
-    fn delivery(&self, result: &DeliveryResult<'_>, parcel: Box<Parcel>) {
+    fn delivery(&self, result: &DeliveryResult<'_>, sent: Box<InFlightRecord>) {
         let error = result.as_ref().err().map(|(error, _)| error.clone());
-        let settled = Settled { hand: self.hand, parcel: *parcel, at_ns: clock::now_ns(), error };
+        let delivery = DeliveryReport {
+            producer_index: self.producer_index,
+            sent: *sent,
+            at_ns: clock::now_ns(),
+            error,
+        };
         // The receiver is only dropped when the run is over.
-        let _ = self.out.send(settled);
+        let _ = self.out.send(delivery);
     }
 }
 
@@ -100,30 +105,30 @@ impl Sender {
         ticks: mpsc::Sender<Tick>,
     ) -> std::io::Result<Self> {
         rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
-        let (out, settled) = channel();
+        let (out, deliveries) = channel();
         let config = producer_config(&plan);
         let slots = plan.topics.slots();
         let ids = (0..plan.workload.produce.producers).filter(|id| id % plan.sender_threads == index);
-        let hands = ids.enumerate().map(|(hand, id)| {
-            let courier = Courier { hand, out: out.clone() };
-            let producer = ThreadedProducer::from_config_and_context(&config, courier);
-            Ok(Hand {
-                picker: Producer::new(id, Identity::NONE, slots),
+        let producers = ids.enumerate().map(|(producer_index, id)| {
+            let forwarder = DeliveryForwarder { producer_index, out: out.clone() };
+            let producer = ThreadedProducer::from_config_and_context(&config, forwarder);
+            Ok(ProducerState {
+                picker: Producer::new(id, ProducerIdentity::NONE, slots),
                 producer: producer.map_err(std::io::Error::other)?,
                 next_sequences: vec![0; slots as usize],
-                acked: vec![Numbers::default(); slots as usize],
-                under_way: 0,
+                acked: vec![SequenceSet::default(); slots as usize],
+                in_flight: 0,
             })
         });
-        let hands: Vec<Hand> = hands.collect::<std::io::Result<_>>()?;
+        let producers: Vec<ProducerState> = producers.collect::<std::io::Result<_>>()?;
         Ok(Self {
-            source: Source::new(&plan, index, hands.len()),
-            hands,
-            turn: 0,
+            source: Source::new(&plan, index, producers.len()),
+            producers,
+            next_producer: 0,
             value: Vec::new(),
-            settled,
+            delivery: deliveries,
             outstanding: 0,
-            refused: 0,
+            rejected: 0,
             tally: Tally::new(index as usize, Side::Sender, Arc::clone(&signals), Some(ticks)),
             now_ns: clock::now_ns(),
             plan,
@@ -135,33 +140,33 @@ impl Sender {
         self.write_backlog(backlog);
         self.signals.report_ready();
         while !self.is_over() && self.signals.times().is_none() {
-            self.rest(LOOK_UP_NS);
+            self.wait(POLL_INTERVAL_NS);
         }
         if let Some(times) = self.signals.times() {
-            self.source.begin(times.begin_ns);
-            while !self.is_over() && clock::now_ns() < times.begin_ns {
-                self.rest(LOOK_UP_NS);
+            self.source.start(times.start_ns);
+            while !self.is_over() && clock::now_ns() < times.start_ns {
+                self.wait(POLL_INTERVAL_NS);
             }
             while !self.is_over() && self.now_ns < self.signals.until_ns() {
                 self.admit();
-                self.rest(self.next_due_ns() - clock::now_ns());
+                self.wait(self.next_due_ns() - clock::now_ns());
             }
-            self.source.give_up_schedule(self.signals.until_ns(), self.now_ns, &mut self.tally);
+            self.source.abandon_schedule(self.signals.until_ns(), self.now_ns, &mut self.tally);
         }
         while self.outstanding + self.source.held.len() as u64 > 0 && !self.is_over() {
             self.release_held();
-            self.rest(LOOK_UP_NS);
+            self.wait(POLL_INTERVAL_NS);
         }
         self.report()
     }
 
     fn write_backlog(&mut self, mut left: u64) {
         while (left > 0 || self.outstanding > 0) && !self.is_over() {
-            while left > 0 && self.has_room() {
-                self.hand_over_to_next(self.now_ns);
+            while left > 0 && self.has_capacity() {
+                self.submit_round_robin(self.now_ns);
                 left -= 1;
             }
-            self.rest(LOOK_UP_NS);
+            self.wait(POLL_INTERVAL_NS);
         }
     }
 
@@ -169,9 +174,9 @@ impl Sender {
         self.now_ns >= self.signals.deadline_ns()
     }
 
-    fn has_room(&self) -> bool {
-        self.outstanding < UNDER_WAY_MAX
-            && self.outstanding as usize * self.plan.record_bytes() < UNDER_WAY_BYTES_MAX
+    fn has_capacity(&self) -> bool {
+        self.outstanding < IN_FLIGHT_MAX
+            && self.outstanding as usize * self.plan.record_bytes() < IN_FLIGHT_BYTES_MAX
     }
 
     fn next_due_ns(&self) -> i64 {
@@ -180,17 +185,17 @@ impl Sender {
     }
 
     /// Waits up to `ns` for a delivery report, then processes all available reports.
-    fn rest(&mut self, ns: i64) {
-        let mut settled = self.settled.try_recv().ok();
-        if settled.is_none() && ns > SPIN_NS {
-            let wait = Duration::from_nanos(ns.min(LOOK_UP_NS) as u64);
-            settled = self.settled.recv_timeout(wait).ok();
+    fn wait(&mut self, ns: i64) {
+        let mut deliveries = self.delivery.try_recv().ok();
+        if deliveries.is_none() && ns > SPIN_NS {
+            let wait = Duration::from_nanos(ns.min(POLL_INTERVAL_NS) as u64);
+            deliveries = self.delivery.recv_timeout(wait).ok();
         }
         self.now_ns = clock::now_ns();
-        self.tally.turn(self.now_ns);
-        while let Some(it) = settled {
-            self.settle(&it);
-            settled = self.settled.try_recv().ok();
+        self.tally.advance_to(self.now_ns);
+        while let Some(it) = deliveries {
+            self.complete(&it);
+            deliveries = self.delivery.try_recv().ok();
         }
     }
 
@@ -198,17 +203,17 @@ impl Sender {
         match self.plan.workload.produce.arrivals {
             Arrivals::Fixed | Arrivals::Poisson => self.admit_due(),
             Arrivals::Max => {
-                while self.has_room() && clock::now_ns() - self.now_ns < NS_PER_MS {
+                while self.has_capacity() && clock::now_ns() - self.now_ns < NS_PER_MS {
                     self.tally.sent(self.now_ns, self.now_ns);
-                    self.hand_over_to_next(self.now_ns);
+                    self.submit_round_robin(self.now_ns);
                 }
             }
             Arrivals::Closed => {
-                for at in 0..self.hands.len() {
-                    if self.hands[at].under_way == 0 {
+                for at in 0..self.producers.len() {
+                    if self.producers[at].in_flight == 0 {
                         let now_ns = clock::now_ns();
                         self.tally.sent(now_ns, now_ns);
-                        self.hand_over(at, now_ns);
+                        self.submit(at, now_ns);
                     }
                 }
             }
@@ -227,7 +232,7 @@ impl Sender {
             let Some(due_ns) = self.source.take_due(now_ns, until_ns) else { return };
             self.tally.sent(due_ns, now_ns);
             if self.source.held.is_empty() && self.has_memory() {
-                self.hand_over_to_next(due_ns);
+                self.submit_round_robin(due_ns);
             } else {
                 self.source.held.push_back(due_ns);
             }
@@ -235,93 +240,93 @@ impl Sender {
     }
 
     fn has_memory(&self) -> bool {
-        (self.outstanding as usize) * self.plan.record_bytes() < UNDER_WAY_BYTES_MAX
+        (self.outstanding as usize) * self.plan.record_bytes() < IN_FLIGHT_BYTES_MAX
     }
 
     fn release_held(&mut self) {
         while self.has_memory()
             && let Some(due_ns) = self.source.held.pop_front()
         {
-            self.hand_over_to_next(due_ns);
+            self.submit_round_robin(due_ns);
         }
     }
 
-    fn hand_over_to_next(&mut self, intended_ns: i64) {
-        let at = self.turn;
-        self.turn = if at + 1 < self.hands.len() { at + 1 } else { 0 };
-        self.hand_over(at, intended_ns);
+    fn submit_round_robin(&mut self, intended_ns: i64) {
+        let at = self.next_producer;
+        self.next_producer = if at + 1 < self.producers.len() { at + 1 } else { 0 };
+        self.submit(at, intended_ns);
     }
 
-    fn hand_over(&mut self, at: usize, intended_ns: i64) {
+    fn submit(&mut self, at: usize, intended_ns: i64) {
         let key: Option<[u8; KEY_BYTES]> = self.source.keys.next();
-        let hand = &mut self.hands[at];
-        let slot = hand.picker.pick(&self.plan.topics, key.as_ref());
-        let sequence = hand.next_sequences[slot as usize];
-        let stamp = Stamp { run: self.plan.run, producer: hand.picker.id, slot, sequence, intended_ns };
+        let state = &mut self.producers[at];
+        let slot = state.picker.pick(&self.plan.topics, key.as_ref());
+        let sequence = state.next_sequences[slot as usize];
+        let stamp = Stamp { run: self.plan.run, producer: state.picker.id, slot, sequence, intended_ns };
         let body = self.source.bodies.next();
         self.value.clear();
         self.value.extend_from_slice(&stamp.head(body));
         self.value.extend_from_slice(body.bytes);
-        let parcel = Box::new(Parcel { slot, sequence, intended_ns });
-        let mut record: BaseRecord<'_, [u8], [u8], Box<Parcel>> =
-            BaseRecord::with_opaque_to(self.plan.topics.name(slot), parcel)
+        let sent = Box::new(InFlightRecord { slot, sequence, intended_ns });
+        let mut record: BaseRecord<'_, [u8], [u8], Box<InFlightRecord>> =
+            BaseRecord::with_opaque_to(self.plan.topics.name(slot), sent)
                 .partition(self.plan.topics.partition(slot))
                 .payload(&self.value);
         if let Some(key) = &key {
             record = record.key(key);
         }
-        match hand.producer.send(record) {
+        match state.producer.send(record) {
             Ok(()) => {
-                hand.next_sequences[slot as usize] += 1;
-                hand.under_way += 1;
+                state.next_sequences[slot as usize] += 1;
+                state.in_flight += 1;
                 self.outstanding += 1;
             }
             Err((error, _)) => {
-                self.signals.refuse(|| error.to_string());
-                self.refused += 1;
+                self.signals.record_error(|| error.to_string());
+                self.rejected += 1;
             }
         }
     }
 
-    fn settle(&mut self, settled: &Settled) {
-        let Settled { hand, parcel, at_ns, error } = settled;
-        let hand = &mut self.hands[*hand];
-        hand.under_way -= 1;
+    fn complete(&mut self, deliveries: &DeliveryReport) {
+        let DeliveryReport { producer_index: state, sent, at_ns, error } = deliveries;
+        let state = &mut self.producers[*state];
+        state.in_flight -= 1;
         self.outstanding -= 1;
         match error {
             None => {
-                hand.acked[parcel.slot as usize].insert(parcel.sequence);
-                self.tally.acked(&[parcel.intended_ns], self.plan.record_bytes() as u64, *at_ns);
+                state.acked[sent.slot as usize].insert(sent.sequence);
+                self.tally.acked(&[sent.intended_ns], self.plan.record_bytes() as u64, *at_ns);
             }
             Some(error) => {
                 if error.rdkafka_error_code() == Some(RDKafkaErrorCode::MessageTimedOut) {
-                    let (bootstrap, limit) = (&self.plan.bootstrap, self.plan.patience.as_secs());
+                    let (bootstrap, limit) = (&self.plan.bootstrap, self.plan.outage_timeout.as_secs());
                     self.signals.fail(|| format!("no response from {bootstrap} for {limit} s"));
                 }
-                self.signals.refuse(|| error.to_string());
-                self.refused += 1;
+                self.signals.record_error(|| error.to_string());
+                self.rejected += 1;
             }
         }
     }
 
     fn report(mut self) -> SenderReport {
         self.tally.finish();
-        let unanswered = self.outstanding + self.source.held.len() as u64;
-        let of_hand = |hand: Hand| {
-            let producer = hand.picker.id;
-            let acked = hand.acked.into_iter().enumerate().filter(|(_, numbers)| !numbers.is_empty());
+        let unacknowledged = self.outstanding + self.source.held.len() as u64;
+        let acked_streams = |state: ProducerState| {
+            let producer = state.picker.id;
+            let acked = state.acked.into_iter().enumerate().filter(|(_, numbers)| !numbers.is_empty());
             acked.map(move |(slot, numbers)| (Stream { slot: slot as u32, producer }, numbers))
         };
         SenderReport {
-            acknowledged: self.hands.into_iter().flat_map(of_hand).collect(),
+            acknowledged: self.producers.into_iter().flat_map(acked_streams).collect(),
             totals: self.tally.totals,
             measured: self.tally.measured,
-            refused: self.refused,
+            rejected: self.rejected,
             unsent: self.source.unsent,
             // librdkafka does not report its retries.
             retried: 0,
             nice: 0,
-            unanswered,
+            unacknowledged,
         }
     }
 }

@@ -10,27 +10,27 @@ use crate::load::tally::Tally;
 use crate::payload::Stamp;
 
 /// Replaces the previous response time when the gap before a fetch was not the reader's fault.
-pub(super) const NOBODY_WAITED: i64 = i64::MAX;
+pub(super) const NO_READER_DELAY: i64 = i64::MAX;
 /// The limit on a decompressed batch, far above what the load generator produces.
-const UNPACKED_BYTES_MAX: usize = 256 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// The timestamps of one fetch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Taken {
+pub(super) struct FetchTimes {
     /// When the previous response arrived, or [`NO_READER_DELAY`].
-    pub(super) answered_ns: i64,
-    pub(super) asked_ns: i64,
+    pub(super) previous_response_ns: i64,
+    pub(super) requested_ns: i64,
     /// The earliest time at which this response can have arrived.
-    pub(super) came_ns: i64,
+    pub(super) arrived_ns: i64,
     pub(super) now_ns: i64,
 }
 
-impl Taken {
+impl FetchTimes {
     /// An upper bound on how long the reader delayed a record scheduled at `intended_ns`: on the broker until
     /// it was fetched, plus in the socket buffer until it was read.
-    fn kept_ns(self, intended_ns: i64) -> i64 {
-        let at_the_broker = self.asked_ns - self.answered_ns.max(intended_ns);
-        let in_the_socket = self.now_ns - self.came_ns.max(intended_ns);
+    fn reader_delay_ns(self, intended_ns: i64) -> i64 {
+        let at_the_broker = self.requested_ns - self.previous_response_ns.max(intended_ns);
+        let in_the_socket = self.now_ns - self.arrived_ns.max(intended_ns);
         at_the_broker.max(0) + in_the_socket.max(0)
     }
 }
@@ -41,15 +41,15 @@ pub(super) struct Intake<'a> {
     pub(super) tally: &'a mut Tally,
     pub(super) slot: u32,
     pub(super) offset: &'a mut i64,
-    pub(super) taken: Taken,
+    pub(super) times: FetchTimes,
 }
 
 impl Intake<'_> {
-    pub(super) fn take(&mut self, bytes: &[u8], decompressor: &mut Decompressor) {
+    pub(super) fn process(&mut self, bytes: &[u8], decompressor: &mut Decompressor) {
         for batch in batches(bytes) {
             match batch {
                 Ok(batch) if batch.next_offset() <= *self.offset => {}
-                Ok(batch) => self.take_batch(&batch, decompressor),
+                Ok(batch) => self.process_batch(&batch, decompressor),
                 Err(_) => {
                     // The start of the next batch is unknown, so skip one offset and fetch again.
                     self.ledger.corrupted(self.slot, 1);
@@ -60,7 +60,7 @@ impl Intake<'_> {
         }
     }
 
-    fn take_batch(&mut self, batch: &BatchView<'_>, decompressor: &mut Decompressor) {
+    fn process_batch(&mut self, batch: &BatchView<'_>, decompressor: &mut Decompressor) {
         let from = *self.offset;
         *self.offset = batch.next_offset();
         if batch.is_control() {
@@ -68,7 +68,7 @@ impl Intake<'_> {
         }
         let plain = match (batch.verify_crc(), batch.codec()) {
             (Ok(()), Some(codec)) => {
-                decompressor.decompress(codec, batch.records_bytes(), UNPACKED_BYTES_MAX).ok()
+                decompressor.decompress(codec, batch.records_bytes(), DECOMPRESSED_BYTES_MAX).ok()
             }
             _ => None,
         };
@@ -84,8 +84,8 @@ impl Intake<'_> {
                     let stamp = record.value.and_then(Stamp::read);
                     let delivery = self.ledger.deliver(self.slot, stamp.as_ref());
                     if let (Delivery::First, Some(stamp)) = (delivery, stamp) {
-                        let kept_ns = self.taken.kept_ns(stamp.intended_ns);
-                        self.tally.delivered(stamp.intended_ns, self.taken.now_ns, Some(kept_ns));
+                        let reader_delay_ns = self.times.reader_delay_ns(stamp.intended_ns);
+                        self.tally.delivered(stamp.intended_ns, self.times.now_ns, Some(reader_delay_ns));
                     }
                 }
                 Err(_) => self.ledger.corrupted(self.slot, 1),
@@ -99,13 +99,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_waits_for_its_reader_until_it_is_asked_for_and_until_it_is_taken() {
-        let taken = Taken { answered_ns: 100, asked_ns: 130, came_ns: 200, now_ns: 205 };
-        for (intended_ns, kept_ns) in [(0, 35), (100, 35), (120, 15), (130, 5), (190, 5), (203, 2), (205, 0)]
+    fn reader_delay_covers_broker_and_socket_waits() {
+        let times = FetchTimes { previous_response_ns: 100, requested_ns: 130, arrived_ns: 200, now_ns: 205 };
+        for (intended_ns, reader_delay_ns) in
+            [(0, 35), (100, 35), (120, 15), (130, 5), (190, 5), (203, 2), (205, 0)]
         {
-            assert_eq!(taken.kept_ns(intended_ns), kept_ns, "{intended_ns}");
+            assert_eq!(times.reader_delay_ns(intended_ns), reader_delay_ns, "{intended_ns}");
         }
-        let first = Taken { answered_ns: NOBODY_WAITED, ..taken };
-        assert_eq!(first.kept_ns(0), 5);
+        let first = FetchTimes { previous_response_ns: NO_READER_DELAY, ..times };
+        assert_eq!(first.reader_delay_ns(0), 5);
     }
 }

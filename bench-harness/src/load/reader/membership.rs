@@ -7,56 +7,56 @@ use std::sync::Arc;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 
-use super::{GROUP_LINE, Reader};
-use crate::client::dialogue::{Dialogue, Question};
+use super::{COORDINATOR_CONNECTION, Reader};
+use crate::client::connector::{ConnectorTask, OpenConnection};
 use crate::client::error::ClientError;
-use crate::client::group::{self, Ask, Heard, Member, Protocol};
+use crate::client::group::{self, GroupRequest, Member, Protocol, ResponseOutcome};
 use crate::client::link::Link;
-use crate::client::scout::{Call, Errand};
+use crate::client::pipeline::{InFlightRequest, Pipeline};
 use crate::clock::{NS_PER_MS, NS_PER_S};
-use crate::load::contact::PAUSE_NS;
+use crate::load::cluster_view::RETRY_BACKOFF_NS;
 use crate::load::group::Group;
-use crate::load::wire::token;
+use crate::load::socket::token;
 
 /// The heartbeat interval until the load starts, so that groups form quickly.
-const HURRY_NS: i64 = 100 * NS_PER_MS;
+const FAST_HEARTBEAT_NS: i64 = 100 * NS_PER_MS;
 /// The timeout for a group to form.
-const FORM_PATIENCE_NS: i64 = 120 * NS_PER_S;
+const FORM_TIMEOUT_NS: i64 = 120 * NS_PER_S;
 
 pub(super) struct Membership {
     pub(super) group: Arc<Group>,
     member: Member,
-    tie: Tie,
+    coordinator: CoordinatorConnection,
     /// The assigned slots, including those whose committed offset is still unknown.
-    given: Vec<u32>,
+    assigned: Vec<u32>,
     /// The slots being consumed, in ascending order.
     slots: Vec<u32>,
     commits_at_ns: i64,
-    redials_at_ns: i64,
-    hurries: bool,
+    reconnects_at_ns: i64,
+    has_fast_heartbeats: bool,
 }
 
 /// The connection to the coordinator.
-enum Tie {
+enum CoordinatorConnection {
     Down,
-    Dialing,
-    Up(Dialogue<()>),
+    Connecting,
+    Up(Pipeline<()>),
 }
 
 impl Membership {
     pub(super) fn new(group: Arc<Group>, now_ns: i64) -> Self {
-        let mut member = Member::new(Arc::clone(&group.terms));
+        let mut member = Member::new(Arc::clone(&group.config));
         member.join(now_ns);
-        member.hurry(Some(HURRY_NS), now_ns);
+        member.cap_heartbeat_interval(Some(FAST_HEARTBEAT_NS), now_ns);
         Self {
             group,
             member,
-            tie: Tie::Down,
-            given: Vec::new(),
+            coordinator: CoordinatorConnection::Down,
+            assigned: Vec::new(),
             slots: Vec::new(),
             commits_at_ns: i64::MAX,
-            redials_at_ns: now_ns,
-            hurries: true,
+            reconnects_at_ns: now_ns,
+            has_fast_heartbeats: true,
         }
     }
 
@@ -65,64 +65,67 @@ impl Membership {
     }
 
     pub(super) fn is_up(&self) -> bool {
-        matches!(self.tie, Tie::Up(_))
+        matches!(self.coordinator, CoordinatorConnection::Up(_))
     }
 
     /// Whether this member has its share of partitions and their offsets, and the group consumes every
     /// partition.
     pub(super) fn is_ready(&self) -> bool {
-        let fair = match self.group.terms.protocol {
+        let fair = match self.group.config.protocol {
             // With several topics the range assignor is not balanced, so no minimum applies.
             Protocol::Classic => 0,
-            Protocol::Consumer => self.group.terms.topics.slots() as usize / self.group.size,
+            Protocol::Consumer => self.group.config.topics.slots() as usize / self.group.size,
         };
-        self.member.is_settled()
-            && self.given.len() >= fair
-            && self.slots == self.given
-            && self.group.is_held()
+        self.member.is_stable()
+            && self.assigned.len() >= fair
+            && self.slots == self.assigned
+            && self.group.is_fully_owned()
     }
 
     pub(super) fn due_ns(&self) -> i64 {
-        match self.tie {
-            Tie::Up(_) => self.member.due_ns().min(self.commits_at_ns),
-            Tie::Dialing => i64::MAX,
-            Tie::Down => self.redials_at_ns,
+        match self.coordinator {
+            CoordinatorConnection::Up(_) => self.member.due_ns().min(self.commits_at_ns),
+            CoordinatorConnection::Connecting => i64::MAX,
+            CoordinatorConnection::Down => self.reconnects_at_ns,
         }
     }
 
-    fn hold(&mut self, slots: Vec<u32>) {
-        self.group.hold(slots.len(), self.slots.len());
+    fn set_slots(&mut self, slots: Vec<u32>) {
+        self.group.update_owned(slots.len(), self.slots.len());
         self.slots = slots;
     }
 
-    fn send(&mut self, ask: &Ask) -> io::Result<()> {
-        match &mut self.tie {
-            Tie::Up(dialogue) => dialogue.ask(ask, ()),
-            Tie::Down | Tie::Dialing => Ok(()),
+    fn send(&mut self, request: &GroupRequest) -> io::Result<()> {
+        match &mut self.coordinator {
+            CoordinatorConnection::Up(pipeline) => pipeline.request(request, ()),
+            CoordinatorConnection::Down | CoordinatorConnection::Connecting => Ok(()),
         }
     }
 }
 
 impl Reader {
     /// Sends the heartbeats, commits and connection attempts that are due.
-    pub(super) fn look_after_members(&mut self) {
-        let has_begun = self.signals.times().is_some();
+    pub(super) fn poll_members(&mut self) {
+        let has_started = self.signals.times().is_some();
         for at in 0..self.consumers.len() {
             let Some(it) = &mut self.consumers[at].membership else { continue };
-            if has_begun && it.hurries {
-                it.hurries = false;
-                it.member.hurry(None, self.now_ns);
+            if has_started && it.has_fast_heartbeats {
+                it.has_fast_heartbeats = false;
+                it.member.cap_heartbeat_interval(None, self.now_ns);
             }
             if it.due_ns() > self.now_ns {
                 continue;
             }
-            match it.tie {
-                Tie::Up(_) => self.speak(at),
-                Tie::Dialing => {}
-                Tie::Down => {
-                    it.tie = Tie::Dialing;
-                    let group = it.group.terms.group.clone();
-                    self.contact.scout.ask(Errand::Coordinate { ticket: token(at, GROUP_LINE), group });
+            match it.coordinator {
+                CoordinatorConnection::Up(_) => self.send_due_requests(at),
+                CoordinatorConnection::Connecting => {}
+                CoordinatorConnection::Down => {
+                    it.coordinator = CoordinatorConnection::Connecting;
+                    let group = it.group.config.group.clone();
+                    self.cluster.connector.submit(ConnectorTask::ConnectToCoordinator {
+                        ticket: token(at, COORDINATOR_CONNECTION),
+                        group,
+                    });
                 }
             }
         }
@@ -136,15 +139,15 @@ impl Reader {
     pub(super) fn are_members_ready(&self) -> bool {
         let mut members = self.consumers.iter().filter_map(|consumer| consumer.membership.as_ref());
         let are_ready = members.all(Membership::is_ready);
-        if !are_ready && self.now_ns - self.since_ns > FORM_PATIENCE_NS {
-            let limit = FORM_PATIENCE_NS / NS_PER_S;
+        if !are_ready && self.now_ns - self.since_ns > FORM_TIMEOUT_NS {
+            let limit = FORM_TIMEOUT_NS / NS_PER_S;
             self.signals.fail(|| format!("the consumers' groups did not form within {limit} s"));
         }
         are_ready
     }
 
     /// Sends an offset commit and the member's next request, if they are due.
-    fn speak(&mut self, at: usize) {
+    fn send_due_requests(&mut self, at: usize) {
         let consumer = &mut self.consumers[at];
         let Some(it) = &mut consumer.membership else { return };
         let mut sent = Ok(());
@@ -152,26 +155,26 @@ impl Reader {
             it.commits_at_ns = self.now_ns + self.plan.commit_interval_ns;
             sent = it.send(&it.member.commit(&it.slots, &consumer.offsets));
         }
-        if let Some(ask) = it.member.ask(self.now_ns) {
-            sent = sent.and_then(|()| it.send(&ask));
+        if let Some(request) = it.member.next_request(self.now_ns) {
+            sent = sent.and_then(|()| it.send(&request));
         }
         if let Err(error) = sent {
-            self.lose_member(at, &error);
+            self.on_coordinator_disconnect(at, &error);
         }
     }
 
-    pub(super) fn connect_member(&mut self, at: usize, call: Result<Call, ClientError>) {
+    pub(super) fn connect_member(&mut self, at: usize, connection: Result<OpenConnection, ClientError>) {
         let Some(it) = &mut self.consumers[at].membership else { return };
-        it.tie = Tie::Down;
-        it.redials_at_ns = self.now_ns + PAUSE_NS;
-        match call {
-            Ok(call) => {
-                let link = Link::new(call.stream).and_then(|link| {
-                    self.poller.add(&link, token(at, GROUP_LINE))?;
+        it.coordinator = CoordinatorConnection::Down;
+        it.reconnects_at_ns = self.now_ns + RETRY_BACKOFF_NS;
+        match connection {
+            Ok(connection) => {
+                let link = Link::new(connection.stream).and_then(|link| {
+                    self.poller.add(&link, token(at, COORDINATOR_CONNECTION))?;
                     Ok(link)
                 });
                 if let Ok(link) = link {
-                    it.tie = Tie::Up(Dialogue::new(link, call.served));
+                    it.coordinator = CoordinatorConnection::Up(Pipeline::new(link, connection.versions));
                     it.commits_at_ns = self.now_ns + self.plan.commit_interval_ns;
                 }
             }
@@ -180,106 +183,112 @@ impl Reader {
         }
     }
 
-    fn lose_member(&mut self, at: usize, error: &io::Error) {
+    fn on_coordinator_disconnect(&mut self, at: usize, error: &io::Error) {
         if error.kind() == io::ErrorKind::Unsupported {
             self.signals.fail(|| error.to_string());
         }
         let Some(it) = &mut self.consumers[at].membership else { return };
-        it.member.hang_up();
-        it.tie = Tie::Down;
-        it.redials_at_ns = self.now_ns + PAUSE_NS;
+        it.member.disconnect();
+        it.coordinator = CoordinatorConnection::Down;
+        it.reconnects_at_ns = self.now_ns + RETRY_BACKOFF_NS;
     }
 
-    pub(super) fn hear_coordinator(&mut self, at: usize) {
-        let Some(Membership { tie: Tie::Up(dialogue), .. }) = &mut self.consumers[at].membership else {
+    pub(super) fn receive_from_coordinator(&mut self, at: usize) {
+        let Some(Membership { coordinator: CoordinatorConnection::Up(pipeline), .. }) =
+            &mut self.consumers[at].membership
+        else {
             return;
         };
-        if let Err(error) = dialogue.exchange() {
-            return self.lose_member(at, &error);
+        if let Err(error) = pipeline.flush_and_fill() {
+            return self.on_coordinator_disconnect(at, &error);
         }
         loop {
-            match self.absorb_answer(at) {
+            match self.handle_coordinator_response(at) {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(why) => {
-                    self.signals.refuse(|| why.clone());
-                    return self.lose_member(at, &io::Error::other(why));
+                    self.signals.record_error(|| why.clone());
+                    return self.on_coordinator_disconnect(at, &io::Error::other(why));
                 }
             }
         }
     }
 
     /// Handles the coordinator's next complete response. Returns whether there was one.
-    fn absorb_answer(&mut self, at: usize) -> Result<bool, String> {
+    fn handle_coordinator_response(&mut self, at: usize) -> Result<bool, String> {
         let Some(it) = &mut self.consumers[at].membership else { return Ok(false) };
-        let Tie::Up(dialogue) = &mut it.tie else { return Ok(false) };
-        let answered = dialogue.answer().map_err(|error| error.to_string())?;
-        let Some((Question { api, version, .. }, answer)) = answered else { return Ok(false) };
-        let odd = |error: &dyn std::fmt::Display| format!("malformed {api} response: {error}");
+        let CoordinatorConnection::Up(pipeline) = &mut it.coordinator else { return Ok(false) };
+        let next = pipeline.next_response().map_err(|error| error.to_string())?;
+        let Some((InFlightRequest { api, version, .. }, response)) = next else { return Ok(false) };
+        let malformed = |error: &dyn std::fmt::Display| format!("malformed {api} response: {error}");
         match api {
             ApiKey::OffsetCommit => {
-                let code = group::committed(version, answer).map_err(|error| odd(&error))?;
+                let code = group::commit_error(version, response).map_err(|error| malformed(&error))?;
                 if code.is_err() {
-                    self.signals.refuse(|| format!("OffsetCommit failed: {code}"));
+                    self.signals.record_error(|| format!("OffsetCommit failed: {code}"));
                 }
             }
             ApiKey::OffsetFetch => {
-                let found = it.member.found(version, answer).map_err(|error| odd(&error))?;
-                self.begin_at(at, &found);
+                let committed =
+                    it.member.committed_offsets(version, response).map_err(|error| malformed(&error))?;
+                self.start_at(at, &committed);
             }
             _ => {
-                let heard = it.member.hear(api, version, answer, self.now_ns);
-                match heard.map_err(|error| odd(&error))? {
-                    Heard::Refused(code) => self.signals.fail(|| format!("{api} failed: {code}")),
-                    Heard::Fine | Heard::Left => {}
+                let outcome = it.member.handle_response(api, version, response, self.now_ns);
+                match outcome.map_err(|error| malformed(&error))? {
+                    ResponseOutcome::Fatal(code) => self.signals.fail(|| format!("{api} failed: {code}")),
+                    ResponseOutcome::Unchanged | ResponseOutcome::Left => {}
                     // The coordinator may have moved to another broker.
-                    Heard::Again(code @ ErrorCode::NOT_COORDINATOR) => return Err(odd(&code)),
-                    Heard::Again(_) | Heard::Assigned => self.follow_assignment(at),
+                    ResponseOutcome::Retry(code @ ErrorCode::NOT_COORDINATOR) => {
+                        return Err(malformed(&code));
+                    }
+                    ResponseOutcome::Retry(_) | ResponseOutcome::Assigned => self.apply_assignment(at),
                 }
             }
         }
-        self.speak(at);
+        self.send_due_requests(at);
         Ok(true)
     }
 
     /// Commits and drops revoked partitions, and fetches the committed offsets of new ones.
-    fn follow_assignment(&mut self, at: usize) {
+    fn apply_assignment(&mut self, at: usize) {
         let consumer = &mut self.consumers[at];
         let Some(it) = &mut consumer.membership else { return };
-        let given = it.member.slots().to_vec();
-        let is_given = |slot: &u32| given.binary_search(slot).is_ok();
-        let (kept, lost): (Vec<u32>, Vec<u32>) = it.slots.iter().partition(|slot| is_given(slot));
-        let new: Vec<u32> = given.iter().copied().filter(|slot| kept.binary_search(slot).is_err()).collect();
+        let assigned = it.member.slots().to_vec();
+        let is_assigned = |slot: &u32| assigned.binary_search(slot).is_ok();
+        let (kept, revoked): (Vec<u32>, Vec<u32>) = it.slots.iter().partition(|slot| is_assigned(slot));
+        let new: Vec<u32> =
+            assigned.iter().copied().filter(|slot| kept.binary_search(slot).is_err()).collect();
         let mut sent = Ok(());
-        if !lost.is_empty() {
-            sent = it.send(&it.member.commit(&lost, &consumer.offsets));
+        if !revoked.is_empty() {
+            sent = it.send(&it.member.commit(&revoked, &consumer.offsets));
         }
         if !new.is_empty() {
-            sent = sent.and_then(|()| it.send(&it.member.find(&new)));
+            sent = sent.and_then(|()| it.send(&it.member.offset_fetch_request(&new)));
         }
-        it.given = given;
-        it.hold(kept);
+        it.assigned = assigned;
+        it.set_slots(kept);
         if let Err(error) = sent {
-            self.lose_member(at, &error);
+            self.on_coordinator_disconnect(at, &error);
         }
-        self.share_out(at);
+        self.assign_connections(at);
     }
 
     /// Starts consuming slots at their committed offsets, or at offset 0.
-    fn begin_at(&mut self, at: usize, found: &[(u32, i64)]) {
+    fn start_at(&mut self, at: usize, committed: &[(u32, i64)]) {
         let consumer = &mut self.consumers[at];
         let Some(it) = &mut consumer.membership else { return };
         let mut slots = it.slots.clone();
-        for (slot, offset) in found {
+        for (slot, offset) in committed {
             // The slot may have been revoked since the OffsetFetch was sent.
-            if it.given.binary_search(slot).is_ok() && !slots.contains(slot) {
+            if it.assigned.binary_search(slot).is_ok() && !slots.contains(slot) {
                 consumer.offsets[*slot as usize] = (*offset).max(0);
                 slots.push(*slot);
             }
         }
         slots.sort_unstable();
-        it.hold(slots);
-        self.share_out(at);
+        it.set_slots(slots);
+        self.assign_connections(at);
     }
 
     /// Commits and leaves the groups, like a closing consumer, without waiting for the responses.
@@ -288,10 +297,10 @@ impl Reader {
             let consumer = &mut self.consumers[at];
             let Some(it) = &mut consumer.membership else { continue };
             let _ = it.send(&it.member.commit(&it.slots, &consumer.offsets));
-            it.member.hang_up();
+            it.member.disconnect();
             it.member.leave(self.now_ns);
-            if let Some(ask) = it.member.ask(self.now_ns) {
-                let _ = it.send(&ask);
+            if let Some(request) = it.member.next_request(self.now_ns) {
+                let _ = it.send(&request);
             }
         }
     }

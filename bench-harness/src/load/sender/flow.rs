@@ -10,9 +10,9 @@ use crate::payload::Stamp;
 use crate::workload::Arrivals;
 
 /// The maximum number of records submitted per clock read.
-const RECORDS_A_LOOK: u32 = 8;
+const RECORDS_PER_CLOCK_READ: u32 = 8;
 /// The maximum bytes submitted per clock read, which limits large records.
-const BYTES_A_LOOK: usize = 16 << 10;
+const BYTES_PER_CLOCK_READ: usize = 16 << 10;
 /// With keys, records spread over many partitions; one fill creates at most this many batches' worth.
 const KEYED_BATCHES: usize = 4;
 
@@ -32,27 +32,28 @@ impl Sender {
     }
 
     fn is_sending_time(&self) -> bool {
-        let begun = self.signals.times().is_some_and(|times| self.now_ns >= times.begin_ns);
-        begun && self.now_ns < self.signals.until_ns()
+        let has_started = self.signals.times().is_some_and(|times| self.now_ns >= times.start_ns);
+        has_started && self.now_ns < self.signals.until_ns()
     }
 
     fn admit_due(&mut self) {
         self.release_held();
         let until_ns = self.signals.until_ns();
-        let per_look = (BYTES_A_LOOK / self.plan.record_bytes()).clamp(1, RECORDS_A_LOOK as usize);
+        let per_clock_read =
+            (BYTES_PER_CLOCK_READ / self.plan.record_bytes()).clamp(1, RECORDS_PER_CLOCK_READ as usize);
         let mut now_ns = self.now_ns;
-        let mut left = per_look;
+        let mut left = per_clock_read;
         loop {
             let Some(due_ns) = self.source.take_due(now_ns, until_ns) else { return };
             self.tally.sent(due_ns, now_ns);
             if self.source.held.is_empty() && self.has_memory() {
-                self.hand_over_to_next(due_ns);
+                self.submit_round_robin(due_ns);
             } else {
                 self.source.held.push_back(due_ns);
             }
             left -= 1;
             if left == 0 {
-                left = per_look;
+                left = per_clock_read;
                 now_ns = clock::now_ns();
                 // Return at least every millisecond to do I/O, however many records are due.
                 if now_ns - self.now_ns > super::NS_PER_MS {
@@ -70,14 +71,14 @@ impl Sender {
         while self.has_memory()
             && let Some(due_ns) = self.source.held.pop_front()
         {
-            self.hand_over_to_next(due_ns);
+            self.submit_round_robin(due_ns);
         }
     }
 
-    fn hand_over_to_next(&mut self, intended_ns: i64) {
-        let at = self.turn;
-        self.turn = if at + 1 < self.producers.len() { at + 1 } else { 0 };
-        self.hand_over(at, intended_ns);
+    fn submit_round_robin(&mut self, intended_ns: i64) {
+        let at = self.next_producer;
+        self.next_producer = if at + 1 < self.producers.len() { at + 1 } else { 0 };
+        self.submit(at, intended_ns);
     }
 
     /// Closed loop: submits one record for each producer that has none in flight.
@@ -88,35 +89,35 @@ impl Sender {
         for at in 0..self.producers.len() {
             let idle = |queue: &Option<Box<Queue>>| queue.as_ref().is_none_or(|queue| queue.is_empty());
             let producer = &self.producers[at];
-            let lines_idle = producer.lines.iter().all(|line| line.waiting.is_empty());
-            if lines_idle && !producer.is_broken && producer.queues.iter().all(idle) {
-                self.next_of_closed(at);
+            let connections_idle = producer.connections.iter().all(|conn| conn.in_flight.is_empty());
+            if connections_idle && !producer.is_broken && producer.queues.iter().all(idle) {
+                self.submit_closed_loop(at);
             }
         }
     }
 
     /// Closed loop: submits a producer's next record after the previous one completed.
-    pub(super) fn next_of_closed(&mut self, at: usize) {
+    pub(super) fn submit_closed_loop(&mut self, at: usize) {
         if self.plan.workload.produce.arrivals == Arrivals::Closed
             && self.phase == super::Phase::Running
             && self.is_sending_time()
         {
             self.tally.sent(self.now_ns, self.now_ns);
-            self.hand_over(at, self.now_ns);
+            self.submit(at, self.now_ns);
         }
     }
 
-    pub(super) fn hand_over(&mut self, at: usize, intended_ns: i64) {
+    pub(super) fn submit(&mut self, at: usize, intended_ns: i64) {
         let key = self.source.keys.next();
         let slot = self.producers[at].pick(&self.plan.topics, key.as_ref());
-        self.put(at, slot, key.as_ref().map(|key| &key[..]), intended_ns);
+        self.append(at, slot, key.as_ref().map(|key| &key[..]), intended_ns);
     }
 
     /// Appends a record to a producer's open batch for `slot`.
-    fn put(&mut self, at: usize, slot: u32, key: Option<&[u8]>, intended_ns: i64) {
+    fn append(&mut self, at: usize, slot: u32, key: Option<&[u8]>, intended_ns: i64) {
         let producer = &mut self.producers[at];
         if producer.is_broken {
-            self.refused += 1;
+            self.rejected += 1;
             return;
         }
         let (id, identity) = (producer.id, producer.identity);
@@ -124,7 +125,7 @@ impl Sender {
         let record_bytes = self.plan.record_bytes();
         let batch_bytes = self.plan.batch_bytes();
         let mut filled = false;
-        if let Some(mut full) = queue.open.take_if(|open| !open.has_room(record_bytes, batch_bytes)) {
+        if let Some(mut full) = queue.open.take_if(|open| !open.has_capacity(record_bytes, batch_bytes)) {
             full.seal(self.plan.codec, queue.claim(identity, full.count()));
             queue.sealed.push_back(full);
             filled = true;
@@ -158,7 +159,7 @@ impl Sender {
             }
             let key = self.source.keys.next();
             self.tally.sent(self.now_ns, self.now_ns);
-            self.put(0, slot, key.as_ref().map(|key| &key[..]), self.now_ns);
+            self.append(0, slot, key.as_ref().map(|key| &key[..]), self.now_ns);
             self.seal_open(0, slot);
         }
         None
@@ -171,7 +172,7 @@ impl Sender {
             // Try one batch for each free in-flight position on the producer's connections.
             let tries = self.plan.topics.slots().min(64) * self.plan.workload.produce.in_flight.min(64);
             for _ in 0..tries {
-                if left == 0 || !self.has_memory() || !self.has_free_line(at) {
+                if left == 0 || !self.has_memory() || !self.has_free_connection(at) {
                     break;
                 }
                 left -= if self.plan.workload.records.keys == crate::workload::Keys::None {
@@ -185,33 +186,33 @@ impl Sender {
         quota - left
     }
 
-    fn has_free_line(&self, at: usize) -> bool {
+    fn has_free_connection(&self, at: usize) -> bool {
         let in_flight = self.plan.workload.produce.in_flight as usize;
         let producer = &self.producers[at];
         !producer.is_broken
-            && self.contact.knows_all_leaders()
-            && producer.lines.iter().any(|line| line.takes_more(in_flight))
+            && self.cluster.knows_all_leaders()
+            && producer.connections.iter().any(|conn| conn.accepts_request(in_flight))
     }
 
     /// Fills one batch for the next partition in round-robin order, so that batches are full at any partition
     /// count.
     fn fill_one(&mut self, at: usize, quota: u64) -> u64 {
-        let slot = self.producers[at].turn;
+        let slot = self.producers[at].round_robin;
         self.producers[at].advance(&self.plan.topics);
         let in_flight = self.plan.workload.produce.in_flight as usize;
-        let line = self.line_of(at, slot);
-        if !line.is_some_and(|line| self.producers[at].lines[line].takes_more(in_flight)) {
+        let conn = self.connection_for(at, slot);
+        if !conn.is_some_and(|conn| self.producers[at].connections[conn].accepts_request(in_flight)) {
             return 0;
         }
         let (record_bytes, batch_bytes) = (self.plan.record_bytes(), self.plan.batch_bytes());
         let mut count = 0;
         while count < quota {
             let open = self.producers[at].queue(slot).open.as_ref();
-            if open.is_some_and(|open| !open.has_room(record_bytes, batch_bytes)) {
+            if open.is_some_and(|open| !open.has_capacity(record_bytes, batch_bytes)) {
                 break;
             }
             self.tally.sent(self.now_ns, self.now_ns);
-            self.put(at, slot, None, self.now_ns);
+            self.append(at, slot, None, self.now_ns);
             count += 1;
         }
         self.seal_open(at, slot);
@@ -224,7 +225,7 @@ impl Sender {
         let count = ((batch_records * slots.min(KEYED_BATCHES)) as u64).min(quota);
         for _ in 0..count {
             self.tally.sent(self.now_ns, self.now_ns);
-            self.hand_over(at, self.now_ns);
+            self.submit(at, self.now_ns);
         }
         for slot in 0..slots as u32 {
             self.seal_open(at, slot);
@@ -245,7 +246,7 @@ impl Sender {
     }
 
     /// Fires the expired timers: linger deadlines, backoffs and reconnects.
-    pub(super) fn wake_those_due(&mut self) {
+    pub(super) fn fire_timers(&mut self) {
         let now_ns = self.now_ns;
         while let Some((at, slot)) = take_due(&mut self.lingering, now_ns) {
             self.make_ready(at, slot);
@@ -253,8 +254,8 @@ impl Sender {
         while let Some((at, slot)) = take_due(&mut self.paused, now_ns) {
             self.make_ready(at, slot);
         }
-        while let Some((at, line)) = take_due(&mut self.redials, now_ns) {
-            self.dial(at, line as usize);
+        while let Some((at, conn)) = take_due(&mut self.reconnects, now_ns) {
+            self.start_connecting(at, conn as usize);
         }
     }
 

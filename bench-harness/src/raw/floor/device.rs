@@ -13,7 +13,7 @@ use rustix::fs::{FallocateFlags, fallocate, syncfs};
 
 use super::operation::{Counts, Operation, WRITE_BYTES_MAX};
 use crate::clock::{self, NS_PER_S};
-use crate::load::allow_files;
+use crate::load::raise_open_file_limit;
 use crate::random;
 use crate::raw::aligned::Aligned;
 
@@ -38,7 +38,7 @@ struct InFlight {
 
 const OPERATION_TIMEOUT_S: i64 = 60;
 /// File descriptors that the rest of the program may hold.
-const FILES_BESIDE: u64 = 256;
+const SPARE_FILE_DESCRIPTORS: u64 = 256;
 
 impl Device {
     pub(super) fn new(slots: usize) -> io::Result<Self> {
@@ -61,7 +61,7 @@ impl Device {
 
     /// Adds files whose space is allocated but was never written, as a broker's segments are.
     pub(super) fn create_files(&mut self, directory: &Path, count: u32, bytes: u64) -> io::Result<()> {
-        allow_files(u64::from(count) + FILES_BESIDE).map_err(io::Error::other)?;
+        raise_open_file_limit(u64::from(count) + SPARE_FILE_DESCRIPTORS).map_err(io::Error::other)?;
         for _ in 0..count {
             self.files.push(create(directory, bytes)?);
         }

@@ -147,7 +147,7 @@ fn the_peak_counts_the_records_that_are_in_its_files() {
 }
 
 #[test]
-fn impossible_appends_and_a_missing_directory_are_refused() {
+fn invalid_appends_and_a_missing_directory_are_rejected() {
     let good = Appends { partitions: 1, record_bytes: 1, rate: Some(1.0), duration_s: 1.0 };
     for bad in [
         Appends { partitions: 0, ..good },

@@ -3,15 +3,15 @@
 use super::*;
 use crate::broker::Usage;
 use crate::client::group::Protocol;
-use crate::groups::findings::{Findings, Kind, Leavers, Own, Rate, Round};
+use crate::groups::findings::{GeneratorCpu, GroupsResult, Kind, Leavers, RequestStats, Round};
 use crate::machine::Disk;
 
 const MIB: u64 = 1 << 20;
 
 /// A result in which each heartbeat or commit cost the broker `cpu_us`.
-fn findings(target: &str, load: Kind, cpu_us: f64) -> Findings {
-    let rate = |lag| Rate { count: 1000, per_s: 50.0, latency: percentiles(1000, 2), lag };
-    Findings {
+fn findings(target: &str, load: Kind, cpu_us: f64) -> GroupsResult {
+    let rate = |lag| RequestStats { count: 1000, per_s: 50.0, latency: percentiles(1000, 2), lag };
+    GroupsResult {
         target: TargetFacts { name: target.into(), fsync: Some("os".into()), ..TargetFacts::default() },
         load,
         protocol: Protocol::Consumer,
@@ -27,7 +27,7 @@ fn findings(target: &str, load: Kind, cpu_us: f64) -> Findings {
         commits: (load == Kind::Commits).then(|| rate(None)),
         again: Default::default(),
         rounds: Vec::new(),
-        generator: Own { user_s: 1.0, system_s: 1.0 },
+        generator: GeneratorCpu { user_s: 1.0, system_s: 1.0 },
         all_cpus: None,
         broker: Some(Usage {
             resident_before_bytes: 100 * MIB,
@@ -43,7 +43,7 @@ fn findings(target: &str, load: Kind, cpu_us: f64) -> Findings {
 }
 
 /// Serializes a result as the `groups` command does.
-fn document(findings: &Findings, machine: serde_json::Value) -> String {
+fn document(findings: &GroupsResult, machine: serde_json::Value) -> String {
     let mut document = serde_json::to_value(findings).unwrap();
     let heading = serde_json::json!({
         "format": FORMAT, "kind": "groups", "harness": "0", "command": ["millstream-bench", "groups"],
@@ -57,9 +57,9 @@ fn named(texts: impl IntoIterator<Item = String>) -> Vec<(String, String)> {
     texts.into_iter().enumerate().map(|(at, text)| (format!("folder/g{at:02}.json"), text)).collect()
 }
 
-fn report(all: &[Findings]) -> Report {
+fn report(all: &[GroupsResult]) -> Report {
     let report = Report::of(&named(all.iter().map(|it| document(it, machine("A CPU")))));
-    assert_eq!(report.left_out, [""; 0]);
+    assert_eq!(report.skipped, [""; 0]);
     report
 }
 
@@ -71,7 +71,7 @@ fn comparison(report: &Report, at: usize) -> Vec<(String, Vec<String>)> {
 }
 
 #[test]
-fn the_same_load_on_several_brokers_stands_side_by_side() {
+fn same_load_is_compared_across_brokers() {
     let mut all = Vec::new();
     for more in [0.0, 1.0, 2.0] {
         all.push(findings("a", Kind::Steady, 10.0 + more));
@@ -113,7 +113,7 @@ fn the_same_load_on_several_brokers_stands_side_by_side() {
 }
 
 #[test]
-fn brokers_come_in_the_order_of_the_runs_beside_them() {
+fn targets_keep_the_order_of_the_other_runs() {
     let mut texts: Vec<(String, String)> = [result("b", 1000.0, 10), result("a", 1000.0, 10)]
         .iter()
         .enumerate()
@@ -128,7 +128,7 @@ fn brokers_come_in_the_order_of_the_runs_beside_them() {
 }
 
 #[test]
-fn a_load_that_may_not_be_used_is_marked_and_in_no_median() {
+fn invalid_load_is_marked_and_excluded() {
     let mut stopped = findings("a", Kind::Steady, 999.0);
     stopped.why_incomplete = Some("a <broker> died".into());
     let mut changed = findings("a", Kind::Steady, 999.0);
@@ -152,13 +152,13 @@ fn a_load_that_may_not_be_used_is_marked_and_in_no_median() {
 }
 
 #[test]
-fn changes_of_groups_are_medians_of_rounds_and_other_changes_have_a_table_of_their_own() {
+fn rebalances_show_medians_with_one_table_per_scenario() {
     let round = |ms: f64| Round { formed_ms: ms, without_ms: 10.0 * ms, again_ms: 100.0 * ms };
     let change = |target: &str, times: [f64; 3], count: u32| {
         let mut found = findings(target, Kind::Rebalance, 1.0);
         found.heartbeats = None;
         found.forming_s = 0.0;
-        found.generator = Own::default();
+        found.generator = GeneratorCpu::default();
         found.leavers = Some(Leavers { count, crash: true, session_timeout_s: 45.0 });
         found.rounds = times.map(round).to_vec();
         found.again.insert("REBALANCE_IN_PROGRESS".into(), u64::from(count));
@@ -180,10 +180,10 @@ fn changes_of_groups_are_medians_of_rounds_and_other_changes_have_a_table_of_the
 }
 
 #[test]
-fn loads_stand_with_their_machine_whether_its_disk_is_known_or_not() {
+fn loads_match_their_host_with_or_without_disk_facts() {
     let cpu = Cpu { model: Some("A CPU".into()), logical: 8, cores: 8, ..Cpu::default() };
     let disk = Some(Disk { filesystem: "ext4".into(), ..Disk::default() });
-    let with_disk = Facts { kernel: Some("6.12".into()), cpu, disk, ..Facts::default() };
+    let with_disk = HostFacts { kernel: Some("6.12".into()), cpu, disk, ..HostFacts::default() };
     let found = findings("a", Kind::Steady, 1.0);
     let texts = named([
         document(&found, machine("A CPU")),
@@ -194,17 +194,13 @@ fn loads_stand_with_their_machine_whether_its_disk_is_known_or_not() {
     let report = Report::of(&texts);
     let counts: Vec<usize> = report.machines.iter().map(|machine| machine.groups.len()).collect();
     assert_eq!(counts, [2, 1]);
-    assert!(
-        report.left_out[0].starts_with("folder/g03.json: not a result of groups"),
-        "{:?}",
-        report.left_out
-    );
+    assert!(report.skipped[0].starts_with("folder/g03.json: not a result of groups"), "{:?}", report.skipped);
     let newer = document(&found, machine("A CPU")).replacen("\"format\":1", "\"format\":99", 1);
-    assert!(Report::of(&named([newer])).left_out[0].contains("format 99; this program reads"));
+    assert!(Report::of(&named([newer])).skipped[0].contains("format 99; this program reads"));
 }
 
 #[test]
-fn in_csv_a_load_is_a_line_with_columns_of_its_own_behind_those_of_runs() {
+fn csv_appends_groups_columns_after_run_columns() {
     let mut shrunk = findings("", Kind::Commits, 3.0);
     shrunk.target.bootstrap = "host:9092".into();
     shrunk.broker.as_mut().unwrap().resident_before_bytes = 111 * MIB;
@@ -215,7 +211,10 @@ fn in_csv_a_load_is_a_line_with_columns_of_its_own_behind_those_of_runs() {
     // The machine's name has three commas.
     assert_eq!((lines[0].len() + 3, lines.len()), (lines[1].len(), 3));
     assert_eq!(lines[1].len(), lines[2].len());
-    assert!(text.starts_with(alone.lines().next().unwrap()), "the columns of ordinary runs come first: {text}");
+    assert!(
+        text.starts_with(alone.lines().next().unwrap()),
+        "the columns of ordinary runs come first: {text}"
+    );
     let cell = |line: usize, name: &str| {
         let at = lines[0].iter().position(|it| *it == name).unwrap_or_else(|| panic!("no {name} in {text}"));
         lines[line][if at > 2 { at + 3 } else { at }]

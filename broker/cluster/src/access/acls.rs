@@ -9,17 +9,17 @@ use protocol::messages::AccessControlEntryRecord;
 
 use super::Principal;
 use super::patterns::{Content, Pattern, Patterns};
-use super::rules::{Host, Rule, Rules};
-use super::words::{Operation, PatternType, PermissionType, Resource, ResourceType};
+use super::rules::{AclEntry, Host, HostEntries};
+use super::types::{Operation, PatternType, PermissionType, Resource, ResourceType};
 
 #[derive(Clone, Default)]
 pub struct Acls {
     by_id: BTreeMap<Uuid, AccessControlEntryRecord>,
-    by_principal: HashMap<Principal, Patterns<Rules>>,
+    by_principal: HashMap<Principal, Patterns<HostEntries>>,
     /// ACLs for the wildcard principal `User:*`.
-    of_all: Patterns<Rules>,
+    for_wildcard_principal: Patterns<HostEntries>,
     /// Number of ACLs on each resource pattern, over all principals.
-    on: Patterns<Count>,
+    counts: Patterns<Count>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,20 +27,20 @@ struct Count(usize);
 
 /// The ACLs that match one authorization check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct Matches {
     pub(super) denied_by: Option<Uuid>,
     pub(super) allowed_by: Option<Uuid>,
     /// This principal or `User:*` has an ACL on the resource, for any operation. Other principals' ACLs are
     /// not considered.
-    pub(super) is_known: bool,
+    pub(super) has_acl: bool,
 }
 
 /// A parsed ACL record.
-struct Entry<'a> {
+struct ParsedAcl<'a> {
     principal: Principal,
     pattern: Pattern<'a>,
     host: Option<Host>,
-    rule: Rule,
+    rule: AclEntry,
 }
 
 impl Acls {
@@ -62,25 +62,25 @@ impl Acls {
     }
 
     /// Whether an ACL with the same content exists, under any id.
-    pub fn says(&self, record: &AccessControlEntryRecord) -> bool {
-        let Some(Entry { principal, pattern, host: Some(host), rule }) = Entry::of(record) else {
+    pub fn contains_equivalent(&self, record: &AccessControlEntryRecord) -> bool {
+        let Some(ParsedAcl { principal, pattern, host: Some(host), rule }) = ParsedAcl::of(record) else {
             // ACLs that can never match are rare and not indexed, so scan for them.
             return self.iter().any(|it| AccessControlEntryRecord { id: record.id, ..it.clone() } == *record);
         };
         let rules = self.of(&principal).and_then(|patterns| patterns.get(pattern));
-        let same = |it: &Rule| (it.operation, it.permission) == (rule.operation, rule.permission);
+        let same = |it: &AclEntry| (it.operation, it.permission) == (rule.operation, rule.permission);
         // An address can be written in several ways.
-        let is_same = |it: &Rule| same(it) && self.get(it.id).is_some_and(|it| it.host == record.host);
+        let is_same = |it: &AclEntry| same(it) && self.get(it.id).is_some_and(|it| it.host == record.host);
         rules.is_some_and(|rules| rules.at(host).iter().any(is_same))
     }
 
     pub(crate) fn insert(&mut self, record: AccessControlEntryRecord) {
         self.remove(record.id);
-        if let Some(Entry { principal, pattern, host, rule }) = Entry::of(&record) {
-            self.on.change(pattern, |count| count.0 += 1);
+        if let Some(ParsedAcl { principal, pattern, host, rule }) = ParsedAcl::of(&record) {
+            self.counts.change(pattern, |count| count.0 += 1);
             if let Some(host) = host {
-                let patterns = match principal.is_everybody() {
-                    true => &mut self.of_all,
+                let patterns = match principal.is_wildcard() {
+                    true => &mut self.for_wildcard_principal,
                     false => self.by_principal.entry(principal).or_default(),
                 };
                 patterns.change(pattern, |rules| rules.add(host, rule));
@@ -92,11 +92,11 @@ impl Acls {
     /// Returns false if there is no such ACL.
     pub(crate) fn remove(&mut self, id: Uuid) -> bool {
         let Some(record) = self.by_id.remove(&id) else { return false };
-        let Some(Entry { principal, pattern, host, .. }) = Entry::of(&record) else { return true };
-        self.on.change(pattern, |count| count.0 -= 1);
+        let Some(ParsedAcl { principal, pattern, host, .. }) = ParsedAcl::of(&record) else { return true };
+        self.counts.change(pattern, |count| count.0 -= 1);
         let Some(host) = host else { return true };
-        if principal.is_everybody() {
-            self.of_all.change(pattern, |rules| rules.remove(host, id));
+        if principal.is_wildcard() {
+            self.for_wildcard_principal.change(pattern, |rules| rules.remove(host, id));
         } else if let Some(patterns) = self.by_principal.get_mut(&principal) {
             patterns.change(pattern, |rules| rules.remove(host, id));
             if patterns.is_empty() {
@@ -106,35 +106,47 @@ impl Acls {
         true
     }
 
-    fn of(&self, principal: &Principal) -> Option<&Patterns<Rules>> {
-        if principal.is_everybody() { Some(&self.of_all) } else { self.by_principal.get(principal) }
+    fn of(&self, principal: &Principal) -> Option<&Patterns<HostEntries>> {
+        if principal.is_wildcard() {
+            Some(&self.for_wildcard_principal)
+        } else {
+            self.by_principal.get(principal)
+        }
     }
 
     /// The ACLs that apply to a principal: its own and those of `User:*`.
-    fn patterns_of(&self, principal: &Principal) -> impl Iterator<Item = &Patterns<Rules>> {
-        self.by_principal.get(principal).into_iter().chain([&self.of_all])
+    fn patterns_of(&self, principal: &Principal) -> impl Iterator<Item = &Patterns<HostEntries>> {
+        self.by_principal.get(principal).into_iter().chain([&self.for_wildcard_principal])
     }
 
     /// Finds the ACLs that allow or deny an operation on a resource for a principal at an address.
-    pub(super) fn ask(&self, who: &Principal, from: IpAddr, wants: Operation, with: Resource<'_>) -> Said {
-        let mut said = Said::default();
-        for patterns in self.patterns_of(who) {
-            patterns.visit(with.kind, (with.name.as_bytes(), PatternType::Literal), |rules| {
-                said.is_known |= !rules.is_empty();
-                rules.visit(from, |rule| match rule.permission {
-                    PermissionType::Deny if rule.is_for(wants) => said.denied_by = Some(rule.id),
-                    PermissionType::Allow if rule.operation.implies(wants) => said.allowed_by = Some(rule.id),
+    pub(super) fn find_matches(
+        &self,
+        principal: &Principal,
+        address: IpAddr,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Matches {
+        let mut matches = Matches::default();
+        for patterns in self.patterns_of(principal) {
+            patterns.visit(resource.kind, (resource.name.as_bytes(), PatternType::Literal), |rules| {
+                matches.has_acl |= !rules.is_empty();
+                rules.visit(address, |rule| match rule.permission {
+                    PermissionType::Deny if rule.covers(operation) => matches.denied_by = Some(rule.id),
+                    PermissionType::Allow if rule.operation.implies(operation) => {
+                        matches.allowed_by = Some(rule.id)
+                    }
                     _ => {}
                 });
             });
         }
-        said
+        matches
     }
 
     /// Whether any principal has an ACL that matches the resource.
-    pub(super) fn know(&self, resource: Resource<'_>) -> bool {
+    pub(super) fn has_acl_for(&self, resource: Resource<'_>) -> bool {
         let mut count = 0;
-        self.on
+        self.counts
             .visit(resource.kind, (resource.name.as_bytes(), PatternType::Literal), |some| count += some.0);
         count > 0
     }
@@ -143,30 +155,30 @@ impl Acls {
     /// implied operations do not count here.
     pub(super) fn allow_any(
         &self,
-        who: &Principal,
-        from: IpAddr,
-        wants: Operation,
+        principal: &Principal,
+        address: IpAddr,
+        operation: Operation,
         kind: ResourceType,
     ) -> bool {
-        let have = |rules: &Rules, permission| {
+        let have = |rules: &HostEntries, permission| {
             let mut found = false;
-            rules.visit(from, |rule| found |= rule.permission == permission && rule.is_for(wants));
+            rules.visit(address, |rule| found |= rule.permission == permission && rule.covers(operation));
             found
         };
         let is_denied = |pattern: (&[u8], PatternType)| {
             let mut denied = false;
-            for patterns in self.patterns_of(who) {
+            for patterns in self.patterns_of(principal) {
                 patterns.visit(kind, pattern, |rules| denied |= have(rules, PermissionType::Deny));
             }
             denied
         };
-        self.patterns_of(who).any(|patterns| {
+        self.patterns_of(principal).any(|patterns| {
             patterns.any(kind, |pattern, rules| have(rules, PermissionType::Allow) && !is_denied(pattern))
         })
     }
 }
 
-impl<'a> Entry<'a> {
+impl<'a> ParsedAcl<'a> {
     /// Returns `None` if the record has a code that this version does not know.
     fn of(record: &'a AccessControlEntryRecord) -> Option<Self> {
         let pattern = Pattern {
@@ -174,7 +186,7 @@ impl<'a> Entry<'a> {
             pattern_type: PatternType::from_code(record.pattern_type)?,
             name: &record.resource_name,
         };
-        let rule = Rule {
+        let rule = AclEntry {
             id: record.id,
             operation: Operation::from_code(record.operation)?,
             permission: PermissionType::from_code(record.permission_type)?,
@@ -185,10 +197,10 @@ impl<'a> Entry<'a> {
     }
 }
 
-impl Rule {
+impl AclEntry {
     /// Ignores implied operations. Kafka: denying one operation denies no other.
-    fn is_for(&self, wants: Operation) -> bool {
-        self.operation == wants || self.operation == Operation::All
+    fn covers(&self, operation: Operation) -> bool {
+        self.operation == operation || self.operation == Operation::All
     }
 }
 

@@ -8,7 +8,7 @@ use protocol::ids::Uuid;
 
 use super::Principal;
 use super::acls::Acls;
-use super::words::{Operation, PatternType, PermissionType, Resource, ResourceType};
+use super::types::{Operation, PatternType, PermissionType, Resource, ResourceType};
 
 /// The authorizer's static configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,7 +21,7 @@ pub struct Authorizer {
 
 /// The principal and client address of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker<'a> {
+pub struct RequestIdentity<'a> {
     pub principal: &'a Principal,
     pub address: IpAddr,
 }
@@ -52,16 +52,24 @@ impl Authorizer {
 
     /// Decides whether the caller may perform an operation on a resource. Kafka: one DENY overrides every
     /// ALLOW.
-    pub fn decide(&self, acls: &Acls, asker: Asker<'_>, wants: Operation, with: Resource<'_>) -> Rule {
-        if self.super_users.contains(asker.principal) {
+    pub fn decide(
+        &self,
+        acls: &Acls,
+        caller: RequestIdentity<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Rule {
+        if self.super_users.contains(caller.principal) {
             return Rule::SuperUser;
         }
-        let said = acls.ask(asker.principal, asker.address, wants, with);
-        match (said.denied_by, said.allowed_by) {
+        let matches = acls.find_matches(caller.principal, caller.address, operation, resource);
+        match (matches.denied_by, matches.allowed_by) {
             (Some(by), _) => Rule::Denied { by },
             (None, Some(by)) => Rule::Allowed { by },
             // Kafka: an ACL on the resource for any principal disables the default allow for all others.
-            (None, None) if self.allow_everyone_if_no_acl_found && !said.is_known && !acls.know(with) => {
+            (None, None)
+                if self.allow_everyone_if_no_acl_found && !matches.has_acl && !acls.has_acl_for(resource) =>
+            {
                 Rule::DefaultAllow
             }
             (None, None) => Rule::DefaultDeny,
@@ -70,12 +78,18 @@ impl Authorizer {
 
     /// Whether the caller may perform an operation on any resource of a type, even one that does not exist
     /// yet.
-    pub fn allows_any(&self, acls: &Acls, asker: Asker<'_>, wants: Operation, kind: ResourceType) -> bool {
+    pub fn allows_any(
+        &self,
+        acls: &Acls,
+        caller: RequestIdentity<'_>,
+        operation: Operation,
+        kind: ResourceType,
+    ) -> bool {
         // Kafka: first checks an arbitrary name, which covers super users and
         // `allow.everyone.if.no.acl.found`.
         let any = Resource { kind, name: "hardcode" };
-        self.decide(acls, asker, wants, any).allows()
-            || acls.allow_any(asker.principal, asker.address, wants, kind)
+        self.decide(acls, caller, operation, any).allows()
+            || acls.allow_any(caller.principal, caller.address, operation, kind)
     }
 }
 
@@ -86,16 +100,16 @@ impl Rule {
 
     /// Formats the reason as Kafka's audit log does.
     pub fn describe(self, acls: &Acls) -> impl fmt::Display {
-        Described { rule: self, acls }
+        RuleDisplay { rule: self, acls }
     }
 }
 
-struct Described<'a> {
+struct RuleDisplay<'a> {
     rule: Rule,
     acls: &'a Acls,
 }
 
-impl fmt::Display for Described<'_> {
+impl fmt::Display for RuleDisplay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let by = match self.rule {
             Rule::SuperUser => return f.write_str("SuperUser"),

@@ -33,13 +33,13 @@ impl CertificateNames {
         let is_separator = |char: char| char == ',' || char.is_whitespace();
         let mut rest = text.trim_start_matches(is_separator);
         while !rest.is_empty() {
-            let (rule, behind) = Rule::read(rest)?;
+            let (rule, remainder) = Rule::read(rest)?;
             rules.push(rule);
-            let behind = behind.trim_start();
-            if !behind.is_empty() && !behind.starts_with(',') {
-                return Err(format!("`{behind}` follows a rule without a comma"));
+            let remainder = remainder.trim_start();
+            if !remainder.is_empty() && !remainder.starts_with(',') {
+                return Err(format!("`{remainder}` follows a rule without a comma"));
             }
-            rest = behind.trim_start_matches(is_separator);
+            rest = remainder.trim_start_matches(is_separator);
         }
         if rules.is_empty() && text.contains(',') {
             return Err("there are only commas, so every client would be refused; add a rule".to_owned());
@@ -69,8 +69,8 @@ impl CertificateNames {
 impl Rule {
     /// Parses the first rule and returns it with the remaining text.
     fn read(text: &str) -> Result<(Self, &str), String> {
-        if let Some(behind) = text.strip_prefix(DEFAULT) {
-            return Ok((Self::Default, behind));
+        if let Some(remainder) = text.strip_prefix(DEFAULT) {
+            return Ok((Self::Default, remainder));
         }
         let invalid = || format!("`{text}` is neither DEFAULT nor RULE:pattern/replacement/[LU]");
         let rule = text.strip_prefix(RULE).ok_or_else(invalid)?;
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_that_exceeds_the_backtrack_limit_refuses_the_client() {
+    fn rule_that_exceeds_the_backtrack_limit_rejects_the_client() {
         let names = CertificateNames::parse(r"RULE:(a+)+\1[^a]/x/, DEFAULT").unwrap();
         assert!(names.map(&"a".repeat(64)).unwrap_err().contains("backtracking"));
         assert_eq!(names.user("b").as_deref(), Some("b"));

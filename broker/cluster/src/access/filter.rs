@@ -4,7 +4,7 @@ use protocol::messages::AccessControlEntryRecord;
 use protocol::messages::DescribeAclsRequest;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
 
-use super::words::{ANY, MATCH, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
+use super::types::{ANY, MATCH, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
 
 /// A null string or `ANY` matches everything. `MATCH` selects every pattern that applies to the named
 /// resource.
@@ -30,7 +30,7 @@ impl AclFilter {
             && (self.0.permission_type == ANY || PermissionType::from_code(self.0.permission_type).is_some())
     }
 
-    pub fn takes(&self, acl: &AccessControlEntryRecord) -> bool {
+    pub fn matches(&self, acl: &AccessControlEntryRecord) -> bool {
         let is = |wanted: i8, it: i8| wanted == ANY || wanted == it;
         let is_text = |wanted: &Option<String>, it: &str| wanted.as_deref().is_none_or(|wanted| wanted == it);
         is(self.0.resource_type_filter, acl.resource_type)
@@ -38,10 +38,10 @@ impl AclFilter {
             && is(self.0.permission_type, acl.permission_type)
             && is_text(&self.0.principal_filter, &acl.principal)
             && is_text(&self.0.host_filter, &acl.host)
-            && self.takes_pattern(acl)
+            && self.matches_pattern(acl)
     }
 
-    fn takes_pattern(&self, acl: &AccessControlEntryRecord) -> bool {
+    fn matches_pattern(&self, acl: &AccessControlEntryRecord) -> bool {
         let name = &*acl.resource_name;
         let (wanted, kind) =
             (self.0.resource_name_filter.as_deref(), PatternType::from_code(acl.pattern_type));
@@ -59,21 +59,21 @@ impl AclFilter {
 }
 
 impl From<DescribeAclsRequest> for AclFilter {
-    fn from(asked: DescribeAclsRequest) -> Self {
+    fn from(request: DescribeAclsRequest) -> Self {
         Self(DeleteAclsFilter {
-            resource_type_filter: asked.resource_type_filter,
-            resource_name_filter: asked.resource_name_filter,
-            pattern_type_filter: asked.pattern_type_filter,
-            principal_filter: asked.principal_filter,
-            host_filter: asked.host_filter,
-            operation: asked.operation,
-            permission_type: asked.permission_type,
+            resource_type_filter: request.resource_type_filter,
+            resource_name_filter: request.resource_name_filter,
+            pattern_type_filter: request.pattern_type_filter,
+            principal_filter: request.principal_filter,
+            host_filter: request.host_filter,
+            operation: request.operation,
+            permission_type: request.permission_type,
         })
     }
 }
 
 impl From<DeleteAclsFilter> for AclFilter {
-    fn from(asked: DeleteAclsFilter) -> Self {
-        Self(asked)
+    fn from(request: DeleteAclsFilter) -> Self {
+        Self(request)
     }
 }

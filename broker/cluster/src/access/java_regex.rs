@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn constructs_without_an_exact_translation_are_refused_by_name() {
+    fn constructs_without_an_exact_translation_are_rejected_by_name() {
         for (pattern, name) in [
             (r"\Ga", r"`\G`"),
             (r"\X", r"`\X`"),

@@ -16,17 +16,17 @@ pub struct KerberosNames {
 enum Rule {
     /// Maps a principal of the default realm to the first component of its name.
     Default,
-    Shaped(Box<Shaped>),
+    Custom(Box<Custom>),
 }
 
 /// `RULE:[parts:format](condition)s/pattern/replacement/g` with an optional `/L` or `/U` suffix. Everything
 /// after the format is optional.
 #[derive(Clone, Debug)]
-struct Shaped {
+struct Custom {
     parts: usize,
     /// Literal texts, each followed by the part with that index, if any.
     format: Vec<(String, Option<usize>)>,
-    fits: Option<JavaRegex>,
+    condition: Option<JavaRegex>,
     /// The pattern, its replacement, and whether all matches are replaced.
     replace: Option<(JavaRegex, Replacement, bool)>,
     case: Option<char>,
@@ -34,18 +34,18 @@ struct Shaped {
 
 impl KerberosNames {
     pub fn parse(rules: &[String], realm: &str) -> Result<Self, String> {
-        let shape =
+        let syntax =
             Regex::new(r"^RULE:\[([0-9]+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?([LU])?$");
-        let shape = shape.expect("the rule syntax is a valid regular expression");
+        let syntax = syntax.expect("the rule syntax is a valid regular expression");
         let rule = |text: &String| {
             if text == "DEFAULT" {
                 return Ok(Rule::Default);
             }
-            let found = shape
+            let found = syntax
                 .captures(text)
                 .ok_or_else(|| format!("`{text}` is neither DEFAULT nor RULE:[N:FORMAT]"))?;
-            let shaped = Shaped::of(&found).map_err(|cause| format!("`{text}`: {cause}"))?;
-            Ok(Rule::Shaped(Box::new(shaped)))
+            let custom = Custom::of(&found).map_err(|cause| format!("`{text}`: {cause}"))?;
+            Ok(Rule::Custom(Box::new(custom)))
         };
         Ok(Self { rules: rules.iter().map(rule).collect::<Result<_, String>>()?, realm: realm.to_owned() })
     }
@@ -66,7 +66,7 @@ impl KerberosNames {
         }
         let user = self.rules.iter().find_map(|rule| match rule {
             Rule::Default => (realm == default_realm).then(|| Ok(parts[1].to_owned())),
-            Rule::Shaped(rule) => rule.apply(&parts).transpose(),
+            Rule::Custom(rule) => rule.apply(&parts).transpose(),
         });
         match user {
             Some(Ok(user)) if user.contains(['/', '@']) => {
@@ -79,7 +79,7 @@ impl KerberosNames {
     }
 }
 
-impl Shaped {
+impl Custom {
     fn of(found: &regex::Captures<'_>) -> Result<Self, String> {
         let group = |at: usize| found.get(at).map(|it| it.as_str());
         let parts = found[1].parse().map_err(|_| "too many parts")?;
@@ -91,7 +91,7 @@ impl Shaped {
         Ok(Self {
             parts,
             format: parse_format(&found[2], parts)?,
-            fits: group(3).map(JavaRegex::parse).transpose()?,
+            condition: group(3).map(JavaRegex::parse).transpose()?,
             replace: replace.transpose()?,
             case: group(7).and_then(|it| it.chars().next()),
         })
@@ -104,8 +104,8 @@ impl Shaped {
         let pieces =
             self.format.iter().flat_map(|(text, index)| [text.as_str(), index.map_or("", |at| parts[at])]);
         let base: String = pieces.collect();
-        if let Some(fits) = &self.fits
-            && !fits.matches(&base)?
+        if let Some(condition) = &self.condition
+            && !condition.matches(&base)?
         {
             return Ok(None);
         }

@@ -3,26 +3,26 @@
 
 use std::collections::HashMap;
 
-use super::words::{PatternType, ResourceType, WILDCARD};
+use super::types::{PatternType, ResourceType, WILDCARD};
 
 /// The nodes of all trees are stored in one vector, so dropping a deep tree does not recurse.
 #[derive(Clone, Debug)]
 pub(super) struct Patterns<T> {
-    kinds: Vec<OfKind<T>>,
-    branches: Vec<Branch<T>>,
+    kinds: Vec<TypeIndex<T>>,
+    nodes: Vec<Node<T>>,
     /// Indexes of unused nodes.
-    spare: Vec<usize>,
+    free_nodes: Vec<usize>,
 }
 
 #[derive(Clone, Debug)]
-struct OfKind<T> {
+struct TypeIndex<T> {
     kind: ResourceType,
     literal: HashMap<Box<[u8]>, T>,
     root: usize,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Branch<T> {
+struct Node<T> {
     /// The bytes that this node adds to its parent's prefix.
     label: Box<[u8]>,
     /// The value for the prefix that ends at this node.
@@ -51,19 +51,19 @@ impl<T: Content> Patterns<T> {
         &'a self,
         kind: ResourceType,
         (name, pattern_type): (&[u8], PatternType),
-        mut see: impl FnMut(&'a T),
+        mut visitor: impl FnMut(&'a T),
     ) {
         let Some(of) = self.of(kind) else { return };
         if pattern_type == PatternType::Literal {
-            of.literal.get(name).into_iter().for_each(&mut see);
+            of.literal.get(name).into_iter().for_each(&mut visitor);
         }
-        let (mut branch, mut rest) = (&self.branches[of.root], name);
+        let (mut node, mut rest) = (&self.nodes[of.root], name);
         loop {
-            see(&branch.prefixed);
-            let Some(next) = rest.first().and_then(|first| branch.after(*first)) else { return };
-            branch = &self.branches[next];
-            let Some(behind) = rest.strip_prefix(&*branch.label) else { return };
-            rest = behind;
+            visitor(&node.prefixed);
+            let Some(next) = rest.first().and_then(|first| node.child(*first)) else { return };
+            node = &self.nodes[next];
+            let Some(remainder) = rest.strip_prefix(&*node.label) else { return };
+            rest = remainder;
         }
     }
 
@@ -73,12 +73,12 @@ impl<T: Content> Patterns<T> {
         if !is_prefix {
             return of.literal.get(path);
         }
-        let (mut branch, mut rest) = (&self.branches[of.root], path);
+        let (mut node, mut rest) = (&self.nodes[of.root], path);
         while let Some(first) = rest.first() {
-            branch = &self.branches[branch.after(*first)?];
-            rest = rest.strip_prefix(&*branch.label)?;
+            node = &self.nodes[node.child(*first)?];
+            rest = rest.strip_prefix(&*node.label)?;
         }
-        Some(&branch.prefixed)
+        Some(&node.prefixed)
     }
 
     /// Updates a pattern's value and removes it if it becomes empty.
@@ -94,61 +94,61 @@ impl<T: Content> Patterns<T> {
             }
             return;
         }
-        let mut way = self.way(self.kinds[of].root, path);
-        change(&mut self.branches[way[way.len() - 1]].prefixed);
-        while let [.., above, last] = way[..]
-            && self.branches[last].is_empty()
+        let mut trail = self.trail(self.kinds[of].root, path);
+        change(&mut self.nodes[trail[trail.len() - 1]].prefixed);
+        while let [.., above, last] = trail[..]
+            && self.nodes[last].is_empty()
         {
-            self.branches[above].next.retain(|(_, next)| *next != last);
-            self.branches[last] = Branch::default();
-            self.spare.push(last);
-            way.pop();
+            self.nodes[above].next.retain(|(_, next)| *next != last);
+            self.nodes[last] = Node::default();
+            self.free_nodes.push(last);
+            trail.pop();
         }
     }
 
     /// Returns the nodes from the root to the end of `path`, creating the missing ones.
-    fn way(&mut self, root: usize, path: &[u8]) -> Vec<usize> {
-        let (mut way, mut at, mut rest) = (vec![root], root, path);
+    fn trail(&mut self, root: usize, path: &[u8]) -> Vec<usize> {
+        let (mut trail, mut at, mut rest) = (vec![root], root, path);
         while let Some(&first) = rest.first() {
-            let next = match self.branches[at].after(first) {
+            let next = match self.nodes[at].child(first) {
                 Some(next) => self.split(at, next, rest),
                 None => {
-                    let next = self.add(Branch { label: rest.into(), ..Branch::default() });
-                    self.branches[at].put(first, next);
+                    let next = self.add(Node { label: rest.into(), ..Node::default() });
+                    self.nodes[at].set_child(first, next);
                     next
                 }
             };
-            rest = &rest[self.branches[next].label.len()..];
-            way.push(next);
+            rest = &rest[self.nodes[next].label.len()..];
+            trail.push(next);
             at = next;
         }
-        way
+        trail
     }
 
     /// Returns the node at which `path` continues after `above`: `below`, or a new node for the prefix that
     /// `below`'s label shares with `path`.
     fn split(&mut self, above: usize, below: usize, path: &[u8]) -> usize {
-        let label = std::mem::take(&mut self.branches[below].label);
+        let label = std::mem::take(&mut self.nodes[below].label);
         let shared = label.iter().zip(path).take_while(|(one, other)| one == other).count();
         if shared == label.len() {
-            self.branches[below].label = label;
+            self.nodes[below].label = label;
             return below;
         }
-        self.branches[below].label = label[shared..].into();
+        self.nodes[below].label = label[shared..].into();
         let between =
-            Branch { label: label[..shared].into(), next: vec![(label[shared], below)], ..Branch::default() };
+            Node { label: label[..shared].into(), next: vec![(label[shared], below)], ..Node::default() };
         let between = self.add(between);
-        self.branches[above].put(label[0], between);
+        self.nodes[above].set_child(label[0], between);
         between
     }
 
-    fn add(&mut self, branch: Branch<T>) -> usize {
-        if let Some(at) = self.spare.pop() {
-            self.branches[at] = branch;
+    fn add(&mut self, node: Node<T>) -> usize {
+        if let Some(at) = self.free_nodes.pop() {
+            self.nodes[at] = node;
             return at;
         }
-        self.branches.push(branch);
-        self.branches.len() - 1
+        self.nodes.push(node);
+        self.nodes.len() - 1
     }
 
     /// Whether the predicate holds for any pattern, passed as name and type. `*` is the prefix of all names.
@@ -164,40 +164,40 @@ impl<T: Content> Patterns<T> {
         let mut left = vec![(of.root, 0)];
         let mut name = Vec::new();
         while let Some((at, length)) = left.pop() {
-            let branch = &self.branches[at];
+            let node = &self.nodes[at];
             name.truncate(length);
-            name.extend_from_slice(&branch.label);
-            if is_wanted((&name, PatternType::Prefixed), &branch.prefixed) {
+            name.extend_from_slice(&node.label);
+            if is_wanted((&name, PatternType::Prefixed), &node.prefixed) {
                 return true;
             }
-            left.extend(branch.next.iter().map(|(_, next)| (*next, name.len())));
+            left.extend(node.next.iter().map(|(_, next)| (*next, name.len())));
         }
         false
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.kinds.iter().all(|of| of.literal.is_empty() && self.branches[of.root].is_empty())
+        self.kinds.iter().all(|of| of.literal.is_empty() && self.nodes[of.root].is_empty())
     }
 
-    fn of(&self, kind: ResourceType) -> Option<&OfKind<T>> {
+    fn of(&self, kind: ResourceType) -> Option<&TypeIndex<T>> {
         self.kinds.iter().find(|of| of.kind == kind)
     }
 
     fn of_or_new(&mut self, kind: ResourceType) -> usize {
         self.kinds.iter().position(|of| of.kind == kind).unwrap_or_else(|| {
-            let root = self.add(Branch::default());
-            self.kinds.push(OfKind { kind, literal: HashMap::new(), root });
+            let root = self.add(Node::default());
+            self.kinds.push(TypeIndex { kind, literal: HashMap::new(), root });
             self.kinds.len() - 1
         })
     }
 }
 
-impl<T: Content> Branch<T> {
-    fn after(&self, first: u8) -> Option<usize> {
+impl<T: Content> Node<T> {
+    fn child(&self, first: u8) -> Option<usize> {
         self.next.binary_search_by_key(&first, |(first, _)| *first).ok().map(|at| self.next[at].1)
     }
 
-    fn put(&mut self, first: u8, next: usize) {
+    fn set_child(&mut self, first: u8, next: usize) {
         match self.next.binary_search_by_key(&first, |(first, _)| *first) {
             Ok(at) => self.next[at].1 = next,
             Err(at) => self.next.insert(at, (first, next)),
@@ -211,7 +211,7 @@ impl<T: Content> Branch<T> {
 
 impl<T> Default for Patterns<T> {
     fn default() -> Self {
-        Self { kinds: Vec::new(), branches: Vec::new(), spare: Vec::new() }
+        Self { kinds: Vec::new(), nodes: Vec::new(), free_nodes: Vec::new() }
     }
 }
 

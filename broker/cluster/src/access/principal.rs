@@ -24,7 +24,7 @@ impl Principal {
     }
 
     /// Whether this is `User:*`, which matches every principal in an ACL.
-    pub fn is_everybody(&self) -> bool {
+    pub fn is_wildcard(&self) -> bool {
         &*self.kind == USER && &*self.name == "*"
     }
 
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn principals_are_read_as_they_are_written() {
+    fn principals_round_trip() {
         for text in ["User:alice", "User:CN=eve,O=Mill\\, Inc,C=DE", "Group:a:b", "User:"] {
             assert_eq!(text.parse::<Principal>().unwrap().to_string(), text);
         }

@@ -7,18 +7,18 @@ use std::ops::Bound;
 use protocol::ids::Uuid;
 
 use super::patterns::Content;
-use super::words::{Operation, PermissionType, WILDCARD};
+use super::types::{Operation, PermissionType, WILDCARD};
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Rules {
+pub(super) struct HostEntries {
     /// Entries for the host `*`, the common case.
-    from_anywhere: Vec<Rule>,
-    from: BTreeMap<Network, Vec<Rule>>,
+    any_host: Vec<AclEntry>,
+    by_network: BTreeMap<Network, Vec<AclEntry>>,
 }
 
 /// The fields of an ACL that are not implied by its position in the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Rule {
+pub(super) struct AclEntry {
     pub(super) id: Uuid,
     pub(super) operation: Operation,
     pub(super) permission: PermissionType,
@@ -38,52 +38,53 @@ pub(super) enum Host {
     Network(Network),
 }
 
-impl Rules {
+impl HostEntries {
     /// Visits the entries that apply to a client address.
-    pub(super) fn visit(&self, address: IpAddr, mut see: impl FnMut(&Rule)) {
-        self.from_anywhere.iter().for_each(&mut see);
-        let mut lengths = self.from.range::<Network, _>(..);
+    pub(super) fn visit(&self, address: IpAddr, mut visitor: impl FnMut(&AclEntry)) {
+        self.any_host.iter().for_each(&mut visitor);
+        let mut lengths = self.by_network.range::<Network, _>(..);
         // One lookup per distinct prefix length, however many networks have that length.
         while let Some((&Network { bits, .. }, _)) = lengths.next() {
-            if let Some(rules) = Network::of(address, bits).and_then(|network| self.from.get(&network)) {
-                rules.iter().for_each(&mut see);
+            if let Some(rules) = Network::of(address, bits).and_then(|network| self.by_network.get(&network))
+            {
+                rules.iter().for_each(&mut visitor);
             }
             let last = Network { bits, address: IpAddr::V6(Ipv6Addr::from_bits(u128::MAX)) };
-            lengths = self.from.range((Bound::Excluded(last), Bound::Unbounded));
+            lengths = self.by_network.range((Bound::Excluded(last), Bound::Unbounded));
         }
     }
 
-    pub(super) fn at(&self, host: Host) -> &[Rule] {
+    pub(super) fn at(&self, host: Host) -> &[AclEntry] {
         match host {
-            Host::Any => &self.from_anywhere,
-            Host::Network(network) => self.from.get(&network).map_or(&[], |rules| rules),
+            Host::Any => &self.any_host,
+            Host::Network(network) => self.by_network.get(&network).map_or(&[], |rules| rules),
         }
     }
 
-    pub(super) fn add(&mut self, host: Host, rule: Rule) {
+    pub(super) fn add(&mut self, host: Host, rule: AclEntry) {
         match host {
-            Host::Any => self.from_anywhere.push(rule),
-            Host::Network(network) => self.from.entry(network).or_default().push(rule),
+            Host::Any => self.any_host.push(rule),
+            Host::Network(network) => self.by_network.entry(network).or_default().push(rule),
         }
     }
 
     pub(super) fn remove(&mut self, host: Host, id: Uuid) {
         match host {
-            Host::Any => self.from_anywhere.retain(|rule| rule.id != id),
+            Host::Any => self.any_host.retain(|rule| rule.id != id),
             Host::Network(network) => {
-                let Some(rules) = self.from.get_mut(&network) else { return };
+                let Some(rules) = self.by_network.get_mut(&network) else { return };
                 rules.retain(|rule| rule.id != id);
                 if rules.is_empty() {
-                    self.from.remove(&network);
+                    self.by_network.remove(&network);
                 }
             }
         }
     }
 }
 
-impl Content for Rules {
+impl Content for HostEntries {
     fn is_empty(&self) -> bool {
-        self.from_anywhere.is_empty() && self.from.is_empty()
+        self.any_host.is_empty() && self.by_network.is_empty()
     }
 }
 
@@ -107,42 +108,42 @@ impl Network {
     /// # Errors
     /// Kafka's error message.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let unread = || format!("Could not parse [{text}]");
-        let (address, bits) = text.split_once('/').ok_or_else(unread)?;
+        let parse_error = || format!("Could not parse [{text}]");
+        let (address, bits) = text.split_once('/').ok_or_else(parse_error)?;
         if address.contains(':') {
-            let bits: i32 = bits.parse().map_err(|_| format!("{} - invalid prefix length", unread()))?;
+            let bits: i32 = bits.parse().map_err(|_| format!("{} - invalid prefix length", parse_error()))?;
             let network = u8::try_from(bits).ok().filter(|bits| *bits <= 128);
-            let bits =
-                network.ok_or_else(|| format!("{} - prefix length must be between 0 and 128", unread()))?;
+            let bits = network
+                .ok_or_else(|| format!("{} - prefix length must be between 0 and 128", parse_error()))?;
             let parsed = address.parse::<Ipv6Addr>().map_err(|_| format!("Could not parse [{address}]"))?;
             // Java treats IPv4-mapped addresses as IPv4.
             if parsed.to_ipv4_mapped().is_some() {
                 return Err(format!("Could not parse [{address}] - not an IPv6 address"));
             }
-            return Self::of(parsed.into(), bits).ok_or_else(unread);
+            return Self::of(parsed.into(), bits).ok_or_else(parse_error);
         }
         let number = |text: &str, digits, max| match text.parse::<u16>() {
             Ok(number) if text.len() <= digits && text.bytes().all(|byte| byte.is_ascii_digit()) => {
                 let number = u8::try_from(number).ok().filter(|number| *number <= max);
                 number.ok_or_else(|| format!("Value [{text}] not in range [0,{max}]"))
             }
-            _ => Err(unread()),
+            _ => Err(parse_error()),
         };
         let parts = address.split('.').map(|part| number(part, 3, u8::MAX)).collect::<Result<Vec<_>, _>>()?;
-        let parts: [u8; 4] = parts.try_into().map_err(|_| unread())?;
-        Self::of(Ipv4Addr::from(parts).into(), number(bits, 2, 32)?).ok_or_else(unread)
+        let parts: [u8; 4] = parts.try_into().map_err(|_| parse_error())?;
+        Self::of(Ipv4Addr::from(parts).into(), number(bits, 2, 32)?).ok_or_else(parse_error)
     }
 
     /// Returns `None` if `bits` exceeds the width of the address.
     fn of(address: IpAddr, bits: u8) -> Option<Self> {
-        let cut = |width: u32| width.checked_sub(bits.into());
+        let host_bits = |width: u32| width.checked_sub(bits.into());
         let address = match address {
             IpAddr::V4(it) => {
-                let mask = u32::MAX.checked_shl(cut(Ipv4Addr::BITS)?).unwrap_or(0);
+                let mask = u32::MAX.checked_shl(host_bits(Ipv4Addr::BITS)?).unwrap_or(0);
                 IpAddr::V4(Ipv4Addr::from_bits(it.to_bits() & mask))
             }
             IpAddr::V6(it) => {
-                let mask = u128::MAX.checked_shl(cut(Ipv6Addr::BITS)?).unwrap_or(0);
+                let mask = u128::MAX.checked_shl(host_bits(Ipv6Addr::BITS)?).unwrap_or(0);
                 IpAddr::V6(Ipv6Addr::from_bits(it.to_bits() & mask))
             }
         };

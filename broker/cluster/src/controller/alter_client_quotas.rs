@@ -10,7 +10,7 @@ use protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, ClientQuotaRecord, alter_client_quotas_response,
 };
 
-use super::{Controller, RECORDS_MAX, Refused, TOO_MANY_RECORDS};
+use super::{ApiError, Controller, RECORDS_MAX, TOO_MANY_RECORDS};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 use crate::metadata::security::QuotaEntity;
@@ -19,13 +19,13 @@ use crate::quota::{CONNECTION_CREATION_RATE, QuotaType};
 /// A quota key and the maximum of its integer type in Kafka, or `None` if it may be fractional.
 type Key = (&'static str, Option<f64>);
 
-const OF_USERS_AND_CLIENTS: &[Key] = &[
+const USER_AND_CLIENT_KEYS: &[Key] = &[
     (QuotaType::Fetch.key(), Some(i64::MAX as f64)),
     (QuotaType::Produce.key(), Some(i64::MAX as f64)),
     (QuotaType::Request.key(), None),
     (QuotaType::ControllerMutation.key(), None),
 ];
-const OF_ADDRESSES: &[Key] = &[(CONNECTION_CREATION_RATE, Some(i32::MAX as f64))];
+const IP_KEYS: &[Key] = &[(CONNECTION_CREATION_RATE, Some(i32::MAX as f64))];
 
 impl Controller {
     pub fn alter_client_quotas(
@@ -33,35 +33,35 @@ impl Controller {
         request: &AlterClientQuotasRequest,
     ) -> Decision<MetadataRecord, AlterClientQuotasResponse> {
         let mut records = Vec::new();
-        let mut answered: BTreeMap<QuotaEntity, Option<Refused>> = BTreeMap::new();
+        let mut outcomes: BTreeMap<QuotaEntity, Option<ApiError>> = BTreeMap::new();
         for entry in &request.entries {
             // Kafka: if an entity type is repeated, the last name wins.
             let entity: BTreeMap<_, _> =
                 entry.entity.iter().map(|it| (it.entity_type.clone(), it.entity_name.clone())).collect();
             let entity: QuotaEntity = entity.into_iter().collect();
             let outcome = self.quota_changes(&entity, &entry.ops);
-            if let Some(refused) = answered.get_mut(&entity) {
-                *refused = Some(duplicate(&entity));
+            if let Some(rejected) = outcomes.get_mut(&entity) {
+                *rejected = Some(duplicate(&entity));
                 continue;
             }
-            let refused = outcome.map(|changes| records.extend(changes)).err();
-            answered.insert(entity, refused);
+            let rejected = outcome.map(|changes| records.extend(changes)).err();
+            outcomes.insert(entity, rejected);
         }
         if records.len() > RECORDS_MAX {
-            let refused = || Refused::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS);
-            answered.values_mut().for_each(|it| *it = Some(refused()));
+            let rejected = || ApiError::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS);
+            outcomes.values_mut().for_each(|it| *it = Some(rejected()));
             records.clear();
         }
         if request.validate_only {
             records.clear();
         }
-        let entries = answered.into_iter().map(|(entity, refused)| result(entity, refused)).collect();
+        let entries = outcomes.into_iter().map(|(entity, rejected)| result(entity, rejected)).collect();
         Decision { records, reply: AlterClientQuotasResponse { entries, ..Default::default() } }
     }
 
-    fn quota_changes(&self, entity: &QuotaEntity, ops: &[OpData]) -> Result<Vec<MetadataRecord>, Refused> {
+    fn quota_changes(&self, entity: &QuotaEntity, ops: &[OpData]) -> Result<Vec<MetadataRecord>, ApiError> {
         let keys = keys_of(entity)?;
-        let now = self.image.security.quotas.get(entity);
+        let current = self.image.security.quotas.get(entity);
         let mut changes = BTreeMap::new();
         for op in ops {
             if changes.insert(op.key.as_str(), op).is_some() {
@@ -84,7 +84,7 @@ impl Controller {
         };
         let mut records = Vec::new();
         for op in changes.into_values() {
-            let value = now.and_then(|limits| limits.get(&op.key));
+            let value = current.and_then(|limits| limits.get(&op.key));
             if op.remove {
                 records.extend(value.map(|_| record(op)));
                 continue;
@@ -99,7 +99,7 @@ impl Controller {
 }
 
 /// Validates the entity and returns the quota keys that apply to it.
-fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], Refused> {
+fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], ApiError> {
     if entity.is_empty() {
         return Err(invalid("Invalid empty client quota entity"));
     }
@@ -112,17 +112,17 @@ fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], Refused> {
         }
     }
     match entity.iter().find(|(kind, _)| kind == "ip") {
-        None => Ok(OF_USERS_AND_CLIENTS),
+        None => Ok(USER_AND_CLIENT_KEYS),
         Some(_) if entity.len() > 1 => Err(invalid("Invalid empty client quota entity")),
         // Kafka also accepts a host name that it can currently resolve.
         Some((_, Some(address))) if address.parse::<IpAddr>().is_err() => {
             Err(invalid(format!("{address} is not a valid IP or resolvable host.")))
         }
-        Some(_) => Ok(OF_ADDRESSES),
+        Some(_) => Ok(IP_KEYS),
     }
 }
 
-fn check_value(keys: &[Key], key: &str, value: f64) -> Result<(), Refused> {
+fn check_value(keys: &[Key], key: &str, value: f64) -> Result<(), ApiError> {
     /// Kafka treats a value this close to an integer as an integer.
     const EPSILON: f64 = 1e-6;
     let Some((_, max)) = keys.iter().find(|(name, _)| *name == key) else {
@@ -142,18 +142,19 @@ fn check_value(keys: &[Key], key: &str, value: f64) -> Result<(), Refused> {
     Ok(())
 }
 
-fn duplicate(entity: &QuotaEntity) -> Refused {
+fn duplicate(entity: &QuotaEntity) -> ApiError {
     let pairs: Vec<String> =
         entity.iter().map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("null"))).collect();
     invalid(format!("Ignoring duplicate entity ClientQuotaEntity(entries={{{}}})", pairs.join(", ")))
 }
 
-fn invalid(message: impl Into<String>) -> Refused {
-    Refused::new(ErrorCode::INVALID_REQUEST, message)
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_REQUEST, message)
 }
 
-fn result(entity: QuotaEntity, refused: Option<Refused>) -> alter_client_quotas_response::EntryData {
-    let (code, message) = refused.map_or((ErrorCode::NONE, None), |refused| (refused.code, refused.message));
+fn result(entity: QuotaEntity, rejected: Option<ApiError>) -> alter_client_quotas_response::EntryData {
+    let (code, message) =
+        rejected.map_or((ErrorCode::NONE, None), |rejected| (rejected.code, rejected.message));
     let pair =
         |(entity_type, entity_name)| alter_client_quotas_response::EntityData { entity_type, entity_name };
     alter_client_quotas_response::EntryData {

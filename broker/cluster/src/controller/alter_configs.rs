@@ -11,7 +11,7 @@ use protocol::messages::{
     alter_configs_request as whole, incremental_alter_configs_request as single,
 };
 
-use super::{Controller, RECORDS_MAX, Refused, TOO_MANY_RECORDS, invalid_topic_name};
+use super::{ApiError, Controller, RECORDS_MAX, TOO_MANY_RECORDS, invalid_topic_name};
 use crate::client_metrics::{self, INTERVALS_MS, Subscription};
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
@@ -22,13 +22,13 @@ use crate::{group_settings, live_settings, topic_settings};
 /// The resources to change. The reply has one result per resource, in the same order.
 #[derive(Clone, Debug)]
 pub struct AlterConfigs {
-    pub resources: Vec<Altered>,
+    pub resources: Vec<ResourceChanges>,
     pub validate_only: bool,
 }
 
 /// The changes to one config resource.
 #[derive(Clone, Debug)]
-pub struct Altered {
+pub struct ResourceChanges {
     pub kind: i8,
     pub name: String,
     pub changes: Vec<Change>,
@@ -54,7 +54,7 @@ pub mod operation {
     pub const SUBTRACT: i8 = 3;
 }
 
-pub type Outcomes = Vec<Result<(), Refused>>;
+pub type Outcomes = Vec<Result<(), ApiError>>;
 
 /// A config resource with a valid type. It may not exist.
 struct Target {
@@ -81,7 +81,7 @@ impl Controller {
                 records.extend(changed);
             }));
             if records.len() > RECORDS_MAX || bytes > RECORD_BYTES_MAX {
-                return Decision::answer(too_many(targets));
+                return Decision::reply_only(reject_too_many(targets));
             }
         }
         if command.validate_only {
@@ -91,7 +91,7 @@ impl Controller {
     }
 
     /// Validates one resource's changes and returns their records.
-    fn alter(&self, resource: &Altered, target: &Target) -> Result<Vec<MetadataRecord>, Refused> {
+    fn alter(&self, resource: &ResourceChanges, target: &Target) -> Result<Vec<MetadataRecord>, ApiError> {
         // Logger levels are local to the process and are not persisted.
         if target.kind == ResourceKind::BrokerLogger {
             return Ok(Vec::new());
@@ -106,7 +106,7 @@ impl Controller {
         for change in resource.changes.iter().filter(|change| change.operation != operation::DELETE) {
             check_setting_name(target.kind, &change.name)?;
         }
-        let after = changed(target.kind, resource, before)?;
+        let after = apply_changes(target.kind, resource, before)?;
         match target.kind {
             ResourceKind::Topic => self.check_topic(&target.name, &after)?,
             ResourceKind::Group => self.check_group(&target.name, before, &after)?,
@@ -116,26 +116,26 @@ impl Controller {
         Ok(self.records_between(target, before, &after))
     }
 
-    fn check_topic(&self, name: &str, after: &Overrides) -> Result<(), Refused> {
+    fn check_topic(&self, name: &str, after: &Overrides) -> Result<(), ApiError> {
         self.check_overrides(after)?;
         match self.image.topics.by_name(name) {
             Some(_) => Ok(()),
             None => {
                 let message = format!("The topic '{name}' does not exist.");
-                Err(Refused::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message))
+                Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message))
             }
         }
     }
 
-    fn check_group(&self, name: &str, before: &Overrides, after: &Overrides) -> Result<(), Refused> {
+    fn check_group(&self, name: &str, before: &Overrides, after: &Overrides) -> Result<(), ApiError> {
         let layers = Layers {
             own: Some(after),
             ..self.image.group_layers(name, self.settings.node_id, &self.settings.statics)
         };
         group_settings::check(after, &layers).map_err(|invalid| invalid_config(invalid.0))?;
         let mut changed = after.iter().filter(|(name, text)| before.get(name) != Some(text));
-        match changed.find_map(|(name, text)| group_settings::is_refused(name, text)) {
-            Some(refused) => Err(invalid_config(refused.0)),
+        match changed.find_map(|(name, text)| group_settings::unsupported_value_error(name, text)) {
+            Some(rejected) => Err(invalid_config(rejected.0)),
             None => Ok(()),
         }
     }
@@ -143,12 +143,12 @@ impl Controller {
     fn check_broker(
         &self,
         name: &str,
-        resource: &Altered,
+        resource: &ResourceChanges,
         before: &Overrides,
         after: &Overrides,
-    ) -> Result<(), Refused> {
-        let now = self.image.topic_layers("", self.settings.node_id, &self.settings.statics);
-        check_live(&now, name, before, after)?;
+    ) -> Result<(), ApiError> {
+        let current = self.image.topic_layers("", self.settings.node_id, &self.settings.statics);
+        check_dynamic(&current, name, before, after)?;
         if self.image.feature(ELIGIBLE_LEADER_REPLICAS) == 0 {
             return Ok(());
         }
@@ -197,9 +197,9 @@ impl Controller {
 
 impl AlterConfigs {
     /// The checks that a broker runs locally before it forwards the request to a remote controller.
-    pub fn screen(&self, image: &Image, node_id: i32, statics: &Overrides) -> Outcomes {
+    pub fn prevalidate(&self, image: &Image, node_id: i32, statics: &Overrides) -> Outcomes {
         let none = Overrides::default();
-        let screened = |(resource, target): (&Altered, Result<Target, Refused>)| {
+        let prevalidated = |(resource, target): (&ResourceChanges, Result<Target, ApiError>)| {
             let Target { kind: kind @ ResourceKind::Broker, name } = target? else { return Ok(()) };
             // A cluster-wide default may be meant for brokers of another implementation.
             if !name.is_empty() {
@@ -209,14 +209,14 @@ impl AlterConfigs {
             let known = known_changes(resource);
             known.changes.iter().try_for_each(|change| check_operation(kind, change))?;
             let before = image.configs.of(kind, &name).unwrap_or(&none);
-            check_live(
+            check_dynamic(
                 &image.topic_layers("", node_id, statics),
                 &name,
                 before,
-                &changed(kind, &known, before)?,
+                &apply_changes(kind, &known, before)?,
             )
         };
-        self.resources.iter().zip(targets(node_id, &self.resources)).map(screened).collect()
+        self.resources.iter().zip(targets(node_id, &self.resources)).map(prevalidated).collect()
     }
 
     /// For each resource that is this broker or the cluster-wide default, returns its name in the image and
@@ -224,36 +224,36 @@ impl AlterConfigs {
     /// regardless of their values.
     pub fn broker_settings_after(&self, image: &Image, node_id: i32) -> Vec<Option<(String, Overrides)>> {
         let none = Overrides::default();
-        let after = |(resource, target): (&Altered, Result<Target, Refused>)| {
+        let after = |(resource, target): (&ResourceChanges, Result<Target, ApiError>)| {
             let Target { kind, name } = target.ok().filter(|it| it.kind == ResourceKind::Broker)?;
             let before = image.configs.of(kind, &name).unwrap_or(&none);
-            Some((name, changed(kind, &known_changes(resource), before).ok()?))
+            Some((name, apply_changes(kind, &known_changes(resource), before).ok()?))
         };
         self.resources.iter().zip(targets(node_id, &self.resources)).map(after).collect()
     }
 }
 
 /// A broker's changes, without the settings that are not dynamic in Millstream.
-fn known_changes(resource: &Altered) -> Altered {
+fn known_changes(resource: &ResourceChanges) -> ResourceChanges {
     let mut known = resource.clone();
     known.changes.retain(|change| live_settings::find(&change.name).is_some());
     known
 }
 
 /// Validates the resources as far as possible without the image.
-fn targets(node_id: i32, resources: &[Altered]) -> Vec<Result<Target, Refused>> {
+fn targets(node_id: i32, resources: &[ResourceChanges]) -> Vec<Result<Target, ApiError>> {
     let mut times = BTreeMap::<(i8, &str), usize>::new();
     for resource in resources {
         *times.entry((resource.kind, &resource.name)).or_default() += 1;
     }
-    let once = |resource: &Altered| match times[&(resource.kind, resource.name.as_str())] {
+    let once = |resource: &ResourceChanges| match times[&(resource.kind, resource.name.as_str())] {
         1 => target(node_id, resource),
         _ => Err(invalid_request("Each resource must appear at most once.")),
     };
     resources.iter().map(once).collect()
 }
 
-fn target(node_id: i32, resource: &Altered) -> Result<Target, Refused> {
+fn target(node_id: i32, resource: &ResourceChanges) -> Result<Target, ApiError> {
     let mut names = BTreeSet::new();
     if !resource.changes.iter().all(|change| names.insert(change.name.as_str())) {
         return Err(invalid_request("Error due to duplicate config keys"));
@@ -273,18 +273,18 @@ fn target(node_id: i32, resource: &Altered) -> Result<Target, Refused> {
         Some(kind @ ResourceKind::Broker) => Ok(Target { kind, name: broker_name(node_id, &name)? }),
         // Kafka: the legacy AlterConfigs cannot change loggers.
         Some(kind @ ResourceKind::BrokerLogger) if !resource.replaces_all => {
-            Ok(Target { kind, name: broker_number(node_id, &name)? })
+            Ok(Target { kind, name: broker_id_name(node_id, &name)? })
         }
         _ => Err(invalid_request(format!("Unknown resource type {}", resource.kind))),
     }
 }
 
 /// Normalizes a broker resource's name. The empty name is the cluster-wide default.
-fn broker_name(node_id: i32, name: &str) -> Result<String, Refused> {
-    if name.is_empty() { Ok(String::new()) } else { broker_number(node_id, name) }
+fn broker_name(node_id: i32, name: &str) -> Result<String, ApiError> {
+    if name.is_empty() { Ok(String::new()) } else { broker_id_name(node_id, name) }
 }
 
-fn broker_number(node_id: i32, name: &str) -> Result<String, Refused> {
+fn broker_id_name(node_id: i32, name: &str) -> Result<String, ApiError> {
     match name.parse::<i32>() {
         Ok(id) if id == node_id => Ok(id.to_string()),
         Ok(_) => {
@@ -295,7 +295,11 @@ fn broker_number(node_id: i32, name: &str) -> Result<String, Refused> {
 }
 
 /// A resource's settings after its changes.
-fn changed(kind: ResourceKind, resource: &Altered, before: &Overrides) -> Result<Overrides, Refused> {
+fn apply_changes(
+    kind: ResourceKind,
+    resource: &ResourceChanges,
+    before: &Overrides,
+) -> Result<Overrides, ApiError> {
     let mut after = before.clone();
     for change in &resource.changes {
         match new_value(kind, change, before)? {
@@ -314,11 +318,16 @@ fn changed(kind: ResourceKind, resource: &Altered, before: &Overrides) -> Result
 
 /// Kafka: validates the configuration that would take effect on this broker, whichever broker resource
 /// changes.
-fn check_live(now: &Layers<'_>, name: &str, before: &Overrides, after: &Overrides) -> Result<(), Refused> {
+fn check_dynamic(
+    current: &Layers<'_>,
+    name: &str,
+    before: &Overrides,
+    after: &Overrides,
+) -> Result<(), ApiError> {
     let mut spellings = BTreeMap::<String, usize>::new();
     after.iter().for_each(|(key, _)| *spellings.entry(key.to_lowercase()).or_default() += 1);
     for (key, text) in after.iter().filter(|(key, text)| before.get(key) != Some(text)) {
-        check_live_value(key, text)?;
+        check_dynamic_value(key, text)?;
         if name.is_empty() && live_settings::per_broker_only(key).is_some() {
             return Err(invalid_request(format!("{key} cannot be set for all brokers; give a broker's id.")));
         }
@@ -329,13 +338,13 @@ fn check_live(now: &Layers<'_>, name: &str, before: &Overrides, after: &Override
         }
     }
     let then = match name {
-        "" => Layers { all_brokers: Some(after), ..*now },
-        _ => Layers { broker: Some(after), ..*now },
+        "" => Layers { all_brokers: Some(after), ..*current },
+        _ => Layers { broker: Some(after), ..*current },
     };
-    live_settings::check(now, &then).map_err(|invalid| invalid_request(invalid.0))
+    live_settings::check(current, &then).map_err(|invalid| invalid_request(invalid.0))
 }
 
-fn check_live_value(name: &str, text: &str) -> Result<(), Refused> {
+fn check_dynamic_value(name: &str, text: &str) -> Result<(), ApiError> {
     let setting = live_settings::find(name).expect("only dynamic settings reach this check");
     setting.parse(text).map_err(|invalid| invalid_request(invalid.0))?;
     // Kafka: a retention of 0 is valid for a topic, but not as the broker default.
@@ -350,7 +359,7 @@ fn check_live_value(name: &str, text: &str) -> Result<(), Refused> {
     Ok(())
 }
 
-fn check_operation(kind: ResourceKind, change: &Change) -> Result<(), Refused> {
+fn check_operation(kind: ResourceKind, change: &Change) -> Result<(), ApiError> {
     let name = &change.name;
     let verb = match change.operation {
         operation::SET | operation::DELETE => return Ok(()),
@@ -371,14 +380,14 @@ fn check_operation(kind: ResourceKind, change: &Change) -> Result<(), Refused> {
     }
 }
 
-fn check_resource_name(target: &Target) -> Result<(), Refused> {
+fn check_resource_name(target: &Target) -> Result<(), ApiError> {
     let Target { kind, name } = target;
     match kind {
         ResourceKind::Topic if name.is_empty() => {
             Err(invalid_request("Default topic resources are not allowed."))
         }
         ResourceKind::Topic => match invalid_topic_name(name) {
-            Some(reason) => Err(Refused::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason)),
+            Some(reason) => Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason)),
             None => Ok(()),
         },
         ResourceKind::Group if name.is_empty() => {
@@ -395,7 +404,7 @@ fn check_resource_name(target: &Target) -> Result<(), Refused> {
     }
 }
 
-fn check_client_metrics(after: &Overrides) -> Result<(), Refused> {
+fn check_client_metrics(after: &Overrides) -> Result<(), ApiError> {
     let interval_ms = client_metrics::interval_ms(after).map_err(|invalid| invalid_config(invalid.0))?;
     if !INTERVALS_MS.contains(&interval_ms) {
         return Err(invalid_request(format!(
@@ -405,7 +414,7 @@ fn check_client_metrics(after: &Overrides) -> Result<(), Refused> {
     Subscription::of(after).map(drop).map_err(|invalid| invalid_config(invalid.0))
 }
 
-fn check_setting_name(kind: ResourceKind, name: &str) -> Result<(), Refused> {
+fn check_setting_name(kind: ResourceKind, name: &str) -> Result<(), ApiError> {
     if setting(kind, name).is_some() {
         return Ok(());
     }
@@ -433,16 +442,21 @@ fn setting(kind: ResourceKind, name: &str) -> Option<Setting> {
 }
 
 /// The setting's value after the change. `None` means the default.
-fn new_value(kind: ResourceKind, change: &Change, before: &Overrides) -> Result<Option<String>, Refused> {
+fn new_value(kind: ResourceKind, change: &Change, before: &Overrides) -> Result<Option<String>, ApiError> {
     let given = change.value.as_deref().unwrap_or_default();
     let value = match change.operation {
         operation::DELETE => return Ok(None),
         operation::SET => given.to_owned(),
         list => {
             let default = || setting(kind, &change.name).and_then(|setting| setting.default_text());
-            let now = before.get(&change.name).or_else(default).unwrap_or_default();
-            let now = now.split(',').filter(|part| !part.is_empty());
-            if list == operation::APPEND { with(now, given) } else { without(now, given) }.join(",")
+            let current = before.get(&change.name).or_else(default).unwrap_or_default();
+            let current = current.split(',').filter(|part| !part.is_empty());
+            if list == operation::APPEND {
+                append_items(current, given)
+            } else {
+                subtract_items(current, given)
+            }
+            .join(",")
         }
     };
     if value.len() > STRING_BYTES_MAX {
@@ -453,27 +467,28 @@ fn new_value(kind: ResourceKind, change: &Change, before: &Overrides) -> Result<
 }
 
 /// Appends the given items that are not yet in the list.
-fn with<'a>(now: impl Iterator<Item = &'a str>, given: &'a str) -> Vec<&'a str> {
-    let mut list: Vec<&str> = now.collect();
+fn append_items<'a>(current: impl Iterator<Item = &'a str>, given: &'a str) -> Vec<&'a str> {
+    let mut list: Vec<&str> = current.collect();
     let mut seen: BTreeSet<&str> = list.iter().copied().collect();
     list.extend(parts(given).filter(|part| seen.insert(part)));
     list
 }
 
 /// Removes the first occurrence of each given item, once for each time it is given.
-fn without<'a>(now: impl Iterator<Item = &'a str>, given: &'a str) -> Vec<&'a str> {
+fn subtract_items<'a>(current: impl Iterator<Item = &'a str>, given: &'a str) -> Vec<&'a str> {
     let mut times = BTreeMap::<&str, usize>::new();
     for part in parts(given) {
         *times.entry(part).or_default() += 1;
     }
-    now.filter(|part| match times.get_mut(part) {
-        Some(left) if *left > 0 => {
-            *left -= 1;
-            false
-        }
-        _ => true,
-    })
-    .collect()
+    current
+        .filter(|part| match times.get_mut(part) {
+            Some(left) if *left > 0 => {
+                *left -= 1;
+                false
+            }
+            _ => true,
+        })
+        .collect()
 }
 
 // Kafka: splits as Java does. Trailing empty parts are dropped, but an empty string is one empty part.
@@ -494,22 +509,22 @@ fn record_bytes(record: &MetadataRecord) -> usize {
 }
 
 /// Rejects all resources for exceeding the record limit. Those that already have an error keep it.
-fn too_many(targets: Vec<Result<Target, Refused>>) -> Outcomes {
-    let refused = || Refused::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS);
-    targets.into_iter().map(|target| target.and_then(|_| Err(refused()))).collect()
+fn reject_too_many(targets: Vec<Result<Target, ApiError>>) -> Outcomes {
+    let rejected = || ApiError::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS);
+    targets.into_iter().map(|target| target.and_then(|_| Err(rejected()))).collect()
 }
 
-fn invalid_request(message: impl Into<String>) -> Refused {
-    Refused::new(ErrorCode::INVALID_REQUEST, message)
+fn invalid_request(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_REQUEST, message)
 }
 
-fn invalid_config(message: impl Into<String>) -> Refused {
-    Refused::new(ErrorCode::INVALID_CONFIG, message)
+fn invalid_config(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_CONFIG, message)
 }
 
 impl From<IncrementalAlterConfigsRequest> for AlterConfigs {
     fn from(request: IncrementalAlterConfigsRequest) -> Self {
-        let resources = request.resources.into_iter().map(|resource| Altered {
+        let resources = request.resources.into_iter().map(|resource| ResourceChanges {
             kind: resource.resource_type,
             name: resource.resource_name,
             changes: resource
@@ -525,7 +540,7 @@ impl From<IncrementalAlterConfigsRequest> for AlterConfigs {
 
 impl From<AlterConfigsRequest> for AlterConfigs {
     fn from(request: AlterConfigsRequest) -> Self {
-        let resources = request.resources.into_iter().map(|resource| Altered {
+        let resources = request.resources.into_iter().map(|resource| ResourceChanges {
             kind: resource.resource_type,
             name: resource.resource_name,
             changes: resource
@@ -572,14 +587,14 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(now: &str, given: &str, appended: &str, subtracted: &str) {
-        let now = || now.split(',').filter(|part| !part.is_empty());
-        assert_eq!(with(now(), given).join(","), appended);
-        assert_eq!(without(now(), given).join(","), subtracted);
+    fn check(current: &str, given: &str, appended: &str, subtracted: &str) {
+        let current = || current.split(',').filter(|part| !part.is_empty());
+        assert_eq!(append_items(current(), given).join(","), appended);
+        assert_eq!(subtract_items(current(), given).join(","), subtracted);
     }
 
     #[test]
-    fn lists_grow_and_shrink_as_kafkas_do() {
+    fn append_and_subtract_match_kafka() {
         check("a", "b", "a,b", "a");
         check("a,b", "b,c,c", "a,b,c", "a");
         check("a,b", " b", "a,b, b", "a,b");

@@ -9,7 +9,7 @@ use protocol::messages::alter_partition_reassignments_response::{
 };
 use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use super::{Controller, Refused};
+use super::{ApiError, Controller};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
@@ -19,40 +19,41 @@ impl Controller {
         request: &AlterPartitionReassignmentsRequest,
     ) -> Decision<MetadataRecord, AlterPartitionReassignmentsResponse> {
         let topics = request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let refused = self.check_reassignment(&topic.name, asked).err();
+            let partitions = topic.partitions.iter().map(|requested| {
+                let rejected = self.check_reassignment(&topic.name, requested).err();
                 ReassignablePartitionResponse {
-                    partition_index: asked.partition_index,
-                    error_code: refused.as_ref().map_or(ErrorCode::NONE, |refused| refused.code).0,
-                    error_message: refused.and_then(|refused| refused.message),
+                    partition_index: requested.partition_index,
+                    error_code: rejected.as_ref().map_or(ErrorCode::NONE, |rejected| rejected.code).0,
+                    error_message: rejected.and_then(|rejected| rejected.message),
                 }
             });
             ReassignableTopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
         });
-        Decision::answer(AlterPartitionReassignmentsResponse {
+        Decision::reply_only(AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: request.allow_replication_factor_change,
             responses: topics.collect(),
             ..Default::default()
         })
     }
 
-    fn check_reassignment(&self, name: &str, asked: &ReassignablePartition) -> Result<(), Refused> {
-        let unknown = |message: String| Refused::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
-        let index = asked.partition_index;
+    fn check_reassignment(&self, name: &str, requested: &ReassignablePartition) -> Result<(), ApiError> {
+        let unknown = |message: String| ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
+        let index = requested.partition_index;
         let topic = self.image.topics.by_name(name);
         let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
         let partition = topic.partition(index);
         let partition =
             partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-        let Some(replicas) = &asked.replicas else {
+        let Some(replicas) = &requested.replicas else {
             let message = "No partition reassignment is in progress.";
-            return Err(Refused::new(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, message));
+            return Err(ApiError::new(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, message));
         };
         self.check_replicas(index, replicas, None)?;
         if partition.replicas[..] == replicas[..] {
             return Ok(());
         }
-        let message = "Partitions cannot be reassigned to other brokers, because this broker is the only one.";
-        Err(Refused::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
+        let message =
+            "Partitions cannot be reassigned to other brokers, because this broker is the only one.";
+        Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
     }
 }

@@ -16,7 +16,7 @@ use protocol::messages::{
 };
 use sha2::{Digest, Sha256, Sha512};
 
-use super::{Controller, RECORDS_MAX, Refused, TOO_MANY_RECORDS};
+use super::{ApiError, Controller, RECORDS_MAX, TOO_MANY_RECORDS};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
@@ -30,51 +30,51 @@ impl Controller {
         &self,
         request: &AlterUserScramCredentialsRequest,
     ) -> Decision<MetadataRecord, AlterUserScramCredentialsResponse> {
-        let mut outcomes: BTreeMap<&str, Result<MetadataRecord, Refused>> = BTreeMap::new();
-        let mut say = |user, outcome: Result<MetadataRecord, Refused>| match outcomes.entry(user) {
+        let mut outcomes: BTreeMap<&str, Result<MetadataRecord, ApiError>> = BTreeMap::new();
+        let mut set_outcome = |user, outcome: Result<MetadataRecord, ApiError>| match outcomes.entry(user) {
             Entry::Vacant(place) => _ = place.insert(outcome),
             // Kafka: a user that was already rejected keeps its first error.
             Entry::Occupied(mut earlier) => {
                 if earlier.get().is_ok() {
                     let message = "A user credential cannot be altered twice in the same request";
-                    _ = earlier.insert(Err(Refused::new(ErrorCode::DUPLICATE_RESOURCE, message)));
+                    _ = earlier.insert(Err(ApiError::new(ErrorCode::DUPLICATE_RESOURCE, message)));
                 }
             }
         };
         for it in &request.deletions {
-            say(&it.name, self.without_credential(&it.name, it.mechanism));
+            set_outcome(&it.name, self.remove_credential(&it.name, it.mechanism));
         }
         for it in &request.upsertions {
-            say(&it.name, credential(it));
+            set_outcome(&it.name, credential(it));
         }
         let is_too_many = outcomes.len() > RECORDS_MAX;
         let (mut records, mut results) = (Vec::new(), Vec::new());
         for (user, mut outcome) in outcomes {
             if is_too_many {
-                outcome = Err(Refused::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS));
+                outcome = Err(ApiError::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS));
             }
-            let refused = outcome.map(|record| records.push(record)).err();
-            let (code, error_message) = refused.map_or((ErrorCode::NONE, None), |it| (it.code, it.message));
+            let rejected = outcome.map(|record| records.push(record)).err();
+            let (code, error_message) = rejected.map_or((ErrorCode::NONE, None), |it| (it.code, it.message));
             let user = user.to_owned();
             results.push(AlterUserScramCredentialsResult { user, error_code: code.0, error_message });
         }
         Decision { records, reply: AlterUserScramCredentialsResponse { results, ..Default::default() } }
     }
 
-    fn without_credential(&self, name: &str, mechanism: i8) -> Result<MetadataRecord, Refused> {
+    fn remove_credential(&self, name: &str, mechanism: i8) -> Result<MetadataRecord, ApiError> {
         check_user(name, mechanism)?;
         if !self.image.security.scram.contains_key(&(name.to_owned(), mechanism)) {
             let message = "Attempt to delete a user credential that does not exist";
-            return Err(Refused::new(ErrorCode::RESOURCE_NOT_FOUND, message));
+            return Err(ApiError::new(ErrorCode::RESOURCE_NOT_FOUND, message));
         }
         let record = RemoveUserScramCredentialRecord { name: name.to_owned(), mechanism };
         Ok(MetadataRecord::RemoveUserScramCredential(record))
     }
 }
 
-fn credential(it: &ScramCredentialUpsertion) -> Result<MetadataRecord, Refused> {
+fn credential(it: &ScramCredentialUpsertion) -> Result<MetadataRecord, ApiError> {
     check_user(&it.name, it.mechanism)?;
-    let unacceptable = |message: &str| Err(Refused::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, message));
+    let unacceptable = |message: &str| Err(ApiError::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, message));
     if it.iterations < ITERATIONS_MIN {
         return unacceptable("Too few iterations");
     }
@@ -95,12 +95,12 @@ fn credential(it: &ScramCredentialUpsertion) -> Result<MetadataRecord, Refused> 
     }))
 }
 
-fn check_user(name: &str, mechanism: i8) -> Result<(), Refused> {
+fn check_user(name: &str, mechanism: i8) -> Result<(), ApiError> {
     if name.is_empty() {
-        return Err(Refused::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, "Username must not be empty"));
+        return Err(ApiError::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, "Username must not be empty"));
     }
     if !matches!(mechanism, SHA_256 | SHA_512) {
-        return Err(Refused::new(ErrorCode::UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism"));
+        return Err(ApiError::new(ErrorCode::UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism"));
     }
     Ok(())
 }
@@ -108,7 +108,8 @@ fn check_user(name: &str, mechanism: i8) -> Result<(), Refused> {
 /// RFC 5802, section 3: StoredKey and ServerKey of a salted password.
 fn keys<M: Mac + KeyInit, D: Digest>(salted_password: &[u8]) -> (Bytes, Bytes) {
     let keyed = |message: &[u8]| {
-        let mut mac = <M as KeyInit>::new_from_slice(salted_password).expect("HMAC accepts a key of any length");
+        let mut mac =
+            <M as KeyInit>::new_from_slice(salted_password).expect("HMAC accepts a key of any length");
         mac.update(message);
         mac.finalize().into_bytes()
     };

@@ -8,7 +8,7 @@ use protocol::ids::Uuid;
 use protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, PartitionChangeRecord};
 
-use super::{Controller, change_of};
+use super::{Controller, empty_change};
 use crate::machine::Decision;
 use crate::metadata::topics::directory;
 use crate::metadata::{DIRECTORIES_SINCE, MetadataRecord, NO_LEADER};
@@ -18,14 +18,14 @@ impl Controller {
         &self,
         request: &AssignReplicasToDirsRequest,
     ) -> Decision<MetadataRecord, AssignReplicasToDirsResponse> {
-        let refused = |error: ErrorCode| {
-            Decision::answer(AssignReplicasToDirsResponse { error_code: error.0, ..Default::default() })
+        let rejected = |error: ErrorCode| {
+            Decision::reply_only(AssignReplicasToDirsResponse { error_code: error.0, ..Default::default() })
         };
         if self.image.metadata_version() < DIRECTORIES_SINCE {
-            return refused(ErrorCode::UNSUPPORTED_VERSION);
+            return rejected(ErrorCode::UNSUPPORTED_VERSION);
         }
         if let Err(stale) = self.check_broker_epoch(request.broker_id, request.broker_epoch) {
-            return refused(stale.code);
+            return rejected(stale.code);
         }
         let (mut records, mut seen) = (Vec::new(), HashSet::new());
         let mut assign = |directory: Uuid, topic_id: Uuid, partition_index: i32| {
@@ -79,7 +79,7 @@ impl Controller {
         let is_lost = !self.image.brokers[&broker].has_replica(&moved);
         let elected = (is_lost || partition.leader == NO_LEADER)
             .then(|| self.elect(topic, &moved, is_lost.then_some(broker), |id| self.may_lead(&moved, id)));
-        let change = elected.flatten().unwrap_or_else(|| change_of(topic, partition));
+        let change = elected.flatten().unwrap_or_else(|| empty_change(topic, partition));
         Ok(Some(PartitionChangeRecord { directories: Some(directories), ..change }))
     }
 }

@@ -4,7 +4,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::DelegationTokenRecord;
 
-use super::{Controller, Refused, refuse};
+use super::{ApiError, Controller, reject};
 use crate::access::Principal;
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
@@ -29,23 +29,23 @@ const TOKENS_SINCE: i16 = 14;
 impl Controller {
     pub fn create_delegation_token(
         &self,
-        it: &CreateDelegationToken,
-    ) -> Decision<MetadataRecord, Result<DelegationTokenRecord, Refused>> {
+        command: &CreateDelegationToken,
+    ) -> Decision<MetadataRecord, Result<DelegationTokenRecord, ApiError>> {
         if self.image.metadata_version() < TOKENS_SINCE {
-            return refuse(Refused::plain(ErrorCode::UNSUPPORTED_VERSION));
+            return reject(ApiError::from_code(ErrorCode::UNSUPPORTED_VERSION));
         }
-        if !it.renewers.iter().all(Principal::is_user) {
-            return refuse(Refused::plain(ErrorCode::INVALID_PRINCIPAL_TYPE));
+        if !command.renewers.iter().all(Principal::is_user) {
+            return reject(ApiError::from_code(ErrorCode::INVALID_PRINCIPAL_TYPE));
         }
-        let max_timestamp = it.now_ms.saturating_add(it.max_lifetime_ms);
+        let max_timestamp = command.now_ms.saturating_add(command.max_lifetime_ms);
         let token = DelegationTokenRecord {
-            owner: it.owner.to_string(),
-            requester: it.requester.to_string(),
-            renewers: it.renewers.iter().map(ToString::to_string).collect(),
-            issue_timestamp: it.now_ms,
+            owner: command.owner.to_string(),
+            requester: command.requester.to_string(),
+            renewers: command.renewers.iter().map(ToString::to_string).collect(),
+            issue_timestamp: command.now_ms,
             max_timestamp,
-            expiration_timestamp: max_timestamp.min(it.now_ms.saturating_add(it.lifetime_ms)),
-            token_id: it.id.to_string(),
+            expiration_timestamp: max_timestamp.min(command.now_ms.saturating_add(command.lifetime_ms)),
+            token_id: command.id.to_string(),
         };
         Decision { records: vec![MetadataRecord::DelegationToken(token.clone())], reply: Ok(token) }
     }

@@ -10,8 +10,10 @@ use protocol::messages::{
     ClearElrRecord, ConfigRecord, CreateTopicsRequest, CreateTopicsResponse, TopicRecord,
 };
 
-use super::topic_name::{CLUSTER_METADATA, is_name_of_files, unified};
-use super::{Controller, RECORDS_MAX, Refused, Spread, TOO_MANY_RECORDS, invalid_topic_name, placement};
+use super::topic_name::{CLUSTER_METADATA, collides_with_broker_files, collision_key};
+use super::{
+    ApiError, Controller, DirPlacement, RECORDS_MAX, TOO_MANY_RECORDS, invalid_topic_name, placement,
+};
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::{Layers, MetadataRecord, Overrides, ResourceKind};
@@ -30,7 +32,7 @@ pub struct CreateTopics {
 }
 
 /// The records and the result for a topic that passed validation.
-struct Created {
+struct NewTopic {
     records: Vec<MetadataRecord>,
     result: CreatableTopicResult,
 }
@@ -62,35 +64,34 @@ impl Controller {
         assert!(topic_ids.len() >= request.topics.len(), "each topic needs an id");
         // Kafka: an expired deadline is reported before any validation.
         if request.timeout_ms <= 0 {
-            return all_refused(request, &Refused::plain(ErrorCode::REQUEST_TIMED_OUT));
+            return reject_all(request, &ApiError::from_code(ErrorCode::REQUEST_TIMED_OUT));
         }
-        let (once, odd) = split(request);
-        if self.partitions_asked_for(&once) > RECORDS_MAX as i64 {
+        let (unique, invalid_results) = split(request);
+        if self.requested_partition_count(&unique) > RECORDS_MAX as i64 {
             let message = "Excessively large number of partitions per request.";
-            return all_refused(request, &Refused::new(ErrorCode::POLICY_VIOLATION, message));
+            return reject_all(request, &ApiError::new(ErrorCode::POLICY_VIOLATION, message));
         }
         let mut records = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
-        let mut spread = Spread::new(&self.image);
-        for (at, topic) in once {
-            let created =
-                self.create_topic(topic, topic_ids[at], random.wrapping_add(at as u64), &mut spread);
-            let afforded = created.and_then(|created| {
+        let mut dirs = DirPlacement::new(&self.image);
+        for (at, topic) in unique {
+            let created = self.create_topic(topic, topic_ids[at], random.wrapping_add(at as u64), &mut dirs);
+            let within_quota = created.and_then(|created| {
                 let partitions = created.result.num_partitions as usize;
-                mutations.take(partitions).map(|()| created).map_err(Refused::plain)
+                mutations.take(partitions).map(|()| created).map_err(ApiError::from_code)
             });
-            match afforded {
+            match within_quota {
                 Ok(created) => {
                     records.extend(created.records);
                     topics.push(created.result);
                 }
-                Err(refused) => topics.push(refusal(&topic.name, refused)),
+                Err(rejected) => topics.push(rejection(&topic.name, rejected)),
             }
         }
         if records.len() > RECORDS_MAX {
-            return all_refused(request, &Refused::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS));
+            return reject_all(request, &ApiError::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS));
         }
-        topics.extend(odd);
+        topics.extend(invalid_results);
         if request.validate_only {
             records.clear();
         }
@@ -98,7 +99,7 @@ impl Controller {
         Decision { records, reply: CreateTopicsResponse { throttle_time_ms, topics } }
     }
 
-    fn partitions_asked_for(&self, topics: &[(usize, &CreatableTopic)]) -> i64 {
+    fn requested_partition_count(&self, topics: &[(usize, &CreatableTopic)]) -> i64 {
         let count =
             |(_, topic): &(usize, &CreatableTopic)| match (topic.assignments.len(), topic.num_partitions) {
                 (0, -1) => i64::from(self.settings.num_partitions),
@@ -113,8 +114,8 @@ impl Controller {
         topic: &CreatableTopic,
         id: Uuid,
         random: u64,
-        spread: &mut Spread<'_>,
-    ) -> Result<Created, Refused> {
+        dirs: &mut DirPlacement<'_>,
+    ) -> Result<NewTopic, ApiError> {
         self.check_name(&topic.name)?;
         let overrides = self.check_configs(topic)?;
         let assignments = self.assign(topic, random)?;
@@ -127,7 +128,7 @@ impl Controller {
             records.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
         }
         for (index, replicas) in (0..).zip(&assignments) {
-            let partition = self.new_partition(index, id, replicas, spread);
+            let partition = self.new_partition(index, id, replicas, dirs);
             records.push(partition.expect("an active replica was assigned"));
         }
         let result = CreatableTopicResult {
@@ -139,41 +140,41 @@ impl Controller {
             configs: Some(self.effective_configs(&overrides)),
             ..CreatableTopicResult::default()
         };
-        Ok(Created { records, result })
+        Ok(NewTopic { records, result })
     }
 
-    fn check_name(&self, name: &str) -> Result<(), Refused> {
+    fn check_name(&self, name: &str) -> Result<(), ApiError> {
         if self.image.topics.by_name(name).is_some() {
             let message = format!("Topic '{name}' already exists.");
-            return Err(Refused::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
+            return Err(ApiError::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
         }
         if let Some(reason) = invalid_topic_name(name) {
-            return Err(Refused::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason));
+            return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason));
         }
-        if is_name_of_files(name) {
+        if collides_with_broker_files(name) {
             let message = format!("Topic name is invalid: '{name}' is reserved for files of the broker");
-            return Err(Refused::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
+            return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
         }
-        if let Some(unified) = unified(name)
-            && let Some(existing) = self.look_alikes.get(&*unified).and_then(|names| names.first())
+        if let Some(unified) = collision_key(name)
+            && let Some(existing) = self.colliding_names.get(&*unified).and_then(|names| names.first())
         {
             let message = format!("Topic '{name}' collides with existing topic: {existing}");
-            return Err(Refused::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
+            return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
         }
         Ok(())
     }
 
     /// Validates the topic's configs and returns them.
-    fn check_configs(&self, topic: &CreatableTopic) -> Result<Overrides, Refused> {
-        let refused = |message: String| Err(Refused::new(ErrorCode::INVALID_CONFIG, message));
+    fn check_configs(&self, topic: &CreatableTopic) -> Result<Overrides, ApiError> {
+        let rejected = |message: String| Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
         let nulls: Vec<&str> =
             topic.configs.iter().filter(|it| it.value.is_none()).map(|it| it.name.as_str()).collect();
         if !nulls.is_empty() {
-            return refused(format!("Null value not supported for topic configs: {}", nulls.join(",")));
+            return rejected(format!("Null value not supported for topic configs: {}", nulls.join(",")));
         }
         // Order: check names before collecting values, so that unknown settings use no memory.
         if let Some(unknown) = topic.configs.iter().find(|it| topic_settings::find(&it.name).is_none()) {
-            return refused(format!("Unknown topic config name: {}", unknown.name));
+            return rejected(format!("Unknown topic config name: {}", unknown.name));
         }
         // Kafka: if a setting is repeated, the last value wins.
         let mut overrides = Overrides::default();
@@ -185,23 +186,23 @@ impl Controller {
     }
 
     /// Validates a topic's config overrides.
-    pub(super) fn check_overrides(&self, overrides: &Overrides) -> Result<(), Refused> {
-        let refused = |message: String| Err(Refused::new(ErrorCode::INVALID_CONFIG, message));
+    pub(super) fn check_overrides(&self, overrides: &Overrides) -> Result<(), ApiError> {
+        let rejected = |message: String| Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
         if let Some((unknown, _)) = overrides.iter().find(|(name, _)| topic_settings::find(name).is_none()) {
-            return refused(format!("Unknown topic config name: {unknown}"));
+            return rejected(format!("Unknown topic config name: {unknown}"));
         }
         for topic in TOPIC_SETTINGS {
             if let Some(Err(invalid)) =
                 overrides.get(topic.setting.name).map(|text| topic.setting.parse(text))
             {
-                return refused(invalid.0);
+                return rejected(invalid.0);
             }
         }
-        self.check_together(overrides)
+        self.check_combined(overrides)
     }
 
     /// Checks the constraints that involve several settings.
-    fn check_together(&self, overrides: &Overrides) -> Result<(), Refused> {
+    fn check_combined(&self, overrides: &Overrides) -> Result<(), ApiError> {
         let layers = self.layers(overrides);
         let value = |name: &str| -> Option<Value> {
             let topic = topic_settings::find(name).expect("the setting is in TOPIC_SETTINGS");
@@ -214,12 +215,12 @@ impl Controller {
             let message = format!(
                 "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
             );
-            return Err(Refused::new(ErrorCode::INVALID_CONFIG, message));
+            return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
         }
         if value("remote.storage.enable") == Some(Value::Boolean(true)) {
             let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with \
                            remote log storage.";
-            return Err(Refused::new(ErrorCode::INVALID_CONFIG, message));
+            return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
         }
         Ok(())
     }
@@ -231,27 +232,27 @@ impl Controller {
         }
     }
 
-    fn assign(&self, topic: &CreatableTopic, random: u64) -> Result<Assignments, Refused> {
+    fn assign(&self, topic: &CreatableTopic, random: u64) -> Result<Assignments, ApiError> {
         if !topic.assignments.is_empty() {
-            return self.assign_by_hand(topic);
+            return self.assign_manually(topic);
         }
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
             let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-            return Err(Refused::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
+            return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
         }
         if topic.num_partitions < -1 || topic.num_partitions == 0 {
             let message = "Number of partitions was set to an invalid non-positive value.";
-            return Err(Refused::new(ErrorCode::INVALID_PARTITIONS, message));
+            return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, message));
         }
-        let or_default = |asked: i32, default: i32| if asked == -1 { default } else { asked };
+        let or_default = |requested: i32, default: i32| if requested == -1 { default } else { requested };
         let count = or_default(topic.num_partitions, self.settings.num_partitions);
         let factor = match topic.replication_factor {
             -1 => self.settings.default_replication_factor,
-            asked => asked,
+            requested => requested,
         };
         self.place(count as usize, factor, random).map_err(|reason| {
             let message = format!("Unable to replicate the partition {factor} time(s): {reason}");
-            Refused::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
+            ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
         })
     }
 
@@ -260,11 +261,11 @@ impl Controller {
         placement::place(self.image.brokers.values(), count, factor, random)
     }
 
-    fn assign_by_hand(&self, topic: &CreatableTopic) -> Result<Assignments, Refused> {
+    fn assign_manually(&self, topic: &CreatableTopic) -> Result<Assignments, ApiError> {
         let both = |what: &str| {
             let message =
                 format!("A manual partition assignment was specified, but {what} was not set to -1.");
-            Err(Refused::new(ErrorCode::INVALID_REQUEST, message))
+            Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))
         };
         if topic.replication_factor != -1 {
             return both("replication factor");
@@ -272,12 +273,12 @@ impl Controller {
         if topic.num_partitions != -1 {
             return both("numPartitions");
         }
-        let refused = |message: String| Err(Refused::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+        let rejected = |message: String| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         let mut factor = None;
         let mut seen = BTreeSet::new();
         for CreatableReplicaAssignment { partition_index, broker_ids } in &topic.assignments {
             if !seen.insert(*partition_index) {
-                return refused(format!(
+                return rejected(format!(
                     "Found multiple manual partition assignments for partition {partition_index}"
                 ));
             }
@@ -285,7 +286,7 @@ impl Controller {
             factor = Some(broker_ids.len());
         }
         if !seen.iter().copied().eq(0..seen.len() as i32) {
-            return refused("partitions should be a consecutive 0-based integer sequence".to_owned());
+            return rejected("partitions should be a consecutive 0-based integer sequence".to_owned());
         }
         let mut assignments = topic.assignments.clone();
         assignments.sort_by_key(|it| it.partition_index);
@@ -298,34 +299,34 @@ impl Controller {
         partition: i32,
         replicas: &[i32],
         factor: Option<usize>,
-    ) -> Result<(), Refused> {
-        let refused = |message: String| Err(Refused::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+    ) -> Result<(), ApiError> {
+        let rejected = |message: String| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         if replicas.is_empty() {
-            return refused("The manual partition assignment includes an empty replica list.".to_owned());
+            return rejected("The manual partition assignment includes an empty replica list.".to_owned());
         }
         let mut sorted = replicas.to_vec();
         sorted.sort_unstable();
         for (at, id) in sorted.iter().enumerate() {
             if !self.image.brokers.contains_key(id) {
-                return refused(format!(
+                return rejected(format!(
                     "The manual partition assignment includes broker {id}, but no such broker is registered."
                 ));
             }
             if at > 0 && sorted[at - 1] == *id {
-                return refused(format!(
+                return rejected(format!(
                     "The manual partition assignment includes the broker {id} more than once."
                 ));
             }
         }
         if let Some(factor) = factor.filter(|&factor| factor != replicas.len()) {
-            return refused(format!(
+            return rejected(format!(
                 "The manual partition assignment includes a partition with {} replica(s), but this is not consistent \
                  with previous partitions, which have {factor} replica(s).",
                 replicas.len()
             ));
         }
         if !replicas.iter().any(|id| self.image.brokers[id].is_active()) {
-            return refused(format!(
+            return rejected(format!(
                 "All brokers specified in the manual partition assignment for partition {partition} are fenced or in \
                  controlled shutdown."
             ));
@@ -360,23 +361,24 @@ impl Controller {
 /// reserved names.
 fn split(request: &CreateTopicsRequest) -> (Vec<(usize, &CreatableTopic)>, Vec<CreatableTopicResult>) {
     let mut names = BTreeSet::new();
-    let mut twice = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
     for topic in &request.topics {
         if !names.insert(topic.name.as_str()) {
-            twice.insert(topic.name.as_str());
+            duplicates.insert(topic.name.as_str());
         }
     }
     let is_good = |(_, topic): &(usize, &CreatableTopic)| {
-        topic.name != CLUSTER_METADATA && !twice.contains(topic.name.as_str())
+        topic.name != CLUSTER_METADATA && !duplicates.contains(topic.name.as_str())
     };
-    let once = request.topics.iter().enumerate().filter(is_good).collect();
-    let refused = |message: &str| Refused::new(ErrorCode::INVALID_REQUEST, message);
-    let mut odd: Vec<_> = twice.iter().map(|name| refusal(name, refused("Duplicate topic name."))).collect();
-    if names.contains(CLUSTER_METADATA) && !twice.contains(CLUSTER_METADATA) {
+    let unique = request.topics.iter().enumerate().filter(is_good).collect();
+    let rejected = |message: &str| ApiError::new(ErrorCode::INVALID_REQUEST, message);
+    let mut invalid_results: Vec<_> =
+        duplicates.iter().map(|name| rejection(name, rejected("Duplicate topic name."))).collect();
+    if names.contains(CLUSTER_METADATA) && !duplicates.contains(CLUSTER_METADATA) {
         let message = format!("Creation of internal topic {CLUSTER_METADATA} is prohibited.");
-        odd.push(refusal(CLUSTER_METADATA, refused(&message)));
+        invalid_results.push(rejection(CLUSTER_METADATA, rejected(&message)));
     }
-    (once, odd)
+    (unique, invalid_results)
 }
 
 /// One record per setting, with its last value in the request.
@@ -397,19 +399,19 @@ fn config_records(topic: &CreatableTopic) -> Vec<MetadataRecord> {
     records
 }
 
-fn all_refused(
+fn reject_all(
     request: &CreateTopicsRequest,
-    refused: &Refused,
+    rejected: &ApiError,
 ) -> Decision<MetadataRecord, CreateTopicsResponse> {
-    let topics = request.topics.iter().map(|topic| refusal(&topic.name, refused.clone())).collect();
-    Decision::answer(CreateTopicsResponse { topics, ..CreateTopicsResponse::default() })
+    let topics = request.topics.iter().map(|topic| rejection(&topic.name, rejected.clone())).collect();
+    Decision::reply_only(CreateTopicsResponse { topics, ..CreateTopicsResponse::default() })
 }
 
-fn refusal(name: &str, refused: Refused) -> CreatableTopicResult {
+fn rejection(name: &str, rejected: ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.to_owned(),
-        error_code: refused.code.0,
-        error_message: refused.message,
+        error_code: rejected.code.0,
+        error_message: rejected.message,
         ..CreatableTopicResult::default()
     }
 }

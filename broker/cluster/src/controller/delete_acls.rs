@@ -8,47 +8,48 @@ use protocol::messages::{
     AccessControlEntryRecord, DeleteAclsRequest, DeleteAclsResponse, RemoveAccessControlEntryRecord,
 };
 
-use super::{Controller, RECORDS_MAX, Refused};
+use super::{ApiError, Controller, RECORDS_MAX};
 use crate::access::AclFilter;
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
 impl Controller {
     /// Each filter's result lists all its matches, including those that another filter also matched.
-    pub fn delete_acls(&self, asked: DeleteAclsRequest) -> Decision<MetadataRecord, DeleteAclsResponse> {
-        let mut gone = BTreeSet::new();
-        let filter_results = asked.filters.into_iter().map(|filter| {
-            let chosen = self.chosen_acls(&filter.into())?;
-            let ids: BTreeSet<_> = chosen.iter().map(|acl| acl.id).filter(|id| !gone.contains(id)).collect();
-            if gone.len() + ids.len() > RECORDS_MAX {
+    pub fn delete_acls(&self, request: DeleteAclsRequest) -> Decision<MetadataRecord, DeleteAclsResponse> {
+        let mut removed = BTreeSet::new();
+        let filter_results = request.filters.into_iter().map(|filter| {
+            let matched = self.matching_acls(&filter.into())?;
+            let ids: BTreeSet<_> =
+                matched.iter().map(|acl| acl.id).filter(|id| !removed.contains(id)).collect();
+            if removed.len() + ids.len() > RECORDS_MAX {
                 let message =
                     format!("Cannot remove more than {RECORDS_MAX} acls in a single delete operation.");
-                return Err(Refused::new(ErrorCode::POLICY_VIOLATION, message));
+                return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message));
             }
-            gone.extend(ids);
-            Ok(chosen)
+            removed.extend(ids);
+            Ok(matched)
         });
         let filter_results = filter_results.map(result).collect();
         let remove = |id| MetadataRecord::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id });
         Decision {
-            records: gone.into_iter().map(remove).collect(),
+            records: removed.into_iter().map(remove).collect(),
             reply: DeleteAclsResponse { filter_results, ..DeleteAclsResponse::default() },
         }
     }
 
-    fn chosen_acls(&self, filter: &AclFilter) -> Result<Vec<&AccessControlEntryRecord>, Refused> {
-        let unknown = |message| Err(Refused::new(ErrorCode::INVALID_REQUEST, message));
+    fn matching_acls(&self, filter: &AclFilter) -> Result<Vec<&AccessControlEntryRecord>, ApiError> {
+        let unknown = |message| Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         if !filter.has_known_pattern() {
             return unknown("Unknown patternFilter.");
         }
         if !filter.has_known_entry() {
             return unknown("Unknown entryFilter.");
         }
-        Ok(self.image.security.acls.iter().filter(|acl| filter.takes(acl)).collect())
+        Ok(self.image.security.acls.iter().filter(|acl| filter.matches(acl)).collect())
     }
 }
 
-fn result(chosen: Result<Vec<&AccessControlEntryRecord>, Refused>) -> DeleteAclsFilterResult {
+fn result(matched: Result<Vec<&AccessControlEntryRecord>, ApiError>) -> DeleteAclsFilterResult {
     let matching = |acl: &AccessControlEntryRecord| DeleteAclsMatchingAcl {
         error_code: 0,
         error_message: None,
@@ -60,13 +61,13 @@ fn result(chosen: Result<Vec<&AccessControlEntryRecord>, Refused>) -> DeleteAcls
         operation: acl.operation,
         permission_type: acl.permission_type,
     };
-    match chosen {
-        Ok(chosen) => DeleteAclsFilterResult {
+    match matched {
+        Ok(matched) => DeleteAclsFilterResult {
             error_code: 0,
             error_message: None,
-            matching_acls: chosen.into_iter().map(matching).collect(),
+            matching_acls: matched.into_iter().map(matching).collect(),
         },
-        Err(Refused { code, message }) => {
+        Err(ApiError { code, message }) => {
             DeleteAclsFilterResult { error_code: code.0, error_message: message, matching_acls: Vec::new() }
         }
     }

@@ -8,7 +8,7 @@ use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord};
 
-use super::{Controller, Refused};
+use super::{ApiError, Controller};
 use crate::machine::Decision;
 use crate::metadata::{MetadataRecord, Topic};
 use crate::quota::Mutations;
@@ -27,10 +27,11 @@ impl Controller {
         command: &DeleteTopics,
         mutations: &mut Mutations,
     ) -> Decision<MetadataRecord, DeleteTopicsResponse> {
-        let wanted = wanted(&command.request);
+        let requested_topics = requested_topics(&command.request);
         let all = |code: ErrorCode| {
-            let responses = wanted.iter().map(|it| refusal(it, Refused::plain(code))).collect();
-            Decision::answer(DeleteTopicsResponse { responses, ..DeleteTopicsResponse::default() })
+            let responses =
+                requested_topics.iter().map(|it| rejection(it, ApiError::from_code(code))).collect();
+            Decision::reply_only(DeleteTopicsResponse { responses, ..DeleteTopicsResponse::default() })
         };
         if !self.settings.delete_topic_enable {
             return all(if command.version < 3 {
@@ -43,16 +44,17 @@ impl Controller {
             return all(ErrorCode::REQUEST_TIMED_OUT);
         }
         let mut records = Vec::new();
-        let mut responses = Vec::with_capacity(wanted.len());
-        let mut answered = BTreeSet::new();
-        let odd = Odd::of(&wanted, |name| self.image.topics.by_name(name).map(|topic| topic.id));
-        for state in &wanted {
-            let verdict = match self.delete(state, &odd) {
+        let mut responses = Vec::with_capacity(requested_topics.len());
+        let mut reported = BTreeSet::new();
+        let duplicates =
+            Duplicates::of(&requested_topics, |name| self.image.topics.by_name(name).map(|topic| topic.id));
+        for state in &requested_topics {
+            let verdict = match self.delete(state, &duplicates) {
                 Verdict::Delete(topic) => match mutations.take(topic.partitions().len()) {
                     Ok(()) => Verdict::Delete(topic),
-                    Err(code) => Verdict::Refuse(named(topic), Refused::plain(code)),
+                    Err(code) => Verdict::Reject(named(topic), ApiError::from_code(code)),
                 },
-                refused => refused,
+                rejected => rejected,
             };
             match verdict {
                 Verdict::Delete(topic) => {
@@ -64,10 +66,10 @@ impl Controller {
                         ..DeletableTopicResult::default()
                     });
                 }
-                Verdict::Refuse(state, refused) => {
+                Verdict::Reject(state, rejected) => {
                     // Kafka: a duplicate name or id gets only one result.
-                    if !is_set(&state) || answered.insert((state.name.clone(), state.topic_id)) {
-                        responses.push(refusal(&state, refused));
+                    if !is_set(&state) || reported.insert((state.name.clone(), state.topic_id)) {
+                        responses.push(rejection(&state, rejected));
                     }
                 }
             }
@@ -76,29 +78,29 @@ impl Controller {
         Decision { records, reply: DeleteTopicsResponse { throttle_time_ms, responses } }
     }
 
-    fn delete(&self, state: &DeleteTopicState, odd: &Odd) -> Verdict<'_> {
-        let refuse = |code, message: &str| Verdict::Refuse(state.clone(), Refused::new(code, message));
-        let invalid = |message: &str| refuse(ErrorCode::INVALID_REQUEST, message);
+    fn delete(&self, state: &DeleteTopicState, duplicates: &Duplicates) -> Verdict<'_> {
+        let reject = |code, message: &str| Verdict::Reject(state.clone(), ApiError::new(code, message));
+        let invalid = |message: &str| reject(ErrorCode::INVALID_REQUEST, message);
         let topics = &self.image.topics;
         match &state.name {
             Some(_) if !state.topic_id.is_zero() => {
                 invalid("You may not specify both topic name and topic id.")
             }
             None if state.topic_id.is_zero() => invalid("Neither topic name nor id were specified."),
-            Some(name) if odd.names_twice.contains(name) => invalid("Duplicate topic name."),
-            None if odd.ids_twice.contains(&state.topic_id) => invalid("Duplicate topic id."),
+            Some(name) if duplicates.names_twice.contains(name) => invalid("Duplicate topic name."),
+            None if duplicates.ids_twice.contains(&state.topic_id) => invalid("Duplicate topic id."),
             Some(name) => match topics.by_name(name) {
-                Some(topic) if odd.by_both.contains(&topic.id) => by_both(topic),
+                Some(topic) if duplicates.by_both.contains(&topic.id) => by_both(topic),
                 Some(topic) => Verdict::Delete(topic),
-                None => refuse(
+                None => reject(
                     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                     "This server does not host this topic-partition.",
                 ),
             },
             None => match topics.by_id(state.topic_id) {
-                Some(topic) if odd.by_both.contains(&topic.id) => by_both(topic),
+                Some(topic) if duplicates.by_both.contains(&topic.id) => by_both(topic),
                 Some(topic) => Verdict::Delete(topic),
-                None => refuse(ErrorCode::UNKNOWN_TOPIC_ID, "This server does not host this topic ID."),
+                None => reject(ErrorCode::UNKNOWN_TOPIC_ID, "This server does not host this topic ID."),
             },
         }
     }
@@ -106,40 +108,41 @@ impl Controller {
 
 enum Verdict<'a> {
     Delete(&'a Topic),
-    Refuse(DeleteTopicState, Refused),
+    Reject(DeleteTopicState, ApiError),
 }
 
 /// Names and ids that appear more than once, and topics given by both name and id.
-struct Odd {
+struct Duplicates {
     names_twice: BTreeSet<String>,
     ids_twice: BTreeSet<Uuid>,
     by_both: BTreeSet<Uuid>,
 }
 
-impl Odd {
-    fn of(wanted: &[DeleteTopicState], id_of: impl Fn(&str) -> Option<Uuid>) -> Self {
-        let mut odd =
+impl Duplicates {
+    fn of(requested_topics: &[DeleteTopicState], id_of: impl Fn(&str) -> Option<Uuid>) -> Self {
+        let mut duplicates =
             Self { names_twice: BTreeSet::new(), ids_twice: BTreeSet::new(), by_both: BTreeSet::new() };
         let mut names = BTreeSet::new();
         let mut ids = BTreeSet::new();
-        for state in wanted {
+        for state in requested_topics {
             match &state.name {
                 Some(name) if state.topic_id.is_zero() && !names.insert(name) => {
-                    odd.names_twice.insert(name.clone());
+                    duplicates.names_twice.insert(name.clone());
                 }
                 None if !ids.insert(state.topic_id) => {
-                    odd.ids_twice.insert(state.topic_id);
+                    duplicates.ids_twice.insert(state.topic_id);
                 }
                 _ => (),
             }
         }
-        odd.by_both = names.iter().filter_map(|name| id_of(name)).filter(|id| ids.contains(id)).collect();
-        odd
+        duplicates.by_both =
+            names.iter().filter_map(|name| id_of(name)).filter(|id| ids.contains(id)).collect();
+        duplicates
     }
 }
 
 /// The topics to delete, in the same form for all request versions.
-fn wanted(request: &DeleteTopicsRequest) -> Vec<DeleteTopicState> {
+fn requested_topics(request: &DeleteTopicsRequest) -> Vec<DeleteTopicState> {
     let by_name = |name: &String| DeleteTopicState { name: Some(name.clone()), topic_id: Uuid::ZERO };
     request.topic_names.iter().map(by_name).chain(request.topics.iter().cloned()).collect()
 }
@@ -155,14 +158,14 @@ fn named(topic: &Topic) -> DeleteTopicState {
 fn by_both(topic: &Topic) -> Verdict<'_> {
     let state = named(topic);
     let message = "The provided topic name maps to an ID that was already supplied.";
-    Verdict::Refuse(state, Refused::new(ErrorCode::INVALID_REQUEST, message))
+    Verdict::Reject(state, ApiError::new(ErrorCode::INVALID_REQUEST, message))
 }
 
-fn refusal(state: &DeleteTopicState, refused: Refused) -> DeletableTopicResult {
+fn rejection(state: &DeleteTopicState, rejected: ApiError) -> DeletableTopicResult {
     DeletableTopicResult {
         name: state.name.clone(),
         topic_id: state.topic_id,
-        error_code: refused.code.0,
-        error_message: refused.message,
+        error_code: rejected.code.0,
+        error_message: rejected.message,
     }
 }

@@ -4,7 +4,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, PartitionChangeRecord};
 
-use super::{Controller, Refused, change_of};
+use super::{ApiError, Controller, empty_change};
 use crate::machine::Decision;
 use crate::metadata::topics::LeaderRecovery;
 use crate::metadata::{MetadataRecord, NO_LEADER, Partition, Topic};
@@ -26,13 +26,13 @@ impl Controller {
         let election = match request.election_type {
             0 => Election::Preferred,
             1 => Election::Unclean,
-            other => return Decision::answer(unknown_type(request, other)),
+            other => return Decision::reply_only(unknown_type(request, other)),
         };
         let mut records = Vec::new();
-        let mut elected = |name: &str, index: i32| {
-            let outcome = self.elected(name, index, election);
-            let refused = outcome.map(|change| records.push(MetadataRecord::PartitionChange(change))).err();
-            result(index, refused)
+        let mut run_election = |name: &str, index: i32| {
+            let outcome = self.run_election(name, index, election);
+            let rejected = outcome.map(|change| records.push(MetadataRecord::PartitionChange(change))).err();
+            result(index, rejected)
         };
         let results = match &request.topic_partitions {
             Some(topics) => topics
@@ -42,7 +42,7 @@ impl Controller {
                     partition_result: topic
                         .partitions
                         .iter()
-                        .map(|&index| elected(&topic.topic, index))
+                        .map(|&index| run_election(&topic.topic, index))
                         .collect(),
                 })
                 .collect(),
@@ -52,12 +52,13 @@ impl Controller {
                 .iter()
                 .map(|topic| {
                     let results =
-                        topic.partitions().iter().map(|partition| elected(&topic.name, partition.index));
+                        topic.partitions().iter().map(|partition| run_election(&topic.name, partition.index));
                     // Kafka: a request for all partitions omits those that need no election.
-                    let is_told = |it: &PartitionResult| it.error_code != ErrorCode::ELECTION_NOT_NEEDED.0;
+                    let is_reported =
+                        |it: &PartitionResult| it.error_code != ErrorCode::ELECTION_NOT_NEEDED.0;
                     ReplicaElectionResult {
                         topic: topic.name.to_string(),
-                        partition_result: results.filter(is_told).collect(),
+                        partition_result: results.filter(is_reported).collect(),
                     }
                 })
                 .collect(),
@@ -67,8 +68,13 @@ impl Controller {
         Decision { records, reply }
     }
 
-    fn elected(&self, name: &str, index: i32, election: Election) -> Result<PartitionChangeRecord, Refused> {
-        let unknown = |message: String| Refused::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
+    fn run_election(
+        &self,
+        name: &str,
+        index: i32,
+        election: Election,
+    ) -> Result<PartitionChangeRecord, ApiError> {
+        let unknown = |message: String| ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
         let topic = self.image.topics.by_name(name);
         let topic = topic.ok_or_else(|| unknown(format!("No such topic as {name}")))?;
         let partition = topic.partition(index);
@@ -77,15 +83,15 @@ impl Controller {
             Election::Preferred => (
                 partition.replicas.first() == Some(&partition.leader),
                 self.elect_preferred(topic, partition),
-                Refused::new(
+                ApiError::new(
                     ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
                     "The preferred leader was not available.",
                 ),
             ),
             Election::Unclean => (
                 partition.leader != NO_LEADER,
-                self.elect_anybody(topic, partition),
-                Refused::new(
+                self.elect_unclean(topic, partition),
+                ApiError::new(
                     ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE,
                     "Eligible topic partition leaders are not available.",
                 ),
@@ -93,7 +99,7 @@ impl Controller {
         };
         if has_leader {
             let message = "Leader election not needed for topic partition.";
-            return Err(Refused::new(ErrorCode::ELECTION_NOT_NEEDED, message));
+            return Err(ApiError::new(ErrorCode::ELECTION_NOT_NEEDED, message));
         }
         change.ok_or(none)
     }
@@ -101,14 +107,14 @@ impl Controller {
     fn elect_preferred(&self, topic: &Topic, partition: &Partition) -> Option<PartitionChangeRecord> {
         let &preferred = partition.replicas.first()?;
         if partition.isr.contains(&preferred) && self.may_lead(partition, preferred) {
-            return Some(PartitionChangeRecord { leader: preferred, ..change_of(topic, partition) });
+            return Some(PartitionChangeRecord { leader: preferred, ..empty_change(topic, partition) });
         }
         // Kafka: a preferred election accepts another eligible replica if the partition has no leader.
         let is_missing = partition.leader == NO_LEADER;
         is_missing.then(|| self.elect(topic, partition, None, |id| self.may_lead(partition, id))).flatten()
     }
 
-    fn elect_anybody(&self, topic: &Topic, partition: &Partition) -> Option<PartitionChangeRecord> {
+    fn elect_unclean(&self, topic: &Topic, partition: &Partition) -> Option<PartitionChangeRecord> {
         let clean = self.elect(topic, partition, None, |id| self.may_lead(partition, id));
         clean.or_else(|| {
             let &leader = partition.replicas.iter().find(|&&id| self.may_lead(partition, id))?;
@@ -118,29 +124,31 @@ impl Controller {
                 leader_recovery_state: LeaderRecovery::Recovering.code(),
                 eligible_leader_replicas: (!partition.elr().is_empty()).then(Vec::new),
                 last_known_elr: (!partition.last_known_elr().is_empty()).then(Vec::new),
-                ..change_of(topic, partition)
+                ..empty_change(topic, partition)
             })
         })
     }
 }
 
-fn result(partition_id: i32, refused: Option<Refused>) -> PartitionResult {
-    let (code, message) = refused.map_or((ErrorCode::NONE, None), |refused| (refused.code, refused.message));
+fn result(partition_id: i32, rejected: Option<ApiError>) -> PartitionResult {
+    let (code, message) =
+        rejected.map_or((ErrorCode::NONE, None), |rejected| (rejected.code, rejected.message));
     PartitionResult { partition_id, error_code: code.0, error_message: message }
 }
 
 fn unknown_type(request: &ElectLeadersRequest, election_type: i8) -> ElectLeadersResponse {
-    let refused = Refused::new(ErrorCode::INVALID_REQUEST, format!("Unknown election type {election_type}"));
+    let rejected =
+        ApiError::new(ErrorCode::INVALID_REQUEST, format!("Unknown election type {election_type}"));
     let results = request.topic_partitions.iter().flatten().map(|topic| ReplicaElectionResult {
         topic: topic.topic.clone(),
         partition_result: topic
             .partitions
             .iter()
-            .map(|&index| result(index, Some(refused.clone())))
+            .map(|&index| result(index, Some(rejected.clone())))
             .collect(),
     });
     ElectLeadersResponse {
-        error_code: refused.code.0,
+        error_code: rejected.code.0,
         replica_election_results: results.collect(),
         ..ElectLeadersResponse::default()
     }

@@ -2,7 +2,7 @@
 
 use protocol::messages::PartitionChangeRecord;
 
-use super::{Controller, change_of};
+use super::{Controller, empty_change};
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{NO_LEADER, Partition, Topic};
@@ -14,16 +14,16 @@ impl Controller {
         &self,
         topic: &Topic,
         partition: &Partition,
-        gone: Option<i32>,
+        removed: Option<i32>,
         may_lead: impl Fn(i32) -> bool,
     ) -> Option<PartitionChangeRecord> {
-        let has_eligible = self.image.feature(ELIGIBLE_LEADER_REPLICAS) > 0;
-        let mut isr: Vec<i32> = partition.isr.iter().copied().filter(|id| Some(*id) != gone).collect();
+        let is_elr_enabled = self.image.feature(ELIGIBLE_LEADER_REPLICAS) > 0;
+        let mut isr: Vec<i32> = partition.isr.iter().copied().filter(|id| Some(*id) != removed).collect();
         let mut elr = Vec::new();
         if isr.len() < self.min_insync_replicas(topic, partition) {
             // A replica that leaves now stays eligible, because nothing more is acknowledged until the ISR
             // reaches its minimum again.
-            let left = partition.isr.iter().filter(|id| has_eligible && !isr.contains(id));
+            let left = partition.isr.iter().filter(|id| is_elr_enabled && !isr.contains(id));
             elr = partition.elr().iter().chain(left).copied().collect();
         }
         // Kafka: if the ISR and ELR are empty, fall back to the last leader, which has the most records.
@@ -31,11 +31,11 @@ impl Controller {
         let eligible = [&isr[..], &elr, last_leader].into_iter().find(|set| !set.is_empty());
         let is_eligible = |id: i32| eligible.is_some_and(|set| set.contains(&id));
         let mut candidates = std::iter::once(partition.leader).chain(partition.replicas.iter().copied());
-        let leader = candidates.find(|&id| Some(id) != gone && is_eligible(id) && may_lead(id));
+        let leader = candidates.find(|&id| Some(id) != removed && is_eligible(id) && may_lead(id));
         if let Some(leader) = leader.filter(|leader| !isr.contains(leader)) {
             isr = vec![leader];
             elr.retain(|id| *id != leader);
-        } else if isr.is_empty() && !has_eligible {
+        } else if isr.is_empty() && !is_elr_enabled {
             // Kafka: the last replica stays in the ISR; otherwise no leader could ever be elected.
             isr = partition.isr.to_vec();
         }
@@ -52,9 +52,9 @@ impl Controller {
             isr: changed(isr, &partition.isr),
             eligible_leader_replicas: changed(elr, partition.elr()),
             last_known_elr: changed(last_known_elr, partition.last_known_elr()),
-            ..change_of(topic, partition)
+            ..empty_change(topic, partition)
         };
-        (change != change_of(topic, partition)).then_some(change)
+        (change != empty_change(topic, partition)).then_some(change)
     }
 
     /// min.insync.replicas, capped at the partition's replica count.
@@ -83,7 +83,7 @@ mod tests {
     /// Apache Kafka leaves a partition in this state when it is killed and then restarted without the
     /// directory.
     #[test]
-    fn the_last_leader_leads_if_nobody_is_eligible() {
+    fn last_leader_is_elected_if_no_replica_is_eligible() {
         let settings = Settings {
             node_id: 1,
             num_partitions: 1,

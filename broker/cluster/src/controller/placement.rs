@@ -39,52 +39,52 @@ pub(super) fn place<'a>(
             "All brokers are currently fenced, or have all their log directories cordoned.".to_owned()
         );
     }
-    let mut dice = Dice(random);
-    let racks = racks(&candidates, &mut dice);
+    let mut rng = SplitMix64(random);
+    let racks = racks(&candidates, &mut rng);
     let leaders = leaders(&racks);
     Ok((0..count).map(|at| replicas(&racks, &leaders, at, wanted)).collect())
 }
 
-fn racks(candidates: &[&Broker], dice: &mut Dice) -> Vec<Rack> {
+fn racks(candidates: &[&Broker], rng: &mut SplitMix64) -> Vec<Rack> {
     let mut names: Vec<Option<&str>> = candidates.iter().map(|broker| broker.rack.as_deref()).collect();
     names.sort_unstable();
     names.dedup();
-    dice.shuffle(&mut names);
-    let members = |name: Option<&str>, is_fenced: bool, dice: &mut Dice| {
+    rng.shuffle(&mut names);
+    let members = |name: Option<&str>, is_fenced: bool, rng: &mut SplitMix64| {
         let here = |it: &&&Broker| it.rack.as_deref() == name && it.is_fenced == is_fenced;
         let mut ids: Vec<i32> = candidates.iter().filter(here).map(|it| it.id).collect();
-        dice.shuffle(&mut ids);
+        rng.shuffle(&mut ids);
         ids
     };
     names
         .into_iter()
-        .map(|name| Rack { usable: members(name, false, dice), fenced: members(name, true, dice) })
+        .map(|name| Rack { usable: members(name, false, rng), fenced: members(name, true, rng) })
         .collect()
 }
 
 /// Every broker that can lead, with its rack index, interleaved by rack.
 fn leaders(racks: &[Rack]) -> Vec<(usize, i32)> {
     let longest = racks.iter().map(|rack| rack.usable.len()).max().unwrap_or(0);
-    let turn = |at: usize| {
+    let nth_of_each_rack = |at: usize| {
         racks.iter().enumerate().filter_map(move |(rack, it)| it.usable.get(at).map(|&id| (rack, id)))
     };
-    (0..longest).flat_map(turn).collect()
+    (0..longest).flat_map(nth_of_each_rack).collect()
 }
 
 /// The replicas of the partition at index `at`: its leader, then one broker from each following rack until
 /// there are enough. The starting broker within a rack shifts every round, so that a leader's followers vary.
 fn replicas(racks: &[Rack], leaders: &[(usize, i32)], at: usize, wanted: usize) -> Vec<i32> {
-    let (home, leader) = leaders[at % leaders.len()];
+    let (leader_rack, leader) = leaders[at % leaders.len()];
     let round = at / leaders.len() + at % leaders.len();
     let mut replicas = vec![leader];
-    let mut rack = home;
+    let mut rack = leader_rack;
     while replicas.len() < wanted {
         rack = (rack + 1) % racks.len();
         let Rack { usable, fenced } = &racks[rack];
-        let in_turn = |ids: &'_ [i32]| {
+        let next_unused = |ids: &'_ [i32]| {
             (0..ids.len()).map(|i| ids[(round + 1 + i) % ids.len()]).find(|id| !replicas.contains(id))
         };
-        if let Some(id) = in_turn(usable).or_else(|| in_turn(fenced)) {
+        if let Some(id) = next_unused(usable).or_else(|| next_unused(fenced)) {
             replicas.push(id);
         }
     }
@@ -92,9 +92,9 @@ fn replicas(racks: &[Rack], leaders: &[(usize, i32)], at: usize, wanted: usize) 
 }
 
 /// A seeded random number generator (splitmix64).
-struct Dice(u64);
+struct SplitMix64(u64);
 
-impl Dice {
+impl SplitMix64 {
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -155,16 +155,16 @@ mod tests {
             for factor in 1..=brokers.len() {
                 let count = brokers.len() * 4;
                 let placed = place(brokers.iter(), count, factor as i16, seed).unwrap();
-                let mut led = BTreeMap::new();
+                let mut leader_counts = BTreeMap::new();
                 for replicas in &placed {
                     assert_eq!(replicas.len(), factor);
                     assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), factor, "{replicas:?}");
                     let rack = |id: &i32| brokers[*id as usize].rack.clone();
                     let racks = replicas.iter().map(rack).collect::<BTreeSet<_>>().len();
                     assert_eq!(racks, factor.min(shape.len()), "{replicas:?}");
-                    *led.entry(replicas[0]).or_insert(0) += 1;
+                    *leader_counts.entry(replicas[0]).or_insert(0) += 1;
                 }
-                assert!(led.values().all(|&times| times == 4), "{led:?}");
+                assert!(leader_counts.values().all(|&times| times == 4), "{leader_counts:?}");
             }
         }
     }
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_that_leave_or_are_cordoned_get_nothing() {
+    fn stopping_and_cordoned_brokers_get_no_replicas() {
         let mut brokers = cluster(&[(None, 3)]);
         brokers[0].is_in_controlled_shutdown = true;
         brokers[1].cordoned_log_dirs = Some(vec![Uuid::ONE]);

@@ -10,7 +10,7 @@ use protocol::messages::BrokerRegistrationRequest;
 use protocol::messages::RegisterBrokerRecord;
 use protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 
-use super::{Controller, Refused, refuse};
+use super::{ApiError, Controller, reject};
 use crate::machine::Decision;
 use crate::metadata::features::METADATA_VERSION;
 use crate::metadata::topics::directory;
@@ -30,10 +30,10 @@ impl Controller {
     pub fn register_broker(
         &self,
         command: &RegisterBroker,
-    ) -> Decision<MetadataRecord, Result<i64, Refused>> {
+    ) -> Decision<MetadataRecord, Result<i64, ApiError>> {
         let request = &command.request;
-        if let Err(refused) = self.check_registration(command) {
-            return refuse(refused);
+        if let Err(rejected) = self.check_registration(command) {
+            return reject(rejected);
         }
         let existing = self.image.brokers.get(&request.broker_id);
         let is_same = existing.is_some_and(|broker| broker.incarnation_id == request.incarnation_id);
@@ -47,29 +47,31 @@ impl Controller {
         Decision { records: vec![record], reply: Ok(epoch) }
     }
 
-    fn check_registration(&self, command: &RegisterBroker) -> Result<(), Refused> {
+    fn check_registration(&self, command: &RegisterBroker) -> Result<(), ApiError> {
         let request = &command.request;
         if request.cluster_id != self.image.cluster_id {
             let (ours, theirs) = (&self.image.cluster_id, &request.cluster_id);
             let message = format!("Expected cluster ID {ours}, but got cluster ID {theirs}");
-            return Err(Refused::new(ErrorCode::INCONSISTENT_CLUSTER_ID, message));
+            return Err(ApiError::new(ErrorCode::INCONSISTENT_CLUSTER_ID, message));
         }
         if let Some(existing) = self.image.brokers.get(&request.broker_id) {
             check_takeover(existing, command)?;
         }
         self.check_directories(request)?;
-        if let Some(odd) =
+        if let Some(listener) =
             request.listeners.iter().find(|it| SecurityProtocol::from_code(it.security_protocol).is_none())
         {
-            let message =
-                format!("Unknown security protocol {} of listener {}", odd.security_protocol, odd.name);
-            return Err(Refused::new(ErrorCode::INVALID_REGISTRATION, message));
+            let message = format!(
+                "Unknown security protocol {} of listener {}",
+                listener.security_protocol, listener.name
+            );
+            return Err(ApiError::new(ErrorCode::INVALID_REGISTRATION, message));
         }
         self.check_features(request)
     }
 
-    fn check_directories(&self, request: &BrokerRegistrationRequest) -> Result<(), Refused> {
-        let invalid = |message: String| Err(Refused::new(ErrorCode::INVALID_REGISTRATION, message));
+    fn check_directories(&self, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
+        let invalid = |message: String| Err(ApiError::new(ErrorCode::INVALID_REGISTRATION, message));
         if request.log_dirs.is_empty() {
             return invalid("No directories specified in request".to_owned());
         }
@@ -90,10 +92,10 @@ impl Controller {
     }
 
     /// The broker must support every finalized feature level.
-    fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<(), Refused> {
+    fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
         if !request.features.iter().any(|feature| feature.name == METADATA_VERSION) {
             let message = "Request features do not contain 'metadata.version'";
-            return Err(Refused::new(ErrorCode::INVALID_REGISTRATION, message));
+            return Err(ApiError::new(ErrorCode::INVALID_REGISTRATION, message));
         }
         for (name, &level) in &self.image.features {
             let range = request.features.iter().find(|feature| feature.name == *name);
@@ -103,21 +105,21 @@ impl Controller {
                     "Unable to register because the broker does not support finalized version {level} of {name}. The \
                      broker wants a version between {min} and {max}, inclusive."
                 );
-                return Err(Refused::new(ErrorCode::UNSUPPORTED_VERSION, message));
+                return Err(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, message));
             }
         }
         Ok(())
     }
 }
 
-fn check_takeover(existing: &Broker, command: &RegisterBroker) -> Result<(), Refused> {
+fn check_takeover(existing: &Broker, command: &RegisterBroker) -> Result<(), ApiError> {
     let is_same = existing.incarnation_id == command.request.incarnation_id;
     if is_same || !command.session_is_valid || existing.is_in_controlled_shutdown {
         return Ok(());
     }
     let message = "Another broker is registered with that broker id. If the broker was recently restarted this should \
                    self-resolve once the heartbeat manager expires the broker's session.";
-    Err(Refused::new(ErrorCode::DUPLICATE_BROKER_REGISTRATION, message))
+    Err(ApiError::new(ErrorCode::DUPLICATE_BROKER_REGISTRATION, message))
 }
 
 fn registration(request: &BrokerRegistrationRequest, epoch: i64, is_fenced: bool) -> RegisterBrokerRecord {

@@ -3,7 +3,7 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 
-use super::{Controller, Refused, refuse};
+use super::{ApiError, Controller, reject};
 use crate::access::Principal;
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
@@ -22,15 +22,15 @@ impl Controller {
     pub fn renew_delegation_token(
         &self,
         it: &RenewDelegationToken,
-    ) -> Decision<MetadataRecord, Result<i64, Refused>> {
+    ) -> Decision<MetadataRecord, Result<i64, ApiError>> {
         let token = match self.live_token(it) {
             Ok(token) => token,
-            Err(code) => return refuse(Refused::plain(code)),
+            Err(code) => return reject(ApiError::from_code(code)),
         };
         if it.lifetime_ms < 0 {
-            let gone = RemoveDelegationTokenRecord { token_id: it.id.clone() };
+            let removal = RemoveDelegationTokenRecord { token_id: it.id.clone() };
             // Kafka: replies with the requested negative value.
-            let records = vec![MetadataRecord::RemoveDelegationToken(gone)];
+            let records = vec![MetadataRecord::RemoveDelegationToken(removal)];
             return Decision { records, reply: Ok(it.lifetime_ms) };
         }
         let expiration_timestamp = token.max_timestamp.min(it.now_ms.saturating_add(it.lifetime_ms));
@@ -44,18 +44,18 @@ impl Controller {
             return Err(ErrorCode::DELEGATION_TOKEN_EXPIRED);
         }
         let by = it.by.to_string();
-        let may = token.owner == by || token.renewers.contains(&by);
-        if may { Ok(token) } else { Err(ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH) }
+        let is_allowed = token.owner == by || token.renewers.contains(&by);
+        if is_allowed { Ok(token) } else { Err(ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH) }
     }
 
     /// Removes the tokens that expired before `now_ms`.
     pub fn remove_expired_tokens(&self, now_ms: i64) -> Decision<MetadataRecord, ()> {
         let tokens = self.image.security.tokens.values();
         let expired = tokens.filter(|it| it.max_timestamp.min(it.expiration_timestamp) < now_ms);
-        let gone = |it: &DelegationTokenRecord| {
+        let removal = |it: &DelegationTokenRecord| {
             let token_id = it.token_id.clone();
             MetadataRecord::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id })
         };
-        Decision { records: expired.map(gone).take(super::RECORDS_MAX).collect(), reply: () }
+        Decision { records: expired.map(removal).take(super::RECORDS_MAX).collect(), reply: () }
     }
 }

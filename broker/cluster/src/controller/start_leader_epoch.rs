@@ -5,7 +5,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::PartitionChangeRecord;
 
-use super::{Controller, Refused, change_of, refuse};
+use super::{ApiError, Controller, empty_change, reject};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
@@ -22,21 +22,21 @@ impl Controller {
     pub fn start_leader_epoch(
         &self,
         command: &StartLeaderEpoch,
-    ) -> Decision<MetadataRecord, Result<(), Refused>> {
+    ) -> Decision<MetadataRecord, Result<(), ApiError>> {
         let StartLeaderEpoch { broker_id, broker_epoch, topic_id, partition } = *command;
-        if let Err(refused) = self.check_broker_epoch(broker_id, broker_epoch) {
-            return refuse(refused);
+        if let Err(rejected) = self.check_broker_epoch(broker_id, broker_epoch) {
+            return reject(rejected);
         }
         let Some(topic) = self.image.topics.by_id(topic_id) else {
-            return refuse(Refused::plain(ErrorCode::UNKNOWN_TOPIC_ID));
+            return reject(ApiError::from_code(ErrorCode::UNKNOWN_TOPIC_ID));
         };
         let Some(partition) = topic.partition(partition) else {
-            return refuse(Refused::plain(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+            return reject(ApiError::from_code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
         };
         if partition.leader != broker_id {
-            return refuse(Refused::plain(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+            return reject(ApiError::from_code(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         }
-        let change = PartitionChangeRecord { leader: broker_id, ..change_of(topic, partition) };
+        let change = PartitionChangeRecord { leader: broker_id, ..empty_change(topic, partition) };
         Decision { records: vec![MetadataRecord::PartitionChange(change)], reply: Ok(()) }
     }
 }

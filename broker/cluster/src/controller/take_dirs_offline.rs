@@ -4,7 +4,7 @@
 use protocol::ids::Uuid;
 use protocol::messages::BrokerRegistrationChangeRecord;
 
-use super::{Controller, Refused, refuse};
+use super::{ApiError, Controller, reject};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
@@ -20,10 +20,10 @@ impl Controller {
     pub fn take_dirs_offline(
         &self,
         command: &TakeDirsOffline,
-    ) -> Decision<MetadataRecord, Result<(), Refused>> {
+    ) -> Decision<MetadataRecord, Result<(), ApiError>> {
         let TakeDirsOffline { broker_id, broker_epoch, log_dirs } = command;
-        if let Err(refused) = self.check_broker_epoch(*broker_id, *broker_epoch) {
-            return refuse(refused);
+        if let Err(rejected) = self.check_broker_epoch(*broker_id, *broker_epoch) {
+            return reject(rejected);
         }
         let registered = self.image.brokers[broker_id].log_dirs.iter().copied();
         let (lost, left): (Vec<Uuid>, Vec<Uuid>) = registered.partition(|dir| log_dirs.contains(dir));

@@ -32,14 +32,14 @@ pub fn invalid_topic_name(name: &str) -> Option<String> {
 }
 
 /// Whether the topic's partition directories would collide with the broker's own files in the log directory.
-pub(super) fn is_name_of_files(name: &str) -> bool {
+pub(super) fn collides_with_broker_files(name: &str) -> bool {
     let core = name.strip_prefix("millstream-commit-");
     name == "millstream-catalogue"
         || core.is_some_and(|core| !core.is_empty() && core.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 /// The name with its dots turned into underscores, as metrics show it; `None` if it has neither.
-pub(super) fn unified(name: &str) -> Option<Cow<'_, str>> {
+pub(super) fn collision_key(name: &str) -> Option<Cow<'_, str>> {
     match (name.contains('.'), name.contains('_')) {
         (true, _) => Some(Cow::Owned(name.replace('.', "_"))),
         (false, true) => Some(Cow::Borrowed(name)),
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_judged_as_kafka_judges_them() {
+    fn names_are_validated_as_in_kafka() {
         for name in ["a", "...", "A-z_0.9", "__consumer_offsets", &"x".repeat(249)] {
             assert_eq!(invalid_topic_name(name), None, "{name}");
         }

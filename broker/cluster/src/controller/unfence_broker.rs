@@ -4,7 +4,7 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
 
-use super::{Controller, Refused, change_of, refuse};
+use super::{ApiError, Controller, empty_change, reject};
 use crate::machine::Decision;
 use crate::metadata::{MetadataRecord, NO_LEADER, Partition};
 
@@ -19,14 +19,14 @@ pub struct UnfenceBroker {
 }
 
 impl Controller {
-    pub fn unfence_broker(&self, command: &UnfenceBroker) -> Decision<MetadataRecord, Result<(), Refused>> {
+    pub fn unfence_broker(&self, command: &UnfenceBroker) -> Decision<MetadataRecord, Result<(), ApiError>> {
         let UnfenceBroker { broker_id, broker_epoch, new_leader_epochs } = *command;
-        if let Err(refused) = self.check_broker_epoch(broker_id, broker_epoch) {
-            return refuse(refused);
+        if let Err(rejected) = self.check_broker_epoch(broker_id, broker_epoch) {
+            return reject(rejected);
         }
         if self.image.brokers[&broker_id].is_in_controlled_shutdown {
             let message = "A broker in controlled shutdown has to register again.";
-            return refuse(Refused::new(ErrorCode::INVALID_REQUEST, message));
+            return reject(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
         let mut records = Vec::new();
         let broker = &self.image.brokers[&broker_id];
@@ -47,8 +47,9 @@ impl Controller {
                     let may_lead = |id| is_ready(id) || self.may_lead(partition, id);
                     return self.elect(topic, partition, is_lost.then_some(broker_id), may_lead);
                 }
-                let is_anew = partition.leader == broker_id && new_leader_epochs;
-                is_anew.then(|| PartitionChangeRecord { leader: broker_id, ..change_of(topic, partition) })
+                let needs_new_epoch = partition.leader == broker_id && new_leader_epochs;
+                needs_new_epoch
+                    .then(|| PartitionChangeRecord { leader: broker_id, ..empty_change(topic, partition) })
             };
             records.extend(topic.partitions().iter().filter_map(change).map(MetadataRecord::PartitionChange));
         }

@@ -3,20 +3,21 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::UnregisterBrokerRecord;
 
-use super::{Controller, Refused, refuse};
+use super::{ApiError, Controller, reject};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
 impl Controller {
-    pub fn unregister_broker(&self, broker_id: i32) -> Decision<MetadataRecord, Result<(), Refused>> {
+    pub fn unregister_broker(&self, broker_id: i32) -> Decision<MetadataRecord, Result<(), ApiError>> {
         let Some(broker) = self.image.brokers.get(&broker_id) else {
             let message = format!("Broker ID {broker_id} is not currently registered");
-            return refuse(Refused::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message));
+            return reject(ApiError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message));
         };
         // Kafka accepts this, and the broker then serves nothing until it is restarted.
         if broker_id == self.settings.node_id {
-            let message = format!("Broker {broker_id} is running. Stop it, then send the request to another broker.");
-            return refuse(Refused::new(ErrorCode::INVALID_REQUEST, message));
+            let message =
+                format!("Broker {broker_id} is running. Stop it, then send the request to another broker.");
+            return reject(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
         let mut records = Vec::new();
         for topic in self.image.topics.iter() {

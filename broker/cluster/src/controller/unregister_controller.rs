@@ -3,25 +3,26 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::UnregisterControllerRecord;
 
-use super::{Controller, Refused, refuse};
+use super::{ApiError, Controller, reject};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
-use crate::metadata::metadata_version::CONTROLLERS_GO_SINCE;
+use crate::metadata::metadata_version::UNREGISTER_CONTROLLER_SINCE;
 
 impl Controller {
-    pub fn unregister_controller(&self, id: i32) -> Decision<MetadataRecord, Result<(), Refused>> {
+    pub fn unregister_controller(&self, id: i32) -> Decision<MetadataRecord, Result<(), ApiError>> {
         if !self.image.controllers.contains_key(&id) {
             let message = format!("Controller ID {id} is not currently registered");
-            return refuse(Refused::new(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message));
+            return reject(ApiError::new(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message));
         }
         if id == self.settings.node_id {
-            let message = format!("Controller {id} is running. Stop it, then send the request to another node.");
-            return refuse(Refused::new(ErrorCode::INVALID_REQUEST, message));
+            let message =
+                format!("Controller {id} is running. Stop it, then send the request to another node.");
+            return reject(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
-        if self.image.metadata_version() < CONTROLLERS_GO_SINCE {
+        if self.image.metadata_version() < UNREGISTER_CONTROLLER_SINCE {
             let message =
                 "The current metadata.version does not support unregistering a controller; upgrade it first.";
-            return refuse(Refused::new(ErrorCode::UNSUPPORTED_VERSION, message));
+            return reject(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, message));
         }
         let record = UnregisterControllerRecord { controller_id: id };
         Decision { records: vec![MetadataRecord::UnregisterController(record)], reply: Ok(()) }

@@ -8,7 +8,7 @@ use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{ConfigRecord, NoOpRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Controller, Refused};
+use super::{ApiError, Controller};
 use crate::machine::Decision;
 use crate::metadata::features::{
     ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, METADATA_VERSION, level_record, supported,
@@ -43,14 +43,14 @@ impl Controller {
             wanted.get(METADATA_VERSION).map_or(self.image.metadata_version(), |it| it.max_version_level);
         let mut records = Vec::new();
         for update in wanted.values() {
-            match self.updated(update, command.kraft_version, metadata_version) {
+            match self.update_record(update, command.kraft_version, metadata_version) {
                 Ok(record) => records.push(record),
-                Err(reason) => return Decision::answer(refusal(&reason)),
+                Err(reason) => return Decision::reply_only(rejection(&reason)),
             }
         }
-        let has_eligible = wanted.get(ELIGIBLE_LEADER_REPLICAS).is_some_and(|it| it.max_version_level > 0);
-        if has_eligible {
-            records.splice(0..0, self.min_insync_replicas_in_one_place());
+        let enables_elr = wanted.get(ELIGIBLE_LEADER_REPLICAS).is_some_and(|it| it.max_version_level > 0);
+        if enables_elr {
+            records.splice(0..0, self.unify_min_insync_replicas());
         }
         if command.request.validate_only {
             records.clear();
@@ -66,7 +66,7 @@ impl Controller {
     }
 
     /// Returns the record for one update, or the reason why it is invalid.
-    fn updated(
+    fn update_record(
         &self,
         update: &FeatureUpdateKey,
         kraft_version: i16,
@@ -75,7 +75,7 @@ impl Controller {
         let FeatureUpdateKey { feature, max_version_level: level, upgrade_type, .. } = update;
         let invalid =
             |why: String| Err(format!("Invalid update version {level} for feature {feature}. {why}"));
-        let now = match feature.as_str() {
+        let current = match feature.as_str() {
             METADATA_VERSION => self.image.metadata_version(),
             name if name == KRAFT_VERSION.name => kraft_version,
             name => self.image.feature(name),
@@ -89,26 +89,26 @@ impl Controller {
         if let Some(reason) = self.why_unsupported(feature, *level) {
             return invalid(reason);
         }
-        if *level < now && *upgrade_type == UPGRADE {
+        if *level < current && *upgrade_type == UPGRADE {
             let message = "Can't downgrade the version of this feature without setting the upgrade type to either safe or \
                            unsafe downgrade.";
             return invalid(message.to_owned());
         }
-        if *level > now && *upgrade_type != UPGRADE {
+        if *level > current && *upgrade_type != UPGRADE {
             return invalid("Can't downgrade to a newer version.".to_owned());
         }
         match feature.as_str() {
-            METADATA_VERSION if !is_lossless(now, *level) => {
+            METADATA_VERSION if !is_lossless(current, *level) => {
                 let reason = match *upgrade_type {
                     SAFE_DOWNGRADE => {
                         "Refusing to perform the requested downgrade because it might delete metadata information."
                     }
                     _ => "Unsafe metadata downgrade is not supported in this version.",
                 };
-                Err(format!("Unsupported metadata.version downgrade from {now} to {level}. {reason}"))
+                Err(format!("Unsupported metadata.version downgrade from {current} to {level}. {reason}"))
             }
             METADATA_VERSION => Ok(level_record(feature, *level)),
-            name if name == KRAFT_VERSION.name => match level - now {
+            name if name == KRAFT_VERSION.name => match level - current {
                 0 => Ok(MetadataRecord::NoOp(NoOpRecord {})),
                 1.. => invalid(
                     "The voters are fixed by the configuration; only Apache Kafka can upgrade this feature."
@@ -129,10 +129,10 @@ impl Controller {
     /// Names a node that does not support the level, if any. Kafka: a node supports an unknown feature at
     /// level 0.
     fn why_unsupported(&self, feature: &str, level: i16) -> Option<String> {
-        let reason = |who: String, (min, max): (i16, i16)| match (min..=max).contains(&level) {
+        let reason = |node: String, (min, max): (i16, i16)| match (min..=max).contains(&level) {
             true => None,
-            false if max == 0 => Some(format!("{who} does not support this feature.")),
-            false => Some(format!("{who} only supports versions {min}-{max}")),
+            false if max == 0 => Some(format!("{node} does not support this feature.")),
+            false => Some(format!("{node} only supports versions {min}-{max}")),
         };
         let ours = supported().find(|it| it.name == feature).map_or((0, 0), |it| (it.min, it.max));
         let here = reason(format!("Local controller {}", self.settings.node_id), ours);
@@ -150,7 +150,7 @@ impl Controller {
 
     /// Kafka: ELR requires a single cluster-wide min.insync.replicas, so set that and remove per-broker
     /// values.
-    fn min_insync_replicas_in_one_place(&self) -> Vec<MetadataRecord> {
+    fn unify_min_insync_replicas(&self) -> Vec<MetadataRecord> {
         let record = |broker: &str, value: Option<String>| {
             MetadataRecord::Config(ConfigRecord {
                 resource_type: ResourceKind::Broker.code(),
@@ -160,19 +160,19 @@ impl Controller {
             })
         };
         let everywhere = self.image.configs.of(ResourceKind::Broker, "");
-        let is_said = everywhere.is_some_and(|set| set.get(MIN_INSYNC_REPLICAS).is_some());
+        let has_default = everywhere.is_some_and(|set| set.get(MIN_INSYNC_REPLICAS).is_some());
         let given = self.settings.statics.get(MIN_INSYNC_REPLICAS).unwrap_or("1").to_owned();
         let brokers = self.image.configs.iter().filter(|(kind, broker, set)| {
             *kind == ResourceKind::Broker && !broker.is_empty() && set.get(MIN_INSYNC_REPLICAS).is_some()
         });
-        let unsaid = (!is_said).then(|| record("", Some(given)));
-        unsaid.into_iter().chain(brokers.map(|(_, broker, _)| record(broker, None))).collect()
+        let default_record = (!has_default).then(|| record("", Some(given)));
+        default_record.into_iter().chain(brokers.map(|(_, broker, _)| record(broker, None))).collect()
     }
 }
 
-fn refusal(reason: &str) -> UpdateFeaturesResponse {
+fn rejection(reason: &str) -> UpdateFeaturesResponse {
     let message =
         format!("The update failed for all features since the following feature had an error: {reason}");
-    let Refused { code, message } = Refused::new(ErrorCode::INVALID_UPDATE_VERSION, message);
+    let ApiError { code, message } = ApiError::new(ErrorCode::INVALID_UPDATE_VERSION, message);
     UpdateFeaturesResponse { error_code: code.0, error_message: message, ..UpdateFeaturesResponse::default() }
 }

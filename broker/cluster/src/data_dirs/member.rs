@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use protocol::ids::Uuid;
 
-use super::{DataDir, Judge, Judgement, MetadataLog, Owner};
+use super::{DataDir, DirLayout, MetadataLog, Owner, Validator};
 use crate::metadata::topics::directory;
 use crate::metadata::{Image, NO_LEADER, Partition};
 
@@ -79,10 +79,11 @@ pub fn superseded(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, 
         if !dir.id.as_ref().is_some_and(was_absent) {
             continue;
         }
-        for (of, folder) in dir.folders.iter().enumerate() {
-            let topic = image.topics.by_name(&folder.topic).filter(|it| folder.owner == Owner::Topic(it.id));
-            let partition = topic.and_then(|topic| topic.partition(folder.partition));
-            if partition.is_some_and(|partition| is_elsewhere(&folder.topic, partition)) {
+        for (of, directory) in dir.folders.iter().enumerate() {
+            let topic =
+                image.topics.by_name(&directory.topic).filter(|it| directory.owner == Owner::Topic(it.id));
+            let partition = topic.and_then(|topic| topic.partition(directory.partition));
+            if partition.is_some_and(|partition| is_elsewhere(&directory.topic, partition)) {
                 found.push((at, of));
             }
         }
@@ -92,7 +93,7 @@ pub fn superseded(dirs: &[DataDir], image: &Image, node_id: i32) -> Vec<(usize, 
 
 /// As [`super::validate`]. [`superseded`] directories count as unowned. Replicas whose data directory is gone
 /// keep their assignment; see [`replacement`].
-pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement, String> {
+pub fn validate(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<DirLayout, String> {
     if let Some(used) = dirs.iter().find(|dir| image.brokers.is_empty() && dir.has_partitions()) {
         return Err(format!(
             "the controllers know no broker, though {} holds partitions: they may have lost their metadata. Restore \
@@ -104,15 +105,15 @@ pub fn judge(dirs: &[DataDir], image: &Image, node_id: i32) -> Result<Judgement,
     for (at, of) in superseded(dirs, image, node_id) {
         current[at].folders[of].owner = Owner::Unknown;
     }
-    let mut judged = Judge::run(&current, image, node_id, true)?;
-    for assignment in &mut judged.assignments {
+    let mut layout = Validator::run(&current, image, node_id, true)?;
+    for assignment in &mut layout.assignments {
         let partition =
             image.topics.by_id(assignment.topic_id).and_then(|it| it.partition(assignment.partition));
         if partition.is_some_and(|partition| is_in_repair(image, partition, node_id)) {
             assignment.directory = directory::in_repair(assignment.directory);
         }
     }
-    Ok(judged)
+    Ok(layout)
 }
 
 /// Whether a broker has assigned its replica to [`suspended`].
@@ -157,7 +158,7 @@ pub fn choose(image: &Image, node_id: i32, candidates: impl Iterator<Item = Cand
 
 /// Where a replica is stored, and in what condition.
 #[derive(Clone, Copy, Debug)]
-pub struct Stored {
+pub struct ReplicaLocation {
     pub directory: Uuid,
     pub is_full: bool,
     /// The leader has records for which there is no space.
@@ -165,7 +166,12 @@ pub struct Stored {
 }
 
 /// The assignment to send to the controller for a stored replica, if any.
-pub fn next_assignment(image: &Image, partition: &Partition, node_id: i32, stored: Stored) -> Option<Uuid> {
+pub fn next_assignment(
+    image: &Image,
+    partition: &Partition,
+    node_id: i32,
+    stored: ReplicaLocation,
+) -> Option<Uuid> {
     let (id, assigned) = (stored.directory, partition.directory_of(node_id)?);
     let broker = image.brokers.get(&node_id)?;
     let in_repair = is_in_repair(image, partition, node_id);
@@ -175,9 +181,9 @@ pub fn next_assignment(image: &Image, partition: &Partition, node_id: i32, store
             || broker.log_dirs.iter().any(|other| denotes(assigned, *other));
         return is_misplaced.then(|| if in_repair { directory::in_repair(id) } else { id });
     }
-    let follows = partition.leader != NO_LEADER && partition.leader != node_id;
+    let is_follower = partition.leader != NO_LEADER && partition.leader != node_id;
     let delays_leader =
-        stored.is_full && stored.refuses_records && follows && partition.isr.contains(&node_id);
+        stored.is_full && stored.refuses_records && is_follower && partition.isr.contains(&node_id);
     if in_repair {
         return delays_leader.then_some(assigned);
     }

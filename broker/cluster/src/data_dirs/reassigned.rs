@@ -11,14 +11,14 @@ use crate::metadata::{Image, MetadataRecord, Partition};
 
 /// The partitions, by topic id and index, whose stored replica is stale at startup. `image` is the result of
 /// `history`. `has_gap` is set if a snapshot replaces records that this broker never saw.
-pub fn void_replicas<'a>(
+pub fn stale_replicas<'a>(
     history: impl Iterator<Item = &'a MetadataRecord>,
     has_gap: bool,
     image: &Image,
     node_id: i32,
 ) -> BTreeSet<(Uuid, i32)> {
     // For each replica that this broker has had: whether it was removed and has not been in the ISR since.
-    let mut is_void: BTreeMap<(Uuid, i32), bool> = BTreeMap::new();
+    let mut is_stale: BTreeMap<(Uuid, i32), bool> = BTreeMap::new();
     for record in history {
         let (id, replicas, isr) = match record {
             MetadataRecord::Partition(it) => {
@@ -30,22 +30,22 @@ pub fn void_replicas<'a>(
             _ => continue,
         };
         match replicas.map(|replicas| replicas.contains(&node_id)) {
-            Some(false) => _ = is_void.entry(id).and_modify(|is_void| *is_void = true),
-            _ if isr.is_some_and(|isr| isr.contains(&node_id)) => _ = is_void.insert(id, false),
-            Some(true) => _ = is_void.entry(id).or_insert(false),
+            Some(false) => _ = is_stale.entry(id).and_modify(|is_stale| *is_stale = true),
+            _ if isr.is_some_and(|isr| isr.contains(&node_id)) => _ = is_stale.insert(id, false),
+            Some(true) => _ = is_stale.entry(id).or_insert(false),
             None => {}
         }
     }
-    let voided = is_void.into_iter().filter(|&((topic, index), is_void)| {
+    let stale = is_stale.into_iter().filter(|&((topic, index), is_stale)| {
         let Some(partition) = image.topics.by_id(topic).and_then(|it| it.partition(index)) else {
             return false;
         };
         // A reassignment completes only when its new replicas are in the ISR, so one that started in the gap
         // is still visible.
         let may_be_new = has_gap && partition.adding_replicas().contains(&node_id);
-        (is_void || may_be_new) && !is_eligible(partition, node_id)
+        (is_stale || may_be_new) && !is_eligible(partition, node_id)
     });
-    voided.map(|(id, _)| id).collect()
+    stale.map(|(id, _)| id).collect()
 }
 
 /// The replica removals that a running broker missed when it skipped from one image to another, for replicas

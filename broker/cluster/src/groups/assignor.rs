@@ -56,6 +56,6 @@ impl Assignor {
 }
 
 /// The indexes of the subscribed topics in `topics`. Unknown topics are skipped.
-fn places<'a>(topics: &'a [TopicSize], subscribed: &'a [Uuid]) -> impl Iterator<Item = usize> + 'a {
+fn topic_indexes<'a>(topics: &'a [TopicSize], subscribed: &'a [Uuid]) -> impl Iterator<Item = usize> + 'a {
     subscribed.iter().filter_map(|topic| topics.binary_search_by_key(topic, |(id, _)| *id).ok())
 }

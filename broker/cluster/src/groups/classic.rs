@@ -22,11 +22,11 @@ use protocol::primitives::{DecodeError, Reader};
 
 use super::Reply;
 use super::consumer_protocol;
+use super::context::DecisionContext;
 use super::name::Name;
 use super::offsets::Retention;
-use super::record::{GroupRecord, Said};
+use super::record::{GroupRecord, KeyedRecord};
 use super::timers::{Alarm, Timer, Timers};
-use super::turn::Turn;
 use crate::machine::Uptime;
 pub(super) use member::Member;
 
@@ -56,7 +56,7 @@ pub(super) struct ClassicGroup {
     id: Name,
     state: State,
     /// When the group entered this state, or -1 if the state never changed.
-    since: i64,
+    state_timestamp: i64,
     generation: i32,
     protocol_type: Option<Box<str>>,
     protocol: Option<Box<str>>,
@@ -65,20 +65,20 @@ pub(super) struct ClassicGroup {
     /// Static members: the current member id of each instance id.
     instances: BTreeMap<Box<str>, Name>,
     /// Member ids that were issued with MEMBER_ID_REQUIRED and have not joined yet.
-    expected: BTreeMap<Name, Alarm>,
+    pending_members: BTreeMap<Name, Alarm>,
     /// The topics that the members subscribe to, if known.
     subscribed: Option<BTreeSet<Box<str>>>,
-    joining: Alarm,
+    join_alarm: Alarm,
     /// The initial rebalance delay, during which a previously empty group waits for more members.
-    forming: Option<Forming>,
-    syncing: Alarm,
+    initial_delay: Option<InitialDelay>,
+    sync_alarm: Alarm,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Forming {
+struct InitialDelay {
     waited_ms: i32,
     remaining_ms: i32,
-    has_newcomer: bool,
+    has_new_member: bool,
 }
 
 impl ClassicGroup {
@@ -86,18 +86,18 @@ impl ClassicGroup {
         Self {
             id: id.clone(),
             state: State::Empty,
-            since: -1,
+            state_timestamp: -1,
             generation: 0,
             protocol_type: None,
             protocol: None,
             leader: None,
             members: BTreeMap::new(),
             instances: BTreeMap::new(),
-            expected: BTreeMap::new(),
+            pending_members: BTreeMap::new(),
             subscribed: None,
-            joining: Alarm::default(),
-            forming: None,
-            syncing: Alarm::default(),
+            join_alarm: Alarm::default(),
+            initial_delay: None,
+            sync_alarm: Alarm::default(),
         }
     }
 
@@ -122,11 +122,11 @@ impl ClassicGroup {
     }
 
     /// Whether a member id was issued and has not joined yet.
-    pub(super) fn is_expecting(&self) -> bool {
-        !self.expected.is_empty()
+    pub(super) fn has_pending_members(&self) -> bool {
+        !self.pending_members.is_empty()
     }
 
-    pub(super) fn is_of_consumers(&self) -> bool {
+    pub(super) fn uses_consumer_protocol(&self) -> bool {
         self.protocol_type() == Some(consumer_protocol::PROTOCOL_TYPE)
     }
 
@@ -136,27 +136,29 @@ impl ClassicGroup {
 
     /// A consumer group whose subscriptions cannot be parsed counts as subscribed to every topic.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.subscribed.as_ref().map_or(self.is_of_consumers(), |topics| topics.contains(topic))
+        self.subscribed.as_ref().map_or(self.uses_consumer_protocol(), |topics| topics.contains(topic))
     }
 
     pub(super) fn retention(&self) -> Retention {
         match self.state {
             _ if self.protocol_type.is_none() => Retention::SinceCommit,
-            State::Empty if self.since < 0 => Retention::SinceCommit,
-            State::Empty => Retention::Since(self.since),
-            State::Stable if self.is_of_consumers() && self.subscribed.is_some() => Retention::SinceCommit,
+            State::Empty if self.state_timestamp < 0 => Retention::SinceCommit,
+            State::Empty => Retention::Since(self.state_timestamp),
+            State::Stable if self.uses_consumer_protocol() && self.subscribed.is_some() => {
+                Retention::SinceCommit
+            }
             _ => Retention::Never,
         }
     }
 
     /// Marks the group as newly created by a join.
-    pub(super) fn begin(&mut self, turn: &Turn<'_>) {
-        self.since = turn.wall.0;
+    pub(super) fn mark_created(&mut self, ctx: &DecisionContext<'_>) {
+        self.state_timestamp = ctx.wall.0;
     }
 
-    fn transition(&mut self, to: State, turn: &Turn<'_>) {
+    fn transition(&mut self, to: State, ctx: &DecisionContext<'_>) {
         self.state = to;
-        self.since = turn.wall.0;
+        self.state_timestamp = ctx.wall.0;
     }
 
     /// Whether the state can be represented in the log, which is not the case during a rebalance.
@@ -165,18 +167,18 @@ impl ClassicGroup {
     }
 
     /// The record of the group's current state.
-    fn settled(&self) -> GroupRecord {
-        Said::now(self.key(), self.to_value()).into()
+    fn metadata_record(&self) -> GroupRecord {
+        KeyedRecord::put(self.key(), self.to_value()).into()
     }
 
     /// A record that only states that the group exists, for a group that has not settled yet.
-    pub(super) fn founded(&self) -> GroupRecord {
-        let value = GroupMetadataValue { current_state_timestamp: self.since, ..EMPTY };
-        Said::now(self.key(), value).into()
+    pub(super) fn creation_record(&self) -> GroupRecord {
+        let value = GroupMetadataValue { current_state_timestamp: self.state_timestamp, ..EMPTY };
+        KeyedRecord::put(self.key(), value).into()
     }
 
-    pub(super) fn gone(&self) -> GroupRecord {
-        Said::<_, GroupMetadataValue>::gone(self.key()).into()
+    pub(super) fn tombstone(&self) -> GroupRecord {
+        KeyedRecord::<_, GroupMetadataValue>::tombstone(self.key()).into()
     }
 
     fn key(&self) -> GroupMetadataKey {
@@ -199,7 +201,7 @@ impl ClassicGroup {
             generation: self.generation,
             protocol: self.protocol.as_deref().map(str::to_owned),
             leader: self.leader.as_deref().map(str::to_owned),
-            current_state_timestamp: self.since,
+            current_state_timestamp: self.state_timestamp,
             members: self.members.values().map(member).collect(),
         }
     }
@@ -210,11 +212,11 @@ impl ClassicGroup {
         if !self.is_settled() || self.to_value() == *value {
             return;
         }
-        let expected = std::mem::take(&mut self.expected);
+        let pending_members = std::mem::take(&mut self.pending_members);
         *self = Self::new(&self.id);
-        self.expected = expected;
+        self.pending_members = pending_members;
         self.state = if value.members.is_empty() { State::Empty } else { State::Stable };
-        self.since = value.current_state_timestamp;
+        self.state_timestamp = value.current_state_timestamp;
         self.generation = value.generation;
         self.protocol_type = Some(&*value.protocol_type).filter(|it| !it.is_empty()).map(Into::into);
         self.protocol = value.protocol.as_deref().map(Into::into);
@@ -227,33 +229,33 @@ impl ClassicGroup {
     }
 
     /// Starts the sessions of the restored members, which may still be alive, once the log is loaded.
-    pub(super) fn loaded(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn loaded(&mut self, ctx: &mut DecisionContext<'_>) {
         let ids: Vec<Name> = self.members.keys().cloned().collect();
         for id in &ids {
-            self.heard_of(id, turn);
+            self.renew_session(id, ctx);
         }
         // The size limit was lowered. Rebalance, so that all members can commit before some are rejected.
-        if i32::try_from(ids.len()).map_or(true, |count| count > turn.settings.max_size) {
-            self.prepare(turn);
+        if i32::try_from(ids.len()).map_or(true, |count| count > ctx.settings.max_size) {
+            self.prepare_rebalance(ctx);
         }
     }
 
     /// Fails all parked JoinGroup and SyncGroup requests with `error`.
-    pub(super) fn answer_all(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
+    pub(super) fn fail_parked_requests(&mut self, error: ErrorCode, ctx: &mut DecisionContext<'_>) {
         for member in self.members.values_mut() {
             if let Some(parked) = member.joining.take() {
-                turn.answer(parked.ticket, Reply::JoinGroup(join::refusal(&member.id, error)));
+                ctx.respond(parked.ticket, Reply::JoinGroup(join::error_response(&member.id, error)));
             }
-            sync::refuse_parked(member, error, turn);
+            sync::fail_parked_sync(member, error, ctx);
         }
     }
 
     /// Activates a group that was downgraded from a consumer group. `rebalance` is set if partitions may need
     /// reassigning.
-    pub(super) fn takes_over(&mut self, rebalance: bool, turn: &mut Turn<'_>) {
-        self.loaded(turn);
+    pub(super) fn on_downgraded(&mut self, rebalance: bool, ctx: &mut DecisionContext<'_>) {
+        self.loaded(ctx);
         if rebalance && self.state == State::Stable {
-            self.prepare(turn);
+            self.prepare_rebalance(ctx);
         }
     }
 
@@ -262,25 +264,25 @@ impl ClassicGroup {
             self.instances.insert(instance.clone(), member.id.clone());
         }
         self.leader.get_or_insert_with(|| member.id.clone());
-        self.expected.remove(&member.id);
+        self.pending_members.remove(&member.id);
         self.members.insert(member.id.clone(), member);
     }
 
     /// Restarts the member's session timeout.
-    fn heard_of(&mut self, id: &str, turn: &mut Turn<'_>) {
+    fn renew_session(&mut self, id: &str, ctx: &mut DecisionContext<'_>) {
         if let Some(member) = self.members.get_mut(id) {
-            let due = turn.after(member.session_timeout_ms);
-            Self::watch(&self.id, &member.id, &mut member.session, due, turn.timers);
+            let due = ctx.after(member.session_timeout_ms);
+            Self::set_session_alarm(&self.id, &member.id, &mut member.session, due, ctx.timers);
         }
     }
 
-    fn watch(group: &Name, member: &Name, alarm: &mut Alarm, due: Uptime, timers: &mut Timers) {
+    fn set_session_alarm(group: &Name, member: &Name, alarm: &mut Alarm, due: Uptime, timers: &mut Timers) {
         alarm.set(due, timers, || Timer::Session { group: group.clone(), member: member.clone() });
     }
 
     /// The topics that the members subscribe to, or `None` if they cannot be determined.
     fn subscriptions(&self) -> Option<BTreeSet<Box<str>>> {
-        if !self.is_of_consumers() {
+        if !self.uses_consumer_protocol() {
             return None;
         }
         let mut all = BTreeSet::new();

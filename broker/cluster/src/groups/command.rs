@@ -27,7 +27,7 @@ pub struct Client {
 
 /// A request with its context. It gets exactly one reply, possibly from a later command.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Asked<Request> {
+pub struct IncomingRequest<Request> {
     pub ticket: Ticket,
     pub version: i16,
     pub client: Client,
@@ -42,21 +42,21 @@ pub struct Asked<Request> {
 /// The caller has already resolved topic names and removed unknown and unauthorized topics.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
-    JoinGroup(Asked<JoinGroupRequest>),
-    SyncGroup(Asked<SyncGroupRequest>),
-    Heartbeat(Asked<HeartbeatRequest>),
-    LeaveGroup(Asked<LeaveGroupRequest>),
-    ConsumerGroupHeartbeat(Asked<ConsumerGroupHeartbeatRequest>),
-    OffsetCommit(Asked<OffsetCommitRequest>),
+    JoinGroup(IncomingRequest<JoinGroupRequest>),
+    SyncGroup(IncomingRequest<SyncGroupRequest>),
+    Heartbeat(IncomingRequest<HeartbeatRequest>),
+    LeaveGroup(IncomingRequest<LeaveGroupRequest>),
+    ConsumerGroupHeartbeat(IncomingRequest<ConsumerGroupHeartbeatRequest>),
+    OffsetCommit(IncomingRequest<OffsetCommitRequest>),
     /// The offsets take effect when the producer's transaction commits.
-    TxnOffsetCommit(Asked<TransactionalCommit>),
-    OffsetFetch(Asked<FetchOffsets>),
-    OffsetDelete(Asked<OffsetDeleteRequest>),
+    TxnOffsetCommit(IncomingRequest<TransactionalCommit>),
+    OffsetFetch(IncomingRequest<FetchOffsets>),
+    OffsetDelete(IncomingRequest<OffsetDeleteRequest>),
     /// Lists the groups that pass the request's filters. An empty filter matches all.
-    ListGroups(Asked<ListGroupsRequest>),
-    DescribeGroup(Asked<String>),
-    DescribeConsumerGroup(Asked<String>),
-    DeleteGroup(Asked<String>),
+    ListGroups(IncomingRequest<ListGroupsRequest>),
+    DescribeGroup(IncomingRequest<String>),
+    DescribeConsumerGroup(IncomingRequest<String>),
+    DeleteGroup(IncomingRequest<String>),
     /// Deleted topics, whose committed offsets must be removed.
     TopicsDeleted(Vec<(String, Uuid)>),
     /// [`Groups::deadline`](super::Groups::deadline) has been reached.
@@ -67,18 +67,18 @@ impl Command {
     /// The group that the command addresses, if it addresses exactly one.
     pub(super) fn group(&self) -> Option<&str> {
         let group = match self {
-            Self::JoinGroup(asked) => &asked.request.group_id,
-            Self::SyncGroup(asked) => &asked.request.group_id,
-            Self::Heartbeat(asked) => &asked.request.group_id,
-            Self::LeaveGroup(asked) => &asked.request.group_id,
-            Self::ConsumerGroupHeartbeat(asked) => &asked.request.group_id,
-            Self::OffsetCommit(asked) => &asked.request.group_id,
-            Self::TxnOffsetCommit(asked) => &asked.request.offsets.group_id,
-            Self::OffsetFetch(asked) => &asked.request.group.group_id,
-            Self::OffsetDelete(asked) => &asked.request.group_id,
-            Self::DescribeGroup(asked) | Self::DescribeConsumerGroup(asked) | Self::DeleteGroup(asked) => {
-                &asked.request
-            }
+            Self::JoinGroup(incoming) => &incoming.request.group_id,
+            Self::SyncGroup(incoming) => &incoming.request.group_id,
+            Self::Heartbeat(incoming) => &incoming.request.group_id,
+            Self::LeaveGroup(incoming) => &incoming.request.group_id,
+            Self::ConsumerGroupHeartbeat(incoming) => &incoming.request.group_id,
+            Self::OffsetCommit(incoming) => &incoming.request.group_id,
+            Self::TxnOffsetCommit(incoming) => &incoming.request.offsets.group_id,
+            Self::OffsetFetch(incoming) => &incoming.request.group.group_id,
+            Self::OffsetDelete(incoming) => &incoming.request.group_id,
+            Self::DescribeGroup(incoming)
+            | Self::DescribeConsumerGroup(incoming)
+            | Self::DeleteGroup(incoming) => &incoming.request,
             Self::ListGroups(_) | Self::TopicsDeleted(_) | Self::Tick => return None,
         };
         Some(group)
@@ -117,4 +117,4 @@ pub enum Reply {
     DeleteGroup(ErrorCode),
 }
 
-pub type Answer = crate::machine::Answer<Reply>;
+pub type TicketReply = crate::machine::TicketReply<Reply>;

@@ -34,7 +34,7 @@ use protocol::messages::{ConsumerGroupRegularExpressionValue, ConsumerGroupTarge
 use super::assignment::Assignment;
 use super::name::Name;
 use super::record::GroupRecord;
-use member::{Member, Owned, epoch};
+use member::{Member, OwnedPartitions, epoch};
 
 #[derive(Debug)]
 pub(super) struct ConsumerGroup {
@@ -47,7 +47,7 @@ pub(super) struct ConsumerGroup {
     instances: BTreeMap<Box<str>, Name>,
     target: Target,
     /// The topics that each regex matched when it was last resolved.
-    resolved: BTreeMap<Box<str>, Resolved>,
+    resolved: BTreeMap<Box<str>, ResolvedPattern>,
     /// The log has the obsolete partition metadata record that older Kafka versions wrote.
     has_partition_metadata: bool,
     /// Subscription count per topic, by name or through a resolved regex.
@@ -59,7 +59,7 @@ pub(super) struct ConsumerGroup {
     classic_members: usize,
     /// Not logged: the image offset at which the metadata hash was last checked, and the resulting group
     /// epoch.
-    looked_at: Cell<(i64, i32)>,
+    hash_checked_at: Cell<(i64, i32)>,
 }
 
 #[derive(Debug)]
@@ -70,7 +70,7 @@ struct Target {
 }
 
 #[derive(Debug, PartialEq)]
-struct Resolved {
+struct ResolvedPattern {
     topics: Vec<String>,
     /// The offset of the image that it was resolved against.
     version: i64,
@@ -79,12 +79,12 @@ struct Resolved {
 
 /// The error code and message with which a member is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Refusal {
+struct MemberError {
     error: ErrorCode,
     text: String,
 }
 
-impl Refusal {
+impl MemberError {
     fn new(error: ErrorCode, text: impl Into<String>) -> Self {
         Self { error, text: text.into() }
     }
@@ -109,7 +109,7 @@ impl ConsumerGroup {
             patterns: BTreeMap::new(),
             owned: BTreeMap::new(),
             classic_members: 0,
-            looked_at: Cell::new(NEVER),
+            hash_checked_at: Cell::new(NEVER),
         }
     }
 
@@ -138,20 +138,20 @@ impl ConsumerGroup {
     }
 
     /// Appends the tombstones that delete the group. Its offsets have their own tombstones.
-    pub(super) fn gone(&self, records: &mut Vec<GroupRecord>) {
+    pub(super) fn push_tombstones(&self, records: &mut Vec<GroupRecord>) {
         let members: Vec<&Name> = self.members.keys().collect();
-        self.gone_with(&members, records);
+        self.push_tombstones_for(&members, records);
     }
 
-    fn gone_with(&self, members: &[&Name], records: &mut Vec<GroupRecord>) {
+    fn push_tombstones_for(&self, members: &[&Name], records: &mut Vec<GroupRecord>) {
         let id = &self.id;
-        records.extend(members.iter().map(|member| records::nothing_assigned(id, member)));
-        records.extend(members.iter().map(|member| records::no_target(id, member)));
-        records.push(records::no_target_epoch(id));
-        records.extend(members.iter().map(|member| records::no_member(id, member)));
-        records.extend(self.resolved.keys().map(|pattern| records::no_pattern(id, pattern)));
-        records.push(records::no_partition_metadata(id));
-        records.push(records::no_epoch(id));
+        records.extend(members.iter().map(|member| records::assignment_tombstone(id, member)));
+        records.extend(members.iter().map(|member| records::target_tombstone(id, member)));
+        records.push(records::target_epoch_tombstone(id));
+        records.extend(members.iter().map(|member| records::member_tombstone(id, member)));
+        records.extend(self.resolved.keys().map(|pattern| records::pattern_tombstone(id, pattern)));
+        records.push(records::partition_metadata_tombstone(id));
+        records.push(records::epoch_tombstone(id));
     }
 
     fn instance(&self, instance: &str) -> Option<&Member> {
@@ -175,24 +175,24 @@ impl ConsumerGroup {
     pub(super) fn apply(&mut self, record: &GroupRecord) {
         use GroupRecord as R;
         match record {
-            R::ConsumerGroupMetadata(said) => {
-                if let Some(value) = &said.value {
+            R::ConsumerGroupMetadata(entry) => {
+                if let Some(value) = &entry.value {
                     self.epoch = value.epoch;
                     self.metadata_hash = value.metadata_hash;
                 }
             }
-            R::ConsumerGroupPartitionMetadata(said) => self.has_partition_metadata = said.value.is_some(),
-            R::ConsumerGroupMember(said) => match &said.value {
+            R::ConsumerGroupPartitionMetadata(entry) => self.has_partition_metadata = entry.value.is_some(),
+            R::ConsumerGroupMember(entry) => match &entry.value {
                 Some(value) => {
                     let value = std::rc::Rc::new(value.clone());
-                    self.change(&said.key.member_id, |member| member.metadata = value);
+                    self.update(&entry.key.member_id, |member| member.metadata = value);
                 }
-                None => self.forget(&said.key.member_id),
+                None => self.remove_member(&entry.key.member_id),
             },
-            R::TargetAssignmentEpoch(said) => self.apply_target_epoch(said.value.as_ref()),
-            R::TargetAssignment(said) => {
-                let id = Name::from(&*said.key.member_id);
-                match &said.value {
+            R::TargetAssignmentEpoch(entry) => self.apply_target_epoch(entry.value.as_ref()),
+            R::TargetAssignment(entry) => {
+                let id = Name::from(&*entry.key.member_id);
+                match &entry.value {
                     Some(value) => {
                         let topics = value.topic_partitions.iter();
                         let assignment = topics.map(|it| (it.topic_id, it.partitions.clone())).collect();
@@ -201,9 +201,9 @@ impl ConsumerGroup {
                     None => drop(self.target.members.remove(&id)),
                 }
             }
-            R::CurrentAssignment(said) => self.apply_current(&said.key.member_id, said.value.as_ref()),
-            R::RegularExpression(said) => {
-                self.apply_pattern(&said.key.regular_expression, said.value.as_ref());
+            R::CurrentAssignment(entry) => self.apply_current(&entry.key.member_id, entry.value.as_ref()),
+            R::RegularExpression(entry) => {
+                self.apply_pattern(&entry.key.regular_expression, entry.value.as_ref());
             }
             R::OffsetCommit(_) | R::GroupMetadata(_) => (),
         }
@@ -220,8 +220,8 @@ impl ConsumerGroup {
         value: Option<&protocol::messages::ConsumerGroupCurrentMemberAssignmentValue>,
     ) {
         match value {
-            Some(value) => self.change(member, |member| member.apply_assignment(value)),
-            None if self.members.contains_key(member) => self.change(member, |member| {
+            Some(value) => self.update(member, |member| member.apply_assignment(value)),
+            None if self.members.contains_key(member) => self.update(member, |member| {
                 (member.epoch, member.previous_epoch) = (epoch::LEAVE, epoch::LEAVE);
                 (member.assigned, member.revoking) = Default::default();
             }),
@@ -238,28 +238,28 @@ impl ConsumerGroup {
             topics.sort_unstable();
             topics.dedup();
             topics.iter().for_each(|topic| count_up(&mut self.topics, topic));
-            let resolved = Resolved { topics, version: value.version, timestamp: value.timestamp };
+            let resolved = ResolvedPattern { topics, version: value.version, timestamp: value.timestamp };
             self.resolved.insert(pattern.into(), resolved);
         }
     }
 
     /// Updates a member, creating it if needed.
-    fn change(&mut self, id: &str, change: impl FnOnce(&mut Member)) {
+    fn update(&mut self, id: &str, update: impl FnOnce(&mut Member)) {
         let mut member = match self.members.remove(id) {
             Some(member) => {
-                self.discount(&member);
+                self.uncount(&member);
                 member
             }
             None => Member::new(id.into()),
         };
-        change(&mut member);
+        update(&mut member);
         self.count(&member);
         self.members.insert(member.id.clone(), member);
     }
 
-    fn forget(&mut self, id: &str) {
+    fn remove_member(&mut self, id: &str) {
         let Some(member) = self.members.remove(id) else { return };
-        self.discount(&member);
+        self.uncount(&member);
         // A new member may already have taken over the instance id.
         if let Some(instance) = member.instance()
             && self.instances.get(instance).is_some_and(|current| **current == *id)
@@ -271,7 +271,7 @@ impl ConsumerGroup {
     fn count(&mut self, member: &Member) {
         member.topics().iter().for_each(|topic| count_up(&mut self.topics, topic));
         member.pattern().into_iter().for_each(|pattern| count_up(&mut self.patterns, pattern));
-        for (topic, partition) in had(member) {
+        for (topic, partition) in owned_partitions(member) {
             *self.owned.entry((topic, partition)).or_default() += 1;
         }
         self.classic_members += usize::from(member.is_classic());
@@ -280,10 +280,10 @@ impl ConsumerGroup {
         }
     }
 
-    fn discount(&mut self, member: &Member) {
+    fn uncount(&mut self, member: &Member) {
         member.topics().iter().for_each(|topic| count_down(&mut self.topics, topic));
         member.pattern().into_iter().for_each(|pattern| count_down(&mut self.patterns, pattern));
-        for part in had(member) {
+        for part in owned_partitions(member) {
             if let Some(count) = self.owned.get_mut(&part) {
                 *count -= 1;
                 if *count == 0 {
@@ -296,24 +296,25 @@ impl ConsumerGroup {
 }
 
 /// Returns the group id of a consumer group record, and whether the record has a value (is not a tombstone).
-pub(super) fn subject(record: &GroupRecord) -> Option<(&str, bool)> {
+pub(super) fn group_of_record(record: &GroupRecord) -> Option<(&str, bool)> {
     use GroupRecord as R;
     Some(match record {
-        R::ConsumerGroupMetadata(said) => (&said.key.group_id, said.value.is_some()),
-        R::ConsumerGroupPartitionMetadata(said) => (&said.key.group_id, said.value.is_some()),
-        R::ConsumerGroupMember(said) => (&said.key.group_id, said.value.is_some()),
-        R::TargetAssignmentEpoch(said) => (&said.key.group_id, said.value.is_some()),
-        R::TargetAssignment(said) => (&said.key.group_id, said.value.is_some()),
-        R::CurrentAssignment(said) => (&said.key.group_id, said.value.is_some()),
-        R::RegularExpression(said) => (&said.key.group_id, said.value.is_some()),
+        R::ConsumerGroupMetadata(entry) => (&entry.key.group_id, entry.value.is_some()),
+        R::ConsumerGroupPartitionMetadata(entry) => (&entry.key.group_id, entry.value.is_some()),
+        R::ConsumerGroupMember(entry) => (&entry.key.group_id, entry.value.is_some()),
+        R::TargetAssignmentEpoch(entry) => (&entry.key.group_id, entry.value.is_some()),
+        R::TargetAssignment(entry) => (&entry.key.group_id, entry.value.is_some()),
+        R::CurrentAssignment(entry) => (&entry.key.group_id, entry.value.is_some()),
+        R::RegularExpression(entry) => (&entry.key.group_id, entry.value.is_some()),
         R::OffsetCommit(_) | R::GroupMetadata(_) => return None,
     })
 }
 
 /// The partitions that a member owns, including those pending revocation.
-fn had(member: &Member) -> impl Iterator<Item = (Uuid, i32)> {
-    let parts =
-        |owned: &'_ Owned| -> Vec<(Uuid, i32)> { owned.iter().map(|(topic, it, _)| (topic, it)).collect() };
+fn owned_partitions(member: &Member) -> impl Iterator<Item = (Uuid, i32)> {
+    let parts = |owned: &'_ OwnedPartitions| -> Vec<(Uuid, i32)> {
+        owned.iter().map(|(topic, it, _)| (topic, it)).collect()
+    };
     parts(&member.assigned).into_iter().chain(parts(&member.revoking))
 }
 

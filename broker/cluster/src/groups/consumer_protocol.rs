@@ -68,18 +68,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_or_of_a_negative_version_is_refused() {
+    fn corrupt_input_and_negative_versions_are_rejected() {
         for bytes in [&[][..], &[0], &[0, 0], &[0xff, 0xff, 0, 0, 0, 0], &[0, 0, 0x7f, 0xff, 0xff, 0xff]] {
             assert!(parse_subscription(bytes).is_err(), "{bytes:?}");
         }
     }
 
     #[test]
-    fn an_assignment_is_written_in_the_version_asked_for() {
+    fn assignment_is_written_in_the_requested_version() {
         let assigned_partitions = vec![TopicPartition { topic: "t".to_owned(), partitions: vec![0, 2] }];
         let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
-        for (asked, written) in [(0, 0), (2, 2), (9, 3)] {
-            let bytes = assignment_bytes(&assignment, asked);
+        for (requested, written) in [(0, 0), (2, 2), (9, 3)] {
+            let bytes = assignment_bytes(&assignment, requested);
             assert_eq!(version_of(&bytes), Ok(written));
             assert_eq!(parse_assignment(&bytes).unwrap(), assignment);
         }

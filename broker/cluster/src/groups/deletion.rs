@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, VecDeque};
 use protocol::error_code::ErrorCode;
 
 use super::command::{Command, Reply};
+use super::context::DecisionContext;
 use super::group::Group;
 use super::limits::RECORD_BYTES;
 use super::name::Name;
-use super::offsets::delete::gone;
+use super::offsets::delete::offset_tombstone;
 use super::timers::Timer;
-use super::turn::Turn;
 use crate::machine::{Ticket, Uptime};
 
 /// The deletions in progress, by group.
@@ -22,9 +22,9 @@ pub(super) struct Deletions(BTreeMap<Name, Deletion>);
 #[derive(Debug)]
 struct Deletion {
     /// The DeleteGroups request, until it has its reply.
-    asked: Option<Ticket>,
+    ticket: Option<Ticket>,
     /// When the deletion completed.
-    over: Option<Uptime>,
+    completed_at: Option<Uptime>,
     /// The held commands, in arrival order.
     waiting: VecDeque<Command>,
 }
@@ -48,7 +48,7 @@ impl Deletions {
     /// Releases the next held command of a completed deletion. It must be decided on its own, because it may
     /// depend on a group that the previous one creates.
     pub(super) fn release(&mut self) -> Option<Command> {
-        let (name, deletion) = self.0.iter_mut().find(|(_, deletion)| deletion.over.is_some())?;
+        let (name, deletion) = self.0.iter_mut().find(|(_, deletion)| deletion.completed_at.is_some())?;
         let command = deletion.waiting.pop_front();
         if deletion.waiting.is_empty() {
             let name = name.clone();
@@ -59,28 +59,39 @@ impl Deletions {
 
     /// When the next held command should be released.
     pub(super) fn deadline(&self) -> Option<Uptime> {
-        self.0.values().find_map(|deletion| deletion.over)
+        self.0.values().find_map(|deletion| deletion.completed_at)
     }
 
     /// Deletes an empty group, at once or in parts.
-    pub(super) fn begin(&mut self, name: &Name, group: &Group, asked: Ticket, turn: &mut Turn<'_>) {
-        if !end(name, group, turn) {
-            let deletion = Deletion { asked: Some(asked), over: None, waiting: VecDeque::new() };
+    pub(super) fn start(
+        &mut self,
+        name: &Name,
+        group: &Group,
+        ticket: Ticket,
+        ctx: &mut DecisionContext<'_>,
+    ) {
+        if !delete_part(name, group, ctx) {
+            let deletion = Deletion { ticket: Some(ticket), completed_at: None, waiting: VecDeque::new() };
             self.0.insert(name.clone(), deletion);
             return;
         }
-        turn.answer(asked, Reply::DeleteGroup(ErrorCode::NONE));
+        ctx.respond(ticket, Reply::DeleteGroup(ErrorCode::NONE));
     }
 
     /// Deletes the next part when the timer fires.
-    pub(super) fn go_on(&mut self, name: &Name, groups: &BTreeMap<Name, Group>, turn: &mut Turn<'_>) {
+    pub(super) fn resume(
+        &mut self,
+        name: &Name,
+        groups: &BTreeMap<Name, Group>,
+        ctx: &mut DecisionContext<'_>,
+    ) {
         let Some(deletion) = self.0.get_mut(name) else { return };
         // The group may be gone already, because it expired in the meantime.
-        if groups.get(name).is_none_or(|group| end(name, group, turn)) {
-            if let Some(asked) = deletion.asked.take() {
-                turn.answer(asked, Reply::DeleteGroup(ErrorCode::NONE));
+        if groups.get(name).is_none_or(|group| delete_part(name, group, ctx)) {
+            if let Some(ticket) = deletion.ticket.take() {
+                ctx.respond(ticket, Reply::DeleteGroup(ErrorCode::NONE));
             }
-            deletion.over = Some(turn.now);
+            deletion.completed_at = Some(ctx.now);
             if deletion.waiting.is_empty() {
                 self.0.remove(name);
             }
@@ -89,17 +100,17 @@ impl Deletions {
 }
 
 /// Deletes one part. Returns true if nothing is left, and otherwise schedules a timer for the rest.
-fn end(name: &Name, group: &Group, turn: &mut Turn<'_>) -> bool {
+fn delete_part(name: &Name, group: &Group, ctx: &mut DecisionContext<'_>) -> bool {
     let mut left = PART_BYTES;
     for (topic, offset) in group.offsets.iter_back() {
         if left == 0 {
-            turn.timers.push(turn.now, Timer::Delete(name.clone()));
+            ctx.timers.push(ctx.now, Timer::Delete(name.clone()));
             return false;
         }
         left = left.saturating_sub(name.len() + topic.len() + RECORD_BYTES);
-        turn.records.push(gone(name, topic, offset.partition()));
-        turn.tally.offsets_deleted += 1;
+        ctx.records.push(offset_tombstone(name, topic, offset.partition()));
+        ctx.tally.offsets_deleted += 1;
     }
-    group.gone(&mut turn.records);
+    group.push_tombstones(&mut ctx.records);
     true
 }

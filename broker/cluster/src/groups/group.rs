@@ -6,10 +6,10 @@ use protocol::messages::OffsetCommitRequest;
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
 use super::consumer_protocol::PROTOCOL_TYPE;
+use super::context::DecisionContext;
 use super::name::Name;
 use super::offsets::{OffsetView, Offsets, Retention, commit};
 use super::record::GroupRecord;
-use super::turn::Turn;
 
 /// A group and its committed offsets. The offsets survive a change of protocol.
 #[derive(Debug)]
@@ -70,39 +70,40 @@ impl Group {
     /// Whether the group has no members and no pending members.
     pub(super) fn is_abandoned(&self) -> bool {
         match &self.kind {
-            Kind::Classic(group) => group.is_empty() && !group.is_expecting(),
+            Kind::Classic(group) => group.is_empty() && !group.has_pending_members(),
             Kind::Consumer(group) => group.is_empty(),
         }
     }
 
     /// Validates an offset commit. In a classic group, a commit also renews the member's session.
-    pub(super) fn admit_commit(
+    pub(super) fn validate_commit(
         &mut self,
         request: &OffsetCommitRequest,
         version: i16,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) -> Result<(), ErrorCode> {
         match &mut self.kind {
-            Kind::Classic(group) => group.admit_commit(request, turn),
+            Kind::Classic(group) => group.validate_commit(request, ctx),
             Kind::Consumer(group) => {
-                let will_be_kept = |metadata: Option<&str>| commit::is_kept(metadata, turn.settings);
-                group.admit_commit(request, version, &turn.image.topics, will_be_kept)
+                let will_be_kept =
+                    |metadata: Option<&str>| commit::is_metadata_within_limit(metadata, ctx.settings);
+                group.validate_commit(request, version, &ctx.image.topics, will_be_kept)
             }
         }
     }
 
     /// Validates an offset fetch.
-    pub(super) fn admit_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
+    pub(super) fn validate_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         match &self.kind {
             Kind::Classic(_) => Ok(()),
-            Kind::Consumer(group) => group.admit_fetch(member, epoch),
+            Kind::Consumer(group) => group.validate_fetch(member, epoch),
         }
     }
 
     /// Whether OffsetDelete is allowed in the group's current state.
-    pub(super) fn admit_offset_delete(&self) -> Result<(), ErrorCode> {
+    pub(super) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match &self.kind {
-            Kind::Classic(group) if group.is_empty() || group.is_of_consumers() => Ok(()),
+            Kind::Classic(group) if group.is_empty() || group.uses_consumer_protocol() => Ok(()),
             Kind::Classic(_) => Err(ErrorCode::NON_EMPTY_GROUP),
             Kind::Consumer(_) => Ok(()),
         }
@@ -123,16 +124,16 @@ impl Group {
     }
 
     /// Appends the tombstones that delete the group. Its offsets have their own tombstones.
-    pub(super) fn gone(&self, records: &mut Vec<GroupRecord>) {
+    pub(super) fn push_tombstones(&self, records: &mut Vec<GroupRecord>) {
         match &self.kind {
-            Kind::Classic(group) => records.push(group.gone()),
-            Kind::Consumer(group) => group.gone(records),
+            Kind::Classic(group) => records.push(group.tombstone()),
+            Kind::Consumer(group) => group.push_tombstones(records),
         }
     }
 }
 
 impl Retention {
-    pub(super) fn has_passed(self, offset: OffsetView<'_>, retention_ms: i64, now: i64) -> bool {
+    pub(super) fn is_expired(self, offset: OffsetView<'_>, retention_ms: i64, now: i64) -> bool {
         let since = match self {
             Self::Never => return false,
             Self::SinceCommit => offset.commit_timestamp(),

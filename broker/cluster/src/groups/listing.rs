@@ -29,22 +29,22 @@ pub(super) fn listed(id: &str, group: &Group, request: &ListGroupsRequest) -> Op
 pub(super) fn described(id: &str, group: Option<&Group>, version: i16) -> DescribedGroup {
     match group.and_then(Group::classic) {
         Some(group) => described_classic(id, group),
-        None => not_described(id, group.is_some(), version),
+        None => describe_error(id, group.is_some(), version),
     }
 }
 
 /// Kafka: before version 6 an unknown group is reported as `Dead`, without an error.
-pub(super) fn not_described(id: &str, exists: bool, version: i16) -> DescribedGroup {
+pub(super) fn describe_error(id: &str, exists: bool, version: i16) -> DescribedGroup {
     let message = match exists {
         false => format!("Group {id} not found."),
         true => format!("Group {id} is not a classic group."),
     };
-    let is_told = version >= 6;
+    let reports_error = version >= 6;
     DescribedGroup {
         group_id: id.to_owned(),
         group_state: "Dead".to_owned(),
-        error_code: if is_told { ErrorCode::GROUP_ID_NOT_FOUND.0 } else { ErrorCode::NONE.0 },
-        error_message: is_told.then_some(message),
+        error_code: if reports_error { ErrorCode::GROUP_ID_NOT_FOUND.0 } else { ErrorCode::NONE.0 },
+        error_message: reports_error.then_some(message),
         ..Default::default()
     }
 }
@@ -77,7 +77,7 @@ fn described_classic(id: &str, group: &ClassicGroup) -> DescribedGroup {
 }
 
 /// The ConsumerGroupDescribe error for a group that is missing or not a consumer group.
-pub(super) fn not_described_consumer(id: &str, group: Option<&Group>) -> DescribedConsumerGroup {
+pub(super) fn describe_consumer_error(id: &str, group: Option<&Group>) -> DescribedConsumerGroup {
     let message = match group {
         None => format!("Group {id} not found."),
         Some(_) => format!("Group {id} is not a consumer group."),
@@ -91,7 +91,7 @@ pub(super) fn not_described_consumer(id: &str, group: Option<&Group>) -> Describ
 }
 
 /// Checks that a group may be deleted.
-pub(super) fn admit_delete<'a>(
+pub(super) fn validate_delete<'a>(
     groups: &'a BTreeMap<Name, Group>,
     id: &str,
 ) -> Result<(&'a Name, &'a Group), ErrorCode> {

@@ -11,22 +11,26 @@ use protocol::messages::{
 };
 
 use super::classic::{ClassicGroup, join, sync};
+use super::context::DecisionContext;
 use super::group::{Group, Kind};
 use super::name::Name;
-use super::turn::Turn;
-use super::{Asked, Reply};
+use super::{IncomingRequest, Reply};
 
 type Groups = BTreeMap<Name, Group>;
 
-pub(super) fn join(groups: &mut Groups, asked: &Asked<JoinGroupRequest>, turn: &mut Turn<'_>) {
-    let request = &asked.request;
+pub(super) fn join(
+    groups: &mut Groups,
+    incoming: &IncomingRequest<JoinGroupRequest>,
+    ctx: &mut DecisionContext<'_>,
+) {
+    let request = &incoming.request;
     let is_new_member = request.member_id.is_empty();
-    let sessions = turn.settings.min_session_timeout_ms..=turn.settings.max_session_timeout_ms;
+    let sessions = ctx.settings.min_session_timeout_ms..=ctx.settings.max_session_timeout_ms;
     let known = groups.get(&*request.group_id).map(|group| &group.kind);
     // An empty group adopts the protocol of the next member that joins.
-    let is_left = matches!(known, Some(Kind::Consumer(group)) if group.is_empty());
-    let is_new_group = is_left || known.is_none();
-    let refusal = if request.group_id.is_empty() {
+    let is_empty_consumer_group = matches!(known, Some(Kind::Consumer(group)) if group.is_empty());
+    let is_new_group = is_empty_consumer_group || known.is_none();
+    let rejection = if request.group_id.is_empty() {
         Some(ErrorCode::INVALID_GROUP_ID)
     } else if !sessions.contains(&request.session_timeout_ms) {
         Some(ErrorCode::INVALID_SESSION_TIMEOUT)
@@ -35,67 +39,79 @@ pub(super) fn join(groups: &mut Groups, asked: &Asked<JoinGroupRequest>, turn: &
     } else {
         None
     };
-    if let Some(error) = refusal {
-        return join::refuse(asked, &request.member_id, error, turn);
+    if let Some(error) = rejection {
+        return join::reject(incoming, &request.member_id, error, ctx);
     }
-    let group = super::entry(groups, &request.group_id);
-    if is_left {
-        group.gone(&mut turn.records);
+    let group = super::get_or_create(groups, &request.group_id);
+    if is_empty_consumer_group {
+        group.push_tombstones(&mut ctx.records);
         group.kind = Kind::Classic(Box::new(ClassicGroup::new(&(&*request.group_id).into())));
     }
-    let before = turn.records.len();
+    let before = ctx.records.len();
     match &mut group.kind {
         Kind::Consumer(group) => {
-            let response = group.join(asked, turn);
-            turn.answer(asked.ticket, Reply::JoinGroup(response));
+            let response = group.join(incoming, ctx);
+            ctx.respond(incoming.ticket, Reply::JoinGroup(response));
         }
         Kind::Classic(group) => {
             if is_new_group {
-                group.begin(turn);
+                group.mark_created(ctx);
             }
-            group.join(asked, turn);
+            group.join(incoming, ctx);
             // Kafka: a group is logged on the first attempt to join it, even a rejected one.
-            if is_new_group && turn.records.len() == before {
-                turn.record(group.founded());
+            if is_new_group && ctx.records.len() == before {
+                ctx.record(group.creation_record());
             }
         }
     }
 }
 
-pub(super) fn sync(groups: &mut Groups, asked: &Asked<SyncGroupRequest>, turn: &mut Turn<'_>) {
-    let request = &asked.request;
+pub(super) fn sync(
+    groups: &mut Groups,
+    incoming: &IncomingRequest<SyncGroupRequest>,
+    ctx: &mut DecisionContext<'_>,
+) {
+    let request = &incoming.request;
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
     match groups.get_mut(&*request.group_id).map(|group| &mut group.kind) {
         // Kafka: from version 5 on, protocol type and name are required.
-        _ if asked.version >= 5 && !names_protocol => {
-            sync::refuse(asked, ErrorCode::INCONSISTENT_GROUP_PROTOCOL, turn);
+        _ if incoming.version >= 5 && !names_protocol => {
+            sync::reject(incoming, ErrorCode::INCONSISTENT_GROUP_PROTOCOL, ctx);
         }
-        _ if request.group_id.is_empty() => sync::refuse(asked, ErrorCode::INVALID_GROUP_ID, turn),
-        None => sync::refuse(asked, ErrorCode::UNKNOWN_MEMBER_ID, turn),
-        Some(Kind::Classic(group)) => group.sync(asked, turn),
+        _ if request.group_id.is_empty() => sync::reject(incoming, ErrorCode::INVALID_GROUP_ID, ctx),
+        None => sync::reject(incoming, ErrorCode::UNKNOWN_MEMBER_ID, ctx),
+        Some(Kind::Classic(group)) => group.sync(incoming, ctx),
         Some(Kind::Consumer(group)) => {
-            let response = group.sync(request, turn);
-            turn.answer(asked.ticket, Reply::SyncGroup(response));
+            let response = group.sync(request, ctx);
+            ctx.respond(incoming.ticket, Reply::SyncGroup(response));
         }
     }
 }
 
-pub(super) fn heartbeat(groups: &mut Groups, asked: &Asked<HeartbeatRequest>, turn: &mut Turn<'_>) {
-    let request = &asked.request;
-    let heard = match groups.get_mut(&*request.group_id).map(|group| &mut group.kind) {
+pub(super) fn heartbeat(
+    groups: &mut Groups,
+    incoming: &IncomingRequest<HeartbeatRequest>,
+    ctx: &mut DecisionContext<'_>,
+) {
+    let request = &incoming.request;
+    let result = match groups.get_mut(&*request.group_id).map(|group| &mut group.kind) {
         _ if request.group_id.is_empty() => Err(ErrorCode::INVALID_GROUP_ID),
         None => Err(ErrorCode::UNKNOWN_MEMBER_ID),
-        Some(Kind::Classic(group)) => group.heartbeat(request, turn),
-        Some(Kind::Consumer(group)) => group.heartbeat(request, turn),
+        Some(Kind::Classic(group)) => group.heartbeat(request, ctx),
+        Some(Kind::Consumer(group)) => group.heartbeat(request, ctx),
     };
-    let error_code = heard.err().unwrap_or(ErrorCode::NONE).0;
-    turn.answer(asked.ticket, Reply::Heartbeat(HeartbeatResponse { error_code, ..Default::default() }));
+    let error_code = result.err().unwrap_or(ErrorCode::NONE).0;
+    ctx.respond(incoming.ticket, Reply::Heartbeat(HeartbeatResponse { error_code, ..Default::default() }));
 }
 
-pub(super) fn leave(groups: &mut Groups, asked: &Asked<LeaveGroupRequest>, turn: &mut Turn<'_>) {
-    let request = &asked.request;
+pub(super) fn leave(
+    groups: &mut Groups,
+    incoming: &IncomingRequest<LeaveGroupRequest>,
+    ctx: &mut DecisionContext<'_>,
+) {
+    let request = &incoming.request;
     // Kafka: before version 3 a single member leaves, and its error is the top-level error.
-    let is_single = asked.version < 3;
+    let is_single = incoming.version < 3;
     let only = [MemberIdentity { member_id: request.member_id.clone(), ..Default::default() }];
     let leaving = if is_single { &only[..] } else { &request.members };
     let mut response = LeaveGroupResponse::default();
@@ -105,8 +121,8 @@ pub(super) fn leave(groups: &mut Groups, asked: &Asked<LeaveGroupRequest>, turn:
             Vec::new()
         }
         None => vec![Err(ErrorCode::UNKNOWN_MEMBER_ID); leaving.len()],
-        Some(Kind::Classic(group)) => group.leave(leaving, turn),
-        Some(Kind::Consumer(group)) => group.leave(leaving, turn),
+        Some(Kind::Classic(group)) => group.leave(leaving, ctx),
+        Some(Kind::Consumer(group)) => group.leave(leaving, ctx),
     };
     let errors = left.iter().map(|left| left.err().unwrap_or(ErrorCode::NONE).0);
     if is_single {
@@ -119,5 +135,5 @@ pub(super) fn leave(groups: &mut Groups, asked: &Asked<LeaveGroupRequest>, turn:
         };
         response.members = leaving.iter().zip(errors).map(member).collect();
     }
-    turn.answer(asked.ticket, Reply::LeaveGroup(response));
+    ctx.respond(incoming.ticket, Reply::LeaveGroup(response));
 }

@@ -42,12 +42,12 @@ pub(super) struct Committed {
     leader_epoch: i32,
     offset: i64,
     commit_timestamp: i64,
-    unusual: Option<Box<Unusual>>,
+    rare: Option<Box<RareFields>>,
 }
 
 /// Fields that few offsets need.
 #[derive(Clone, Debug, PartialEq)]
-struct Unusual {
+struct RareFields {
     metadata: Box<str>,
     /// -1 means that the group's retention applies.
     expire_timestamp: i64,
@@ -80,16 +80,16 @@ impl<'a> OffsetView<'a> {
     }
 
     pub(super) fn metadata(self) -> &'a str {
-        self.committed.unusual.as_ref().map_or("", |it| &it.metadata)
+        self.committed.rare.as_ref().map_or("", |it| &it.metadata)
     }
 
     pub(super) fn expire_timestamp(self) -> Option<i64> {
-        self.committed.unusual.as_ref().map(|it| it.expire_timestamp).filter(|&at| at >= 0)
+        self.committed.rare.as_ref().map(|it| it.expire_timestamp).filter(|&at| at >= 0)
     }
 
     /// Zero if the committer did not know the topic id.
     pub(super) fn topic_id(self) -> Uuid {
-        self.committed.unusual.as_ref().map_or(self.topic.id, |it| it.topic_id)
+        self.committed.rare.as_ref().map_or(self.topic.id, |it| it.topic_id)
     }
 
     pub(super) fn to_value(self) -> OffsetCommitValue {
@@ -144,7 +144,7 @@ impl Offsets {
     }
 
     pub(super) fn set(&mut self, topic: &str, partition: i32, value: &OffsetCommitValue) {
-        self.overtake(topic, partition);
+        self.supersede_pending(topic, partition);
         if !self.topics.contains_key(topic) {
             let fresh = TopicOffsets { id: value.topic_id, partitions: Vec::new() };
             self.topics.insert(topic.into(), fresh);
@@ -189,8 +189,8 @@ impl TopicOffsets {
     fn committed(&self, partition: i32, value: &OffsetCommitValue) -> Committed {
         let expires = value.expire_timestamp >= 0;
         let usual = value.metadata.is_empty() && !expires && value.topic_id == self.id;
-        let unusual = || {
-            Box::new(Unusual {
+        let rare = || {
+            Box::new(RareFields {
                 metadata: value.metadata.as_str().into(),
                 expire_timestamp: value.expire_timestamp.max(-1),
                 topic_id: value.topic_id,
@@ -201,7 +201,7 @@ impl TopicOffsets {
             leader_epoch: value.leader_epoch,
             offset: value.offset,
             commit_timestamp: value.commit_timestamp,
-            unusual: (!usual).then(unusual),
+            rare: (!usual).then(rare),
         }
     }
 }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_keep_what_was_said_of_them() {
+    fn offsets_keep_their_metadata_and_topic_id() {
         let mut offsets = Offsets::default();
         for (partition, metadata, id) in [(2, "", 7), (0, "m", 7), (1, "", 8), (3, "", 7), (0, "n", 9)] {
             offsets.set("t", partition, &value(10 + i64::from(partition), metadata, id));

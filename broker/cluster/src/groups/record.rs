@@ -10,17 +10,17 @@ use crate::machine::KeyValue;
 
 /// A record's key with its new value, or with `None` for a tombstone.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Said<Key, Value> {
+pub struct KeyedRecord<Key, Value> {
     pub key: Key,
     pub value: Option<Value>,
 }
 
-impl<Key, Value> Said<Key, Value> {
-    pub fn now(key: Key, value: Value) -> Self {
+impl<Key, Value> KeyedRecord<Key, Value> {
+    pub fn put(key: Key, value: Value) -> Self {
         Self { key, value: Some(value) }
     }
 
-    pub fn gone(key: Key) -> Self {
+    pub fn tombstone(key: Key) -> Self {
         Self { key, value: None }
     }
 }
@@ -30,11 +30,11 @@ macro_rules! group_records {
         /// A record of `__consumer_offsets`.
         #[derive(Clone, Debug, PartialEq)]
         pub enum GroupRecord {
-            $($(#[$doc])* $name(Said<$key, $value>),)*
+            $($(#[$doc])* $name(KeyedRecord<$key, $value>),)*
         }
 
-        $(impl From<Said<$key, $value>> for GroupRecord {
-            fn from(said: Said<$key, $value>) -> Self {
+        $(impl From<KeyedRecord<$key, $value>> for GroupRecord {
+            fn from(said: KeyedRecord<$key, $value>) -> Self {
                 Self::$name(said)
             }
         })*
@@ -61,7 +61,7 @@ macro_rules! group_records {
                 let mut r = Reader::new(key);
                 let kind = r.i16()?;
                 Ok(match kind {
-                    $($kind => Self::$name(said(r, value)?),)*
+                    $($kind => Self::$name(keyed(r, value)?),)*
                     unknown => return Err(RecordError::Kind(unknown)),
                 })
             }
@@ -130,17 +130,17 @@ fn key_value(
     Ok(KeyValue { key: w.into_bytes(), value: value.map(encoded).transpose()? })
 }
 
-fn said<K: Message, V: Message>(
+fn keyed<K: Message, V: Message>(
     mut key: Reader<'_>,
     value: Option<&[u8]>,
-) -> Result<Said<K, V>, DecodeError> {
+) -> Result<KeyedRecord<K, V>, DecodeError> {
     let key = K::decode(&mut key, 0)?;
     let value = value.map(|bytes| {
         let mut r = Reader::new(bytes);
         let version = r.i16()?;
         V::decode(&mut r, version)
     });
-    Ok(Said { key, value: value.transpose()? })
+    Ok(KeyedRecord { key, value: value.transpose()? })
 }
 
 #[cfg(test)]
@@ -153,7 +153,9 @@ mod tests {
         let value =
             OffsetCommitValue { offset: 7, metadata: "m".into(), commit_timestamp: 9, ..Default::default() };
         let expiring = OffsetCommitValue { expire_timestamp: 10, ..value.clone() };
-        for record in [Said::now(key(), value), Said::now(key(), expiring), Said::gone(key())] {
+        for record in
+            [KeyedRecord::put(key(), value), KeyedRecord::put(key(), expiring), KeyedRecord::tombstone(key())]
+        {
             let record = GroupRecord::from(record);
             let bytes = record.to_bytes().unwrap();
             assert_eq!(GroupRecord::from_bytes(&bytes.key, bytes.value.as_deref()).unwrap(), record);
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_of_other_coordinators_are_told_apart_from_damage() {
+    fn unknown_record_types_are_distinguished_from_corruption() {
         assert_eq!(GroupRecord::from_bytes(&[0, 11, 0, 0], None), Err(RecordError::Kind(11)));
         assert!(matches!(GroupRecord::from_bytes(&[0, 1, 0], None), Err(RecordError::Message(_))));
     }

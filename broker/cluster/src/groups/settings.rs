@@ -3,7 +3,7 @@
 use core::net::IpAddr;
 
 use super::Client;
-use crate::access::{Asker, Authorizer, Operation, Resource};
+use crate::access::{Authorizer, Operation, RequestIdentity, Resource};
 use crate::live_settings::ASSIGNMENT_INTERVAL_MS;
 use crate::metadata::{Image, Overrides, ResourceKind};
 
@@ -92,22 +92,22 @@ impl GroupSettings {
     }
 
     /// Whether the client is authorized to describe the topic.
-    pub(super) fn may_see(&self, client: &Client, topic: &str, image: &Image) -> bool {
+    pub(super) fn may_describe(&self, client: &Client, topic: &str, image: &Image) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
         let Ok(address) = client.host.trim_start_matches('/').parse::<IpAddr>() else { return false };
-        let asker = Asker { principal: &client.principal, address: address.to_canonical() };
+        let caller = RequestIdentity { principal: &client.principal, address: address.to_canonical() };
         let acls = &image.security.acls;
-        authorizer.decide(acls, asker, Operation::Describe, Resource::topic(topic)).allows()
+        authorizer.decide(acls, caller, Operation::Describe, Resource::topic(topic)).allows()
     }
 
     /// The minimum time between two assignments. Resolved as in [`Self::consumer_times`], but the broker's
     /// value is dynamic.
     pub fn assignment_interval_ms(&self, group: &str, image: &Image) -> i32 {
         let bounds = self.consumer_bounds.assignment_interval_ms;
-        let said = |kind, of: &str, name| number(image.configs.of(kind, of), name, bounds);
-        said(ResourceKind::Group, group, "consumer.assignment.interval.ms")
-            .or_else(|| said(ResourceKind::Broker, &self.node_id.to_string(), ASSIGNMENT_INTERVAL_MS))
-            .or_else(|| said(ResourceKind::Broker, "", ASSIGNMENT_INTERVAL_MS))
+        let configured = |kind, of: &str, name| number(image.configs.of(kind, of), name, bounds);
+        configured(ResourceKind::Group, group, "consumer.assignment.interval.ms")
+            .or_else(|| configured(ResourceKind::Broker, &self.node_id.to_string(), ASSIGNMENT_INTERVAL_MS))
+            .or_else(|| configured(ResourceKind::Broker, "", ASSIGNMENT_INTERVAL_MS))
             .unwrap_or(self.consumer_assignment_interval_ms)
     }
 }
@@ -176,23 +176,23 @@ mod tests {
             ..Client::default()
         };
         let open = GroupSettings::default();
-        assert!(open.may_see(&client("b", ""), "users", &image));
+        assert!(open.may_describe(&client("b", ""), "users", &image));
         let settings = GroupSettings { authorizer: Some(Authorizer::default()), ..GroupSettings::default() };
-        assert!(settings.may_see(&client("a", "/10.0.0.1"), "orders", &image));
+        assert!(settings.may_describe(&client("a", "/10.0.0.1"), "orders", &image));
         for (user, host, topic) in
             [("b", "/10.0.0.1", "orders"), ("a", "/10.0.0.2", "orders"), ("a", "/10.0.0.1", "users")]
         {
-            assert!(!settings.may_see(&client(user, host), topic, &image), "{user} {host} {topic}");
+            assert!(!settings.may_describe(&client(user, host), topic, &image), "{user} {host} {topic}");
         }
     }
 
     #[test]
-    fn wait_between_assignments_is_the_nearest_that_was_said() {
+    fn assignment_interval_comes_from_the_most_specific_config() {
         let settings =
             GroupSettings { node_id: 3, consumer_assignment_interval_ms: 700, ..Default::default() };
         let mut image = Image::new("c");
         let mut offset = 0;
-        let mut say = |kind: ResourceKind, name: &str, key: &str, value: Option<&str>| {
+        let mut set_config = |kind: ResourceKind, name: &str, key: &str, value: Option<&str>| {
             let record = ConfigRecord {
                 resource_type: kind.code(),
                 resource_name: name.to_owned(),
@@ -204,14 +204,14 @@ mod tests {
             settings.assignment_interval_ms("g", &image)
         };
         let own = "consumer.assignment.interval.ms";
-        assert_eq!(say(ResourceKind::Group, "other", own, Some("5")), 700);
-        assert_eq!(say(ResourceKind::Broker, "", ASSIGNMENT_INTERVAL_MS, Some("600")), 600);
-        assert_eq!(say(ResourceKind::Broker, "4", ASSIGNMENT_INTERVAL_MS, Some("5")), 600);
-        assert_eq!(say(ResourceKind::Broker, "3", ASSIGNMENT_INTERVAL_MS, Some(" 500 ")), 500);
-        assert_eq!(say(ResourceKind::Group, "g", own, Some("400")), 400);
-        assert_eq!(say(ResourceKind::Group, "g", own, Some("400000")), 15_000, "within the bounds");
-        assert_eq!(say(ResourceKind::Group, "g", own, None), 500);
-        assert_eq!(say(ResourceKind::Broker, "3", ASSIGNMENT_INTERVAL_MS, None), 600);
-        assert_eq!(say(ResourceKind::Broker, "", ASSIGNMENT_INTERVAL_MS, None), 700);
+        assert_eq!(set_config(ResourceKind::Group, "other", own, Some("5")), 700);
+        assert_eq!(set_config(ResourceKind::Broker, "", ASSIGNMENT_INTERVAL_MS, Some("600")), 600);
+        assert_eq!(set_config(ResourceKind::Broker, "4", ASSIGNMENT_INTERVAL_MS, Some("5")), 600);
+        assert_eq!(set_config(ResourceKind::Broker, "3", ASSIGNMENT_INTERVAL_MS, Some(" 500 ")), 500);
+        assert_eq!(set_config(ResourceKind::Group, "g", own, Some("400")), 400);
+        assert_eq!(set_config(ResourceKind::Group, "g", own, Some("400000")), 15_000, "within the bounds");
+        assert_eq!(set_config(ResourceKind::Group, "g", own, None), 500);
+        assert_eq!(set_config(ResourceKind::Broker, "3", ASSIGNMENT_INTERVAL_MS, None), 600);
+        assert_eq!(set_config(ResourceKind::Broker, "", ASSIGNMENT_INTERVAL_MS, None), 700);
     }
 }

@@ -10,22 +10,22 @@ pub struct TopicPattern(regex::Regex);
 
 /// Why a regex is invalid, in the wording of Kafka's RE2/J where it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NotAPattern(pub &'static str);
+pub struct InvalidPattern(pub &'static str);
 
 impl TopicPattern {
-    pub fn parse(text: &str) -> Result<Self, NotAPattern> {
+    pub fn parse(text: &str) -> Result<Self, InvalidPattern> {
         if text.len() > TEXT_BYTES_MAX {
-            return Err(NotAPattern("expression is too long"));
+            return Err(InvalidPattern("expression is too long"));
         }
-        let pattern = re2::translate(text).map_err(NotAPattern)?;
+        let pattern = re2::translate(text).map_err(InvalidPattern)?;
         let compiled = regex::RegexBuilder::new(&format!(r"\A(?:{pattern})\z"))
             .size_limit(PROGRAM_BYTES_MAX)
             .dfa_size_limit(PROGRAM_BYTES_MAX)
             .build();
         match compiled {
             Ok(regex) => Ok(Self(regex)),
-            Err(regex::Error::CompiledTooBig(_)) => Err(NotAPattern("expression is too large")),
-            Err(_) => Err(NotAPattern("invalid or unsupported syntax")),
+            Err(regex::Error::CompiledTooBig(_)) => Err(InvalidPattern("expression is too large")),
+            Err(_) => Err(InvalidPattern("invalid or unsupported syntax")),
         }
     }
 
@@ -44,13 +44,13 @@ const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 /// A short pattern can compile to a huge program: `(((x{1000}){1000}){1000})`.
 const PROGRAM_BYTES_MAX: usize = 1 << 20;
 
-impl std::fmt::Display for NotAPattern {
+impl std::fmt::Display for InvalidPattern {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.0)
     }
 }
 
-impl std::error::Error for NotAPattern {}
+impl std::error::Error for InvalidPattern {}
 
 #[cfg(test)]
 mod tests {
@@ -73,7 +73,7 @@ mod tests {
                     let names: Vec<&str> = NAMES.into_iter().filter(|name| parsed.matches(name)).collect();
                     format!("matches {}", names.join(" "))
                 }
-                Err(NotAPattern(reason)) => reason.to_owned(),
+                Err(InvalidPattern(reason)) => reason.to_owned(),
             };
             assert_eq!(happened.trim_end(), expected.trim_end(), "{pattern}");
         }
@@ -81,18 +81,18 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_fit_is_refused() {
-        let refused = |text: &str| TopicPattern::parse(text).unwrap_err().0;
-        assert_eq!(refused("(((a{1000}){1000}){1000})"), "expression is too large");
-        assert_eq!(refused(&"a".repeat(40_000)), "expression is too long");
+    fn oversized_patterns_are_rejected() {
+        let error = |text: &str| TopicPattern::parse(text).unwrap_err().0;
+        assert_eq!(error("(((a{1000}){1000}){1000})"), "expression is too large");
+        assert_eq!(error(&"a".repeat(40_000)), "expression is too long");
         // Kafka accepts these two, but they are too large here.
-        assert_eq!(refused(r"(a{1000}){1000}"), "expression is too large");
+        assert_eq!(error(r"(a{1000}){1000}"), "expression is too large");
         let deep = format!("{}a{}", "(".repeat(5_000), ")".repeat(5_000));
-        assert_eq!(refused(&deep), "invalid or unsupported syntax");
+        assert_eq!(error(&deep), "invalid or unsupported syntax");
     }
 
     #[test]
-    fn whole_names_match() {
+    fn pattern_must_match_the_entire_name() {
         let pattern = TopicPattern::parse("orders|order").unwrap();
         assert!(pattern.matches("orders") && pattern.matches("order"));
         assert!(!pattern.matches("orders2") && !pattern.matches("my-orders"));

@@ -6,12 +6,12 @@ use std::ops::Bound;
 
 use protocol::ids::Uuid;
 
+use super::context::DecisionContext;
 use super::group::Group;
 use super::name::Name;
 use super::offsets::Retention;
-use super::offsets::delete::gone;
+use super::offsets::delete::offset_tombstone;
 use super::timers::Timer;
-use super::turn::Turn;
 use crate::machine::Uptime;
 
 #[derive(Debug, Default)]
@@ -19,14 +19,14 @@ pub(super) struct Sweep {
     /// When the next expiry round starts.
     next: Option<Uptime>,
     /// The last group processed in the current expiry round.
-    expiring: Option<Name>,
+    expiry_cursor: Option<Name>,
     is_expiring: bool,
     /// The cleanup of deleted topics that is in progress.
-    forgetting: Option<Forgetting>,
+    topic_cleanup: Option<TopicCleanup>,
 }
 
 #[derive(Debug)]
-struct Forgetting {
+struct TopicCleanup {
     topics: Vec<(String, Uuid)>,
     since: i64,
     after: Option<Name>,
@@ -34,90 +34,95 @@ struct Forgetting {
 
 /// Limits per decision: records written, and groups and offsets examined.
 const RECORDS_MAX: usize = 2_000;
-const LOOKS_MAX: usize = 20_000;
+const EXAMINED_MAX: usize = 20_000;
 
 type Groups = BTreeMap<Name, Group>;
 
 impl Sweep {
-    pub(super) fn begin(&mut self, turn: &mut Turn<'_>) {
-        let interval_ms = turn.settings.offsets_retention_check_interval_ms.max(1);
-        self.next = Some(Uptime(turn.now.0.saturating_add(interval_ms)));
-        self.schedule(turn);
+    pub(super) fn schedule_next_round(&mut self, ctx: &mut DecisionContext<'_>) {
+        let interval_ms = ctx.settings.offsets_retention_check_interval_ms.max(1);
+        self.next = Some(Uptime(ctx.now.0.saturating_add(interval_ms)));
+        self.schedule(ctx);
     }
 
-    pub(super) fn forget(&mut self, topics: Vec<(String, Uuid)>, groups: &Groups, turn: &mut Turn<'_>) {
-        match &mut self.forgetting {
+    pub(super) fn on_topics_deleted(
+        &mut self,
+        topics: Vec<(String, Uuid)>,
+        groups: &Groups,
+        ctx: &mut DecisionContext<'_>,
+    ) {
+        match &mut self.topic_cleanup {
             // Restart from the first group, for all deleted topics.
-            Some(forgetting) => {
-                forgetting.topics.extend(topics);
-                forgetting.since = turn.wall.0;
-                forgetting.after = None;
+            Some(topic_cleanup) => {
+                topic_cleanup.topics.extend(topics);
+                topic_cleanup.since = ctx.wall.0;
+                topic_cleanup.after = None;
             }
-            None => self.forgetting = Some(Forgetting { topics, since: turn.wall.0, after: None }),
+            None => self.topic_cleanup = Some(TopicCleanup { topics, since: ctx.wall.0, after: None }),
         }
-        self.go_on(groups, turn);
+        self.resume(groups, ctx);
     }
 
     /// Continues the cleanup when the timer fires.
-    pub(super) fn go_on(&mut self, groups: &Groups, turn: &mut Turn<'_>) {
-        let mut left = LOOKS_MAX;
-        self.forget_some(groups, &mut left, turn);
-        if !self.is_expiring && self.next.is_some_and(|next| next <= turn.now) {
+    pub(super) fn resume(&mut self, groups: &Groups, ctx: &mut DecisionContext<'_>) {
+        let mut budget = EXAMINED_MAX;
+        self.clean_deleted_topics(groups, &mut budget, ctx);
+        if !self.is_expiring && self.next.is_some_and(|next| next <= ctx.now) {
             self.is_expiring = true;
-            self.begin(turn);
+            self.schedule_next_round(ctx);
         }
-        self.expire_some(groups, &mut left, turn);
-        if self.is_expiring || self.forgetting.is_some() {
-            turn.timers.push(turn.now, Timer::Sweep);
+        self.expire_some(groups, &mut budget, ctx);
+        if self.is_expiring || self.topic_cleanup.is_some() {
+            ctx.timers.push(ctx.now, Timer::Sweep);
         }
     }
 
-    fn schedule(&self, turn: &mut Turn<'_>) {
+    fn schedule(&self, ctx: &mut DecisionContext<'_>) {
         if let Some(next) = self.next {
-            turn.timers.push(next, Timer::Sweep);
+            ctx.timers.push(next, Timer::Sweep);
         }
     }
 
-    fn expire_some(&mut self, groups: &Groups, left: &mut usize, turn: &mut Turn<'_>) {
+    fn expire_some(&mut self, groups: &Groups, budget: &mut usize, ctx: &mut DecisionContext<'_>) {
         if !self.is_expiring {
             return;
         }
-        for (name, group) in after(groups, self.expiring.as_ref()) {
-            if *left == 0 || turn.records.len() >= RECORDS_MAX {
+        for (name, group) in after(groups, self.expiry_cursor.as_ref()) {
+            if *budget == 0 || ctx.records.len() >= RECORDS_MAX {
                 return;
             }
-            *left = left.saturating_sub(1 + group.offsets.len());
-            if !expire(name, group, turn) {
+            *budget = budget.saturating_sub(1 + group.offsets.len());
+            if !expire(name, group, ctx) {
                 return;
             }
-            self.expiring = Some(name.clone());
+            self.expiry_cursor = Some(name.clone());
         }
-        (self.is_expiring, self.expiring) = (false, None);
+        (self.is_expiring, self.expiry_cursor) = (false, None);
     }
 
-    fn forget_some(&mut self, groups: &Groups, left: &mut usize, turn: &mut Turn<'_>) {
-        let Some(forgetting) = &mut self.forgetting else { return };
-        for (name, group) in after(groups, forgetting.after.as_ref()) {
-            if *left == 0 || turn.records.len() >= RECORDS_MAX {
+    fn clean_deleted_topics(&mut self, groups: &Groups, budget: &mut usize, ctx: &mut DecisionContext<'_>) {
+        let Some(topic_cleanup) = &mut self.topic_cleanup else { return };
+        for (name, group) in after(groups, topic_cleanup.after.as_ref()) {
+            if *budget == 0 || ctx.records.len() >= RECORDS_MAX {
                 return;
             }
-            *left = left.saturating_sub(1);
-            for (topic, id) in &forgetting.topics {
+            *budget = budget.saturating_sub(1);
+            for (topic, id) in &topic_cleanup.topics {
                 let of_it = group.offsets.of(topic).filter(|it| match it.topic_id() {
-                    unknown if unknown.is_zero() => it.commit_timestamp() <= forgetting.since,
+                    unknown if unknown.is_zero() => it.commit_timestamp() <= topic_cleanup.since,
                     known => known == *id,
                 });
                 for offset in of_it {
-                    if turn.records.len() >= RECORDS_MAX {
+                    if ctx.records.len() >= RECORDS_MAX {
                         return;
                     }
-                    turn.records.push(gone(name, topic, offset.partition()));
-                    turn.tally.offsets_deleted += 1;
+                    ctx.records.push(offset_tombstone(name, topic, offset.partition()));
+                    ctx.tally.offsets_deleted += 1;
                 }
             }
-            forgetting.after = Some(name.clone());
+            topic_cleanup.after = Some(name.clone());
         }
-        self.forgetting = None;
+        self.topic_cleanup = None;
     }
 }
 
@@ -131,29 +136,29 @@ fn after<'a>(
 
 /// Deletes the group's expired offsets, and the group if nothing is left. Returns false if the record limit
 /// was reached first.
-fn expire(name: &Name, group: &Group, turn: &mut Turn<'_>) -> bool {
+fn expire(name: &Name, group: &Group, ctx: &mut DecisionContext<'_>) -> bool {
     let (offsets, retention) = (&group.offsets, group.retention());
     // A streams group's offsets look like those of a group without members.
-    if retention == Retention::Never || turn.unserved.contains(name) {
+    if retention == Retention::Never || ctx.unserved.contains(name) {
         return true;
     }
-    let before = turn.records.len();
+    let before = ctx.records.len();
     for topic in offsets.topics().filter(|topic| !group.is_subscribed_to(topic)) {
         for offset in offsets.of(topic) {
-            let has_passed = retention.has_passed(offset, turn.settings.offsets_retention_ms, turn.wall.0);
-            if has_passed && !offsets.is_pending(topic, offset.partition()) {
-                if turn.records.len() >= RECORDS_MAX {
-                    turn.tally.offsets_expired += (turn.records.len() - before) as u64;
+            let is_expired = retention.is_expired(offset, ctx.settings.offsets_retention_ms, ctx.wall.0);
+            if is_expired && !offsets.is_pending(topic, offset.partition()) {
+                if ctx.records.len() >= RECORDS_MAX {
+                    ctx.tally.offsets_expired += (ctx.records.len() - before) as u64;
                     return false;
                 }
-                turn.records.push(gone(name, topic, offset.partition()));
+                ctx.records.push(offset_tombstone(name, topic, offset.partition()));
             }
         }
     }
-    let expired = turn.records.len() - before;
-    turn.tally.offsets_expired += expired as u64;
+    let expired = ctx.records.len() - before;
+    ctx.tally.offsets_expired += expired as u64;
     if expired == offsets.len() && !offsets.has_pending() && group.is_abandoned() {
-        group.gone(&mut turn.records);
+        group.push_tombstones(&mut ctx.records);
     }
     true
 }

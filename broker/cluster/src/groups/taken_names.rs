@@ -6,41 +6,44 @@ use protocol::messages::ConsumerGroupHeartbeatResponse;
 use super::classic::join;
 use super::offsets::{commit, delete};
 use super::unserved::{STREAMS, UnservedGroups};
-use super::{Answer, Command, Reply, listing};
+use super::{Command, Reply, TicketReply, listing};
 
 /// The error reply for a command that would write under such a name or describe it as a classic group.
-pub(super) fn refusal(unserved: &UnservedGroups, command: &Command) -> Option<Answer> {
+pub(super) fn rejection(unserved: &UnservedGroups, command: &Command) -> Option<TicketReply> {
     let id = command.group()?;
     let group_type = unserved.type_of(id)?;
     let not_found = ErrorCode::GROUP_ID_NOT_FOUND;
     let (ticket, reply) = match command {
-        Command::JoinGroup(asked) => {
+        Command::JoinGroup(incoming) => {
             let error = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
-            (asked.ticket, Reply::JoinGroup(join::refusal("", error)))
+            (incoming.ticket, Reply::JoinGroup(join::error_response("", error)))
         }
-        Command::ConsumerGroupHeartbeat(asked) => {
+        Command::ConsumerGroupHeartbeat(incoming) => {
             let response = ConsumerGroupHeartbeatResponse {
                 error_code: not_found.0,
                 error_message: Some(format!("Group {id} is not a consumer group.")),
                 ..Default::default()
             };
-            (asked.ticket, Reply::ConsumerGroupHeartbeat(response))
+            (incoming.ticket, Reply::ConsumerGroupHeartbeat(response))
         }
-        Command::OffsetCommit(asked) => {
+        Command::OffsetCommit(incoming) => {
             // Kafka: a streams group has offsets, which only its members commit.
             let error = if group_type == STREAMS { ErrorCode::UNKNOWN_MEMBER_ID } else { not_found };
-            (asked.ticket, Reply::OffsetCommit(commit::refused(&asked.request, error)))
+            (incoming.ticket, Reply::OffsetCommit(commit::error_response(&incoming.request, error)))
         }
-        Command::TxnOffsetCommit(asked) => {
-            (asked.ticket, Reply::TxnOffsetCommit(commit::refused(&asked.request.offsets, not_found)))
+        Command::TxnOffsetCommit(incoming) => (
+            incoming.ticket,
+            Reply::TxnOffsetCommit(commit::error_response(&incoming.request.offsets, not_found)),
+        ),
+        Command::OffsetDelete(incoming) => {
+            (incoming.ticket, Reply::OffsetDelete(delete::error_response(not_found)))
         }
-        Command::OffsetDelete(asked) => (asked.ticket, Reply::OffsetDelete(delete::refused(not_found))),
         // Not GROUP_ID_NOT_FOUND, which callers interpret as already deleted.
-        Command::DeleteGroup(asked) => (asked.ticket, Reply::DeleteGroup(ErrorCode::NON_EMPTY_GROUP)),
-        Command::DescribeGroup(asked) => {
-            (asked.ticket, Reply::DescribeGroup(listing::not_described(id, true, asked.version)))
+        Command::DeleteGroup(incoming) => (incoming.ticket, Reply::DeleteGroup(ErrorCode::NON_EMPTY_GROUP)),
+        Command::DescribeGroup(incoming) => {
+            (incoming.ticket, Reply::DescribeGroup(listing::describe_error(id, true, incoming.version)))
         }
         _ => return None,
     };
-    Some(Answer { ticket, reply })
+    Some(TicketReply { ticket, reply })
 }

@@ -16,13 +16,19 @@ fn at(ms: i64) -> Moment {
     Moment { wall: Timestamp(ms), uptime: Uptime(ms) }
 }
 
-fn asked<Request>(request: Request) -> Asked<Request> {
-    Asked { ticket: Ticket(0), version: 9, client: Client::default(), fresh_id: Uuid::ZERO, request }
+fn incoming<Request>(request: Request) -> IncomingRequest<Request> {
+    IncomingRequest {
+        ticket: Ticket(0),
+        version: 9,
+        client: Client::default(),
+        fresh_id: Uuid::ZERO,
+        request,
+    }
 }
 
 fn offset(group: &str, offset: Option<i64>) -> GroupRecord {
     let key = OffsetCommitKey { group: group.to_owned(), topic: "t".to_owned(), partition: 0 };
-    Said { key, value: offset.map(|offset| OffsetCommitValue { offset, ..Default::default() }) }.into()
+    KeyedRecord { key, value: offset.map(|offset| OffsetCommitValue { offset, ..Default::default() }) }.into()
 }
 
 fn write(groups: &mut Groups, record: &GroupRecord, end_offset: i64, is_inherited: bool) {
@@ -38,7 +44,7 @@ fn fetch(group: &str, require_stable: bool) -> Command {
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    Command::OffsetFetch(asked(FetchOffsets { group, require_stable }))
+    Command::OffsetFetch(incoming(FetchOffsets { group, require_stable }))
 }
 
 fn fetched(groups: &mut Groups, require_stable: bool) -> Result<i64, ErrorCode> {
@@ -85,15 +91,15 @@ fn offsets_of_a_transaction_are_unstable_until_its_marker_is_replicated() {
 #[test]
 fn a_read_waits_only_for_its_own_group() {
     let mut groups = groups();
-    let beat = |id: &str| {
-        Command::Heartbeat(asked(HeartbeatRequest { group_id: id.to_owned(), ..Default::default() }))
+    let heartbeat = |id: &str| {
+        Command::Heartbeat(incoming(HeartbeatRequest { group_id: id.to_owned(), ..Default::default() }))
     };
     write(&mut groups, &offset("inherited", Some(5)), 1, true);
     let generation =
-        Said::now(GroupMetadataKey { group: "joined".to_owned() }, GroupMetadataValue::default());
+        KeyedRecord::put(GroupMetadataKey { group: "joined".to_owned() }, GroupMetadataValue::default());
     write(&mut groups, &generation.into(), 2, false);
     let needs = |groups: &Groups| {
-        [fetch("inherited", false), fetch("joined", false), beat("inherited"), beat("joined")]
+        [fetch("inherited", false), fetch("joined", false), heartbeat("inherited"), heartbeat("joined")]
             .map(|command| groups.depends_on(&command).unwrap())
     };
     assert_eq!(needs(&groups), [1, 0, 0, 2]);
@@ -123,11 +129,11 @@ fn commands_that_write() -> Vec<Command> {
         ..Default::default()
     };
     vec![
-        Command::ConsumerGroupHeartbeat(asked(heartbeat)),
-        Command::OffsetCommit(asked(offsets.clone())),
-        Command::TxnOffsetCommit(asked(TransactionalCommit { producer, offsets })),
-        Command::OffsetDelete(asked(OffsetDeleteRequest { group_id: group_id(), topics })),
-        Command::DeleteGroup(asked(group_id())),
+        Command::ConsumerGroupHeartbeat(incoming(heartbeat)),
+        Command::OffsetCommit(incoming(offsets.clone())),
+        Command::TxnOffsetCommit(incoming(TransactionalCommit { producer, offsets })),
+        Command::OffsetDelete(incoming(OffsetDeleteRequest { group_id: group_id(), topics })),
+        Command::DeleteGroup(incoming(group_id())),
         Command::Tick,
     ]
 }
@@ -158,7 +164,7 @@ fn a_classic_member_cannot_join_a_share_group() {
     groups.apply_unknown(&key(11), false);
     let join =
         JoinGroupRequest { group_id: "g".to_owned(), session_timeout_ms: 10_000, ..Default::default() };
-    let decision = groups.decide(Command::JoinGroup(asked(join)), &Image::new("c"), at(0));
+    let decision = groups.decide(Command::JoinGroup(incoming(join)), &Image::new("c"), at(0));
     let Reply::JoinGroup(response) = &decision.reply[0].reply else { panic!("{decision:?}") };
     assert_eq!(ErrorCode(response.error_code), ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     assert_eq!(decision.records, []);

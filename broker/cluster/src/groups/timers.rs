@@ -89,7 +89,7 @@ impl Alarm {
 
     /// Handles the timer that was queued for `at`. Returns true, and clears the alarm, if the current
     /// deadline has passed.
-    pub(super) fn rings(&mut self, at: Uptime, now: Uptime, timers: &mut Timers, timer: Timer) -> bool {
+    pub(super) fn fire(&mut self, at: Uptime, now: Uptime, timers: &mut Timers, timer: Timer) -> bool {
         if self.queued != Some(at) {
             return false;
         }
@@ -113,29 +113,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alarm_that_is_put_off_rings_once_and_at_its_last_time() {
+    fn postponed_alarm_fires_once_at_its_last_deadline() {
         let (mut timers, mut alarm) = (Timers::default(), Alarm::default());
         for due in [30, 20, 50] {
             alarm.set(Uptime(due), &mut timers, || Timer::Sweep);
         }
-        let mut rang = Vec::new();
+        let mut fired = Vec::new();
         for now in (0..70).map(Uptime) {
             while let Some((at, timer)) = timers.pop(now) {
-                if alarm.rings(at, now, &mut timers, timer) {
-                    rang.push(now.0);
+                if alarm.fire(at, now, &mut timers, timer) {
+                    fired.push(now.0);
                 }
             }
         }
-        assert_eq!(rang, [50]);
+        assert_eq!(fired, [50]);
         assert_eq!(timers.deadline(), None);
     }
 
     #[test]
-    fn an_alarm_that_is_stopped_is_silent() {
+    fn stopped_alarm_does_not_fire() {
         let (mut timers, mut alarm) = (Timers::default(), Alarm::default());
         alarm.set(Uptime(5), &mut timers, || Timer::Sweep);
         alarm.stop();
         let (at, timer) = timers.pop(Uptime(9)).unwrap();
-        assert!(!alarm.rings(at, Uptime(9), &mut timers, timer));
+        assert!(!alarm.fire(at, Uptime(9), &mut timers, timer));
     }
 }

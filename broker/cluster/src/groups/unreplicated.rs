@@ -35,20 +35,20 @@ impl Groups {
         let Self { groups, in_transaction, unreplicated, .. } = self;
         let offsets_of = |group: &str| groups.get(group).map(|group| &group.offsets);
         match write.change {
-            Change::Record(GroupRecord::OffsetCommit(said)) => {
-                let key = &said.key;
-                unreplicated.note_offset(
+            Change::Record(GroupRecord::OffsetCommit(entry)) => {
+                let key = &entry.key;
+                unreplicated.track_offset(
                     write,
                     &key.group,
                     offsets_of(&key.group),
                     (&key.topic, key.partition),
                 );
             }
-            Change::Record(GroupRecord::GroupMetadata(said)) => {
-                unreplicated.membership.raise(&said.key.group, write.end_offset);
+            Change::Record(GroupRecord::GroupMetadata(entry)) => {
+                unreplicated.membership.raise(&entry.key.group, write.end_offset);
             }
             Change::Record(record) => {
-                if let Some((group, _)) = consumer::subject(record) {
+                if let Some((group, _)) = consumer::group_of_record(record) {
                     unreplicated.membership.raise(group, write.end_offset);
                 }
             }
@@ -56,7 +56,7 @@ impl Groups {
                 for group in in_transaction.get(&producer_id).into_iter().flatten() {
                     let offsets = offsets_of(group);
                     for partition in offsets.into_iter().flat_map(|it| it.pending_of(producer_id)) {
-                        unreplicated.note_offset(write, group, offsets, partition);
+                        unreplicated.track_offset(write, group, offsets, partition);
                     }
                 }
             }
@@ -65,7 +65,7 @@ impl Groups {
 }
 
 impl Unreplicated {
-    fn note_offset(
+    fn track_offset(
         &mut self,
         write: &Write<'_, GroupRecord>,
         group: &str,

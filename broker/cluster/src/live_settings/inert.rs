@@ -3,12 +3,12 @@
 
 use crate::setting::Default::{self, Null, Text};
 use crate::setting::Kind::{self, Boolean, Double, Int, List, Long, Short};
-use crate::setting::Valid::{self, Any, AtLeast, Elements};
-use crate::setting::{Importance, Setting, Standing};
+use crate::setting::Validator::{self, Any, AtLeast, Elements};
+use crate::setting::{Importance, Setting, SupportLevel};
 use crate::topic_settings::TOPIC_SETTINGS;
 
-const fn inert(name: &'static str, kind: Kind, default: Default, valid: Valid) -> Setting {
-    let standing = Standing::Accepted("it does not apply to this broker");
+const fn inert(name: &'static str, kind: Kind, default: Default, valid: Validator) -> Setting {
+    let standing = SupportLevel::Accepted("it does not apply to this broker");
     Setting { name, kind, default, valid, importance: Importance::Low, standing, doc: "" }
 }
 
@@ -71,7 +71,7 @@ pub(super) fn per_broker(name: &str) -> Option<Setting> {
 
 /// The broker default of a topic config that has no effect. Kafka: only the first synonym is dynamic.
 fn topic_default(name: &str) -> Option<Setting> {
-    let mut inert = TOPIC_SETTINGS.iter().filter(|topic| topic.setting.standing != Standing::Honoured);
+    let mut inert = TOPIC_SETTINGS.iter().filter(|topic| topic.setting.standing != SupportLevel::Honoured);
     inert.find_map(|topic| {
         let synonym = topic.synonyms.first().filter(|synonym| synonym.name == name)?;
         Some(Setting { name: synonym.name, ..topic.setting })

@@ -21,18 +21,18 @@ pub fn records(features: &[Feature]) -> Vec<MetadataRecord> {
 }
 
 /// As `records`, for a cluster formatted with its own initial records, such as feature levels and users.
-pub fn of(told: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
+pub fn of(initial: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
     let level = |name: &str| {
         let is_it =
             |record: &&MetadataRecord| matches!(record, MetadataRecord::FeatureLevel(it) if it.name == name);
-        told.iter().rfind(is_it).map_or(0, |record| match record {
+        initial.iter().rfind(is_it).map_or(0, |record| match record {
             MetadataRecord::FeatureLevel(it) => it.feature_level,
             _ => 0,
         })
     };
     let (has_transactions, has_elr) =
         (level(METADATA_VERSION) >= TRANSACTIONS_SINCE, level(ELIGIBLE_LEADER_REPLICAS) > 0);
-    let mut records = told;
+    let mut records = initial;
     // Kafka: ELR requires a cluster-wide min.insync.replicas.
     if has_elr {
         records.push(MetadataRecord::Config(ConfigRecord {

@@ -172,7 +172,7 @@ impl SecurityProtocol {
     }
 
     /// Whether clients must authenticate with SASL.
-    pub const fn wants_login(self) -> bool {
+    pub const fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 

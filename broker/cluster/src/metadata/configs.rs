@@ -59,19 +59,19 @@ pub struct Overrides(Vec<(Box<str>, Box<str>)>);
 
 impl Overrides {
     pub fn get(&self, name: &str) -> Option<&str> {
-        let at = self.place(name).ok()?;
+        let at = self.index_of(name).ok()?;
         Some(&self.0[at].1)
     }
 
     pub fn set(&mut self, name: &str, value: &str) {
-        match self.place(name) {
+        match self.index_of(name) {
             Ok(at) => self.0[at].1 = value.into(),
             Err(at) => self.0.insert(at, (name.into(), value.into())),
         }
     }
 
     pub fn remove(&mut self, name: &str) {
-        if let Ok(at) = self.place(name) {
+        if let Ok(at) = self.index_of(name) {
             self.0.remove(at);
         }
     }
@@ -88,7 +88,7 @@ impl Overrides {
         self.0.is_empty()
     }
 
-    fn place(&self, name: &str) -> Result<usize, usize> {
+    fn index_of(&self, name: &str) -> Result<usize, usize> {
         self.0.binary_search_by(|(have, _)| (**have).cmp(name))
     }
 }
@@ -165,7 +165,7 @@ pub struct Layers<'a> {
 
 /// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Described {
+pub struct DescribedConfig {
     pub name: String,
     /// `None` if the value is unset or sensitive.
     pub value: Option<String>,
@@ -219,35 +219,35 @@ impl<'a> Layers<'a> {
     }
 
     /// The DescribeConfigs entries of a topic, sorted by name.
-    pub fn describe_topic(&self) -> Vec<Described> {
+    pub fn describe_topic(&self) -> Vec<DescribedConfig> {
         let is_shown = |topic: &&TopicSetting| !topic.is_internal || self.resolve(topic).0.is_some();
         let shown = TOPIC_SETTINGS.iter().filter(is_shown);
         self.describe_all(shown.map(|topic| (&topic.setting, topic.synonyms)))
     }
 
     /// The DescribeConfigs entries of a group, sorted by name.
-    pub fn describe_group(&self) -> Vec<Described> {
+    pub fn describe_group(&self) -> Vec<DescribedConfig> {
         let is_set = |name: &str| self.own.is_some_and(|own| own.get(name).is_some());
         let shown = GROUP_SETTINGS.iter().filter(|group| !group.is_internal || is_set(group.setting.name));
         self.describe_all(shown.map(|group| (&group.setting, group.synonyms)))
     }
 
     /// The DescribeConfigs entries of a client metrics resource, sorted by name.
-    pub fn describe_client_metrics(&self) -> Vec<Described> {
+    pub fn describe_client_metrics(&self) -> Vec<DescribedConfig> {
         self.describe_all(CLIENT_METRICS_SETTINGS.iter().map(|setting| (setting, [].as_slice())))
     }
 
     fn describe_all<'s>(
         &self,
         settings: impl Iterator<Item = (&'s Setting, &'s [Synonym])>,
-    ) -> Vec<Described> {
-        let mut lines: Vec<Described> =
+    ) -> Vec<DescribedConfig> {
+        let mut lines: Vec<DescribedConfig> =
             settings.map(|(setting, synonyms)| self.describe(setting, synonyms)).collect();
         lines.sort_by(|a, b| a.name.cmp(&b.name));
         lines
     }
 
-    fn describe(&self, setting: &Setting, synonyms: &[Synonym]) -> Described {
+    fn describe(&self, setting: &Setting, synonyms: &[Synonym]) -> DescribedConfig {
         let name = setting.name;
         // Kafka: the value is returned in normalized form.
         let value = self.look_up(setting, synonyms).0.map(|text| match setting.parse(&text) {
@@ -259,7 +259,7 @@ impl<'a> Layers<'a> {
             let source = self.own_source;
             synonyms.insert(0, DescribedSynonym { name: name.to_owned(), value: value.clone(), source });
         }
-        Described {
+        DescribedConfig {
             name: name.to_owned(),
             value,
             // Kafka: reports the default source even if the value comes from a synonym that is not listed.

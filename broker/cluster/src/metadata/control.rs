@@ -51,7 +51,7 @@ impl Quorum {
     }
 
     /// Applies a control record from the log or a snapshot, if it concerns the quorum.
-    pub fn note(&mut self, key: &[u8], value: &[u8]) {
+    pub fn apply(&mut self, key: &[u8], value: &[u8]) {
         let place = match key {
             [_, _, a, b] if i16::from_be_bytes([*a, *b]) == KRAFT_VERSION_TYPE => &mut self.kraft_version,
             [_, _, a, b] if i16::from_be_bytes([*a, *b]) == KRAFT_VOTERS => &mut self.voters,
@@ -74,10 +74,10 @@ impl Quorum {
     /// The voters record to write if a voter's log is in a different directory than recorded. Without it,
     /// Apache Kafka would wait forever for a leader.
     pub fn moved(&self, id: i32, directory_id: Uuid) -> Option<ControlRecord> {
-        let mut said = VotersRecord::from_bytes(&self.voters.as_ref()?.value, 0).ok()?;
-        let voter = said.voters.iter_mut().find(|voter| voter.voter_id == id)?;
+        let mut recorded = VotersRecord::from_bytes(&self.voters.as_ref()?.value, 0).ok()?;
+        let voter = recorded.voters.iter_mut().find(|voter| voter.voter_id == id)?;
         let before = std::mem::replace(&mut voter.voter_directory_id, directory_id);
-        (before != directory_id).then(|| control(KRAFT_VOTERS, &said))
+        (before != directory_id).then(|| control(KRAFT_VOTERS, &recorded))
     }
 
     fn records(&self) -> impl Iterator<Item = ControlRecord> {
@@ -86,7 +86,7 @@ impl Quorum {
 }
 
 /// The first control batch of a log.
-pub fn head_of_log(leader: i32, quorum: &Quorum) -> Vec<ControlRecord> {
+pub fn log_header(leader: i32, quorum: &Quorum) -> Vec<ControlRecord> {
     std::iter::once(leader_change(leader)).chain(quorum.records()).collect()
 }
 
@@ -104,13 +104,13 @@ pub fn leader_change(leader: i32) -> ControlRecord {
 }
 
 /// The first control batch of a snapshot.
-pub fn head_of_snapshot(last_timestamp_ms: i64, quorum: &Quorum) -> Vec<ControlRecord> {
+pub fn snapshot_header(last_timestamp_ms: i64, quorum: &Quorum) -> Vec<ControlRecord> {
     let header = SnapshotHeaderRecord { version: 0, last_contained_log_timestamp: last_timestamp_ms };
     std::iter::once(control(SNAPSHOT_HEADER, &header)).chain(quorum.records()).collect()
 }
 
 /// The last record of a snapshot, in its own control batch.
-pub fn foot_of_snapshot() -> ControlRecord {
+pub fn snapshot_footer() -> ControlRecord {
     control(SNAPSHOT_FOOTER, &SnapshotFooterRecord { version: 0 })
 }
 
@@ -161,7 +161,7 @@ mod tests {
         let directory_id = "IafTKGUCTOyelOMqok-1Pg".parse().unwrap();
         let voter = Voter { id: 1, directory_id, endpoints: vec![endpoint] };
         let quorum = Quorum::of(&voter);
-        let head = head_of_log(1, &quorum);
+        let head = log_header(1, &quorum);
         let shown: Vec<String> =
             head.iter().map(|record| format!("{} {}", hex(&record.key), hex(&record.value))).collect();
         assert_eq!(
@@ -173,17 +173,21 @@ mod tests {
              0000000001000000",
             ]
         );
-        let snapshot = head_of_snapshot(1_795_247_347_778, &quorum);
+        let snapshot = snapshot_header(1_795_247_347_778, &quorum);
         assert_eq!(snapshot.iter().map(|record| record.value.len()).collect::<Vec<_>>(), [11, 5, 55]);
         assert_eq!(snapshot[1..], head[1..]);
-        assert_eq!(hex(&foot_of_snapshot().value), "000000");
+        assert_eq!(hex(&snapshot_footer().value), "000000");
         let mut read = Quorum::default();
-        assert_eq!(head_of_log(1, &read), head[..1]);
-        snapshot.iter().for_each(|record| read.note(&record.key, &record.value));
+        assert_eq!(log_header(1, &read), head[..1]);
+        snapshot.iter().for_each(|record| read.apply(&record.key, &record.value));
         assert_eq!(read, quorum, "kept as it was written");
         assert_eq!((read.moved(1, directory_id), read.moved(2, Uuid::ONE)), (None, None));
         let moved = read.moved(1, Uuid::ONE).expect("a new voters record is produced");
-        read.note(&moved.key, &moved.value);
-        assert_eq!(read, Quorum::of(&Voter { directory_id: Uuid::ONE, ..voter }), "only the directory id changed");
+        read.apply(&moved.key, &moved.value);
+        assert_eq!(
+            read,
+            Quorum::of(&Voter { directory_id: Uuid::ONE, ..voter }),
+            "only the directory id changed"
+        );
     }
 }

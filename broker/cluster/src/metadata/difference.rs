@@ -41,18 +41,18 @@ impl Image {
 
     fn removals(&self, to: &Self) -> Vec<MetadataRecord> {
         use MetadataRecord as R;
-        let mut gone = Vec::new();
+        let mut removed = Vec::new();
         for broker in self.brokers.values().filter(|it| !to.brokers.contains_key(&it.id)) {
             let (broker_id, broker_epoch) = (broker.id, broker.epoch);
-            gone.push(R::UnregisterBroker(UnregisterBrokerRecord { broker_id, broker_epoch }));
+            removed.push(R::UnregisterBroker(UnregisterBrokerRecord { broker_id, broker_epoch }));
         }
         for &controller_id in self.controllers.keys().filter(|id| !to.controllers.contains_key(id)) {
-            gone.push(R::UnregisterController(UnregisterControllerRecord { controller_id }));
+            removed.push(R::UnregisterController(UnregisterControllerRecord { controller_id }));
         }
         for (kind, resource, set) in self.configs.iter() {
             let kept = to.configs.of(kind, resource);
             for (name, _) in set.iter().filter(|(name, _)| kept.is_none_or(|kept| kept.get(name).is_none())) {
-                gone.push(R::Config(ConfigRecord {
+                removed.push(R::Config(ConfigRecord {
                     resource_type: kind.code(),
                     resource_name: resource.to_owned(),
                     name: name.to_owned(),
@@ -60,34 +60,35 @@ impl Image {
                 }));
             }
         }
-        gone
+        removed
     }
 
     fn security_removals(&self, to: &Self) -> Vec<MetadataRecord> {
         use MetadataRecord as R;
         let (from, to) = (&self.security, &to.security);
         let acls = from.acls.iter().map(|acl| acl.id).filter(|id| to.acls.get(*id).is_none());
-        let mut gone: Vec<_> =
+        let mut removed: Vec<_> =
             acls.map(|id| R::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id })).collect();
         for (name, mechanism) in from.scram.keys().filter(|key| !to.scram.contains_key(key)) {
             let (name, mechanism) = (name.clone(), *mechanism);
-            gone.push(R::RemoveUserScramCredential(RemoveUserScramCredentialRecord { name, mechanism }));
+            removed.push(R::RemoveUserScramCredential(RemoveUserScramCredentialRecord { name, mechanism }));
         }
         for token_id in from.tokens.keys().filter(|id| !to.tokens.contains_key(*id)) {
-            gone.push(R::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id: token_id.clone() }));
+            removed
+                .push(R::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id: token_id.clone() }));
         }
         // Removing a quota that is set again right afterwards is harmless.
-        gone.extend(from.quota_records().filter_map(|record| match record {
+        removed.extend(from.quota_records().filter_map(|record| match record {
             R::ClientQuota(quota) => Some(R::ClientQuota(ClientQuotaRecord { remove: true, ..quota })),
             _ => None,
         }));
-        gone
+        removed
     }
 
     fn topic_changes(&self, to: &Self) -> Vec<MetadataRecord> {
-        let gone = self.topics.iter().filter(|topic| to.topics.by_id(topic.id).is_none());
+        let removed = self.topics.iter().filter(|topic| to.topics.by_id(topic.id).is_none());
         let removal = |topic: &Topic| MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: topic.id });
-        let mut changes: Vec<_> = gone.map(removal).collect();
+        let mut changes: Vec<_> = removed.map(removal).collect();
         for topic in to.topics.iter() {
             match self.topics.by_id(topic.id) {
                 None => changes.extend(topic.records()),
@@ -198,12 +199,12 @@ mod tests {
         let images = [image(&[]), image(&early), image(&late)];
         for from in &images {
             for to in images.iter().filter(|to| to.next_producer_id >= from.next_producer_id) {
-                let mut turned = from.clone();
+                let mut updated = from.clone();
                 for record in from.changes_to(to) {
-                    turned.apply(&record, to.offset).unwrap();
+                    updated.apply(&record, to.offset).unwrap();
                 }
-                turned.offset = to.offset;
-                assert_eq!(&turned, to);
+                updated.offset = to.offset;
+                assert_eq!(&updated, to);
             }
         }
     }

@@ -23,7 +23,7 @@ pub(crate) const ELIGIBLE_LEADERS_SINCE: i16 = 23;
 /// CIDR hosts in ACLs: 4.4-IV1.
 pub(crate) const NETWORKS_SINCE: i16 = 32;
 /// Unregistering controllers: 4.4-IV2.
-pub(crate) const CONTROLLERS_GO_SINCE: i16 = 33;
+pub(crate) const UNREGISTER_CONTROLLER_SINCE: i16 = 33;
 /// Cordoned log directories: 4.3-IV0.
 const CORDONED_SINCE: i16 = 30;
 

@@ -26,25 +26,26 @@ impl Security {
     /// Applies a security record. Removing something that does not exist is an error.
     pub(super) fn change(&mut self, record: &MetadataRecord) -> Result<(), String> {
         use MetadataRecord as R;
-        let gone = |found: bool| if found { Ok(()) } else { Err(format!("nothing to remove: {record:?}")) };
+        let removed =
+            |found: bool| if found { Ok(()) } else { Err(format!("nothing to remove: {record:?}")) };
         match record {
             R::AccessControlEntry(it) => {
                 self.acls.insert(it.clone());
                 Ok(())
             }
-            R::RemoveAccessControlEntry(it) => gone(self.acls.remove(it.id)),
+            R::RemoveAccessControlEntry(it) => removed(self.acls.remove(it.id)),
             R::UserScramCredential(it) => {
                 self.scram.insert((it.name.clone(), it.mechanism), it.clone());
                 Ok(())
             }
             R::RemoveUserScramCredential(it) => {
-                gone(self.scram.remove(&(it.name.clone(), it.mechanism)).is_some())
+                removed(self.scram.remove(&(it.name.clone(), it.mechanism)).is_some())
             }
             R::DelegationToken(it) => {
                 self.tokens.insert(it.token_id.clone(), it.clone());
                 Ok(())
             }
-            R::RemoveDelegationToken(it) => gone(self.tokens.remove(&it.token_id).is_some()),
+            R::RemoveDelegationToken(it) => removed(self.tokens.remove(&it.token_id).is_some()),
             R::ClientQuota(it) => {
                 self.change_quota(it);
                 Ok(())

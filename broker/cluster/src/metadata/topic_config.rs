@@ -60,7 +60,7 @@ pub enum TimestampType {
 
 impl TopicConfig {
     pub fn resolve(layers: &Layers<'_>) -> Self {
-        let read = Read(layers);
+        let read = ConfigReader(layers);
         let cleanup = read.value("cleanup.policy");
         let cleanup_has =
             |policy: &str| cleanup.as_list().is_some_and(|list| list.iter().any(|one| one == policy));
@@ -99,9 +99,9 @@ impl TopicConfig {
 
 /// Reads typed values. Values are validated before they are recorded; one that a later version wrote and this
 /// one cannot parse counts as unset.
-struct Read<'a>(&'a Layers<'a>);
+struct ConfigReader<'a>(&'a Layers<'a>);
 
-impl Read<'_> {
+impl ConfigReader<'_> {
     fn value(&self, name: &str) -> Value {
         self.value_if_set(name).expect("every setting but an internal one has a default")
     }

@@ -80,12 +80,12 @@ pub struct Partition {
     /// The directory of each replica, in the order of `replicas`.
     pub directories: Box<[Uuid]>,
     /// Fields that few partitions need.
-    unusual: Option<Box<Unusual>>,
+    rare: Option<Box<RareFields>>,
 }
 
 /// The eligible leader replicas, and the replicas of a reassignment in progress.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Unusual {
+struct RareFields {
     elr: Brokers,
     last_known_elr: Brokers,
     adding: Brokers,
@@ -109,7 +109,7 @@ impl Topic {
         let at = usize::try_from(index).ok()?;
         match self.partitions.get(at) {
             Some(partition) if partition.index == index => Some(partition),
-            _ => self.place(index).ok().map(|at| &self.partitions[at]),
+            _ => self.index_of(index).ok().map(|at| &self.partitions[at]),
         }
     }
 
@@ -120,26 +120,26 @@ impl Topic {
         std::iter::once(MetadataRecord::Topic(topic)).chain(partitions)
     }
 
-    fn place(&self, index: i32) -> Result<usize, usize> {
+    fn index_of(&self, index: i32) -> Result<usize, usize> {
         self.partitions.binary_search_by_key(&index, |partition| partition.index)
     }
 }
 
 impl Partition {
     pub fn elr(&self) -> &[i32] {
-        self.unusual.as_ref().map_or(&[], |it| &it.elr)
+        self.rare.as_ref().map_or(&[], |it| &it.elr)
     }
 
     pub fn last_known_elr(&self) -> &[i32] {
-        self.unusual.as_ref().map_or(&[], |it| &it.last_known_elr)
+        self.rare.as_ref().map_or(&[], |it| &it.last_known_elr)
     }
 
     pub fn adding_replicas(&self) -> &[i32] {
-        self.unusual.as_ref().map_or(&[], |it| &it.adding)
+        self.rare.as_ref().map_or(&[], |it| &it.adding)
     }
 
     pub fn removing_replicas(&self) -> &[i32] {
-        self.unusual.as_ref().map_or(&[], |it| &it.removing)
+        self.rare.as_ref().map_or(&[], |it| &it.removing)
     }
 
     pub fn is_being_reassigned(&self) -> bool {
@@ -162,9 +162,9 @@ impl Partition {
             replicas: Brokers::from(&record.replicas[..]),
             isr: Brokers::from(&record.isr[..]),
             directories: record.directories.clone().into_boxed_slice(),
-            unusual: None,
+            rare: None,
         };
-        partition.change_unusual(|it| {
+        partition.update_rare(|it| {
             it.elr = Brokers::from(record.eligible_leader_replicas.as_deref().unwrap_or_default());
             it.last_known_elr = Brokers::from(record.last_known_elr.as_deref().unwrap_or_default());
             it.adding = Brokers::from(&record.adding_replicas[..]);
@@ -211,7 +211,7 @@ impl Partition {
         if record.leader_recovery_state != -1 {
             self.recovery = LeaderRecovery::from_code(record.leader_recovery_state);
         }
-        self.change_unusual(|it| {
+        self.update_rare(|it| {
             let replace = |list: &mut Brokers, with: &Option<Vec<i32>>| {
                 if let Some(with) = with {
                     *list = Brokers::from(&with[..]);
@@ -225,10 +225,10 @@ impl Partition {
         self.partition_epoch += 1;
     }
 
-    fn change_unusual(&mut self, change: impl FnOnce(&mut Unusual)) {
-        let mut unusual = self.unusual.take().unwrap_or_default();
-        change(&mut unusual);
-        self.unusual = (*unusual != Unusual::default()).then_some(unusual);
+    fn update_rare(&mut self, change: impl FnOnce(&mut RareFields)) {
+        let mut rare = self.rare.take().unwrap_or_default();
+        change(&mut rare);
+        self.rare = (*rare != RareFields::default()).then_some(rare);
     }
 }
 
@@ -350,7 +350,7 @@ impl Topics {
         let Some(topic) = self.by_id_mut(record.topic_id) else { return false };
         let partition = Partition::from_record(record);
         let mut before = Box::default();
-        match topic.place(partition.index) {
+        match topic.index_of(partition.index) {
             Ok(at) => before = std::mem::replace(&mut topic.partitions[at], partition).directories,
             Err(at) => {
                 // Most topics never grow, so reserve no spare capacity.
@@ -366,7 +366,7 @@ impl Topics {
     /// Returns false if the partition does not exist.
     pub(super) fn change_partition(&mut self, record: &PartitionChangeRecord) -> bool {
         let Some(topic) = self.by_id_mut(record.topic_id) else { return false };
-        let Ok(at) = topic.place(record.partition_id) else { return false };
+        let Ok(at) = topic.index_of(record.partition_id) else { return false };
         let before = record.directories.as_ref().map(|_| topic.partitions[at].directories.clone());
         topic.partitions[at].change(record);
         if let (Some(before), Some(after)) = (before, &record.directories) {
@@ -380,7 +380,10 @@ impl Topics {
             *self.replicas_by_directory.entry(*directory).or_default() += 1;
         }
         for directory in before {
-            let count = self.replicas_by_directory.get_mut(directory).expect("the replica was counted when it was added");
+            let count = self
+                .replicas_by_directory
+                .get_mut(directory)
+                .expect("the replica was counted when it was added");
             *count -= 1;
             if *count == 0 {
                 self.replicas_by_directory.remove(directory);
@@ -394,7 +397,7 @@ impl Topics {
         let clear = |topic: &mut Topic| {
             for partition in &mut topic.partitions {
                 if !partition.elr().is_empty() || !partition.last_known_elr().is_empty() {
-                    partition.change_unusual(|it| {
+                    partition.update_rare(|it| {
                         it.elr = Brokers::default();
                         it.last_known_elr = Brokers::default();
                     });

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_eight_holds() {
+    fn quotas_apply_in_kafkas_order_of_precedence() {
         const KEY: &str = "producer_byte_rate";
         let (alice, app) = (Some("alice"), Some("app"));
         let mut all: Vec<(Pairs<'_>, &str, f64)> = vec![
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_no_client_id_has_the_limits_of_users_alone() {
+    fn empty_client_id_gets_only_user_quotas() {
         let of_clients: Pairs<'_> = &[("client-id", None)];
         let of_both: Pairs<'_> = &[("client-id", None), ("user", None)];
         let key = "producer_byte_rate";
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_its_own_limit_in_any_form_or_that_of_all() {
+    fn ip_quota_matches_any_notation_or_uses_the_default() {
         let key = "connection_creation_rate";
         let all = quotas(&[
             (&[("ip", Some("10.0.0.1"))], key, 1.0),

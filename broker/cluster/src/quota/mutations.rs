@@ -38,13 +38,13 @@ impl Mutations {
     /// Kafka: a client whose quota is not exhausted may use any amount.
     pub(crate) fn take(&mut self, partitions: usize) -> Result<(), ErrorCode> {
         let Some(bucket) = &mut self.bucket else { return Ok(()) };
-        if self.is_strict && bucket.missing_ms() > 0 {
-            self.throttle_time_ms = bucket.missing_ms();
+        if self.is_strict && bucket.debt_ms() > 0 {
+            self.throttle_time_ms = bucket.debt_ms();
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
         bucket.take(partitions as f64);
         if !self.is_strict {
-            self.throttle_time_ms = bucket.missing_ms();
+            self.throttle_time_ms = bucket.debt_ms();
         }
         Ok(())
     }
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_nothing_left_is_refused_until_it_has() {
+    fn exhausted_quota_rejects_until_refilled() {
         let bucket = TokenBucket::new(2.0, WINDOW, Uptime(0));
         let (is_done, wait_ms, bucket) = take(bucket, true, 30);
         assert_eq!((is_done, wait_ms), (true, 0), "22 were left, and one request may take more");
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn older_clients_get_what_they_want_and_wait_for_it() {
+    fn older_clients_are_throttled_but_not_rejected() {
         let (is_done, wait_ms, bucket) = take(TokenBucket::new(2.0, WINDOW, Uptime(0)), false, 30);
         assert_eq!((is_done, wait_ms), (true, 4000));
         let (is_done, wait_ms, _) = take(bucket, false, 2);

@@ -12,14 +12,14 @@ pub struct Rate {
 
 #[derive(Clone, Debug)]
 struct Sample {
-    began_ms: i64,
+    started_ms: i64,
     last_ms: i64,
     taken: f64,
 }
 
 impl Sample {
     fn new(now_ms: i64) -> Self {
-        Self { began_ms: now_ms, last_ms: now_ms, taken: 0.0 }
+        Self { started_ms: now_ms, last_ms: now_ms, taken: 0.0 }
     }
 }
 
@@ -46,7 +46,7 @@ impl Rate {
     pub fn count(&mut self, amount: f64, window: Window, Uptime(now_ms): Uptime) {
         if self.samples.is_empty() {
             self.samples.push(Sample::new(now_ms));
-        } else if now_ms - self.samples[self.current].began_ms >= window.sample_ms {
+        } else if now_ms - self.samples[self.current].started_ms >= window.sample_ms {
             self.current = (self.current + 1) % (window.samples as usize + 1);
             match self.samples.get_mut(self.current) {
                 Some(oldest) => *oldest = Sample::new(now_ms),
@@ -79,8 +79,8 @@ impl Rate {
 
     /// Kafka: all samples but the last count at full length, even those that do not exist yet.
     fn length_ms(&self, window: Window, Uptime(now_ms): Uptime) -> i64 {
-        let began_ms = self.samples.iter().map(|sample| sample.began_ms).min().unwrap_or(now_ms);
-        let elapsed_ms = now_ms - began_ms;
+        let started_ms = self.samples.iter().map(|sample| sample.started_ms).min().unwrap_or(now_ms);
+        let elapsed_ms = now_ms - started_ms;
         let missing = (window.samples - 1 - elapsed_ms / window.sample_ms).max(0);
         (elapsed_ms + missing * window.sample_ms).max(1)
     }
@@ -93,7 +93,7 @@ mod tests {
     const WINDOW: Window = Window { samples: 11, sample_ms: 1000 };
 
     #[test]
-    fn ten_seconds_worth_goes_at_once_and_more_waits_until_it_is_forgotten() {
+    fn burst_of_one_window_is_free_and_excess_is_throttled() {
         let mut rate = Rate::default();
         assert_eq!(rate.take(10_000.0, 1000.0, WINDOW, Uptime(5)), 0);
         assert_eq!(rate.take(1000.0, 1000.0, WINDOW, Uptime(5)), 1000);
@@ -104,18 +104,18 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_as_told_is_held_to_the_limit() {
+    fn client_that_obeys_throttling_stays_at_the_limit() {
         let (mut rate, mut now, mut taken) = (Rate::default(), 0, 0.0);
         while now < 120_000 {
             taken += 700.0;
             now += 1 + rate.take(700.0, 1000.0, WINDOW, Uptime(now));
         }
-        let a_second = taken / now as f64 * 1000.0;
-        assert!((950.0..1100.0).contains(&a_second), "{a_second}");
+        let per_second = taken / now as f64 * 1000.0;
+        assert!((950.0..1100.0).contains(&per_second), "{per_second}");
     }
 
     #[test]
-    fn what_is_not_taken_does_not_count_and_what_is_always_too_much_goes_when_nothing_else_did() {
+    fn rejected_usage_is_not_counted_and_an_idle_client_may_exceed_the_limit() {
         let mut rate = Rate::default();
         assert_eq!(rate.take_if_within(50_000.0, 1000.0, WINDOW, Uptime(0)), 0);
         assert_eq!(rate.take_if_within(1.0, 1000.0, WINDOW, Uptime(0)), 40_001);

@@ -31,7 +31,7 @@ impl TokenBucket {
     }
 
     /// The time until the balance is no longer negative.
-    pub(super) fn missing_ms(&self) -> i64 {
+    pub(super) fn debt_ms(&self) -> i64 {
         if self.tokens < 0.0 { (-self.tokens / self.rate * 1000.0).round() as i64 } else { 0 }
     }
 

@@ -3,7 +3,7 @@
 use protocol::error_code::ErrorCode;
 
 use super::transaction::{ClientVersion, Partitions};
-use super::{Draft, Ended, Markers, Transaction};
+use super::{DecidedTransaction, Markers, PendingDecision, Transaction};
 use crate::machine::{ProducerEpoch, Ticket};
 
 /// Initializes a producer. The previous producer of the transactional id is fenced, and its transaction is
@@ -61,7 +61,7 @@ pub enum Command {
     List(Ticket, ListFilter),
     /// Sent by the marker writer. The reply comes when there are markers to write.
     NextMarkers(Ticket),
-    MarkersWritten(Ticket, Vec<Ended>),
+    MarkersWritten(Ticket, Vec<DecidedTransaction>),
     Tick,
 }
 
@@ -76,20 +76,20 @@ pub enum Reply {
     VerifyPartitions(Vec<ErrorCode>),
     /// The producer id and epoch for the next transaction.
     EndTxn(Result<ProducerEpoch, ErrorCode>),
-    Describe(Option<Described>),
-    List(Vec<Listed>),
+    Describe(Option<DescribedTransaction>),
+    List(Vec<ListedTransaction>),
     NextMarkers(Vec<Markers>),
     MarkersWritten,
 }
 
-pub type Answer = crate::machine::Answer<Reply>;
+pub type TicketReply = crate::machine::TicketReply<Reply>;
 
 /// The full state of a transactional id.
-pub type Described = Transaction;
+pub type DescribedTransaction = Transaction;
 
 /// One entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListedTransaction {
     pub id: String,
     pub producer_id: i64,
     pub state: &'static str,
@@ -106,11 +106,11 @@ impl Command {
         }
     }
 
-    pub(super) fn refuse(&self, error: ErrorCode, draft: &mut Draft) {
+    pub(super) fn reject(&self, error: ErrorCode, draft: &mut PendingDecision) {
         match self {
-            Self::InitProducerId(ticket, _) => draft.answer(*ticket, Reply::InitProducerId(Err(error))),
-            Self::AddPartitions(ticket, _) => draft.answer(*ticket, Reply::AddPartitions(error)),
-            Self::EndTxn(ticket, _) => draft.answer(*ticket, Reply::EndTxn(Err(error))),
+            Self::InitProducerId(ticket, _) => draft.respond(*ticket, Reply::InitProducerId(Err(error))),
+            Self::AddPartitions(ticket, _) => draft.respond(*ticket, Reply::AddPartitions(error)),
+            Self::EndTxn(ticket, _) => draft.respond(*ticket, Reply::EndTxn(Err(error))),
             other => unreachable!("{other:?} is never parked"),
         }
     }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use protocol::error_code::ErrorCode;
 
 use super::transaction::{Partitions, Transaction};
-use super::{ClientVersion, Draft, Name, Reply, Transactions};
+use super::{ClientVersion, Name, PendingDecision, Reply, Transactions};
 use crate::machine::{ProducerEpoch, Ticket};
 
 /// The markers to write to a transaction's partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Markers {
-    pub ended: Ended,
+    pub ended: DecidedTransaction,
     pub is_commit: bool,
     pub client_version: ClientVersion,
     pub partitions: Partitions,
@@ -19,7 +19,7 @@ pub struct Markers {
 
 /// A decided transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ended {
+pub struct DecidedTransaction {
     pub id: String,
     /// The producer id and epoch that the markers carry.
     pub producer: ProducerEpoch,
@@ -27,20 +27,20 @@ pub struct Ended {
 
 /// The marker writer's parked request, and the markers that are waiting for it.
 #[derive(Debug, Default)]
-pub(super) struct Marking {
+pub(super) struct MarkerQueue {
     writer: Option<Ticket>,
     due: BTreeMap<Name, Markers>,
 }
 
-impl Marking {
+impl MarkerQueue {
     /// Queues a transaction's markers if it is decided.
-    pub(super) fn note(&mut self, id: &Name, transaction: &Transaction) {
+    pub(super) fn enqueue_if_decided(&mut self, id: &Name, transaction: &Transaction) {
         if !transaction.is_decided() {
             return;
         }
         let producer = ProducerEpoch { producer_id: transaction.producer_id, epoch: transaction.epoch };
         let markers = Markers {
-            ended: Ended { id: id.to_string(), producer },
+            ended: DecidedTransaction { id: id.to_string(), producer },
             is_commit: transaction.is_commit(),
             client_version: transaction.client_version,
             partitions: transaction.partitions.clone(),
@@ -54,13 +54,13 @@ impl Marking {
 
     /// Passes the queued markers to the writer. Each is passed once, and the writer retries until it is
     /// written.
-    pub(super) fn hand_out(&mut self, draft: &mut Draft) {
+    pub(super) fn dispatch(&mut self, draft: &mut PendingDecision) {
         if self.due.is_empty() {
             return;
         }
         if let Some(ticket) = self.writer.take() {
             let due = std::mem::take(&mut self.due).into_values().collect();
-            draft.answer(ticket, Reply::NextMarkers(due));
+            draft.respond(ticket, Reply::NextMarkers(due));
         }
     }
 }
@@ -68,14 +68,15 @@ impl Marking {
 impl Transactions {
     /// Completes transactions whose markers are durable in every partition, and resumes the requests that
     /// waited for them.
-    pub(super) fn complete(&mut self, ended: &[Ended], draft: &mut Draft) {
-        for Ended { id, producer } in ended {
-            let Some((name, now)) = self.ids.get_key_value(&**id) else { continue };
-            let is_it = now.producer_id == producer.producer_id && now.epoch == producer.epoch;
-            if !is_it || !now.is_decided() {
+    pub(super) fn complete(&mut self, ended: &[DecidedTransaction], draft: &mut PendingDecision) {
+        for DecidedTransaction { id, producer } in ended {
+            let Some((name, current)) = self.ids.get_key_value(&**id) else { continue };
+            let is_same_producer =
+                current.producer_id == producer.producer_id && current.epoch == producer.epoch;
+            if !is_same_producer || !current.is_decided() {
                 continue;
             }
-            let (name, completed) = (name.clone(), now.clone().completed());
+            let (name, completed) = (name.clone(), current.clone().completed());
             match completed.is_commit() {
                 true => self.tally.committed += 1,
                 false => self.tally.aborted += 1,
@@ -83,8 +84,8 @@ impl Transactions {
             self.write(&name, completed, draft);
             for (_, command) in self.waiting.release(id) {
                 match draft.is_full() {
-                    true => command.refuse(ErrorCode::CONCURRENT_TRANSACTIONS, draft),
-                    false => self.carry_out(command, draft),
+                    true => command.reject(ErrorCode::CONCURRENT_TRANSACTIONS, draft),
+                    false => self.execute(command, draft),
                 }
             }
         }

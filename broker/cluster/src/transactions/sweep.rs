@@ -1,7 +1,7 @@
 //! Periodic cleanup: aborts transactions that have timed out and expires unused transactional ids.
 
 use super::transaction::{Transaction, TransactionState};
-use super::{Draft, Name, TransactionRecord, TransactionSettings, Transactions};
+use super::{Name, PendingDecision, TransactionRecord, TransactionSettings, Transactions};
 use crate::machine::Uptime;
 
 /// When the next checks are due.
@@ -21,7 +21,7 @@ impl Default for Sweep {
 }
 
 impl Sweep {
-    pub(super) fn begin(&mut self, settings: &TransactionSettings, now: Uptime) {
+    pub(super) fn schedule(&mut self, settings: &TransactionSettings, now: Uptime) {
         self.aborts_at = Uptime(now.0 + i64::from(settings.abort_interval_ms));
         self.expires_at = Uptime(now.0 + i64::from(settings.expiry_interval_ms));
     }
@@ -32,7 +32,7 @@ impl Sweep {
 }
 
 impl Transactions {
-    pub(super) fn sweep(&mut self, draft: &mut Draft) {
+    pub(super) fn sweep(&mut self, draft: &mut PendingDecision) {
         let now = draft.now.uptime;
         if self.sweep.aborts_at <= now {
             let is_done = self.abort_overdue(draft);
@@ -47,7 +47,7 @@ impl Transactions {
     }
 
     /// Returns false if more transactions may be overdue.
-    fn abort_overdue(&mut self, draft: &mut Draft) -> bool {
+    fn abort_overdue(&mut self, draft: &mut PendingDecision) -> bool {
         let now_ms = draft.now.wall.0;
         let is_overdue = |it: &Transaction| {
             it.state == TransactionState::Ongoing
@@ -66,7 +66,7 @@ impl Transactions {
         is_done
     }
 
-    fn expire(&mut self, draft: &mut Draft) -> bool {
+    fn expire(&mut self, draft: &mut PendingDecision) -> bool {
         let now_ms = draft.now.wall.0;
         let is_unused = |it: &Transaction| {
             !it.is_decided()
@@ -78,7 +78,7 @@ impl Transactions {
         let is_done = unused.len() < RECORDS_MAX;
         for id in unused {
             draft.records.push(TransactionRecord { id: id.to_string(), version: 0, value: None });
-            self.forget(&id);
+            self.remove(&id);
         }
         is_done
     }

@@ -130,7 +130,7 @@ impl Transaction {
     }
 
     /// The producer id and epoch that the client uses next.
-    pub(super) fn following(&self) -> ProducerEpoch {
+    pub(super) fn next_producer(&self) -> ProducerEpoch {
         match self.next_producer_id {
             NO_PRODUCER_ID => ProducerEpoch { producer_id: self.producer_id, epoch: self.epoch },
             producer_id => ProducerEpoch { producer_id, epoch: 0 },
@@ -139,7 +139,7 @@ impl Transaction {
 
     /// The state after all markers are written.
     pub(super) fn completed(self) -> Self {
-        let ProducerEpoch { producer_id, epoch } = self.following();
+        let ProducerEpoch { producer_id, epoch } = self.next_producer();
         let previous_producer_id =
             if producer_id == self.producer_id { self.previous_producer_id } else { self.producer_id };
         let state = match self.is_commit() {

@@ -8,59 +8,59 @@ use super::command::Command;
 use crate::machine::Uptime;
 
 /// After this long a parked request fails with CONCURRENT_TRANSACTIONS, and the client retries.
-pub(super) const PATIENCE_MS: i64 = 1_000;
+pub(super) const WAIT_TIMEOUT_MS: i64 = 1_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
+pub(super) struct ParkedCommands {
     /// The parked commands by id, with their deadlines, in arrival order.
     commands: BTreeMap<Name, VecDeque<(Uptime, Command)>>,
     /// The deadlines in arrival order. Entries after the first may belong to commands that were already
     /// released.
-    ends: VecDeque<(Uptime, Name)>,
+    deadlines: VecDeque<(Uptime, Name)>,
 }
 
-impl Waiting {
+impl ParkedCommands {
     pub(super) fn add(&mut self, command: Command, now: Uptime) {
         let id = Name::from(command.id().expect("only commands with a transactional id are parked"));
-        let end = Uptime(now.0 + PATIENCE_MS);
-        self.ends.push_back((end, id.clone()));
-        self.commands.entry(id).or_default().push_back((end, command));
+        let deadline = Uptime(now.0 + WAIT_TIMEOUT_MS);
+        self.deadlines.push_back((deadline, id.clone()));
+        self.commands.entry(id).or_default().push_back((deadline, command));
     }
 
     /// Releases the commands for an id whose transaction has completed.
     pub(super) fn release(&mut self, id: &str) -> VecDeque<(Uptime, Command)> {
         let released = self.commands.remove(id).unwrap_or_default();
-        self.forget_served();
+        self.drop_released_deadlines();
         released
     }
 
     /// Drops the leading deadlines of released commands. Nearly all commands are released, and each deadline
     /// would otherwise cause a tick.
-    fn forget_served(&mut self) {
-        while let Some((end, id)) = self.ends.front()
-            && self.commands.get(id).and_then(VecDeque::front).is_none_or(|(first, _)| first > end)
+    fn drop_released_deadlines(&mut self) {
+        while let Some((deadline, id)) = self.deadlines.front()
+            && self.commands.get(id).and_then(VecDeque::front).is_none_or(|(first, _)| first > deadline)
         {
-            self.ends.pop_front();
+            self.deadlines.pop_front();
         }
     }
 
     /// Removes and returns the commands whose deadline has passed.
-    pub(super) fn impatient(&mut self, now: Uptime) -> Vec<Command> {
-        let mut over = Vec::new();
-        while self.ends.front().is_some_and(|(end, _)| *end <= now) {
-            let Some((end, id)) = self.ends.pop_front() else { break };
+    pub(super) fn take_expired(&mut self, now: Uptime) -> Vec<Command> {
+        let mut expired = Vec::new();
+        while self.deadlines.front().is_some_and(|(deadline, _)| *deadline <= now) {
+            let Some((deadline, id)) = self.deadlines.pop_front() else { break };
             let Some(commands) = self.commands.get_mut(&id) else { continue };
-            let due = commands.iter().take_while(|(of, _)| *of <= end).count();
-            over.extend(commands.drain(..due).map(|(_, command)| command));
+            let due = commands.iter().take_while(|(of, _)| *of <= deadline).count();
+            expired.extend(commands.drain(..due).map(|(_, command)| command));
             if commands.is_empty() {
                 self.commands.remove(&id);
             }
         }
-        self.forget_served();
-        over
+        self.drop_released_deadlines();
+        expired
     }
 
     pub(super) fn deadline(&self) -> Option<Uptime> {
-        self.ends.front().map(|(end, _)| *end)
+        self.deadlines.front().map(|(deadline, _)| *deadline)
     }
 }

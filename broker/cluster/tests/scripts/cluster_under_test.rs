@@ -21,8 +21,9 @@
 mod administration;
 
 use cluster::controller::{
-    AllocateProducerIds, AlterConfigs, Altered, Change, Command, Controller, CreatePartitions, CreateTopics,
-    DeleteTopics, Refused, RegisterBroker, Reply, Settings, StartLeaderEpoch, TakeDirsOffline, UnfenceBroker,
+    AllocateProducerIds, AlterConfigs, ApiError, Change, Command, Controller, CreatePartitions, CreateTopics,
+    DeleteTopics, RegisterBroker, Reply, ResourceChanges, Settings, StartLeaderEpoch, TakeDirsOffline,
+    UnfenceBroker,
 };
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::features::{FEATURES, METADATA_VERSION, level_record};
@@ -118,9 +119,9 @@ impl ClusterUnderTest {
         let (command, shown_names) = self.parse(line);
         let decision = self.controller.decide(command, &mut Mutations::unlimited());
         let mut lines: Vec<String> =
-            decision.records.iter().map(|record| self.shown(record, &shown_names)).collect();
+            decision.records.iter().map(|record| self.format_record(record, &shown_names)).collect();
         self.append(&decision.records);
-        lines.extend(answers(&decision.reply));
+        lines.extend(format_reply(&decision.reply));
         lines
     }
 
@@ -306,19 +307,19 @@ impl ClusterUnderTest {
     fn describe_group(&self, name: &str) -> Vec<String> {
         let statics = Overrides::default();
         let lines = self.controller.image().group_layers(name, 1, &statics).describe_group();
-        let mut said = vec![format!("{} settings", lines.len())];
+        let mut output = vec![format!("{} settings", lines.len())];
         let interesting = lines.into_iter().filter(|line| line.source != Source::Default);
-        said.extend(interesting.map(|line| {
+        output.extend(interesting.map(|line| {
             let synonym = |it: &DescribedSynonym| {
                 format!(" {}:{}={}", it.source.code(), it.name, it.value.as_deref().unwrap_or("null"))
             };
             let synonyms: String = line.synonyms.iter().map(synonym).collect();
             format!("{}={}{synonyms}", line.name, line.value.as_deref().unwrap_or("null"))
         }));
-        said
+        output
     }
 
-    fn shown(&self, record: &MetadataRecord, new: &[(Uuid, String)]) -> String {
+    fn format_record(&self, record: &MetadataRecord, new: &[(Uuid, String)]) -> String {
         let name = |id: Uuid| match self.controller.image().topics.by_id(id) {
             Some(topic) => topic.name.to_string(),
             None => new.iter().find(|(new, _)| *new == id).map_or("?".to_owned(), |(_, name)| name.clone()),
@@ -337,7 +338,7 @@ impl ClusterUnderTest {
                 it.replicas,
                 it.isr,
                 it.leader,
-                it.directories.iter().map(place).collect::<Vec<_>>().join(",")
+                it.directories.iter().map(format_directory).collect::<Vec<_>>().join(",")
             ),
             MetadataRecord::PartitionChange(it) => {
                 format!("+ change {}-{}{}", name(it.topic_id), it.partition_id, changed(it))
@@ -351,7 +352,7 @@ impl ClusterUnderTest {
                 )
             }
             MetadataRecord::BrokerRegistrationChange(it) => {
-                let dirs = it.log_dirs.iter().map(place).collect::<Vec<_>>().join(",");
+                let dirs = it.log_dirs.iter().map(format_directory).collect::<Vec<_>>().join(",");
                 let dirs = if dirs.is_empty() { dirs } else { format!(" directories={dirs}") };
                 format!(
                     "+ registration-change {} epoch={} fenced={}{dirs}",
@@ -372,7 +373,7 @@ impl ClusterUnderTest {
             MetadataRecord::UnregisterController(it) => {
                 format!("+ unregister-controller {}", it.controller_id)
             }
-            other => of_users(other),
+            other => format_security_record(other),
         }
     }
 }
@@ -380,7 +381,7 @@ impl ClusterUnderTest {
 /// Formats the changed fields of a partition.
 fn changed(it: &PartitionChangeRecord) -> String {
     let directories = it.directories.iter().map(|directories| {
-        format!(" directories={}", directories.iter().map(place).collect::<Vec<_>>().join(","))
+        format!(" directories={}", directories.iter().map(format_directory).collect::<Vec<_>>().join(","))
     });
     let leader = (it.leader != NO_LEADER_CHANGE || it.isr.is_some()).then(|| {
         let PartitionChangeRecord { leader, isr, eligible_leader_replicas: elr, last_known_elr, .. } = it;
@@ -393,7 +394,7 @@ fn short(id: Uuid) -> String {
     (u128::from_be_bytes(id.0) as u64).to_string()
 }
 
-fn place(id: &Uuid) -> String {
+fn format_directory(id: &Uuid) -> String {
     match *id {
         directory::UNASSIGNED => "unassigned".to_owned(),
         directory::LOST => "lost".to_owned(),
@@ -440,7 +441,7 @@ fn topic(text: &str) -> CreatableTopic {
     topic
 }
 
-fn altered(text: &str, replaces_all: bool) -> Altered {
+fn altered(text: &str, replaces_all: bool) -> ResourceChanges {
     let mut words = text.split(' ');
     let kind = match words.next().unwrap() {
         "topic" => 2,
@@ -453,7 +454,7 @@ fn altered(text: &str, replaces_all: bool) -> Altered {
         "\"\"" => String::new(),
         name => repeated(name).replace('%', " "),
     };
-    Altered { kind, name, changes: words.flat_map(changes).collect(), replaces_all }
+    ResourceChanges { kind, name, changes: words.flat_map(changes).collect(), replaces_all }
 }
 
 fn changes(word: &str) -> Vec<Change> {
@@ -524,7 +525,7 @@ fn line(about: &str, code: i16, message: Option<&str>) -> String {
 }
 
 /// One line for each part of a reply: its subject, error code and message.
-fn answers(reply: &Reply) -> Vec<String> {
+fn format_reply(reply: &Reply) -> Vec<String> {
     match reply {
         Reply::AssignReplicasToDirs(it) if it.error_code != 0 => vec![line("refused", it.error_code, None)],
         Reply::AssignReplicasToDirs(it) => {
@@ -561,35 +562,35 @@ fn answers(reply: &Reply) -> Vec<String> {
             .iter()
             .map(|topic| line(&topic.name, topic.error_code, topic.error_message.as_deref()))
             .collect(),
-        Reply::RegisterBroker(done) => vec![match done {
+        Reply::RegisterBroker(result) => vec![match result {
             Ok(epoch) => format!("epoch {epoch}"),
-            Err(refused) => line("refused", refused.code.0, refused.message.as_deref()),
+            Err(rejected) => line("refused", rejected.code.0, rejected.message.as_deref()),
         }],
-        Reply::UnfenceBroker(done)
-        | Reply::StartLeaderEpoch(done)
-        | Reply::TakeDirsOffline(done)
-        | Reply::UnregisterBroker(done)
-        | Reply::UnregisterController(done) => {
-            vec![match done {
+        Reply::UnfenceBroker(result)
+        | Reply::StartLeaderEpoch(result)
+        | Reply::TakeDirsOffline(result)
+        | Reply::UnregisterBroker(result)
+        | Reply::UnregisterController(result) => {
+            vec![match result {
                 Ok(()) => "ok".to_owned(),
-                Err(refused) => line("refused", refused.code.0, refused.message.as_deref()),
+                Err(rejected) => line("refused", rejected.code.0, rejected.message.as_deref()),
             }]
         }
         Reply::AlterConfigs(outcomes) => {
-            let outcome = |done: &Result<(), Refused>| match done {
+            let outcome = |result: &Result<(), ApiError>| match result {
                 Ok(()) => "ok".to_owned(),
-                Err(refused) => {
-                    let message = refused.message.as_deref().map(shortened);
-                    line("refused", refused.code.0, message.as_deref())
+                Err(rejected) => {
+                    let message = rejected.message.as_deref().map(shortened);
+                    line("refused", rejected.code.0, message.as_deref())
                 }
             };
             outcomes.iter().map(outcome).collect()
         }
-        Reply::AllocateProducerIds(done) => vec![match done {
+        Reply::AllocateProducerIds(result) => vec![match result {
             Ok(block) => format!("ids {block:?}"),
-            Err(refused) => line("refused", refused.code.0, refused.message.as_deref()),
+            Err(rejected) => line("refused", rejected.code.0, rejected.message.as_deref()),
         }],
-        other => administration::answers(other).expect("every reply has a format"),
+        other => administration::format_reply(other).expect("every reply has a format"),
     }
 }
 
@@ -598,7 +599,7 @@ fn shortened(text: &str) -> String {
 }
 
 /// Formats the records of quotas, SCRAM credentials, ACLs and tokens.
-fn of_users(record: &MetadataRecord) -> String {
+fn format_security_record(record: &MetadataRecord) -> String {
     match record {
         MetadataRecord::ClientQuota(it) => {
             let pair = |it: &EntityData| format!("{}={:?}", it.entity_type, it.entity_name);

@@ -28,7 +28,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster::groups::{
-    Answer, Asked, Client, Command, GroupRecord, GroupSettings, Groups, MigrationPolicy, Reply, Said,
+    Client, Command, GroupRecord, GroupSettings, Groups, IncomingRequest, KeyedRecord, MigrationPolicy,
+    Reply, TicketReply,
 };
 use cluster::machine::{Decision, Machine, Moment, Ticket, Timestamp, Uptime};
 use cluster::metadata::{Image, MetadataRecord, ResourceKind};
@@ -51,12 +52,12 @@ pub(crate) struct GroupsUnderTest {
     /// How far the wall clock was set forward.
     wall_ahead_ms: i64,
     /// The number of generated member ids, by prefix.
-    ids_given: BTreeMap<String, u64>,
+    id_counts: BTreeMap<String, u64>,
     /// The short form of each consumer-protocol member id. These ids have no prefix.
     ids: BTreeMap<String, String>,
     tickets: u64,
     /// The client and version of each request that has no reply yet.
-    pub(crate) asked: BTreeMap<Ticket, (String, i16)>,
+    pub(crate) pending: BTreeMap<Ticket, (String, i16)>,
     /// Every record so far.
     pub(crate) history: Vec<GroupRecord>,
 }
@@ -73,10 +74,10 @@ impl GroupsUnderTest {
             image: Image::new("c"),
             now_ms: START,
             wall_ahead_ms: 0,
-            ids_given: BTreeMap::new(),
+            id_counts: BTreeMap::new(),
             ids: BTreeMap::new(),
             tickets: 0,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             history: Vec::new(),
         };
         it.restart(&[]);
@@ -88,7 +89,7 @@ impl GroupsUnderTest {
         let words: Vec<&str> = line.split(' ').collect();
         if let Some(seconds) = line.strip_prefix('+') {
             let ms = (seconds.parse::<f64>().unwrap() * 1_000.0) as i64;
-            return self.pass(ms);
+            return self.advance(ms);
         }
         match words[0] {
             "restart" => self.restart(&words[1..]),
@@ -99,7 +100,7 @@ impl GroupsUnderTest {
                     it.groups, it.members, it.offsets, it.tally.offsets_expired
                 )]
             }
-            "gone" => self.gone(&words[1..]),
+            "gone" => self.delete_topics(&words[1..]),
             "topic" => self.topic(words[1], words[2].parse().unwrap()),
             "clock" => {
                 self.wall_ahead_ms += words[1].parse::<i64>().unwrap() * 1_000;
@@ -121,7 +122,7 @@ impl GroupsUnderTest {
                         commit_timestamp: START,
                         ..Default::default()
                     };
-                    let record = GroupRecord::from(Said::now(key, value));
+                    let record = GroupRecord::from(KeyedRecord::put(key, value));
                     self.groups.apply_pending(&record, producer_id);
                     line.push(format!("({})", shown::record(&record, &self.image)));
                 }
@@ -132,7 +133,7 @@ impl GroupsUnderTest {
                 Vec::new()
             }
             _ => {
-                let mut lines = self.ask(line);
+                let mut lines = self.send(line);
                 while self.groups.deadline().is_some_and(|at| at <= self.moment().uptime) {
                     lines.extend(self.decide(Command::Tick));
                 }
@@ -142,7 +143,7 @@ impl GroupsUnderTest {
     }
 
     /// Runs a request without the timers that become due after it.
-    pub(crate) fn ask(&mut self, line: &str) -> Vec<String> {
+    pub(crate) fn send(&mut self, line: &str) -> Vec<String> {
         let words: Vec<&str> = line.split(' ').collect();
         let command = self.parse(words[0], words[1], &words[2..]);
         self.decide(command)
@@ -153,7 +154,7 @@ impl GroupsUnderTest {
         self.append(decision)
     }
 
-    fn append(&mut self, decision: Decision<GroupRecord, Vec<Answer>>) -> Vec<String> {
+    fn append(&mut self, decision: Decision<GroupRecord, Vec<TicketReply>>) -> Vec<String> {
         let mut lines = Vec::new();
         for record in decision.records {
             let bytes = record.to_bytes().unwrap();
@@ -162,14 +163,15 @@ impl GroupsUnderTest {
             lines.push(format!("+ {}", shown::record(&record, &self.image)));
             self.history.push(record);
         }
-        for answer in decision.reply {
-            let (who, version) = self.asked.remove(&answer.ticket).expect("each request gets exactly one reply");
-            self.learn_id(&answer.reply);
-            let told = shown::reply(&answer.reply, version, &who, &self.image);
-            lines.extend(told.into_iter().map(|line| format!("{who} {line}")));
+        for ticket_reply in decision.reply {
+            let (client_id, version) =
+                self.pending.remove(&ticket_reply.ticket).expect("each request gets exactly one reply");
+            self.learn_id(&ticket_reply.reply);
+            let reply_lines = shown::reply(&ticket_reply.reply, version, &client_id, &self.image);
+            lines.extend(reply_lines.into_iter().map(|line| format!("{client_id} {line}")));
         }
         let shortened =
-            |line: String| self.ids.iter().fold(line, |line, (whole, short)| line.replace(whole, short));
+            |line: String| self.ids.iter().fold(line, |line, (full, short)| line.replace(full, short));
         lines.into_iter().map(shortened).collect()
     }
 
@@ -184,7 +186,7 @@ impl GroupsUnderTest {
             let number = (1..=*count).find(|number| fresh_id(prefix, *number).to_string() == *id)?;
             Some(format!("{prefix}-{number}"))
         };
-        if let Some(short) = self.ids_given.iter().find_map(whose) {
+        if let Some(short) = self.id_counts.iter().find_map(whose) {
             self.ids.insert(id.clone(), short);
         }
     }
@@ -193,22 +195,22 @@ impl GroupsUnderTest {
         let known = self.image.topics.by_name(name).map(|topic| (topic.id, topic.partitions().len() as i32));
         let (topic_id, from) = known.unwrap_or_else(|| {
             let topic_id = Uuid::from_u64_pair(7, self.image.topics.len() as u64 + 1);
-            self.see(MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id }));
+            self.apply_metadata(MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id }));
             (topic_id, 0)
         });
         for partition_id in from..partitions {
             let replicas = vec![1];
             let record = PartitionRecord { partition_id, topic_id, replicas, ..Default::default() };
-            self.see(MetadataRecord::Partition(record));
+            self.apply_metadata(MetadataRecord::Partition(record));
         }
         Vec::new()
     }
 
-    fn gone(&mut self, words: &[&str]) -> Vec<String> {
+    fn delete_topics(&mut self, words: &[&str]) -> Vec<String> {
         let topics: Vec<(String, Uuid)> = words.iter().map(|word| topic(word)).collect();
         for (name, _) in &topics {
             if let Some(topic_id) = self.image.topics.by_name(name).map(|topic| topic.id) {
-                self.see(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
+                self.apply_metadata(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
             }
         }
         self.decide(Command::TopicsDeleted(topics))
@@ -217,7 +219,7 @@ impl GroupsUnderTest {
     fn config(&mut self, group: &str, words: &[&str]) -> Vec<String> {
         for word in words {
             let (name, value) = word.split_once('=').unwrap();
-            self.see(MetadataRecord::Config(ConfigRecord {
+            self.apply_metadata(MetadataRecord::Config(ConfigRecord {
                 resource_type: ResourceKind::Group.code(),
                 resource_name: group.to_owned(),
                 name: name.to_owned(),
@@ -227,7 +229,7 @@ impl GroupsUnderTest {
         Vec::new()
     }
 
-    fn see(&mut self, record: MetadataRecord) {
+    fn apply_metadata(&mut self, record: MetadataRecord) {
         self.image.apply(&record, self.image.offset + 1).unwrap();
     }
 
@@ -235,7 +237,7 @@ impl GroupsUnderTest {
         Moment { wall: Timestamp(self.now_ms + self.wall_ahead_ms), uptime: Uptime(self.now_ms) }
     }
 
-    fn pass(&mut self, ms: i64) -> Vec<String> {
+    fn advance(&mut self, ms: i64) -> Vec<String> {
         let until = self.now_ms + ms;
         let mut lines = Vec::new();
         while let Some(Uptime(at)) = self.groups.deadline().filter(|at| at.0 <= until) {
@@ -255,7 +257,7 @@ impl GroupsUnderTest {
             let (name, value) = word.split_once('=').unwrap();
             self.set(name, value);
         }
-        self.asked.clear();
+        self.pending.clear();
         self.groups = Groups::new(Arc::new(self.settings.clone()));
         self.history.iter().for_each(|record| self.groups.apply(record));
         let loaded = self.groups.loaded(&self.image, self.moment());
@@ -286,32 +288,37 @@ impl GroupsUnderTest {
     }
 
     /// Supplies the next generated member id for a prefix.
-    fn give_id<Request>(&mut self, asked: &mut Asked<Request>, prefix: &str) {
-        let number = self.ids_given.entry(prefix.to_owned()).or_default();
+    fn set_fresh_id<Request>(&mut self, pending: &mut IncomingRequest<Request>, prefix: &str) {
+        let number = self.id_counts.entry(prefix.to_owned()).or_default();
         *number += 1;
-        asked.fresh_id = fresh_id(prefix, *number);
+        pending.fresh_id = fresh_id(prefix, *number);
     }
 
-    fn asked<Request>(&mut self, who: &str, version: i16, request: Request) -> Asked<Request> {
+    fn pending<Request>(
+        &mut self,
+        client_id: &str,
+        version: i16,
+        request: Request,
+    ) -> IncomingRequest<Request> {
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
-        self.asked.insert(ticket, (who.to_owned(), version));
-        let client = Client { id: who.to_owned(), host: "/h".to_owned(), ..Client::default() };
-        Asked { ticket, version, client, fresh_id: Uuid::ZERO, request }
+        self.pending.insert(ticket, (client_id.to_owned(), version));
+        let client = Client { id: client_id.to_owned(), host: "/h".to_owned(), ..Client::default() };
+        IncomingRequest { ticket, version, client, fresh_id: Uuid::ZERO, request }
     }
 
-    fn parse(&mut self, who: &str, verb: &str, words: &[&str]) -> Command {
+    fn parse(&mut self, client_id: &str, verb: &str, words: &[&str]) -> Command {
         let ids = self.ids.clone();
         let line = Line::new(words, &ids);
         let version = |newest| line.option("v").map_or(newest, |version| version.parse().unwrap());
         match verb {
             "join" => {
-                let mut asked = self.asked(who, version(9), line.join());
-                if asked.request.member_id.is_empty() {
-                    let prefix = asked.request.group_instance_id.clone().unwrap_or(who.to_owned());
-                    self.give_id(&mut asked, &prefix);
+                let mut pending = self.pending(client_id, version(9), line.join());
+                if pending.request.member_id.is_empty() {
+                    let prefix = pending.request.group_instance_id.clone().unwrap_or(client_id.to_owned());
+                    self.set_fresh_id(&mut pending, &prefix);
                 }
-                Command::JoinGroup(asked)
+                Command::JoinGroup(pending)
             }
             "enter" | "stay" | "exit" | "pause" => {
                 let epoch = match verb {
@@ -320,32 +327,34 @@ impl GroupsUnderTest {
                     "exit" => -1,
                     _ => -2,
                 };
-                let request = line.consumer_heartbeat(who, epoch, verb == "enter", &self.image);
-                let mut asked = self.asked(who, version(1), request);
-                if asked.request.member_id.is_empty() {
-                    self.give_id(&mut asked, who);
+                let request = line.consumer_heartbeat(client_id, epoch, verb == "enter", &self.image);
+                let mut pending = self.pending(client_id, version(1), request);
+                if pending.request.member_id.is_empty() {
+                    self.set_fresh_id(&mut pending, client_id);
                 }
-                Command::ConsumerGroupHeartbeat(asked)
+                Command::ConsumerGroupHeartbeat(pending)
             }
             "sync" => {
                 let names_protocol = line.option("type").is_some() || line.option("protocol").is_some();
                 let newest = if names_protocol { 5 } else { 4 };
-                Command::SyncGroup(self.asked(who, version(newest), line.sync()))
+                Command::SyncGroup(self.pending(client_id, version(newest), line.sync()))
             }
-            "beat" => Command::Heartbeat(self.asked(who, version(4), line.heartbeat())),
-            "leave" => Command::LeaveGroup(self.asked(who, version(5), line.leave(version(5)))),
-            "commit" => Command::OffsetCommit(self.asked(who, version(9), line.commit())),
-            "fetch" => Command::OffsetFetch(self.asked(who, version(9), line.fetch())),
-            "forget" => Command::OffsetDelete(self.asked(who, version(0), line.forget())),
+            "beat" => Command::Heartbeat(self.pending(client_id, version(4), line.heartbeat())),
+            "leave" => Command::LeaveGroup(self.pending(client_id, version(5), line.leave(version(5)))),
+            "commit" => Command::OffsetCommit(self.pending(client_id, version(9), line.commit())),
+            "fetch" => Command::OffsetFetch(self.pending(client_id, version(9), line.fetch())),
+            "forget" => Command::OffsetDelete(self.pending(client_id, version(0), line.forget())),
             "list" => {
                 let filter = |name| line.option(name).into_iter().map(str::to_owned).collect();
                 let request =
                     ListGroupsRequest { states_filter: filter("state"), types_filter: filter("type") };
-                Command::ListGroups(self.asked(who, version(5), request))
+                Command::ListGroups(self.pending(client_id, version(5), request))
             }
-            "describe" => Command::DescribeGroup(self.asked(who, version(6), line.group())),
-            "describe-consumer" => Command::DescribeConsumerGroup(self.asked(who, version(1), line.group())),
-            "delete" => Command::DeleteGroup(self.asked(who, version(2), line.group())),
+            "describe" => Command::DescribeGroup(self.pending(client_id, version(6), line.group())),
+            "describe-consumer" => {
+                Command::DescribeConsumerGroup(self.pending(client_id, version(1), line.group()))
+            }
+            "delete" => Command::DeleteGroup(self.pending(client_id, version(2), line.group())),
             unknown => panic!("no command {unknown}"),
         }
     }

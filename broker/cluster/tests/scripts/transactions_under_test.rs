@@ -18,8 +18,8 @@ use std::sync::Arc;
 use cluster::machine::{Decision, Machine, Moment, ProducerEpoch, Ticket, Timestamp, Uptime};
 use cluster::metadata::{Image, MetadataRecord};
 use cluster::transactions::{
-    AddPartitions, Answer, ClientVersion, Command, EndTxn, Ended, InitProducerId, ListFilter, Markers,
-    Partitions, Reply, Transaction, TransactionRecord, TransactionSettings, Transactions,
+    AddPartitions, ClientVersion, Command, DecidedTransaction, EndTxn, InitProducerId, ListFilter, Markers,
+    Partitions, Reply, TicketReply, Transaction, TransactionRecord, TransactionSettings, Transactions,
 };
 use protocol::error_code::ErrorCode;
 use protocol::messages::{FeatureLevelRecord, TransactionLogValue};
@@ -31,7 +31,7 @@ pub(crate) struct TransactionsUnderTest {
     now_ms: i64,
     tickets: u64,
     /// The client of each request without a reply, and the command to repeat if it needs a new producer id.
-    asked: BTreeMap<Ticket, (String, Option<Command>)>,
+    pending: BTreeMap<Ticket, (String, Option<Command>)>,
     producer_ids: i64,
     /// Markers passed to the writer and not written yet.
     pub(crate) markers: Vec<Markers>,
@@ -59,7 +59,7 @@ impl TransactionsUnderTest {
             image,
             now_ms: 0,
             tickets: 0,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             producer_ids: 1_000,
             markers: Vec::new(),
             history: Vec::new(),
@@ -72,15 +72,15 @@ impl TransactionsUnderTest {
     pub(crate) fn command(&mut self, line: &str) -> Vec<String> {
         let words: Vec<&str> = line.split(' ').collect();
         if let Some(seconds) = line.strip_prefix('+') {
-            return self.pass((seconds.parse::<f64>().unwrap() * 1_000.0) as i64);
+            return self.advance((seconds.parse::<f64>().unwrap() * 1_000.0) as i64);
         }
         match words[0] {
             "restart" => self.restart(&words[1..]),
             "written" => self.written(&words[1..]),
             "epoch" => self.set_epoch(words[1], words[2].parse().unwrap()),
             "counts" => vec![format!("{:?}", self.machine.counts())],
-            who => {
-                let command = self.parse(who, words[1], &words[2..]);
+            client => {
+                let command = self.parse(client, words[1], &words[2..]);
                 self.decide(command)
             }
         }
@@ -97,7 +97,7 @@ impl TransactionsUnderTest {
 
     pub(crate) fn written(&mut self, ids: &[&str]) -> Vec<String> {
         let is_written = |it: &mut Markers| ids.is_empty() || ids.contains(&&*it.ended.id);
-        let ended: Vec<Ended> =
+        let ended: Vec<DecidedTransaction> =
             self.markers.extract_if(.., is_written).map(|markers| markers.ended).collect();
         let ticket = self.ticket("", None);
         self.decide(Command::MarkersWritten(ticket, ended))
@@ -108,20 +108,20 @@ impl TransactionsUnderTest {
         self.append(decision)
     }
 
-    fn append(&mut self, decision: Decision<TransactionRecord, Vec<Answer>>) -> Vec<String> {
+    fn append(&mut self, decision: Decision<TransactionRecord, Vec<TicketReply>>) -> Vec<String> {
         let mut lines = Vec::new();
         for record in decision.records {
             let bytes = record.to_bytes().unwrap();
             let read = TransactionRecord::from_bytes(&bytes.key, bytes.value.as_deref()).unwrap();
             assert_eq!(read.as_ref(), Some(&record));
             self.machine.apply(&record);
-            lines.push(format!("+ {}", shown(&record)));
+            lines.push(format!("+ {}", format_record(&record)));
             self.history.push(record);
         }
-        for Answer { ticket, reply } in decision.reply {
-            let (who, again) = self.asked.remove(&ticket).expect("each request gets exactly one reply");
+        for TicketReply { ticket, reply } in decision.reply {
+            let (client, retry) = self.pending.remove(&ticket).expect("each request gets exactly one reply");
             match reply {
-                Reply::NeedsProducerId => lines.extend(self.with_producer_id(&who, again.unwrap())),
+                Reply::NeedsProducerId => lines.extend(self.with_producer_id(&client, retry.unwrap())),
                 Reply::NextMarkers(markers) => {
                     lines.extend(markers.iter().map(|it| {
                         let producer = producer(it.ended.producer);
@@ -132,7 +132,8 @@ impl TransactionsUnderTest {
                     lines.extend(self.wait_for_markers());
                 }
                 Reply::MarkersWritten => {}
-                told => lines.extend(said(told).into_iter().map(|line| format!("{who} {line}"))),
+                client_reply => lines
+                    .extend(format_reply(client_reply).into_iter().map(|line| format!("{client} {line}"))),
             }
         }
         lines
@@ -143,21 +144,21 @@ impl TransactionsUnderTest {
         self.decide(Command::NextMarkers(ticket))
     }
 
-    fn with_producer_id(&mut self, who: &str, mut again: Command) -> Vec<String> {
+    fn with_producer_id(&mut self, client: &str, mut retry: Command) -> Vec<String> {
         let fresh = Some(self.producer_ids);
         self.producer_ids += 1;
-        let ticket = self.ticket(who, None);
-        match &mut again {
+        let ticket = self.ticket(client, None);
+        match &mut retry {
             Command::InitProducerId(at, it) => (*at, it.fresh_producer_id) = (ticket, fresh),
             Command::EndTxn(at, it) => (*at, it.fresh_producer_id) = (ticket, fresh),
             other => panic!("{other:?} needs no producer id"),
         }
-        self.decide(again)
+        self.decide(retry)
     }
 
-    fn ticket(&mut self, who: &str, again: Option<Command>) -> Ticket {
+    fn ticket(&mut self, client: &str, retry: Option<Command>) -> Ticket {
         self.tickets += 1;
-        self.asked.insert(Ticket(self.tickets), (who.to_owned(), again));
+        self.pending.insert(Ticket(self.tickets), (client.to_owned(), retry));
         Ticket(self.tickets)
     }
 
@@ -165,7 +166,7 @@ impl TransactionsUnderTest {
         Moment { wall: Timestamp(self.now_ms), uptime: Uptime(self.now_ms) }
     }
 
-    fn pass(&mut self, ms: i64) -> Vec<String> {
+    fn advance(&mut self, ms: i64) -> Vec<String> {
         let until = self.now_ms + ms;
         let mut lines = Vec::new();
         while let Some(Uptime(at)) = self.machine.deadline().filter(|at| at.0 <= until) {
@@ -191,7 +192,7 @@ impl TransactionsUnderTest {
                 unknown => panic!("no setting {unknown}"),
             }
         }
-        self.asked.clear();
+        self.pending.clear();
         self.markers.clear();
         self.machine = Transactions::new(Arc::new(self.settings));
         self.history.iter().for_each(|record| self.machine.apply(record));
@@ -201,7 +202,7 @@ impl TransactionsUnderTest {
         lines
     }
 
-    fn parse(&mut self, who: &str, verb: &str, words: &[&str]) -> Command {
+    fn parse(&mut self, client: &str, verb: &str, words: &[&str]) -> Command {
         let option = |name: &str| words.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
         let id = || words[0].to_owned();
         let client_version =
@@ -258,7 +259,7 @@ impl TransactionsUnderTest {
             ),
             unknown => panic!("no command {unknown}"),
         };
-        assert_eq!(self.ticket(who, Some(command.clone())), ticket);
+        assert_eq!(self.ticket(client, Some(command.clone())), ticket);
         command
     }
 }
@@ -278,7 +279,7 @@ fn partitions(of: &Partitions) -> String {
         .collect()
 }
 
-fn shown(record: &TransactionRecord) -> String {
+fn format_record(record: &TransactionRecord) -> String {
     match &record.value {
         None => format!("{} is gone", record.id),
         Some(value) => format!("{} {}", record.id, state(&Transaction::from(value))),
@@ -299,7 +300,7 @@ fn state(it: &Transaction) -> String {
     line
 }
 
-fn said(reply: Reply) -> Vec<String> {
+fn format_reply(reply: Reply) -> Vec<String> {
     let outcome = |outcome: Result<ProducerEpoch, ErrorCode>| match outcome {
         Ok(it) => producer(it),
         Err(error) => error.name().to_owned(),

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use cluster::machine::{Machine, Moment, ProducerEpoch, Ticket, Timestamp, Uptime};
 use cluster::metadata::Image;
 use cluster::transactions::{
-    AddPartitions, ClientVersion, Command, EndTxn, Ended, InitProducerId, Markers, Reply, TransactionRecord,
-    TransactionSettings, Transactions,
+    AddPartitions, ClientVersion, Command, DecidedTransaction, EndTxn, InitProducerId, Markers, Reply,
+    TransactionRecord, TransactionSettings, Transactions,
 };
 use protocol::error_code::ErrorCode;
 
@@ -17,7 +17,7 @@ use super::partition::{Batch, Partition};
 /// A client's request.
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
-    Introduce(InitProducerId),
+    Init(InitProducerId),
     Add(AddPartitions),
     Append(Batch),
     End(EndTxn),
@@ -27,7 +27,7 @@ pub(crate) enum Request {
 pub(crate) type Outcome = Result<ProducerEpoch, ErrorCode>;
 
 /// The purpose of a command that awaits its reply from the coordinator.
-enum Asked {
+enum Purpose {
     Client(u64, Request),
     /// A batch that awaits verification, with the number of the producer's markers in its partition when that
     /// was requested.
@@ -43,16 +43,16 @@ pub(crate) struct Broker {
     log: Vec<TransactionRecord>,
     flushed: usize,
     /// The coordinator's replies, each with the log position that must be flushed before it is sent.
-    given: Vec<(usize, Ticket, Reply)>,
-    asked: BTreeMap<Ticket, Asked>,
+    replies: Vec<(usize, Ticket, Reply)>,
+    pending: BTreeMap<Ticket, Purpose>,
     numbers: u64,
     producer_ids: i64,
     pub(crate) partitions: Vec<Partition>,
     markers: Vec<Markers>,
     /// Written markers, with the position to which each partition must be flushed before they count.
-    written: Vec<(Ended, Vec<(usize, usize)>)>,
+    written: Vec<(DecidedTransaction, Vec<(usize, usize)>)>,
     /// Responses by request number.
-    pub(crate) answers: BTreeMap<u64, Outcome>,
+    pub(crate) responses: BTreeMap<u64, Outcome>,
 }
 
 const SETTINGS: TransactionSettings = TransactionSettings {
@@ -70,34 +70,34 @@ impl Broker {
             now_ms: 0,
             log: Vec::new(),
             flushed: 0,
-            given: Vec::new(),
-            asked: BTreeMap::new(),
+            replies: Vec::new(),
+            pending: BTreeMap::new(),
             numbers: 0,
             producer_ids: 0,
             partitions: (0..partitions).map(|_| Partition::default()).collect(),
             markers: Vec::new(),
             written: Vec::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
         };
         broker.start();
         broker
     }
 
     /// Sends a request and returns the number under which its response will appear.
-    pub(crate) fn ask(&mut self, request: &Request) -> u64 {
+    pub(crate) fn send(&mut self, request: &Request) -> u64 {
         self.numbers += 1;
         let number = self.numbers;
         match request {
             Request::Append(batch) => self.append(number, batch.clone()),
-            other => self.ask_machine(number, other.clone()),
+            other => self.send_to_coordinator(number, other.clone()),
         }
         number
     }
 
-    fn ask_machine(&mut self, number: u64, request: Request) {
-        let ticket = self.ticket(Asked::Client(number, request.clone()));
+    fn send_to_coordinator(&mut self, number: u64, request: Request) {
+        let ticket = self.ticket(Purpose::Client(number, request.clone()));
         self.decide(match request {
-            Request::Introduce(it) => Command::InitProducerId(ticket, it),
+            Request::Init(it) => Command::InitProducerId(ticket, it),
             Request::Add(it) => Command::AddPartitions(ticket, it),
             Request::End(it) => Command::EndTxn(ticket, it),
             Request::Append(_) => unreachable!("appends go to a partition"),
@@ -118,7 +118,7 @@ impl Broker {
             client_version: batch.client_version,
         };
         let is_added = batch.client_version == ClientVersion::RaisesEpoch;
-        let ticket = self.ticket(Asked::Admission(number, batch, markers));
+        let ticket = self.ticket(Purpose::Admission(number, batch, markers));
         self.decide(match is_added {
             true => Command::AddPartitions(ticket, request),
             false => Command::VerifyPartitions(ticket, request),
@@ -127,13 +127,13 @@ impl Broker {
 
     fn put(&mut self, number: u64, batch: &Batch) {
         if let Err(error) = self.partitions[batch.partition].append(number, batch) {
-            self.answers.insert(number, Err(error));
+            self.responses.insert(number, Err(error));
         }
     }
 
-    fn ticket(&mut self, asked: Asked) -> Ticket {
+    fn ticket(&mut self, pending: Purpose) -> Ticket {
         self.numbers += 1;
-        self.asked.insert(Ticket(self.numbers), asked);
+        self.pending.insert(Ticket(self.numbers), pending);
         Ticket(self.numbers)
     }
 
@@ -145,50 +145,52 @@ impl Broker {
             self.log.push(record);
         }
         let end = self.log.len();
-        self.given.extend(decision.reply.into_iter().map(|answer| (end, answer.ticket, answer.reply)));
+        self.replies.extend(decision.reply.into_iter().map(|it| (end, it.ticket, it.reply)));
     }
 
     pub(crate) fn flush_log(&mut self) {
         self.flushed = self.log.len();
-        for (_, ticket, reply) in std::mem::take(&mut self.given) {
-            let asked = self.asked.remove(&ticket).expect("each command gets exactly one reply");
-            self.answer(asked, reply);
+        for (_, ticket, reply) in std::mem::take(&mut self.replies) {
+            let pending = self.pending.remove(&ticket).expect("each command gets exactly one reply");
+            self.handle_reply(pending, reply);
         }
     }
 
-    fn answer(&mut self, asked: Asked, reply: Reply) {
-        match (asked, reply) {
-            (Asked::Client(number, request), Reply::NeedsProducerId) => self.ask_again(number, request),
-            (Asked::Client(number, _), Reply::InitProducerId(outcome) | Reply::EndTxn(outcome)) => {
-                self.answers.insert(number, outcome);
+    fn handle_reply(&mut self, pending: Purpose, reply: Reply) {
+        match (pending, reply) {
+            (Purpose::Client(number, request), Reply::NeedsProducerId) => {
+                self.retry_with_producer_id(number, request)
             }
-            (Asked::Client(number, Request::Add(it)), Reply::AddPartitions(error)) => {
-                self.answers
+            (Purpose::Client(number, _), Reply::InitProducerId(outcome) | Reply::EndTxn(outcome)) => {
+                self.responses.insert(number, outcome);
+            }
+            (Purpose::Client(number, Request::Add(it)), Reply::AddPartitions(error)) => {
+                self.responses
                     .insert(number, if error == ErrorCode::NONE { Ok(it.producer) } else { Err(error) });
             }
-            (Asked::Admission(number, batch, markers), Reply::AddPartitions(error)) => {
+            (Purpose::Admission(number, batch, markers), Reply::AddPartitions(error)) => {
                 self.admitted(number, batch, markers, error);
             }
-            (Asked::Admission(number, batch, markers), Reply::VerifyPartitions(errors)) => {
+            (Purpose::Admission(number, batch, markers), Reply::VerifyPartitions(errors)) => {
                 self.admitted(number, batch, markers, errors[0]);
             }
-            (Asked::MarkerWriter, Reply::NextMarkers(markers)) => {
+            (Purpose::MarkerWriter, Reply::NextMarkers(markers)) => {
                 self.markers.extend(markers);
                 self.wait_for_markers();
             }
-            (Asked::MarkersWritten, Reply::MarkersWritten) => {}
+            (Purpose::MarkersWritten, Reply::MarkersWritten) => {}
             (_, other) => panic!("{other:?} does not match its command"),
         }
     }
 
-    fn ask_again(&mut self, number: u64, mut request: Request) {
+    fn retry_with_producer_id(&mut self, number: u64, mut request: Request) {
         self.producer_ids += 1;
         match &mut request {
-            Request::Introduce(it) => it.fresh_producer_id = Some(self.producer_ids),
+            Request::Init(it) => it.fresh_producer_id = Some(self.producer_ids),
             Request::End(it) => it.fresh_producer_id = Some(self.producer_ids),
             other => panic!("{other:?} needs no producer id"),
         }
-        self.ask_machine(number, request);
+        self.send_to_coordinator(number, request);
     }
 
     fn admitted(&mut self, number: u64, batch: Batch, markers: usize, error: ErrorCode) {
@@ -197,13 +199,13 @@ impl Broker {
             // The confirmation was for the previous transaction.
             ErrorCode::NONE if has_ended => self.append(number, batch),
             ErrorCode::NONE => self.put(number, &batch),
-            error => _ = self.answers.insert(number, Err(error)),
+            error => _ = self.responses.insert(number, Err(error)),
         }
     }
 
     pub(crate) fn flush_partition(&mut self, at: usize) {
         for (number, producer) in self.partitions[at].flush() {
-            self.answers.insert(number, Ok(producer));
+            self.responses.insert(number, Ok(producer));
         }
     }
 
@@ -221,15 +223,16 @@ impl Broker {
     /// Reports the transactions whose markers are flushed in all their partitions.
     pub(crate) fn complete(&mut self) {
         let partitions = &self.partitions;
-        let is_flushed = |(_, ends): &mut (Ended, Vec<(usize, usize)>)| {
+        let is_flushed = |(_, ends): &mut (DecidedTransaction, Vec<(usize, usize)>)| {
             ends.iter().all(|(at, end)| *end <= partitions[*at].flushed)
         };
-        let ended: Vec<Ended> = self.written.extract_if(.., is_flushed).map(|(ended, _)| ended).collect();
-        let ticket = self.ticket(Asked::MarkersWritten);
+        let ended: Vec<DecidedTransaction> =
+            self.written.extract_if(.., is_flushed).map(|(ended, _)| ended).collect();
+        let ticket = self.ticket(Purpose::MarkersWritten);
         self.decide(Command::MarkersWritten(ticket, ended));
     }
 
-    pub(crate) fn pass(&mut self, ms: i64) {
+    pub(crate) fn advance(&mut self, ms: i64) {
         self.now_ms += ms;
         while self.machine.deadline().is_some_and(|at| at.0 <= self.now_ms) {
             self.decide(Command::Tick);
@@ -244,10 +247,10 @@ impl Broker {
 
     pub(crate) fn kill(&mut self) {
         self.log.truncate(self.flushed);
-        self.partitions.iter_mut().for_each(Partition::cut);
-        self.given.clear();
-        self.asked.clear();
-        self.answers.clear();
+        self.partitions.iter_mut().for_each(Partition::truncate_unflushed);
+        self.replies.clear();
+        self.pending.clear();
+        self.responses.clear();
         self.markers.clear();
         self.written.clear();
         self.start();
@@ -258,12 +261,15 @@ impl Broker {
         self.log.iter().for_each(|record| self.machine.apply(record));
         let now = Moment { wall: Timestamp(self.now_ms), uptime: Uptime(self.now_ms) };
         let loaded = self.machine.loaded(&self.image, now);
-        assert!(loaded.records.is_empty() && loaded.reply.is_empty(), "loading produces no records or replies");
+        assert!(
+            loaded.records.is_empty() && loaded.reply.is_empty(),
+            "loading produces no records or replies"
+        );
         self.wait_for_markers();
     }
 
     fn wait_for_markers(&mut self) {
-        let ticket = self.ticket(Asked::MarkerWriter);
+        let ticket = self.ticket(Purpose::MarkerWriter);
         self.decide(Command::NextMarkers(ticket));
     }
 }

@@ -60,7 +60,7 @@ pub(crate) struct Client {
     sequences: BTreeMap<usize, i32>,
     added: BTreeSet<usize>,
     /// The request in flight, with its number.
-    pub(crate) waits: Option<(u64, Request)>,
+    pub(crate) in_flight: Option<(u64, Request)>,
     /// By transaction: its fate, and how many records it has.
     pub(crate) ledger: BTreeMap<u32, (Fate, usize)>,
 }
@@ -78,7 +78,7 @@ impl Client {
             sent: 0,
             sequences: BTreeMap::new(),
             added: BTreeSet::new(),
-            waits: None,
+            in_flight: None,
             ledger: BTreeMap::new(),
         }
     }
@@ -97,12 +97,7 @@ impl Client {
         let id = self.id();
         let Some(producer) = self.producer else {
             let timeout_ms = 60_000;
-            return Request::Introduce(InitProducerId {
-                id,
-                timeout_ms,
-                expected: None,
-                fresh_producer_id: None,
-            });
+            return Request::Init(InitProducerId { id, timeout_ms, expected: None, fresh_producer_id: None });
         };
         let Some(&partition) = self.records.get(self.sent) else {
             let (is_commit, client_version) = (self.is_commit, self.versions.end);
@@ -124,12 +119,12 @@ impl Client {
         })
     }
 
-    pub(crate) fn hear(&mut self, request: &Request, outcome: Outcome, random: &mut Random) {
+    pub(crate) fn receive(&mut self, request: &Request, outcome: Outcome, random: &mut Random) {
         match (request, outcome) {
             (_, Err(ErrorCode::CONCURRENT_TRANSACTIONS)) => {}
-            (Request::Introduce(_), Ok(producer)) => {
+            (Request::Init(_), Ok(producer)) => {
                 self.become_producer(producer);
-                self.begin(random);
+                self.start_transaction(random);
             }
             (Request::Add(it), Ok(_)) => self.added.extend(it.partitions.iter().map(|(_, at)| *at as usize)),
             (Request::Append(batch), Ok(_)) => {
@@ -137,27 +132,27 @@ impl Client {
                 self.sent += 1;
             }
             (Request::End(it), Ok(producer)) => {
-                self.note(if it.is_commit { Fate::Committed } else { Fate::Aborted });
+                self.record_fate(if it.is_commit { Fate::Committed } else { Fate::Aborted });
                 self.become_producer(producer);
-                self.begin(random);
+                self.start_transaction(random);
             }
             // The transaction was aborted because it timed out.
             (Request::End(it), Err(ErrorCode::INVALID_TXN_STATE)) if it.is_commit => {
-                self.note(Fate::Aborted);
+                self.record_fate(Fate::Aborted);
                 self.producer = None;
             }
-            (_, Err(_)) => self.give_up(),
+            (_, Err(_)) => self.abandon(),
         }
     }
 
     /// The producer died or was fenced. A new one takes its place.
-    pub(crate) fn give_up(&mut self) {
+    pub(crate) fn abandon(&mut self) {
         let was_committing = self.producer.is_some() && self.sent == self.records.len() && self.is_commit;
         if self.producer.is_some() {
-            self.note(if was_committing { Fate::Either } else { Fate::Aborted });
+            self.record_fate(if was_committing { Fate::Either } else { Fate::Aborted });
         }
         self.producer = None;
-        self.waits = None;
+        self.in_flight = None;
     }
 
     fn become_producer(&mut self, producer: ProducerEpoch) {
@@ -167,7 +162,7 @@ impl Client {
         self.producer = Some(producer);
     }
 
-    fn begin(&mut self, random: &mut Random) {
+    fn start_transaction(&mut self, random: &mut Random) {
         self.transaction += 1;
         // Kafka: within one epoch, only AddPartitionsToTxn waits for the previous transaction's markers.
         self.versions = self.choices[random.below(self.choices.len() as u64) as usize];
@@ -180,7 +175,7 @@ impl Client {
         self.added.clear();
     }
 
-    fn note(&mut self, fate: Fate) {
+    fn record_fate(&mut self, fate: Fate) {
         self.ledger.insert(self.transaction, (fate, self.records.len()));
     }
 }

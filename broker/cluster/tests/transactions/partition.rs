@@ -105,12 +105,16 @@ impl Partition {
         let high_watermark = self.flushed as i64;
         self.producers.replicated_up_to(high_watermark);
         let last_stable = self.producers.first_unstable_offset().unwrap_or(i64::MAX).min(high_watermark);
-        assert!(last_stable >= self.last_stable, "the last stable offset fell from {} to {last_stable}", self.last_stable);
+        assert!(
+            last_stable >= self.last_stable,
+            "the last stable offset fell from {} to {last_stable}",
+            self.last_stable
+        );
         self.last_stable = last_stable;
     }
 
     /// Drops everything that was not flushed.
-    pub(crate) fn cut(&mut self) {
+    pub(crate) fn truncate_unflushed(&mut self) {
         self.log.truncate(self.flushed);
         self.waiting.clear();
         self.producers.clear();

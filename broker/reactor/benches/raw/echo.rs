@@ -12,7 +12,7 @@ use io_uring::{IoUring, cqueue, opcode, types};
 use storage::buffer::Buffer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Receive {
+pub(crate) enum ReceiveMode {
     /// The ring reports readiness, then a system call reads the available data.
     Readiness,
     /// One ring operation per read. The kernel picks a buffer when data arrives.
@@ -22,8 +22,8 @@ pub(crate) enum Receive {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
-    Call,
+pub(crate) enum SendMode {
+    Syscall,
     Ring,
 }
 
@@ -31,20 +31,20 @@ struct Server {
     ring: IoUring,
     sockets: Vec<TcpStream>,
     /// Bytes of the current request received so far, per connection.
-    have: Vec<usize>,
+    buffered: Vec<usize>,
     pool: Pool,
-    receive: Receive,
-    send: Answer,
+    receive: ReceiveMode,
+    send: SendMode,
     request_bytes: usize,
-    answer: Vec<u8>,
+    response: Vec<u8>,
 }
 
 /// Accepts `connections` connections and serves them until all are closed.
 pub(crate) fn serve(
     listener: &TcpListener,
     connections: usize,
-    (receive, send): (Receive, Answer),
-    (request_bytes, answer_bytes): (usize, usize),
+    (receive, send): (ReceiveMode, SendMode),
+    (request_bytes, response_bytes): (usize, usize),
 ) {
     let mut builder = IoUring::builder();
     builder.setup_defer_taskrun().setup_single_issuer().setup_cqsize(32_768);
@@ -55,15 +55,15 @@ pub(crate) fn serve(
         socket.set_nonblocking(true).unwrap();
         socket.set_nodelay(true).unwrap();
     }
-    let (have, answer) = (vec![0; connections], vec![1; answer_bytes]);
-    let mut server = Server { ring, sockets, have, pool, receive, send, request_bytes, answer };
+    let (buffered, response) = (vec![0; connections], vec![1; response_bytes]);
+    let mut server = Server { ring, sockets, buffered, pool, receive, send, request_bytes, response };
     (0..connections).for_each(|at| server.read(at));
-    let mut left = connections;
-    while left > 0 {
+    let mut remaining = connections;
+    while remaining > 0 {
         server.ring.submit_and_wait(1).unwrap();
         let done: Vec<_> = server.ring.completion().collect();
         for completion in done.iter().filter(|completion| completion.user_data() != SENT) {
-            left -= usize::from(!server.has_come(completion));
+            remaining -= usize::from(!server.on_receive(completion));
         }
     }
 }
@@ -80,26 +80,26 @@ impl Server {
     fn read(&mut self, at: usize) {
         let fd = types::Fd(self.sockets[at].as_raw_fd());
         let entry = match self.receive {
-            Receive::Readiness => opcode::PollAdd::new(fd, libc::POLLIN as u32).build(),
-            Receive::Once => opcode::Recv::new(fd, std::ptr::null_mut(), 0)
+            ReceiveMode::Readiness => opcode::PollAdd::new(fd, libc::POLLIN as u32).build(),
+            ReceiveMode::Once => opcode::Recv::new(fd, std::ptr::null_mut(), 0)
                 .buf_group(0)
                 // No data is available yet, so the kernel can skip the initial read attempt.
                 .ioprio(RECVSEND_POLL_FIRST)
                 .build()
                 .flags(io_uring::squeue::Flags::BUFFER_SELECT),
-            Receive::Multishot => opcode::RecvMulti::new(fd, 0).build(),
+            ReceiveMode::Multishot => opcode::RecvMulti::new(fd, 0).build(),
         };
         self.push(&entry.user_data(at as u64));
     }
 
     /// Handles a read completion. Returns false if the connection is closed.
-    fn has_come(&mut self, completion: &cqueue::Entry) -> bool {
+    fn on_receive(&mut self, completion: &cqueue::Entry) -> bool {
         let at = completion.user_data() as usize;
-        let bytes = if self.receive == Receive::Readiness {
-            receive(self.sockets[at].as_raw_fd(), &mut self.pool.memory.whole()[..BUFFER_BYTES])
+        let bytes = if self.receive == ReceiveMode::Readiness {
+            receive(self.sockets[at].as_raw_fd(), &mut self.pool.memory.as_mut_capacity()[..BUFFER_BYTES])
         } else {
             if let Some(buffer) = cqueue::buffer_select(completion.flags()) {
-                self.pool.give(buffer);
+                self.pool.provide(buffer);
             }
             match completion.result() {
                 out_of_buffers if out_of_buffers == -libc::ENOBUFS => None,
@@ -109,10 +109,10 @@ impl Server {
         if bytes == Some(0) {
             return false;
         }
-        self.have[at] += bytes.unwrap_or(0);
-        while self.have[at] >= self.request_bytes {
-            self.have[at] -= self.request_bytes;
-            self.answer(at);
+        self.buffered[at] += bytes.unwrap_or(0);
+        while self.buffered[at] >= self.request_bytes {
+            self.buffered[at] -= self.request_bytes;
+            self.respond(at);
         }
         if !cqueue::more(completion.flags()) {
             self.read(at);
@@ -120,16 +120,17 @@ impl Server {
         true
     }
 
-    fn answer(&mut self, at: usize) {
-        let (fd, bytes) = (self.sockets[at].as_raw_fd(), self.answer.len());
+    fn respond(&mut self, at: usize) {
+        let (fd, bytes) = (self.sockets[at].as_raw_fd(), self.response.len());
         match self.send {
-            Answer::Call => {
+            SendMode::Syscall => {
                 // SAFETY: the response buffer is valid for the duration of the call.
-                let sent = unsafe { libc::send(fd, self.answer.as_ptr().cast(), bytes, libc::MSG_DONTWAIT) };
+                let sent =
+                    unsafe { libc::send(fd, self.response.as_ptr().cast(), bytes, libc::MSG_DONTWAIT) };
                 assert!(sent == bytes as isize || sent < 0, "a small response was only partly sent");
             }
-            Answer::Ring => {
-                let send = opcode::Send::new(types::Fd(fd), self.answer.as_ptr(), bytes as u32);
+            SendMode::Ring => {
+                let send = opcode::Send::new(types::Fd(fd), self.response.as_ptr(), bytes as u32);
                 self.push(&send.build().user_data(SENT));
             }
         }
@@ -139,9 +140,9 @@ impl Server {
 /// Reads without blocking. Returns `None` if no data was available.
 fn receive(fd: RawFd, into: &mut [u8]) -> Option<usize> {
     // SAFETY: the kernel writes into the slice only.
-    let came = unsafe { libc::recv(fd, into.as_mut_ptr().cast(), into.len(), libc::MSG_DONTWAIT) };
-    let is_empty = came < 0 && std::io::Error::last_os_error().raw_os_error() == Some(libc::EAGAIN);
-    (!is_empty).then_some(usize::try_from(came).unwrap_or(0))
+    let received = unsafe { libc::recv(fd, into.as_mut_ptr().cast(), into.len(), libc::MSG_DONTWAIT) };
+    let is_empty = received < 0 && std::io::Error::last_os_error().raw_os_error() == Some(libc::EAGAIN);
+    (!is_empty).then_some(usize::try_from(received).unwrap_or(0))
 }
 
 /// Provided buffers, from which the kernel picks one for each read.
@@ -155,16 +156,16 @@ impl Pool {
     fn new(ring: &IoUring) -> Self {
         let entries = Buffer::heap(usize::from(BUFFERS) * size_of::<BufRingEntry>());
         let mut pool = Self { entries, memory: Buffer::heap(usize::from(BUFFERS) * BUFFER_BYTES), tail: 0 };
-        let address = pool.entries.whole().as_mut_ptr() as u64;
+        let address = pool.entries.as_mut_capacity().as_mut_ptr() as u64;
         // SAFETY: the memory is page-aligned and outlives the ring's use of it.
         unsafe { ring.submitter().register_buf_ring_with_flags(address, BUFFERS, 0, 0) }.unwrap();
-        (0..BUFFERS).for_each(|buffer| pool.give(buffer));
+        (0..BUFFERS).for_each(|buffer| pool.provide(buffer));
         pool
     }
 
-    fn give(&mut self, buffer: u16) {
-        let first: *mut BufRingEntry = self.entries.whole().as_mut_ptr().cast();
-        let memory = &mut self.memory.whole()[usize::from(buffer) * BUFFER_BYTES..][..BUFFER_BYTES];
+    fn provide(&mut self, buffer: u16) {
+        let first: *mut BufRingEntry = self.entries.as_mut_capacity().as_mut_ptr().cast();
+        let memory = &mut self.memory.as_mut_capacity()[usize::from(buffer) * BUFFER_BYTES..][..BUFFER_BYTES];
         // SAFETY: there are `BUFFERS` entries, and the kernel reads none past the tail.
         unsafe {
             let entry = &mut *first.add(usize::from(self.tail % BUFFERS));

@@ -11,17 +11,17 @@ use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::yield_now;
 
+use crate::core_context::CoreContext;
 use crate::host::{Conn, Listener, Socket};
-use crate::seat::Seat;
 use crate::socket;
 use crate::sys::{self, Cursor};
 
-pub(super) struct Accepting {
+pub(super) struct EpollListener {
     listener: TcpListener,
     local: SocketAddr,
 }
 
-impl Accepting {
+impl EpollListener {
     pub(super) fn new(listener: net::TcpListener) -> io::Result<Self> {
         let local = listener.local_addr()?;
         Ok(Self { listener: TcpListener::from_std(listener)?, local })
@@ -30,15 +30,15 @@ impl Accepting {
     async fn next(&self) -> io::Result<Socket> {
         loop {
             match self.listener.accept().await {
-                Ok((stream, peer)) => return socket::named(stream.into_std()?, peer),
-                Err(error) if socket::is_peers_fault(&error) => {}
+                Ok((stream, peer)) => return socket::with_addresses(stream.into_std()?, peer),
+                Err(error) if socket::is_transient_accept_error(&error) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 }
 
-impl Listener for Accepting {
+impl Listener for EpollListener {
     fn accept(&self) -> LocalFuture<'_, io::Result<Socket>> {
         Box::pin(self.next())
     }
@@ -48,28 +48,28 @@ impl Listener for Accepting {
     }
 }
 
-pub(super) struct Connected {
-    seat: Rc<Seat>,
+pub(super) struct EpollConn {
+    ctx: Rc<CoreContext>,
     stream: TcpStream,
     released: Cell<bool>,
 }
 
-impl Connected {
-    pub(super) fn new(seat: Rc<Seat>, stream: net::TcpStream) -> io::Result<Self> {
-        socket::tune(&stream)?;
-        Ok(Self { seat, stream: TcpStream::from_std(stream)?, released: Cell::new(false) })
+impl EpollConn {
+    pub(super) fn new(ctx: Rc<CoreContext>, stream: net::TcpStream) -> io::Result<Self> {
+        socket::configure(&stream)?;
+        Ok(Self { ctx, stream: TcpStream::from_std(stream)?, released: Cell::new(false) })
     }
 
     async fn read_some(&self, into: &mut BytesMut) -> io::Result<usize> {
         loop {
             self.stream.readable().await?;
-            match self.stream.try_io(Interest::READABLE, || self.seat.receive(&self.stream, into)) {
+            match self.stream.try_io(Interest::READABLE, || self.ctx.receive(&self.stream, into)) {
                 Ok((n, drained)) => {
                     if drained && n > 0 {
                         // The socket is drained, so clear its readiness to spare the next read a useless
                         // system call; epoll reports new data.
-                        let nothing = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
-                        let _ = self.stream.try_io(Interest::READABLE, nothing);
+                        let would_block = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
+                        let _ = self.stream.try_io(Interest::READABLE, would_block);
                     }
                     return Ok(n);
                 }
@@ -80,19 +80,19 @@ impl Connected {
     }
 
     async fn write_all(&self, gather: &[Bytes]) -> io::Result<()> {
-        let mut at = Cursor::default();
-        let mut turn_bytes = 0;
-        while !at.is_done(gather) {
-            match self.stream.try_io(Interest::WRITABLE, || sys::send(&self.stream, gather, &mut at)) {
-                Ok(sent) => turn_bytes += sent,
+        let mut cursor = Cursor::default();
+        let mut bytes_since_yield = 0;
+        while !cursor.is_done(gather) {
+            match self.stream.try_io(Interest::WRITABLE, || sys::send(&self.stream, gather, &mut cursor)) {
+                Ok(sent) => bytes_since_yield += sent,
                 Err(error) if socket::is_try_again(&error) => {
-                    turn_bytes = 0;
+                    bytes_since_yield = 0;
                     self.stream.writable().await?;
                 }
                 Err(error) => return Err(error),
             }
-            if turn_bytes >= socket::TURN_BYTES {
-                turn_bytes = 0;
+            if bytes_since_yield >= socket::YIELD_AFTER_BYTES {
+                bytes_since_yield = 0;
                 yield_now().await;
             }
         }
@@ -100,7 +100,7 @@ impl Connected {
     }
 }
 
-impl Conn for Connected {
+impl Conn for EpollConn {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
         Box::pin(self.read_some(into))
     }
@@ -115,12 +115,12 @@ impl Conn for Connected {
 
     fn close(&self) {
         if !self.released.get() {
-            socket::shut(&self.stream);
+            socket::shutdown(&self.stream);
         }
     }
 
     fn release(&self) -> io::Result<Socket> {
-        let socket = socket::again(&self.stream)?;
+        let socket = socket::duplicate(&self.stream)?;
         self.released.set(true);
         Ok(socket)
     }

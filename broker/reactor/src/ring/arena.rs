@@ -89,7 +89,7 @@ impl Drop for Region {
 }
 
 /// A chunk that is about to be used and must be registered with the ring at `index`.
-pub(super) struct Fresh {
+pub(super) struct NewChunk {
     pub(super) index: usize,
     pub(super) memory: libc::iovec,
 }
@@ -102,22 +102,22 @@ pub(super) struct Arena {
 
 struct Chunk {
     free: FreeBlocks,
-    memory: Memory,
+    memory: Residency,
     /// The number of consecutive `reclaim` calls for which the chunk has been entirely unused.
-    quiet_looks: u32,
+    idle_checks: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Memory {
+enum Residency {
     /// Released to the kernel; nothing can be lent from the chunk.
-    Away,
+    Released,
     Held {
         registered: bool,
     },
 }
 
 /// A chunk is released after being unused for this many `reclaim` calls.
-const QUIET_LOOKS: u32 = 10;
+const IDLE_CHECKS_MAX: u32 = 10;
 
 impl Arena {
     pub(super) fn new(bytes_max: usize) -> io::Result<Self> {
@@ -132,11 +132,11 @@ impl Arena {
 
     /// Returns a buffer of at least `bytes`, from the heap if the size exceeds a chunk or the arena is
     /// exhausted. `register` is called once for each new chunk and returns whether the kernel accepted it.
-    pub(super) fn buffer(&mut self, bytes: usize, register: impl FnOnce(Fresh) -> bool) -> Buffer {
+    pub(super) fn buffer(&mut self, bytes: usize, register: impl FnOnce(NewChunk) -> bool) -> Buffer {
         if bytes > CHUNK_BYTES {
             return Buffer::heap(bytes);
         }
-        self.take_back();
+        self.collect_returned();
         let blocks = bytes.div_ceil(BLOCK_BYTES).max(1);
         let found = self.find(blocks).or_else(|| self.grow(register).then(|| self.find(blocks)).flatten());
         let Some(block) = found else { return Buffer::heap(bytes) };
@@ -150,31 +150,33 @@ impl Arena {
     pub(super) fn registered(&self, memory: &[u8]) -> Option<u16> {
         let first = self.region.offset(memory.as_ptr())? / CHUNK_BYTES;
         let last = self.region.offset(memory.last()?)? / CHUNK_BYTES;
-        let whole = first == last && self.chunks.get(first)?.memory == Memory::Held { registered: true };
-        whole.then(|| u16::try_from(first).expect("bounded by CHUNKS_MAX"))
+        let is_registered =
+            first == last && self.chunks.get(first)?.memory == Residency::Held { registered: true };
+        is_registered.then(|| u16::try_from(first).expect("bounded by CHUNKS_MAX"))
     }
 
-    fn take_back(&mut self) {
+    fn collect_returned(&mut self) {
         while let Some((block, blocks)) = self.region.returned.pop() {
-            self.chunks[block / CHUNK_BLOCKS].free.give(block % CHUNK_BLOCKS, blocks);
+            self.chunks[block / CHUNK_BLOCKS].free.release(block % CHUNK_BLOCKS, blocks);
         }
     }
 
     /// Releases one long-unused chunk, but never the first. Called about once a second. If the chunk is
     /// registered, `unregister` is called and returns whether it succeeded.
-    pub(super) fn look(&mut self, unregister: impl FnOnce(usize) -> bool) {
-        self.take_back();
+    pub(super) fn reclaim(&mut self, unregister: impl FnOnce(usize) -> bool) {
+        self.collect_returned();
         for chunk in &mut self.chunks {
-            chunk.quiet_looks = if chunk.free.is_whole() { chunk.quiet_looks + 1 } else { 0 };
+            chunk.idle_checks = if chunk.free.is_all_free() { chunk.idle_checks + 1 } else { 0 };
         }
-        let is_spare = |chunk: &Chunk| chunk.memory != Memory::Away && chunk.quiet_looks >= QUIET_LOOKS;
+        let is_spare =
+            |chunk: &Chunk| chunk.memory != Residency::Released && chunk.idle_checks >= IDLE_CHECKS_MAX;
         let Some(index) = self.chunks.iter().skip(1).position(is_spare).map(|at| at + 1) else { return };
         let chunk = &mut self.chunks[index];
-        if chunk.memory == (Memory::Held { registered: true }) && !unregister(index) {
-            chunk.quiet_looks = 0;
+        if chunk.memory == (Residency::Held { registered: true }) && !unregister(index) {
+            chunk.idle_checks = 0;
             return;
         }
-        chunk.memory = Memory::Away;
+        chunk.memory = Residency::Released;
         let start = self.region.address(index * CHUNK_BLOCKS);
         // SAFETY: no block of the chunk is lent, and none will be until the chunk is held again; it then
         // reads as zeros. If the call fails, the memory just stays resident.
@@ -183,27 +185,27 @@ impl Arena {
 
     fn find(&mut self, blocks: usize) -> Option<usize> {
         let found = |(index, chunk): (usize, &mut Chunk)| {
-            if chunk.memory == Memory::Away {
+            if chunk.memory == Residency::Released {
                 return None;
             }
-            let block = chunk.free.take(blocks)?;
-            chunk.quiet_looks = 0;
+            let block = chunk.free.allocate(blocks)?;
+            chunk.idle_checks = 0;
             Some(index * CHUNK_BLOCKS + block)
         };
         self.chunks.iter_mut().enumerate().find_map(found)
     }
 
-    fn grow(&mut self, register: impl FnOnce(Fresh) -> bool) -> bool {
-        let away = self.chunks.iter().position(|chunk| chunk.memory == Memory::Away);
-        let index = away.unwrap_or(self.chunks.len());
+    fn grow(&mut self, register: impl FnOnce(NewChunk) -> bool) -> bool {
+        let released = self.chunks.iter().position(|chunk| chunk.memory == Residency::Released);
+        let index = released.unwrap_or(self.chunks.len());
         if index == self.chunks_max {
             return false;
         }
         let start = self.region.address(index * CHUNK_BLOCKS);
         let memory = libc::iovec { iov_base: start.as_ptr().cast(), iov_len: CHUNK_BYTES };
-        let registered = register(Fresh { index, memory });
-        let chunk = Chunk { free: FreeBlocks::new(), memory: Memory::Held { registered }, quiet_looks: 0 };
-        match away {
+        let registered = register(NewChunk { index, memory });
+        let chunk = Chunk { free: FreeBlocks::new(), memory: Residency::Held { registered }, idle_checks: 0 };
+        match released {
             Some(at) => self.chunks[at] = chunk,
             None => self.chunks.push(chunk),
         }
@@ -226,11 +228,11 @@ impl FreeBlocks {
         Self { bits: [u64::MAX; CHUNK_BLOCKS / WORD_BITS], run_max: CHUNK_BLOCKS }
     }
 
-    fn is_whole(&self) -> bool {
+    fn is_all_free(&self) -> bool {
         self.bits.iter().all(|word| *word == u64::MAX)
     }
 
-    fn take(&mut self, blocks: usize) -> Option<usize> {
+    fn allocate(&mut self, blocks: usize) -> Option<usize> {
         if blocks > self.run_max {
             return None;
         }
@@ -248,7 +250,7 @@ impl FreeBlocks {
         None
     }
 
-    fn give(&mut self, first: usize, blocks: usize) {
+    fn release(&mut self, first: usize, blocks: usize) {
         assert!(self.next(first, true) >= first + blocks, "a returned block was not lent");
         self.flip(first, blocks);
         self.run_max = CHUNK_BLOCKS;
@@ -284,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn free_blocks_are_lent_once_and_come_together_again() {
+    fn blocks_are_lent_once_and_coalesce_when_freed() {
         let mut free = FreeBlocks::new();
         let mut lent = vec![false; CHUNK_BLOCKS];
         let mut runs = Vec::new();
@@ -293,7 +295,7 @@ mod tests {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let blocks = 1 + (state >> 33) as usize % 40;
             if (state >> 60) < 8 {
-                if let Some(first) = free.take(blocks) {
+                if let Some(first) = free.allocate(blocks) {
                     assert!(lent[first..first + blocks].iter().all(|lent| !lent), "lent twice");
                     lent[first..first + blocks].fill(true);
                     runs.push((first, blocks));
@@ -301,27 +303,27 @@ mod tests {
             } else if !runs.is_empty() {
                 let (first, blocks) = runs.swap_remove((state >> 40) as usize % runs.len());
                 lent[first..first + blocks].fill(false);
-                free.give(first, blocks);
+                free.release(first, blocks);
             }
         }
         for (first, blocks) in runs {
-            free.give(first, blocks);
+            free.release(first, blocks);
         }
-        assert_eq!(free.take(CHUNK_BLOCKS), Some(0));
-        assert_eq!(free.take(1), None);
+        assert_eq!(free.allocate(CHUNK_BLOCKS), Some(0));
+        assert_eq!(free.allocate(1), None);
     }
 
     #[test]
-    fn runs_lie_back_to_back_whatever_their_length() {
+    fn runs_of_any_length_are_contiguous() {
         let mut free = FreeBlocks::new();
-        let taken = [1, 257, 129, 126, 125].map(|blocks| free.take(blocks));
+        let taken = [1, 257, 129, 126, 125].map(|blocks| free.allocate(blocks));
         assert_eq!(taken, [Some(0), Some(1), Some(258), None, Some(387)]);
-        free.give(1, 257);
-        assert_eq!(free.take(257), Some(1));
+        free.release(1, 257);
+        assert_eq!(free.allocate(257), Some(1));
     }
 
     #[test]
-    fn memory_beyond_the_arena_is_heap_memory() {
+    fn exhausted_arena_falls_back_to_the_heap() {
         let mut arena = Arena::new(2 * CHUNK_BYTES).unwrap();
         let mut fresh = Vec::new();
         let mut lent: Vec<Buffer> = Vec::new();
@@ -333,34 +335,35 @@ mod tests {
         }
         assert_eq!(fresh, [0, 1]);
         let known: Vec<Option<u16>> =
-            lent.iter_mut().map(|buffer| arena.registered(buffer.whole())).collect();
+            lent.iter_mut().map(|buffer| arena.registered(buffer.as_mut_capacity())).collect();
         assert_eq!(known, [Some(0), None, None], "the second failed to register, the third is heap memory");
-        let large = arena.buffer(CHUNK_BYTES + 1, |_| unreachable!("an oversized buffer must not grow the arena"));
+        let large =
+            arena.buffer(CHUNK_BYTES + 1, |_| unreachable!("an oversized buffer must not grow the arena"));
         assert_eq!(large.capacity(), CHUNK_BYTES + BLOCK_BYTES);
     }
 
     #[test]
-    fn chunks_that_nothing_is_lent_from_go_back_and_come_again() {
+    fn idle_chunks_are_released_and_reacquired() {
         let mut arena = Arena::new(3 * CHUNK_BYTES).unwrap();
         let lend = |arena: &mut Arena| {
             let mut buffer = arena.buffer(CHUNK_BYTES, |_| true);
-            buffer.whole().fill(7);
+            buffer.as_mut_capacity().fill(7);
             buffer
         };
         let lent = [lend(&mut arena), lend(&mut arena), lend(&mut arena)];
         let [first, second, third] = lent;
         drop((first, second));
-        let mut gone = Vec::new();
-        for _ in 0..2 * QUIET_LOOKS {
-            arena.look(|index| {
-                gone.push(index);
+        let mut unregistered = Vec::new();
+        for _ in 0..2 * IDLE_CHECKS_MAX {
+            arena.reclaim(|index| {
+                unregistered.push(index);
                 true
             });
         }
-        assert_eq!(gone, [1], "the first chunk is kept, the third is in use");
+        assert_eq!(unregistered, [1], "the first chunk is kept, the third is in use");
         drop(third);
-        for _ in 0..QUIET_LOOKS - 1 {
-            arena.look(|_| unreachable!("no chunk has been idle for long enough"));
+        for _ in 0..IDLE_CHECKS_MAX - 1 {
+            arena.reclaim(|_| unreachable!("no chunk has been idle for long enough"));
         }
         let mut fresh = Vec::new();
         let both: Vec<Buffer> = (0..3)
@@ -373,37 +376,41 @@ mod tests {
             .collect();
         assert_eq!(fresh, [1]);
         let mut of_second = both.into_iter().nth(1).unwrap();
-        assert_eq!(arena.registered(of_second.whole()), Some(2), "held chunks are used before released ones");
-        arena.look(|_| unreachable!("all chunks were used since the last check"));
+        assert_eq!(
+            arena.registered(of_second.as_mut_capacity()),
+            Some(2),
+            "held chunks are used before released ones"
+        );
+        arena.reclaim(|_| unreachable!("all chunks were used since the last check"));
     }
 
     #[test]
-    fn a_chunk_that_the_kernel_keeps_stays() {
+    fn chunk_is_kept_if_unregistering_fails() {
         let mut arena = Arena::new(2 * CHUNK_BYTES).unwrap();
         let lent = [arena.buffer(CHUNK_BYTES, |_| true), arena.buffer(CHUNK_BYTES, |_| true)];
         drop(lent);
-        let mut asked = 0;
-        for _ in 0..3 * QUIET_LOOKS {
-            arena.look(|_| {
-                asked += 1;
+        let mut calls = 0;
+        for _ in 0..3 * IDLE_CHECKS_MAX {
+            arena.reclaim(|_| {
+                calls += 1;
                 false
             });
         }
-        assert_eq!(asked, 3);
+        assert_eq!(calls, 3);
         let mut again = [arena.buffer(CHUNK_BYTES, |_| false), arena.buffer(CHUNK_BYTES, |_| false)];
-        assert_eq!(arena.registered(again[1].whole()), Some(1));
+        assert_eq!(arena.registered(again[1].as_mut_capacity()), Some(1));
     }
 
     #[test]
-    fn memory_given_back_by_another_thread_is_lent_again_and_outlives_the_arena() {
+    fn buffers_return_from_other_threads_and_outlive_the_arena() {
         let mut arena = Arena::new(CHUNK_BYTES).unwrap();
         let mut first = arena.buffer(CHUNK_BYTES, |_| true);
-        let address = first.whole().as_ptr() as usize;
+        let address = first.as_mut_capacity().as_ptr() as usize;
         thread::spawn(move || drop(first)).join().unwrap();
         let mut second = arena.buffer(CHUNK_BYTES, |_| unreachable!("the existing chunk must be reused"));
-        assert_eq!(second.whole().as_ptr() as usize, address);
+        assert_eq!(second.as_mut_capacity().as_ptr() as usize, address);
         drop(arena);
-        second.whole().fill(1);
+        second.as_mut_capacity().fill(1);
         let frozen = second.freeze();
         thread::spawn(move || drop(frozen)).join().unwrap();
     }

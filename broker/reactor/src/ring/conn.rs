@@ -18,8 +18,8 @@ use storage::disk::LocalFuture;
 use super::driver::{Driver, Outcome, Pending};
 use super::inbox::{BUFFER_BYTES, Received};
 use super::pump::yield_now;
+use crate::core_context::CoreContext;
 use crate::host::{Conn, Listener, Socket};
-use crate::seat::Seat;
 use crate::socket;
 use crate::sys::{self, Cursor, LowWater};
 
@@ -37,13 +37,13 @@ async fn ready(driver: &Rc<Driver>, fd: RawFd, events: i16) -> io::Result<()> {
     if result < 0 { Err(io::Error::from_raw_os_error(-result)) } else { Ok(()) }
 }
 
-pub(super) struct Accepting {
+pub(super) struct RingListener {
     driver: Rc<Driver>,
     listener: TcpListener,
     local: SocketAddr,
 }
 
-impl Accepting {
+impl RingListener {
     pub(super) fn new(driver: Rc<Driver>, listener: TcpListener) -> io::Result<Self> {
         let local = listener.local_addr()?;
         Ok(Self { driver, listener, local })
@@ -52,18 +52,18 @@ impl Accepting {
     async fn next(&self) -> io::Result<Socket> {
         loop {
             match self.listener.accept() {
-                Ok((stream, peer)) => return socket::named(stream, peer),
+                Ok((stream, peer)) => return socket::with_addresses(stream, peer),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     readable(&self.driver, self.listener.as_raw_fd()).await?;
                 }
-                Err(error) if socket::is_peers_fault(&error) => {}
+                Err(error) if socket::is_transient_accept_error(&error) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 }
 
-impl Listener for Accepting {
+impl Listener for RingListener {
     fn accept(&self) -> LocalFuture<'_, io::Result<Socket>> {
         Box::pin(self.next())
     }
@@ -84,8 +84,8 @@ pub(super) async fn connect(driver: &Rc<Driver>, address: SocketAddr) -> io::Res
     Ok(socket.into())
 }
 
-pub(super) struct Connected {
-    seat: Rc<Seat>,
+pub(super) struct RingConn {
+    ctx: Rc<CoreContext>,
     driver: Rc<Driver>,
     stream: Rc<TcpStream>,
     /// The ring receive in flight. It outlives the future that started it, since the data it takes from the
@@ -94,63 +94,63 @@ pub(super) struct Connected {
     /// The last read drained the socket, so wait before reading again.
     drained: Cell<bool>,
     /// The last read returned more than fits in one of the ring's provided buffers.
-    says_much: Cell<bool>,
+    last_read_was_large: Cell<bool>,
     released: Cell<bool>,
 }
 
-impl Connected {
-    pub(super) fn new(seat: Rc<Seat>, driver: Rc<Driver>, stream: TcpStream) -> io::Result<Self> {
-        socket::tune(&stream)?;
+impl RingConn {
+    pub(super) fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>, stream: TcpStream) -> io::Result<Self> {
+        socket::configure(&stream)?;
         Ok(Self {
-            seat,
+            ctx,
             driver,
             stream: Rc::new(stream),
             receiving: RefCell::default(),
             drained: Cell::new(true),
-            says_much: Cell::new(false),
+            last_read_was_large: Cell::new(false),
             released: Cell::new(false),
         })
     }
 
     async fn read_some(&self, into: &mut BytesMut) -> io::Result<usize> {
         loop {
-            let mut came = 0;
+            let mut received_bytes = 0;
             if self.drained.get() {
-                let is_quiet = into.capacity() == 0 && !self.says_much.get();
-                let by_ring = is_quiet || self.receiving.borrow().is_some();
-                match if by_ring { self.receive().await? } else { None } {
+                let is_quiet = into.capacity() == 0 && !self.last_read_was_large.get();
+                let use_ring = is_quiet || self.receiving.borrow().is_some();
+                match if use_ring { self.receive().await? } else { None } {
                     Some(Received { bytes, more }) => {
-                        came = bytes.len();
+                        received_bytes = bytes.len();
                         into.unsplit(bytes);
                         if !more {
-                            return Ok(came);
+                            return Ok(received_bytes);
                         }
                     }
                     None => readable(&self.driver, self.stream.as_raw_fd()).await?,
                 }
             }
-            match self.seat.receive(&*self.stream, into) {
+            match self.ctx.receive(&*self.stream, into) {
                 Ok((n, drained)) => {
                     self.drained.set(drained && n > 0);
-                    self.says_much.set(came + n > BUFFER_BYTES);
-                    return Ok(came + n);
+                    self.last_read_was_large.set(received_bytes + n > BUFFER_BYTES);
+                    return Ok(received_bytes + n);
                 }
                 Err(error) if socket::is_try_again(&error) => self.drained.set(true),
                 // Return the data first; the next read gets the error again, or end of stream.
-                Err(_) if came > 0 => {}
+                Err(_) if received_bytes > 0 => {}
                 Err(error) => return Err(error),
             }
-            if came > 0 {
-                return Ok(came);
+            if received_bytes > 0 {
+                return Ok(received_bytes);
             }
         }
     }
 
-    async fn until_arrived(&self, bytes: usize) {
+    async fn wait_for_bytes(&self, bytes: usize) {
         if !self.drained.get() || self.receiving.borrow().is_some() {
             return;
         }
-        let Ok(_mark) = LowWater::set(&self.stream, bytes) else { return };
+        let Ok(_low_water) = LowWater::set(&self.stream, bytes) else { return };
         // The next read reports any socket error.
         let _ = readable(&self.driver, self.stream.as_raw_fd()).await;
         self.drained.set(false);
@@ -177,19 +177,19 @@ impl Connected {
     }
 
     async fn write_all(&self, gather: &[Bytes]) -> io::Result<()> {
-        let mut at = Cursor::default();
-        let mut turn_bytes = 0;
-        while !at.is_done(gather) {
-            match sys::send(&*self.stream, gather, &mut at) {
-                Ok(sent) => turn_bytes += sent,
+        let mut cursor = Cursor::default();
+        let mut bytes_since_yield = 0;
+        while !cursor.is_done(gather) {
+            match sys::send(&*self.stream, gather, &mut cursor) {
+                Ok(sent) => bytes_since_yield += sent,
                 Err(error) if socket::is_try_again(&error) => {
-                    turn_bytes = 0;
+                    bytes_since_yield = 0;
                     writable(&self.driver, self.stream.as_raw_fd()).await?;
                 }
                 Err(error) => return Err(error),
             }
-            if turn_bytes >= socket::TURN_BYTES {
-                turn_bytes = 0;
+            if bytes_since_yield >= socket::YIELD_AFTER_BYTES {
+                bytes_since_yield = 0;
                 yield_now().await;
             }
         }
@@ -197,13 +197,13 @@ impl Connected {
     }
 }
 
-impl Conn for Connected {
+impl Conn for RingConn {
     fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
         Box::pin(self.read_some(into))
     }
 
     fn arrived(&self, bytes: usize) -> LocalFuture<'_, ()> {
-        Box::pin(self.until_arrived(bytes))
+        Box::pin(self.wait_for_bytes(bytes))
     }
 
     fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>> {
@@ -223,15 +223,17 @@ impl Conn for Connected {
 
     fn close(&self) {
         if !self.released.get() {
-            socket::shut(&*self.stream);
+            socket::shutdown(&*self.stream);
         }
     }
 
     fn release(&self) -> io::Result<Socket> {
         if self.receiving.borrow().is_some() {
-            return Err(io::Error::other("cannot release the connection: a canceled read is still in flight"));
+            return Err(io::Error::other(
+                "cannot release the connection: a canceled read is still in flight",
+            ));
         }
-        let socket = socket::again(&*self.stream)?;
+        let socket = socket::duplicate(&*self.stream)?;
         self.released.set(true);
         Ok(socket)
     }

@@ -27,11 +27,11 @@ use io_uring::{IoUring, cqueue, opcode};
 use slab::Slab;
 use storage::buffer::Buffer;
 
-use super::arena::{Arena, Fresh};
+use super::arena::{Arena, NewChunk};
 use super::inbox::{Inbox, Received};
 use super::lanes::{Lane, Lanes};
-use super::setup::{allow_workers, build, is_passing, named};
-use super::slots::Slots;
+use super::setup::{build, explain_error, is_transient, raise_worker_limit};
+use super::slots::FileSlots;
 use super::transfer::{Progress, Transfer};
 
 pub(super) struct Driver {
@@ -40,11 +40,11 @@ pub(super) struct Driver {
     arena: RefCell<Arena>,
     /// `None` if the kernel does not support provided buffer rings.
     inbox: Option<RefCell<Inbox>>,
-    slots: Slots,
+    slots: FileSlots,
     /// The eventfd that other threads wake this core with.
-    bell: OwnedFd,
+    wakeup: OwnedFd,
     /// Whether the ring is polling the wakeup eventfd.
-    hears: Cell<bool>,
+    is_wakeup_armed: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -56,13 +56,13 @@ struct State {
 }
 
 struct Op {
-    body: Body,
+    body: OpState,
     waker: Option<Waker>,
     /// The future waiting for this operation has been dropped.
     dropped: bool,
 }
 
-enum Body {
+enum OpState {
     Poll,
     /// Keeps the socket open; otherwise a new socket with the same descriptor could lose data to this
     /// operation.
@@ -80,11 +80,11 @@ pub(super) enum Outcome {
 
 impl Driver {
     /// Must be called on the core's own thread.
-    pub(super) fn new(bell: OwnedFd, registered_bytes: usize) -> io::Result<Rc<Self>> {
+    pub(super) fn new(wakeup: OwnedFd, registered_bytes: usize) -> io::Result<Rc<Self>> {
         let ring = build()?;
         let submitter = ring.submitter();
-        allow_workers(&submitter);
-        let slots = Slots::new(&submitter);
+        raise_worker_limit(&submitter);
+        let slots = FileSlots::new(&submitter);
         let arena = Arena::new(registered_bytes)?;
         let chunks = u32::try_from(arena.chunks_max()).expect("bounded by CHUNKS_MAX");
         // If an old kernel rejects this, registering each chunk fails too and the memory is used
@@ -97,21 +97,21 @@ impl Driver {
             arena: RefCell::new(arena),
             inbox,
             slots,
-            bell,
-            hears: Cell::new(false),
+            wakeup,
+            is_wakeup_armed: Cell::new(false),
         }))
     }
 
     pub(super) fn buffer(&self, bytes: usize) -> Buffer {
-        self.arena.borrow_mut().buffer(bytes, |fresh| self.register(&fresh))
+        self.arena.borrow_mut().buffer(bytes, |chunk| self.register(&chunk))
     }
 
-    fn register(&self, fresh: &Fresh) -> bool {
-        let index = u32::try_from(fresh.index).expect("bounded by CHUNKS_MAX");
+    fn register(&self, chunk: &NewChunk) -> bool {
+        let index = u32::try_from(chunk.index).expect("bounded by CHUNKS_MAX");
         let ring = self.ring.borrow();
         // SAFETY: the chunk stays mapped while any of its buffers is in use, and entries refer only to such
         // buffers; the ring itself only pins the pages.
-        let result = unsafe { ring.submitter().register_buffers_update(index, &[fresh.memory], None) };
+        let result = unsafe { ring.submitter().register_buffers_update(index, &[chunk.memory], None) };
         if let Err(error) = &result {
             tracing::debug!(%error, "failed to register memory for direct I/O; using it unregistered");
         }
@@ -119,15 +119,15 @@ impl Driver {
     }
 
     /// Releases unused registered memory. Must be called periodically.
-    pub(super) fn look_for_spare_memory(&self) {
-        self.arena.borrow_mut().look(|index| self.unregister(index));
+    pub(super) fn reclaim_memory(&self) {
+        self.arena.borrow_mut().reclaim(|index| self.unregister(index));
     }
 
     fn unregister(&self, index: usize) -> bool {
         let index = u32::try_from(index).expect("bounded by CHUNKS_MAX");
-        let nothing = libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 };
+        let empty = libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 };
         // SAFETY: no buffer of the chunk is lent, so no entry refers to it.
-        unsafe { self.ring.borrow().submitter().register_buffers_update(index, &[nothing], None) }.is_ok()
+        unsafe { self.ring.borrow().submitter().register_buffers_update(index, &[empty], None) }.is_ok()
     }
 
     /// Returns the index of the registered buffer that contains `memory`, if any.
@@ -136,18 +136,18 @@ impl Driver {
     }
 
     /// Registers a file with the ring. Returns its slot, or `None` if none is available.
-    pub(super) fn enter(&self, file: &File) -> Option<u32> {
-        self.slots.enter(&self.ring.borrow().submitter(), file.as_raw_fd())
+    pub(super) fn register_file(&self, file: &File) -> Option<u32> {
+        self.slots.register(&self.ring.borrow().submitter(), file.as_raw_fd())
     }
 
     /// Queues a file that is no longer used for unregistering and closing.
-    pub(super) fn leave(&self, slot: Option<u32>, file: Arc<File>) {
-        self.slots.leave(slot, file);
+    pub(super) fn release_file(&self, slot: Option<u32>, file: Arc<File>) {
+        self.slots.release_file(slot, file);
     }
 
     /// Waits until a descriptor is ready for `events`, once.
     pub(super) fn ready(self: &Rc<Self>, fd: RawFd, events: u32) -> Pending {
-        let key = self.insert(Body::Poll);
+        let key = self.insert(OpState::Poll);
         self.queue(opcode::PollAdd::new(io_uring::types::Fd(fd), events).build().user_data(key as u64));
         Pending { driver: self.clone(), key, cancel: true }
     }
@@ -156,7 +156,7 @@ impl Driver {
     /// support that.
     pub(super) fn receive(self: &Rc<Self>, socket: &Rc<TcpStream>) -> Option<Pending> {
         self.inbox.as_ref()?;
-        let key = self.insert(Body::Receive(socket.clone()));
+        let key = self.insert(OpState::Receive(socket.clone()));
         self.queue(Inbox::entry(io_uring::types::Fd(socket.as_raw_fd())).user_data(key as u64));
         Some(Pending { driver: self.clone(), key, cancel: true })
     }
@@ -165,8 +165,8 @@ impl Driver {
     /// dropped.
     pub(super) fn transfer(self: &Rc<Self>, transfer: Transfer) -> Pending {
         let (lane, bytes) = (transfer.lane(), transfer.bytes());
-        let key = self.insert(Body::Transfer(transfer));
-        self.state.borrow_mut().lanes.line_up(lane, key, bytes);
+        let key = self.insert(OpState::Transfer(transfer));
+        self.state.borrow_mut().lanes.enqueue(lane, key, bytes);
         self.start_waiting(lane);
         Pending { driver: self.clone(), key, cancel: false }
     }
@@ -174,7 +174,7 @@ impl Driver {
     /// Starts queued transfers while the lane's limits allow.
     fn start_waiting(&self, lane: Lane) {
         loop {
-            let next = self.state.borrow_mut().lanes.begin(lane);
+            let next = self.state.borrow_mut().lanes.start_next(lane);
             let Some(next) = next else { return };
             self.start(next);
         }
@@ -185,13 +185,13 @@ impl Driver {
         self.state.borrow().lanes.load()
     }
 
-    fn insert(&self, body: Body) -> usize {
+    fn insert(&self, body: OpState) -> usize {
         self.state.borrow_mut().ops.insert(Op { body, waker: None, dropped: false })
     }
 
     fn start(&self, key: usize) {
         let mut state = self.state.borrow_mut();
-        let Body::Transfer(transfer) = &mut state.ops[key].body else {
+        let OpState::Transfer(transfer) = &mut state.ops[key].body else {
             unreachable!("only transfers are queued in a lane")
         };
         let entry = transfer.entry(|memory| self.registered(memory)).user_data(key as u64);
@@ -214,12 +214,12 @@ impl Driver {
     }
 
     /// Returns the files to close. Closing may block, so it belongs on a helper thread.
-    pub(super) fn take_left(&self) -> Vec<Arc<File>> {
-        self.slots.take_left()
+    pub(super) fn take_files_to_close(&self) -> Vec<Arc<File>> {
+        self.slots.take_files_to_close()
     }
 
     /// Submits queued entries to the kernel without waiting.
-    pub(super) fn turn(&self) -> io::Result<()> {
+    pub(super) fn submit_queued(&self) -> io::Result<()> {
         self.prepare();
         self.submit()
     }
@@ -230,8 +230,8 @@ impl Driver {
             let next = self.ring.borrow_mut().completion().next();
             let Some(completion) = next else { return };
             match completion.user_data() {
-                NOBODY => {}
-                BELL => self.hears.set(cqueue::more(completion.flags())),
+                IGNORED => {}
+                WAKEUP => self.is_wakeup_armed.set(cqueue::more(completion.flags())),
                 key => {
                     let key = usize::try_from(key).expect("user_data is a slab key");
                     self.complete(key, &completion);
@@ -247,7 +247,7 @@ impl Driver {
         self.prepare();
         // The poll on the wakeup eventfd may not have fit in a full queue. Without it, no other thread could
         // interrupt the wait.
-        if !self.hears.get() || !self.state.borrow().overflow.is_empty() {
+        if !self.is_wakeup_armed.get() || !self.state.borrow().overflow.is_empty() {
             return self.submit();
         }
         let timespec = timeout.map(Timespec::from);
@@ -257,28 +257,28 @@ impl Driver {
         };
         match self.ring.borrow().submitter().submit_with_args(1, &arguments) {
             Ok(_) => Ok(()),
-            Err(error) if error.raw_os_error() == Some(libc::ETIME) || is_passing(&error) => Ok(()),
-            Err(error) => Err(named(error)),
+            Err(error) if error.raw_os_error() == Some(libc::ETIME) || is_transient(&error) => Ok(()),
+            Err(error) => Err(explain_error(error)),
         }
     }
 
     /// Whether the poll on the wakeup eventfd is still armed.
-    pub(super) fn hears(&self) -> bool {
-        self.hears.get()
+    pub(super) fn is_wakeup_armed(&self) -> bool {
+        self.is_wakeup_armed.get()
     }
 
     fn prepare(&self) {
-        self.slots.release(&self.ring.borrow().submitter());
-        self.hear();
+        self.slots.unregister_released(&self.ring.borrow().submitter());
+        self.arm_wakeup();
     }
 
     /// Arms a multishot poll on the wakeup eventfd. Its counter is never read, since every write causes a new
     /// event.
-    fn hear(&self) {
-        if !self.hears.get() {
-            let fd = io_uring::types::Fd(self.bell.as_raw_fd());
-            let entry = opcode::PollAdd::new(fd, libc::POLLIN as u32).multi(true).build().user_data(BELL);
-            self.hears.set(self.push(&entry));
+    fn arm_wakeup(&self) {
+        if !self.is_wakeup_armed.get() {
+            let fd = io_uring::types::Fd(self.wakeup.as_raw_fd());
+            let entry = opcode::PollAdd::new(fd, libc::POLLIN as u32).multi(true).build().user_data(WAKEUP);
+            self.is_wakeup_armed.set(self.push(&entry));
         }
     }
 
@@ -293,8 +293,8 @@ impl Driver {
             }
             match ring.submit() {
                 Ok(_) => {}
-                Err(error) if is_passing(&error) => return Ok(()),
-                Err(error) => return Err(named(error)),
+                Err(error) if is_transient(&error) => return Ok(()),
+                Err(error) => return Err(explain_error(error)),
             }
             drop(ring);
             if !self.refill() {
@@ -321,8 +321,8 @@ impl Driver {
         let mut state = self.state.borrow_mut();
         let op = &mut state.ops[key];
         let result = match &mut op.body {
-            Body::Poll | Body::Receive(_) => result,
-            Body::Transfer(transfer) => match transfer.completed(result) {
+            OpState::Poll | OpState::Receive(_) => result,
+            OpState::Transfer(transfer) => match transfer.completed(result) {
                 Progress::Again => {
                     drop(state);
                     return self.start(key);
@@ -330,37 +330,37 @@ impl Driver {
                 Progress::Done => 0,
                 Progress::Failed(errno) => -errno,
             },
-            Body::Finished(..) => unreachable!("an operation completed twice"),
+            OpState::Finished(..) => unreachable!("an operation completed twice"),
         };
-        let outcome = match std::mem::replace(&mut op.body, Body::Finished(result, Outcome::Nothing)) {
-            Body::Transfer(transfer) => Outcome::Transfer(transfer),
-            Body::Receive(_) => {
+        let outcome = match std::mem::replace(&mut op.body, OpState::Finished(result, Outcome::Nothing)) {
+            OpState::Transfer(transfer) => Outcome::Transfer(transfer),
+            OpState::Receive(_) => {
                 let inbox = self.inbox.as_ref().expect("a receive is only submitted if there is an inbox");
                 Outcome::Received(inbox.borrow_mut().take(result, completion.flags()))
             }
-            Body::Poll | Body::Finished(..) => Outcome::Nothing,
+            OpState::Poll | OpState::Finished(..) => Outcome::Nothing,
         };
-        let ended = match &outcome {
+        let completed = match &outcome {
             Outcome::Transfer(transfer) => Some((transfer.lane(), transfer.bytes())),
             _ => None,
         };
-        if let Some((lane, bytes)) = ended {
-            state.lanes.end(lane, bytes);
+        if let Some((lane, bytes)) = completed {
+            state.lanes.complete(lane, bytes);
         }
         state.finish(key, result, outcome);
-        if let Some((lane, _)) = ended {
+        if let Some((lane, _)) = completed {
             self.start_waiting(lane);
         }
     }
 
     /// Blocks the thread until no transfer is in flight or queued.
-    pub(super) fn outwait_transfers(&self) -> io::Result<()> {
+    pub(super) fn drain_transfers(&self) -> io::Result<()> {
         while self.load() != (0, 0) {
             self.refill();
             match self.ring.borrow().submit_and_wait(1) {
                 Ok(_) => {}
-                Err(error) if is_passing(&error) => {}
-                Err(error) => return Err(named(error)),
+                Err(error) if is_transient(&error) => {}
+                Err(error) => return Err(explain_error(error)),
             }
             self.reap();
         }
@@ -383,7 +383,7 @@ impl Finish for RefMut<'_, State> {
             return;
         }
         let op = &mut self.ops[key];
-        op.body = Body::Finished(result, outcome);
+        op.body = OpState::Finished(result, outcome);
         let waker = op.waker.take();
         drop(self);
         if let Some(waker) = waker {
@@ -395,7 +395,7 @@ impl Finish for RefMut<'_, State> {
 impl Drop for Driver {
     fn drop(&mut self) {
         if let Some(inbox) = &self.inbox {
-            inbox.borrow().leave(&self.ring.borrow().submitter());
+            inbox.borrow().unregister(&self.ring.borrow().submitter());
         }
     }
 }
@@ -414,13 +414,13 @@ impl Future for Pending {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut state = self.driver.state.borrow_mut();
         let op = &mut state.ops[self.key];
-        if !matches!(op.body, Body::Finished(..)) {
+        if !matches!(op.body, OpState::Finished(..)) {
             if op.waker.as_ref().is_none_or(|known| !known.will_wake(context.waker())) {
                 op.waker = Some(context.waker().clone());
             }
             return Poll::Pending;
         }
-        let Body::Finished(result, outcome) = state.ops.remove(self.key).body else {
+        let OpState::Finished(result, outcome) = state.ops.remove(self.key).body else {
             unreachable!("the operation is finished, as just checked")
         };
         drop(state);
@@ -435,7 +435,7 @@ impl Drop for Pending {
             return;
         }
         let mut state = self.driver.state.borrow_mut();
-        if matches!(state.ops[self.key].body, Body::Finished(..)) {
+        if matches!(state.ops[self.key].body, OpState::Finished(..)) {
             let op = state.ops.remove(self.key);
             drop(state);
             drop(op);
@@ -447,15 +447,15 @@ impl Drop for Pending {
         drop(state);
         drop(waker);
         if self.cancel {
-            self.driver.queue(opcode::AsyncCancel::new(self.key as u64).build().user_data(NOBODY));
+            self.driver.queue(opcode::AsyncCancel::new(self.key as u64).build().user_data(IGNORED));
         }
     }
 }
 
 /// The `user_data` of completions that are ignored. Slab keys never get this large.
-const NOBODY: u64 = u64::MAX;
+const IGNORED: u64 = u64::MAX;
 /// The `user_data` of the poll on the wakeup eventfd.
-const BELL: u64 = u64::MAX - 1;
+const WAKEUP: u64 = u64::MAX - 1;
 
 #[cfg(test)]
 mod tests {
@@ -464,23 +464,27 @@ mod tests {
     use super::super::pump::Eventfd;
     use super::super::setup::SUBMISSIONS;
     use super::*;
-    use crate::mailbox::Bell;
+    use crate::mailbox::Wakeup;
 
     #[test]
-    fn the_bell_is_heard_behind_a_full_queue() {
-        let bell = Eventfd::new().unwrap();
-        let Ok(driver) = Driver::new(bell.try_clone().unwrap(), 0) else {
+    fn wakeup_works_with_a_full_submission_queue() {
+        let wakeup = Eventfd::new().unwrap();
+        let Ok(driver) = Driver::new(wakeup.try_clone().unwrap(), 0) else {
             return println!("skipped: io_uring is not available");
         };
         let silent = Eventfd::new().unwrap().try_clone().unwrap();
         let waits = (0..SUBMISSIONS).map(|_| driver.ready(silent.as_raw_fd(), libc::POLLIN as u32));
         let waits: Vec<_> = waits.collect();
-        let began = Instant::now();
-        bell.ring();
+        let started = Instant::now();
+        wakeup.signal();
         for _ in 0..2 {
             driver.wait(Some(Duration::from_secs(5))).unwrap();
         }
-        assert!(began.elapsed() < Duration::from_secs(4), "missed the wakeup and slept for {:?}", began.elapsed());
+        assert!(
+            started.elapsed() < Duration::from_secs(4),
+            "missed the wakeup and slept for {:?}",
+            started.elapsed()
+        );
         drop(waits);
     }
 }

@@ -15,8 +15,8 @@ use glommio::{LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
 
 /// Creates an executor, pinned to `cpu` if given. No other ring may be set up in this process concurrently,
 /// or its buffers would be unregistered too.
-pub(super) fn make(cpu: Option<usize>) -> io::Result<LocalExecutor> {
-    try_threads()?;
+pub(super) fn create(cpu: Option<usize>) -> io::Result<LocalExecutor> {
+    probe_thread_spawn()?;
     let before = rings();
     let placement = cpu.map_or(Placement::Unbound, Placement::Fixed);
     let builder = LocalExecutorBuilder::new(placement)
@@ -32,19 +32,19 @@ pub(super) fn make(cpu: Option<usize>) -> io::Result<LocalExecutor> {
 
 /// Checks that threads can be spawned, because glommio exits the process if it cannot spawn its own. Spawns
 /// two at once, since a thread that has just exited may still count against the limit.
-fn try_threads() -> io::Result<()> {
+fn probe_thread_spawn() -> io::Result<()> {
     let trials = [(); 2].map(|()| thread::Builder::new().spawn(thread::park));
-    let mut refused = None;
+    let mut failure = None;
     for trial in trials {
         match trial {
             Ok(trial) => {
                 trial.thread().unpark();
                 let _ = trial.join();
             }
-            Err(error) => refused = Some(error),
+            Err(error) => failure = Some(error),
         }
     }
-    refused.map_or(Ok(()), Err)
+    failure.map_or(Ok(()), Err)
 }
 
 /// Returns this process's io_uring descriptors. Without `/proc` the set is empty and the memory stays locked.
@@ -58,10 +58,10 @@ fn rings() -> BTreeSet<RawFd> {
 
 fn unregister_buffers(ring: RawFd) {
     const UNREGISTER_BUFFERS: libc::c_uint = 1;
-    let nothing = std::ptr::null::<libc::c_void>();
+    let null = std::ptr::null::<libc::c_void>();
     // SAFETY: the call accesses none of our memory. No entry refers to these buffers; only glommio's own
     // files would use them.
-    unsafe { libc::syscall(libc::SYS_io_uring_register, ring, UNREGISTER_BUFFERS, nothing, 0) };
+    unsafe { libc::syscall(libc::SYS_io_uring_register, ring, UNREGISTER_BUFFERS, null, 0) };
 }
 
 /// Size of glommio's own buffers; the minimum that it accepts.

@@ -13,35 +13,35 @@ use storage::disk::{BLOCK_BYTES, Class, Disk, Entry, File, LocalFuture, Mode, Sp
 
 use super::driver::{Driver, Outcome, Pending};
 use super::transfer::Transfer;
-use crate::blocking::Directory;
-use crate::folder::{self, Span};
-use crate::seat::Seat;
+use crate::blocking::BlockingDisk;
+use crate::core_context::CoreContext;
+use crate::dir_ops::{self, Span};
 
 pub(super) struct RingDisk {
-    seat: Rc<Seat>,
+    ctx: Rc<CoreContext>,
     driver: Rc<Driver>,
-    directory: Directory,
+    blocking: BlockingDisk,
 }
 
 impl RingDisk {
-    pub(super) fn new(seat: Rc<Seat>, driver: Rc<Driver>, directory: Directory) -> Self {
-        Self { seat, driver, directory }
+    pub(super) fn new(ctx: Rc<CoreContext>, driver: Rc<Driver>, blocking: BlockingDisk) -> Self {
+        Self { ctx, driver, blocking }
     }
 
     async fn open_direct(&self, path: &str, mode: Mode) -> io::Result<Rc<dyn File>> {
-        let (folder, path) = (self.directory.folder().clone(), path.to_owned());
-        let file = self.seat.blocking(move || folder.open(&path, mode, true)).await?;
-        let slot = self.driver.enter(&file);
+        let (ops, path) = (self.blocking.ops().clone(), path.to_owned());
+        let file = self.ctx.blocking(move || ops.open(&path, mode, true)).await?;
+        let slot = self.driver.register_file(&file);
         let file = Arc::new(file);
-        let counted = self.seat.shared.files_open.clone();
-        let open = Open {
+        let open_token = self.ctx.shared.files_open.clone();
+        let open = OpenFile {
             file: Some(file),
             slot,
             driver: self.driver.clone(),
             cached: OnceCell::new(),
-            _counted: [counted.clone(), counted],
+            _open_tokens: [open_token.clone(), open_token],
         };
-        Ok(Rc::new(RingFile { seat: self.seat.clone(), open: Rc::new(open) }))
+        Ok(Rc::new(RingFile { ctx: self.ctx.clone(), open: Rc::new(open) }))
     }
 }
 
@@ -51,40 +51,40 @@ impl Disk for RingDisk {
     }
 
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
-        if !(self.directory.is_direct() && folder::is_direct(mode)) {
-            return self.directory.open(path, mode);
+        if !(self.blocking.is_direct() && dir_ops::is_direct(mode)) {
+            return self.blocking.open(path, mode);
         }
         let path = path.to_owned();
         Box::pin(async move { self.open_direct(&path, mode).await })
     }
 
     fn list(&self, path: &str) -> LocalFuture<'_, io::Result<Vec<Entry>>> {
-        self.directory.list(path)
+        self.blocking.list(path)
     }
 
     fn create_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.directory.create_dir(path)
+        self.blocking.create_dir(path)
     }
 
     fn rename(&self, from: &str, to: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.directory.rename(from, to)
+        self.blocking.rename(from, to)
     }
 
     fn remove(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.directory.remove(path)
+        self.blocking.remove(path)
     }
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        self.directory.sync_dir(path)
+        self.blocking.sync_dir(path)
     }
 
     fn space(&self) -> io::Result<Space> {
-        self.directory.space()
+        self.blocking.space()
     }
 }
 
 /// An open file and its slot in the ring's file table. It stays open while a transfer is in flight.
-pub(super) struct Open {
+pub(super) struct OpenFile {
     /// `None` only during `drop`.
     file: Option<Arc<fs::File>>,
     slot: Option<u32>,
@@ -92,10 +92,10 @@ pub(super) struct Open {
     /// A second descriptor for the file, without `O_DIRECT`, opened on first use.
     cached: OnceCell<Arc<fs::File>>,
     /// Counts both descriptors as open, since the second may be needed at any time.
-    _counted: [Arc<()>; 2],
+    _open_tokens: [Arc<()>; 2],
 }
 
-impl Open {
+impl OpenFile {
     pub(super) fn slot(&self) -> Option<u32> {
         self.slot
     }
@@ -109,8 +109,8 @@ impl Open {
     pub(super) fn cached(&self) -> &Arc<fs::File> {
         self.cached.get().unwrap_or_else(|| {
             // Reopen through `/proc`, since the file may have been renamed.
-            let same = format!("/proc/self/fd/{}", self.fd());
-            match fs::OpenOptions::new().write(true).open(same) {
+            let proc_path = format!("/proc/self/fd/{}", self.fd());
+            match fs::OpenOptions::new().write(true).open(proc_path) {
                 Ok(file) => self.cached.get_or_init(|| Arc::new(file)),
                 Err(_) => self.file(),
             }
@@ -126,25 +126,25 @@ impl Open {
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenFile {
     fn drop(&mut self) {
         if let Some(cached) = self.cached.take() {
-            self.driver.leave(None, cached);
+            self.driver.release_file(None, cached);
         }
         if let Some(file) = self.file.take() {
-            self.driver.leave(self.slot, file);
+            self.driver.release_file(self.slot, file);
         }
     }
 }
 
 struct RingFile {
-    seat: Rc<Seat>,
-    open: Rc<Open>,
+    ctx: Rc<CoreContext>,
+    open: Rc<OpenFile>,
 }
 
 impl RingFile {
     async fn run(&self, transfer: Transfer) -> io::Result<Transfer> {
-        ended(self.open.driver.transfer(transfer)).await
+        await_transfer(self.open.driver.transfer(transfer)).await
     }
 
     /// Submits the write immediately, since the returned future may not be polled for a long time.
@@ -153,11 +153,11 @@ impl RingFile {
         let transfer = Transfer::write(open, position, data.clone(), Sync::Kernel, Class::Append);
         let writing = self.open.driver.transfer(transfer);
         Box::pin(async move {
-            match ended(writing).await {
-                Err(error) if found_no_worker(&error) => {
+            match await_transfer(writing).await {
+                Err(error) if is_worker_unavailable(&error) => {
                     let file = self.open.cached().clone();
-                    let work = move || folder::write_at(&file, position, &data, Sync::Kernel);
-                    self.seat.blocking(work).await
+                    let work = move || dir_ops::write_at(&file, position, &data, Sync::Kernel);
+                    self.ctx.blocking(work).await
                 }
                 written => written.map(drop),
             }
@@ -169,7 +169,7 @@ impl RingFile {
         work: impl FnOnce(&fs::File) -> io::Result<T> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
         let file = self.open.file().clone();
-        Box::pin(self.seat.blocking(move || work(&file)))
+        Box::pin(self.ctx.blocking(move || work(&file)))
     }
 }
 
@@ -184,10 +184,10 @@ impl File for RingFile {
             let open = self.open.clone();
             let transfer = Transfer::read(open, span.position, buffer, span.bytes, class);
             match self.run(transfer).await {
-                Err(error) if found_no_worker(&error) => {
-                    self.on_file(move |file| folder::read_at(file, position, bytes, true)).await
+                Err(error) if is_worker_unavailable(&error) => {
+                    self.on_file(move |file| dir_ops::read_at(file, position, bytes, true)).await
                 }
-                read => Ok(span.cut(read?.into_read()?, bytes)),
+                read => Ok(span.extract(read?.into_read()?, bytes)),
             }
         })
     }
@@ -210,13 +210,13 @@ impl File for RingFile {
         }
         let open = self.open.clone();
         let transfer = match data.is_empty() {
-            true => Transfer::flush(open),
+            true => Transfer::fsync(open),
             false => Transfer::write(open, position, data.clone(), sync, class),
         };
         Box::pin(async move {
             match self.run(transfer).await {
-                Err(error) if found_no_worker(&error) => {
-                    self.on_file(move |file| folder::write_at(file, position, &data, sync)).await
+                Err(error) if is_worker_unavailable(&error) => {
+                    self.on_file(move |file| dir_ops::write_at(file, position, &data, sync)).await
                 }
                 written => written.map(drop),
             }
@@ -224,17 +224,17 @@ impl File for RingFile {
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
-        let transfer = Transfer::flush(self.open.clone());
+        let transfer = Transfer::fsync(self.open.clone());
         Box::pin(async move {
             match self.run(transfer).await {
-                Err(error) if found_no_worker(&error) => self.on_file(fs::File::sync_data).await,
-                flushed => flushed.map(drop),
+                Err(error) if is_worker_unavailable(&error) => self.on_file(fs::File::sync_data).await,
+                synced => synced.map(drop),
             }
         })
     }
 
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
-        self.on_file(move |file| folder::allocate(file, position, bytes))
+        self.on_file(move |file| dir_ops::allocate(file, position, bytes))
     }
 
     fn truncate(&self, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
@@ -247,7 +247,7 @@ impl File for RingFile {
     }
 }
 
-async fn ended(running: Pending) -> io::Result<Transfer> {
+async fn await_transfer(running: Pending) -> io::Result<Transfer> {
     let (result, outcome) = running.await;
     if result < 0 {
         return Err(io::Error::from_raw_os_error(-result));
@@ -261,7 +261,7 @@ async fn ended(running: Pending) -> io::Result<Transfer> {
 /// Whether the kernel canceled an operation because it could not start a worker thread. Kernel workers run
 /// operations that may block, and count against this process's thread limit. The operation has not started,
 /// so it is retried on our helper pool, which always has a thread.
-fn found_no_worker(error: &io::Error) -> bool {
+fn is_worker_unavailable(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::ECANCELED)
 }
 
@@ -270,6 +270,6 @@ fn misaligned(position: u64, data: &[u8]) -> Option<io::Error> {
     let aligned = position.is_multiple_of(BLOCK_BYTES as u64)
         && data.len().is_multiple_of(BLOCK_BYTES)
         && (data.is_empty() || data.as_ptr().addr().is_multiple_of(BLOCK_BYTES));
-    let why = "the position, length and buffer address of a direct write must be block-aligned";
-    (!aligned).then(|| io::Error::new(io::ErrorKind::InvalidInput, why))
+    let message = "the position, length and buffer address of a direct write must be block-aligned";
+    (!aligned).then(|| io::Error::new(io::ErrorKind::InvalidInput, message))
 }

@@ -35,16 +35,16 @@ impl Inbox {
         let entries = Buffer::heap(usize::from(BUFFERS) * size_of::<BufRingEntry>());
         let memory = Buffer::heap(usize::from(BUFFERS) * BUFFER_BYTES);
         let mut inbox = Self { entries, memory, tail: 0, copies: BytesPool::default() };
-        let address = inbox.entries.whole().as_mut_ptr() as u64;
+        let address = inbox.entries.as_mut_capacity().as_mut_ptr() as u64;
         // SAFETY: the memory is page-aligned and does not move until `unregister`.
         unsafe { submitter.register_buf_ring_with_flags(address, BUFFERS, GROUP, 0)? };
-        (0..BUFFERS).for_each(|buffer| inbox.give(buffer));
+        (0..BUFFERS).for_each(|buffer| inbox.provide(buffer));
         Ok(inbox)
     }
 
     /// Stops the kernel from using the buffers. Must be called before the memory is freed. If it fails, the
     /// ring is still dropped before the memory.
-    pub(super) fn leave(&self, submitter: &Submitter<'_>) {
+    pub(super) fn unregister(&self, submitter: &Submitter<'_>) {
         if let Err(error) = submitter.unregister_buf_ring(GROUP) {
             tracing::debug!(%error, "failed to unregister the receive buffers; they stay registered until the ring is closed");
         }
@@ -61,17 +61,18 @@ impl Inbox {
     pub(super) fn take(&mut self, result: i32, flags: u32) -> Received {
         let mut bytes = BytesMut::new();
         if let Some(buffer) = cqueue::buffer_select(flags) {
-            let came = usize::try_from(result).unwrap_or(0);
-            bytes = self.copies.copy(&self.memory.whole()[usize::from(buffer) * BUFFER_BYTES..][..came]);
-            self.give(buffer);
+            let len = usize::try_from(result).unwrap_or(0);
+            bytes =
+                self.copies.copy(&self.memory.as_mut_capacity()[usize::from(buffer) * BUFFER_BYTES..][..len]);
+            self.provide(buffer);
         }
         Received { bytes, more: cqueue::sock_nonempty(flags) }
     }
 
-    fn give(&mut self, buffer: u16) {
-        let memory = &mut self.memory.whole()[usize::from(buffer) * BUFFER_BYTES..][..BUFFER_BYTES];
+    fn provide(&mut self, buffer: u16) {
+        let memory = &mut self.memory.as_mut_capacity()[usize::from(buffer) * BUFFER_BYTES..][..BUFFER_BYTES];
         let address = memory.as_mut_ptr() as u64;
-        let first: *mut BufRingEntry = self.entries.whole().as_mut_ptr().cast();
+        let first: *mut BufRingEntry = self.entries.as_mut_capacity().as_mut_ptr().cast();
         // SAFETY: there are `BUFFERS` entries, aligned like the memory. The kernel reads none past the tail,
         // which is stored in an otherwise unused field of the first entry.
         unsafe {

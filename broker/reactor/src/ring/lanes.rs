@@ -18,7 +18,7 @@ pub(super) struct Lanes([Queue; 4]);
 /// The transfers of one lane.
 #[derive(Default)]
 struct Queue {
-    under_way: usize,
+    in_flight: usize,
     /// Total size of the transfers in flight.
     bytes: usize,
     waiting: VecDeque<Waiting>,
@@ -30,31 +30,31 @@ struct Waiting {
 }
 
 impl Lanes {
-    pub(super) fn line_up(&mut self, lane: Lane, key: usize, bytes: usize) {
+    pub(super) fn enqueue(&mut self, lane: Lane, key: usize, bytes: usize) {
         self.0[lane as usize].waiting.push_back(Waiting { key, bytes });
     }
 
     /// Dequeues a lane's next transfer, if the lane's limits allow it to start.
-    pub(super) fn begin(&mut self, lane: Lane) -> Option<usize> {
+    pub(super) fn start_next(&mut self, lane: Lane) -> Option<usize> {
         let queue = &mut self.0[lane as usize];
         let bytes = queue.bytes + queue.waiting.front()?.bytes;
-        if queue.under_way == DEPTHS[lane as usize] || (queue.under_way > 0 && bytes > BYTES[lane as usize]) {
+        if queue.in_flight == DEPTHS[lane as usize] || (queue.in_flight > 0 && bytes > BYTES[lane as usize]) {
             return None;
         }
-        (queue.under_way, queue.bytes) = (queue.under_way + 1, bytes);
+        (queue.in_flight, queue.bytes) = (queue.in_flight + 1, bytes);
         queue.waiting.pop_front().map(|next| next.key)
     }
 
-    pub(super) fn end(&mut self, lane: Lane, bytes: usize) {
+    pub(super) fn complete(&mut self, lane: Lane, bytes: usize) {
         let queue = &mut self.0[lane as usize];
-        queue.under_way -= 1;
+        queue.in_flight -= 1;
         queue.bytes -= bytes;
     }
 
     /// Returns the number of transfers in flight and queued.
     pub(super) fn load(&self) -> (usize, usize) {
         (
-            self.0.iter().map(|queue| queue.under_way).sum(),
+            self.0.iter().map(|queue| queue.in_flight).sum(),
             self.0.iter().map(|queue| queue.waiting.len()).sum(),
         )
     }
@@ -74,33 +74,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_one_goes_alone_and_others_behind_it_wait() {
+    fn oversized_transfer_runs_alone_in_its_lane() {
         let mut lanes = Lanes::default();
-        lanes.line_up(Lane::Read, 1, 9 << 20);
-        lanes.line_up(Lane::Read, 2, 1);
-        lanes.line_up(Lane::Append, 3, 9 << 20);
-        lanes.line_up(Lane::Append, 4, 9 << 20);
-        assert_eq!((lanes.begin(Lane::Read), lanes.begin(Lane::Read)), (Some(1), None));
-        assert_eq!((lanes.begin(Lane::Append), lanes.begin(Lane::Append)), (Some(3), Some(4)));
+        lanes.enqueue(Lane::Read, 1, 9 << 20);
+        lanes.enqueue(Lane::Read, 2, 1);
+        lanes.enqueue(Lane::Append, 3, 9 << 20);
+        lanes.enqueue(Lane::Append, 4, 9 << 20);
+        assert_eq!((lanes.start_next(Lane::Read), lanes.start_next(Lane::Read)), (Some(1), None));
+        assert_eq!((lanes.start_next(Lane::Append), lanes.start_next(Lane::Append)), (Some(3), Some(4)));
         assert_eq!(lanes.load(), (3, 1));
-        lanes.end(Lane::Read, 9 << 20);
-        assert_eq!((lanes.begin(Lane::Read), lanes.begin(Lane::Read)), (Some(2), None));
+        lanes.complete(Lane::Read, 9 << 20);
+        assert_eq!((lanes.start_next(Lane::Read), lanes.start_next(Lane::Read)), (Some(2), None));
     }
 
     #[test]
-    fn background_work_is_a_few_at_a_time() {
+    fn background_concurrency_is_limited() {
         let mut lanes = Lanes::default();
-        (0..10).for_each(|key| lanes.line_up(Lane::Background, key, 1));
-        let begun = std::iter::from_fn(|| lanes.begin(Lane::Background));
-        assert_eq!(begun.count(), 4);
+        (0..10).for_each(|key| lanes.enqueue(Lane::Background, key, 1));
+        let started = std::iter::from_fn(|| lanes.start_next(Lane::Background));
+        assert_eq!(started.count(), 4);
     }
 
     #[test]
     fn an_append_does_not_wait_behind_fsyncs() {
         let mut lanes = Lanes::default();
-        (0..1000).for_each(|key| lanes.line_up(Lane::Fsync, key, 0));
-        assert_eq!(std::iter::from_fn(|| lanes.begin(Lane::Fsync)).count(), FSYNCS_MAX);
-        lanes.line_up(Lane::Append, 1000, 4096);
-        assert_eq!(lanes.begin(Lane::Append), Some(1000));
+        (0..1000).for_each(|key| lanes.enqueue(Lane::Fsync, key, 0));
+        assert_eq!(std::iter::from_fn(|| lanes.start_next(Lane::Fsync)).count(), FSYNCS_MAX);
+        lanes.enqueue(Lane::Append, 1000, 4096);
+        assert_eq!(lanes.start_next(Lane::Append), Some(1000));
     }
 }

@@ -20,12 +20,12 @@ use rustix::event::{EventfdFlags, eventfd};
 use storage::disk::LocalFuture;
 
 use super::driver::Driver;
-use super::tasks::Due;
+use super::tasks::RunnableCount;
 use super::timers::Timers;
-use super::wakeups::Wakeups;
-use crate::machine::Shares;
-use crate::mailbox::Bell;
-use crate::seat::Seat;
+use super::wakeups::DeferredWakeups;
+use crate::core_context::CoreContext;
+use crate::mailbox::Wakeup;
+use crate::runtime::Shares;
 
 pub(super) struct Eventfd(OwnedFd);
 
@@ -39,8 +39,8 @@ impl Eventfd {
     }
 }
 
-impl Bell for Eventfd {
-    fn ring(&self) {
+impl Wakeup for Eventfd {
+    fn signal(&self) {
         // This only fails if the counter overflows, which would take an impossible number of wakeups.
         let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
     }
@@ -48,85 +48,85 @@ impl Bell for Eventfd {
 
 /// Runs until the runtime stops.
 pub(super) async fn pump(
-    seat: &Seat,
+    ctx: &CoreContext,
     driver: &Driver,
     timers: &Timers,
-    breaths: &Breaths,
-    due: &Due,
-    wakeups: &Wakeups,
+    yields: &BackgroundYields,
+    runnable: &RunnableCount,
+    wakeups: &DeferredWakeups,
 ) {
-    let mailbox = seat.mailbox();
-    let mut now_ns = seat.shared.clock.now_ns();
-    let mut turned_ns = now_ns;
-    let mut looked_ns = now_ns;
-    let spin_ns = seat.plan.spin.as_nanos() as u64;
+    let mailbox = ctx.mailbox();
+    let mut now_ns = ctx.shared.clock.now_ns();
+    let mut submitted_ns = now_ns;
+    let mut reclaimed_ns = now_ns;
+    let spin_ns = ctx.plan.spin.as_nanos() as u64;
     let mut worked_ns = now_ns;
     loop {
         let more = mailbox.run_some();
         // Order: check after running the jobs, since the stop notification may have been one of them.
-        if seat.shared.is_stopping() {
+        if ctx.shared.is_stopping() {
             return;
         }
         driver.reap();
         timers.fire(now_ns);
-        for file in driver.take_left() {
-            seat.shared.files.spawn(Box::new(move || drop(file)));
+        for file in driver.take_files_to_close() {
+            ctx.shared.files.spawn(Box::new(move || drop(file)));
         }
-        let busy = more || due.any();
+        let busy = more || runnable.any();
         if busy {
             wakeups.flush_overdue(now_ns);
         } else {
             wakeups.flush();
         }
-        if breaths.release(busy, now_ns) || busy {
+        if yields.release(busy, now_ns) || busy {
             worked_ns = now_ns;
-            if now_ns - turned_ns >= TURN_NS {
-                driver.turn().expect(KERNEL);
-                turned_ns = now_ns;
+            if now_ns - submitted_ns >= SUBMIT_INTERVAL_NS {
+                driver.submit_queued().expect(RING_FAILED);
+                submitted_ns = now_ns;
             }
             executor().yield_task_queue_now().await;
         } else if now_ns - worked_ns < spin_ns {
             // While spinning, the core counts as awake, so senders skip the wakeup.
-            driver.turn().expect(KERNEL);
+            driver.submit_queued().expect(RING_FAILED);
             std::hint::spin_loop();
         } else if mailbox.begin_wait() {
-            if now_ns - looked_ns >= LOOK_NS {
-                driver.look_for_spare_memory();
-                looked_ns = now_ns;
+            if now_ns - reclaimed_ns >= RECLAIM_INTERVAL_NS {
+                driver.reclaim_memory();
+                reclaimed_ns = now_ns;
             }
             let timeout = timers.next_ns().map(|at_ns| Duration::from_nanos(at_ns.saturating_sub(now_ns)));
-            driver.wait(timeout).expect(KERNEL);
+            driver.wait(timeout).expect(RING_FAILED);
             mailbox.end_wait();
-            turned_ns = seat.shared.clock.now_ns();
+            submitted_ns = ctx.shared.clock.now_ns();
         }
-        now_ns = seat.shared.clock.now_ns();
+        now_ns = ctx.shared.clock.now_ns();
     }
 }
 
 /// How long submissions may be delayed while tasks are runnable, so that one system call and one device
 /// notification start a whole batch.
-const TURN_NS: u64 = 50_000;
+const SUBMIT_INTERVAL_NS: u64 = 50_000;
 
 /// How often an idle core checks for registered memory to release.
-const LOOK_NS: u64 = 1_000_000_000;
+const RECLAIM_INTERVAL_NS: u64 = 1_000_000_000;
 
-const KERNEL: &str = "io_uring_enter failed; a core cannot continue without its ring";
+const RING_FAILED: &str = "io_uring_enter failed; a core cannot continue without its ring";
 
 /// Background tasks that have yielded between two chunks of work.
-pub(super) struct Breaths {
-    waiting: RefCell<VecDeque<Rc<Breath>>>,
+pub(super) struct BackgroundYields {
+    waiting: RefCell<VecDeque<Rc<YieldedTask>>>,
     released_ns: Cell<u64>,
     /// The longest time that a busy core may keep background work waiting.
     gap_ns: u64,
 }
 
 #[derive(Default)]
-struct Breath {
+struct YieldedTask {
     released: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
 
-impl Breaths {
+impl BackgroundYields {
     pub(super) fn new(shares: Shares) -> Self {
         let all = shares.append + shares.read + shares.background;
         let gap_ns = CHUNK_NS.saturating_mul(all as u64) / shares.background.max(1) as u64;
@@ -134,17 +134,17 @@ impl Breaths {
     }
 
     /// Waits until the core is otherwise idle, or until background work is due its CPU share.
-    pub(super) fn breathe(self: &Rc<Self>) -> LocalFuture<'static, ()> {
-        let breath = Rc::new(Breath::default());
-        let breaths = self.clone();
+    pub(super) fn wait(self: &Rc<Self>) -> LocalFuture<'static, ()> {
+        let task = Rc::new(YieldedTask::default());
+        let yields = self.clone();
         let mut queued = false;
         Box::pin(poll_fn(move |context: &mut Context<'_>| {
-            if breath.released.get() {
+            if task.released.get() {
                 return Poll::Ready(());
             }
-            *breath.waker.borrow_mut() = Some(context.waker().clone());
+            *task.waker.borrow_mut() = Some(context.waker().clone());
             if !std::mem::replace(&mut queued, true) {
-                breaths.waiting.borrow_mut().push_back(breath.clone());
+                yields.waiting.borrow_mut().push_back(task.clone());
             }
             Poll::Pending
         }))
@@ -155,10 +155,10 @@ impl Breaths {
         if busy && now_ns - self.released_ns.get() < self.gap_ns {
             return false;
         }
-        let Some(breath) = self.waiting.borrow_mut().pop_front() else { return false };
+        let Some(task) = self.waiting.borrow_mut().pop_front() else { return false };
         self.released_ns.set(now_ns);
-        breath.released.set(true);
-        let waker = breath.waker.borrow_mut().take();
+        task.released.set(true);
+        let waker = task.waker.borrow_mut().take();
         if let Some(waker) = waker {
             waker.wake();
         }

@@ -21,23 +21,23 @@ pub(super) fn build() -> io::Result<IoUring> {
         },
         |_| {},
     ];
-    let mut refusal = None;
+    let mut last_error = None;
     for set_flags in attempts {
         let mut builder = IoUring::builder();
         builder.dontfork().setup_clamp().setup_cqsize(COMPLETIONS);
         set_flags(&mut builder);
         match builder.build(SUBMISSIONS) {
             Ok(ring) => return Ok(ring),
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => refusal = Some(error),
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => last_error = Some(error),
             Err(error) => return Err(error),
         }
     }
-    Err(refusal.expect("at least one attempt was made"))
+    Err(last_error.expect("at least one attempt was made"))
 }
 
 /// Raises this thread's limit of kernel workers by the number that fsyncs can occupy. With the default of
 /// four per CPU, a write that needs a worker (for example to update the inode) would queue behind the fsyncs.
-pub(super) fn allow_workers(submitter: &Submitter<'_>) {
+pub(super) fn raise_worker_limit(submitter: &Submitter<'_>) {
     // Zero reads a limit without changing it. Kernels before 5.15 reject the call and keep their default.
     let mut limits = [0, 0];
     if submitter.register_iowq_max_workers(&mut limits).is_ok() {
@@ -46,12 +46,12 @@ pub(super) fn allow_workers(submitter: &Submitter<'_>) {
 }
 
 /// Whether an `io_uring_enter` error is transient: a signal, or completions that must be reaped first.
-pub(super) fn is_passing(error: &io::Error) -> bool {
+pub(super) fn is_transient(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EAGAIN | libc::EBUSY))
 }
 
 /// Replaces the kernel's text for a fatal ring error where it would mislead.
-pub(super) fn named(error: io::Error) -> io::Error {
+pub(super) fn explain_error(error: io::Error) -> io::Error {
     match error.raw_os_error() {
         // Fatal: a task waits for each completion, and memory that the kernel has finished with would never
         // be freed.
@@ -70,9 +70,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lost_completions_are_called_so() {
-        assert!(named(io::Error::from_raw_os_error(libc::EBADR)).to_string().contains("dropped some"));
-        let other = named(io::Error::from_raw_os_error(libc::EFAULT));
+    fn dropped_completions_get_a_clear_error() {
+        assert!(
+            explain_error(io::Error::from_raw_os_error(libc::EBADR)).to_string().contains("dropped some")
+        );
+        let other = explain_error(io::Error::from_raw_os_error(libc::EFAULT));
         assert_eq!(other.raw_os_error(), Some(libc::EFAULT));
     }
 }

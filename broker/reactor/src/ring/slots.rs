@@ -10,38 +10,38 @@ use io_uring::Submitter;
 
 use crate::limits;
 
-pub(super) struct Slots {
+pub(super) struct FileSlots {
     /// The number of slots; 0 if the kernel does not support the table.
-    all: u32,
+    capacity: u32,
     free: RefCell<Vec<u32>>,
     /// The number of slots that have ever been used.
     used: Cell<u32>,
     /// Released files whose slots have not been cleared in the kernel yet.
-    leaving: RefCell<Vec<(u32, Arc<File>)>>,
+    to_unregister: RefCell<Vec<(u32, Arc<File>)>>,
     /// Files to close on a helper thread, since closing may block.
-    left: RefCell<Vec<Arc<File>>>,
+    to_close: RefCell<Vec<Arc<File>>>,
 }
 
-impl Slots {
+impl FileSlots {
     pub(super) fn new(submitter: &Submitter<'_>) -> Self {
         // The kernel rejects a table larger than the open-file limit.
-        let all = SLOTS_MAX.min(u32::try_from(limits::open_files()).unwrap_or(u32::MAX));
-        let exist = submitter.register_files_sparse(all).is_ok();
+        let capacity = SLOTS_MAX.min(u32::try_from(limits::open_files()).unwrap_or(u32::MAX));
+        let is_supported = submitter.register_files_sparse(capacity).is_ok();
         Self {
-            all: if exist { all } else { 0 },
+            capacity: if is_supported { capacity } else { 0 },
             free: RefCell::default(),
             used: Cell::new(0),
-            leaving: RefCell::default(),
-            left: RefCell::default(),
+            to_unregister: RefCell::default(),
+            to_close: RefCell::default(),
         }
     }
 
     /// Registers a file and returns its slot, if one is available.
-    pub(super) fn enter(&self, submitter: &Submitter<'_>, fd: RawFd) -> Option<u32> {
+    pub(super) fn register(&self, submitter: &Submitter<'_>, fd: RawFd) -> Option<u32> {
         let free = self.free.borrow_mut().pop();
         let slot = match free {
             Some(slot) => slot,
-            None if self.used.get() < self.all => self.used.replace(self.used.get() + 1),
+            None if self.used.get() < self.capacity => self.used.replace(self.used.get() + 1),
             None => return None,
         };
         if submitter.register_files_update(slot, &[fd]).is_ok() {
@@ -52,19 +52,19 @@ impl Slots {
     }
 
     /// Queues a file that is no longer used for unregistering and closing.
-    pub(super) fn leave(&self, slot: Option<u32>, file: Arc<File>) {
+    pub(super) fn release_file(&self, slot: Option<u32>, file: Arc<File>) {
         match slot {
-            Some(slot) => self.leaving.borrow_mut().push((slot, file)),
-            None => self.left.borrow_mut().push(file),
+            Some(slot) => self.to_unregister.borrow_mut().push((slot, file)),
+            None => self.to_close.borrow_mut().push(file),
         }
     }
 
     /// Clears the slots of released files in the kernel.
-    pub(super) fn release(&self, submitter: &Submitter<'_>) {
-        if self.leaving.borrow().is_empty() {
+    pub(super) fn unregister_released(&self, submitter: &Submitter<'_>) {
+        if self.to_unregister.borrow().is_empty() {
             return;
         }
-        for (slot, file) in self.leaving.take() {
+        for (slot, file) in self.to_unregister.take() {
             // A slot that cannot be cleared keeps its file open and is never reused.
             match submitter.register_files_update(slot, &[EMPTY]) {
                 Ok(_) => self.free.borrow_mut().push(slot),
@@ -74,13 +74,13 @@ impl Slots {
             }
             // Order: close the descriptor last, so that the final close, which may free a deleted file's
             // blocks, does not run on this thread during the table update.
-            self.left.borrow_mut().push(file);
+            self.to_close.borrow_mut().push(file);
         }
     }
 
     /// Returns the files to close on a helper thread.
-    pub(super) fn take_left(&self) -> Vec<Arc<File>> {
-        self.left.take()
+    pub(super) fn take_files_to_close(&self) -> Vec<Arc<File>> {
+        self.to_close.take()
     }
 }
 

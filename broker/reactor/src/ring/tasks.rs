@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, ThreadId};
 
+use crate::core_context::GuardedTask;
 use crate::mailbox::Mailbox;
-use crate::seat::Guarded;
 
 thread_local! {
     /// Cached, because `thread::current()` updates a reference count on every call.
@@ -16,13 +16,13 @@ thread_local! {
 }
 
 /// Counts a core's tasks that have been woken and not yet polled.
-pub(super) struct Due {
+pub(super) struct RunnableCount {
     count: AtomicUsize,
     thread: ThreadId,
     mailbox: Arc<Mailbox>,
 }
 
-impl Due {
+impl RunnableCount {
     /// Must be called on the core's own thread.
     pub(super) fn new(mailbox: Arc<Mailbox>) -> Arc<Self> {
         Arc::new(Self { count: AtomicUsize::new(0), thread: THREAD.with(|it| *it), mailbox })
@@ -43,88 +43,88 @@ impl Due {
 }
 
 /// Wraps a task for glommio and keeps the runnable count up to date.
-pub(super) struct Counted {
-    task: Guarded,
-    turn: Arc<Turn>,
+pub(super) struct CountedTask {
+    task: GuardedTask,
+    state: Arc<TaskWaker>,
     waker: Waker,
 }
 
 /// A task's waker, which tracks whether the task is runnable.
-struct Turn {
-    due: Arc<Due>,
-    is_due: AtomicBool,
-    ended: AtomicBool,
+struct TaskWaker {
+    runnable: Arc<RunnableCount>,
+    is_runnable: AtomicBool,
+    finished: AtomicBool,
     /// glommio's waker, set at the first poll.
     waker: OnceLock<Waker>,
 }
 
-impl Counted {
+impl CountedTask {
     /// The task starts out runnable, so it must be spawned immediately.
-    pub(super) fn new(task: Guarded, due: &Arc<Due>) -> Self {
-        due.add();
-        let turn = Arc::new(Turn {
-            due: due.clone(),
-            is_due: AtomicBool::new(true),
-            ended: AtomicBool::new(false),
+    pub(super) fn new(task: GuardedTask, runnable: &Arc<RunnableCount>) -> Self {
+        runnable.add();
+        let state = Arc::new(TaskWaker {
+            runnable: runnable.clone(),
+            is_runnable: AtomicBool::new(true),
+            finished: AtomicBool::new(false),
             waker: OnceLock::new(),
         });
-        Self { task, waker: Waker::from(turn.clone()), turn }
+        Self { task, waker: Waker::from(state.clone()), state }
     }
 }
 
-impl Future for Counted {
+impl Future for CountedTask {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
-        this.turn.begin();
-        this.turn.waker.get_or_init(|| context.waker().clone());
+        this.state.clear_runnable();
+        this.state.waker.get_or_init(|| context.waker().clone());
         let polled = Pin::new(&mut this.task).poll(&mut Context::from_waker(&this.waker));
         if polled.is_ready() {
-            this.turn.end();
+            this.state.finish();
         }
         polled
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedTask {
     fn drop(&mut self) {
-        self.turn.end();
+        self.state.finish();
     }
 }
 
-impl Turn {
-    fn begin(&self) {
+impl TaskWaker {
+    fn clear_runnable(&self) {
         // Only the core's own thread runs this, so a load and a store suffice; they are cheaper than a swap.
-        if self.is_due.load(Ordering::Relaxed) {
-            self.is_due.store(false, Ordering::Relaxed);
-            self.due.subtract();
+        if self.is_runnable.load(Ordering::Relaxed) {
+            self.is_runnable.store(false, Ordering::Relaxed);
+            self.runnable.subtract();
         }
     }
 
     /// Turns further wakeups into no-ops, since wakers may outlive their task.
-    fn end(&self) {
-        self.ended.store(true, Ordering::Relaxed);
-        self.begin();
+    fn finish(&self) {
+        self.finished.store(true, Ordering::Relaxed);
+        self.clear_runnable();
     }
 }
 
-impl Wake for Turn {
+impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if THREAD.with(|it| *it != self.due.thread) {
-            let turn = self.clone();
-            self.due.mailbox.post(Box::new(move || turn.wake()));
+        if THREAD.with(|it| *it != self.runnable.thread) {
+            let state = self.clone();
+            self.runnable.mailbox.post(Box::new(move || state.wake()));
             return;
         }
-        if self.ended.load(Ordering::Relaxed) || self.is_due.load(Ordering::Relaxed) {
+        if self.finished.load(Ordering::Relaxed) || self.is_runnable.load(Ordering::Relaxed) {
             return;
         }
-        self.is_due.store(true, Ordering::Relaxed);
-        self.due.add();
+        self.is_runnable.store(true, Ordering::Relaxed);
+        self.runnable.add();
         // The waker is always set here: before its first poll a task is runnable, which returns early above.
         if let Some(waker) = self.waker.get() {
             waker.wake_by_ref();
@@ -139,63 +139,63 @@ mod tests {
     use std::rc::Rc;
 
     use super::*;
-    use crate::machine::CorePlan;
-    use crate::mailbox::Bell;
-    use crate::seat::{Seat, Shared};
+    use crate::core_context::{CoreContext, Shared};
+    use crate::mailbox::Wakeup;
+    use crate::runtime::CorePlan;
 
-    struct Silent;
+    struct NoopWakeup;
 
-    impl Bell for Silent {
-        fn ring(&self) {}
+    impl Wakeup for NoopWakeup {
+        fn signal(&self) {}
     }
 
-    fn seat() -> Rc<Seat> {
-        let mailbox = Arc::new(Mailbox::new(Box::new(Silent)));
+    fn test_context() -> Rc<CoreContext> {
+        let mailbox = Arc::new(Mailbox::new(Box::new(NoopWakeup)));
         let shared = Shared::new(vec![mailbox], Vec::new(), Vec::new());
-        Rc::new(Seat::new(0, None, CorePlan::default(), Arc::new(shared)))
+        Rc::new(CoreContext::new(0, None, CorePlan::default(), Arc::new(shared)))
     }
 
-    fn poll(task: &mut Counted) -> Poll<()> {
+    fn poll(task: &mut CountedTask) -> Poll<()> {
         Pin::new(task).poll(&mut Context::from_waker(Waker::noop()))
     }
 
     #[test]
-    fn a_task_is_due_from_wake_to_poll_however_often_it_is_woken() {
-        let seat = seat();
-        let due = Due::new(seat.mailbox().clone());
+    fn task_is_counted_once_from_wake_to_poll() {
+        let ctx = test_context();
+        let runnable = RunnableCount::new(ctx.mailbox().clone());
         let kept: Rc<RefCell<Option<Waker>>> = Rc::default();
         let keep = kept.clone();
         let waiting = poll_fn(move |context| {
             *keep.borrow_mut() = Some(context.waker().clone());
             Poll::Pending
         });
-        let mut task = Counted::new(seat.guard(Box::pin(waiting)), &due);
-        assert!(due.any(), "a new task is runnable");
+        let mut task = CountedTask::new(ctx.guard(Box::pin(waiting)), &runnable);
+        assert!(runnable.any(), "a new task is runnable");
         assert!(poll(&mut task).is_pending());
-        assert!(!due.any());
+        assert!(!runnable.any());
         let waker = kept.borrow().clone().expect("the task was polled");
         waker.wake_by_ref();
         waker.wake_by_ref();
-        assert!(due.any());
+        assert!(runnable.any());
         assert!(poll(&mut task).is_pending());
-        assert!(!due.any());
+        assert!(!runnable.any());
         waker.wake_by_ref();
         drop(task);
-        assert!(!due.any(), "a dropped task is not runnable");
+        assert!(!runnable.any(), "a dropped task is not runnable");
         waker.wake();
-        assert!(!due.any(), "waking a dropped task has no effect");
+        assert!(!runnable.any(), "waking a dropped task has no effect");
     }
 
     #[test]
-    fn a_wake_from_another_thread_comes_by_the_mailbox() {
-        let seat = seat();
-        let due = Due::new(seat.mailbox().clone());
-        let mut task = Counted::new(seat.guard(Box::pin(pending())), &due);
+    fn cross_thread_wake_goes_through_the_mailbox() {
+        let ctx = test_context();
+        let runnable = RunnableCount::new(ctx.mailbox().clone());
+        let mut task = CountedTask::new(ctx.guard(Box::pin(pending())), &runnable);
         assert!(poll(&mut task).is_pending());
         let waker = task.waker.clone();
         thread::spawn(move || waker.wake()).join().unwrap();
-        assert!(!due.any(), "only the core's own thread updates the count");
-        assert!(!seat.mailbox().run_some());
-        assert!(due.any());
+        assert!(!runnable.any(), "only the core's own thread updates the count");
+        assert!(!ctx.mailbox().run_some());
+        assert!(runnable.any());
     }
 }

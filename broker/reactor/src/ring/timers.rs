@@ -12,14 +12,14 @@ use std::task::{Context, Poll, Waker};
 pub(super) struct Timers {
     /// Keyed by deadline (nanoseconds on the runtime's clock) and a unique id.
     waiting: RefCell<BTreeMap<(u64, u64), Waker>>,
-    numbers: Cell<u64>,
+    next_id: Cell<u64>,
 }
 
 impl Timers {
     /// Returns a future that completes once the pump sees the clock reach `deadline_ns`.
     pub(super) fn until(self: &Rc<Self>, deadline_ns: u64) -> Sleep {
-        let number = self.numbers.replace(self.numbers.get() + 1);
-        Sleep { timers: self.clone(), key: (deadline_ns, number), state: State::New }
+        let id = self.next_id.replace(self.next_id.get() + 1);
+        Sleep { timers: self.clone(), key: (deadline_ns, id), state: State::New }
     }
 
     /// The next deadline.
@@ -51,7 +51,7 @@ pub(super) struct Sleep {
 enum State {
     New,
     Waiting,
-    Over,
+    Expired,
 }
 
 impl Future for Sleep {
@@ -69,10 +69,10 @@ impl Future for Sleep {
                 waker.clone_from(context.waker());
                 State::Waiting
             }
-            (State::Waiting | State::Over, _) => State::Over,
+            (State::Waiting | State::Expired, _) => State::Expired,
         };
         drop(waiting);
-        let polled = if state == State::Over { Poll::Ready(()) } else { Poll::Pending };
+        let polled = if state == State::Expired { Poll::Ready(()) } else { Poll::Pending };
         self.state = state;
         polled
     }
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn sleeps_end_in_the_order_of_their_deadlines() {
+    fn sleeps_complete_in_deadline_order() {
         let timers = Rc::new(Timers::default());
         let mut late = timers.until(30);
         let mut early = timers.until(10);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sleep_that_nobody_waits_for_any_more_is_forgotten() {
+    fn dropped_sleep_is_removed() {
         let timers = Rc::new(Timers::default());
         let mut sleep = timers.until(10);
         assert!(!poll(&mut sleep));

@@ -11,12 +11,12 @@ use io_uring::{opcode, types};
 use storage::buffer::Buffer;
 use storage::disk::{BLOCK_BYTES, Class, Sync};
 
-use super::file::Open;
+use super::file::OpenFile;
 use super::lanes::Lane;
 
 pub(super) struct Transfer {
     /// Keeps the file open.
-    file: Rc<Open>,
+    file: Rc<OpenFile>,
     memory: Memory,
     position: u64,
     done: usize,
@@ -30,7 +30,7 @@ enum Memory {
     Read(Buffer),
     Write(Bytes),
     /// No data; the transfer is an fdatasync.
-    Flush,
+    Fsync,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -43,27 +43,40 @@ pub(super) enum Progress {
 
 impl Transfer {
     /// Reads `total` bytes, a multiple of the block size, into the start of `buffer`.
-    pub(super) fn read(file: Rc<Open>, position: u64, buffer: Buffer, total: usize, class: Class) -> Self {
+    pub(super) fn read(
+        file: Rc<OpenFile>,
+        position: u64,
+        buffer: Buffer,
+        total: usize,
+        class: Class,
+    ) -> Self {
         assert!(total <= buffer.capacity(), "the read must fit in the buffer");
         Self::new(file, Memory::Read(buffer), position, total, Sync::Later, class)
     }
 
-    pub(super) fn write(file: Rc<Open>, position: u64, data: Bytes, sync: Sync, class: Class) -> Self {
+    pub(super) fn write(file: Rc<OpenFile>, position: u64, data: Bytes, sync: Sync, class: Class) -> Self {
         let total = data.len();
         Self::new(file, Memory::Write(data), position, total, sync, class)
     }
 
-    pub(super) fn flush(file: Rc<Open>) -> Self {
-        Self::new(file, Memory::Flush, 0, 0, Sync::Durable, Class::Append)
+    pub(super) fn fsync(file: Rc<OpenFile>) -> Self {
+        Self::new(file, Memory::Fsync, 0, 0, Sync::Durable, Class::Append)
     }
 
-    fn new(file: Rc<Open>, memory: Memory, position: u64, total: usize, sync: Sync, class: Class) -> Self {
+    fn new(
+        file: Rc<OpenFile>,
+        memory: Memory,
+        position: u64,
+        total: usize,
+        sync: Sync,
+        class: Class,
+    ) -> Self {
         Self { file, memory, position, done: 0, total, retries: 0, sync, class }
     }
 
     pub(super) fn lane(&self) -> Lane {
         match (&self.memory, self.class) {
-            (Memory::Flush, _) => Lane::Fsync,
+            (Memory::Fsync, _) => Lane::Fsync,
             (_, Class::Append) => Lane::Append,
             (_, Class::Read) => Lane::Read,
             (_, Class::Background) => Lane::Background,
@@ -82,7 +95,7 @@ impl Transfer {
                 buffer.set_len(self.done);
                 Ok(buffer.freeze())
             }
-            Memory::Write(_) | Memory::Flush => Err(io::Error::other("the transfer is not a read")),
+            Memory::Write(_) | Memory::Fsync => Err(io::Error::other("the transfer is not a read")),
         }
     }
 
@@ -98,9 +111,9 @@ impl Transfer {
         let to = self.total.min(self.done + piece_bytes(self.class));
         let position = self.position + self.done as u64;
         let entry = match &mut self.memory {
-            Memory::Flush => opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build(),
+            Memory::Fsync => opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build(),
             Memory::Read(buffer) => {
-                let piece = &mut buffer.whole()[self.done..to];
+                let piece = &mut buffer.as_mut_capacity()[self.done..to];
                 let (start, len) = (piece.as_mut_ptr(), length(piece));
                 match registered(piece) {
                     Some(index) => opcode::ReadFixed::new(fd, start, len, index).offset(position).build(),
@@ -131,13 +144,13 @@ impl Transfer {
             Err(_) => return Progress::Failed(-result),
         };
         match self.memory {
-            Memory::Flush => Progress::Done,
-            Memory::Read(_) => self.has_read(n),
-            Memory::Write(_) => self.has_written(n),
+            Memory::Fsync => Progress::Done,
+            Memory::Read(_) => self.on_read(n),
+            Memory::Write(_) => self.on_write(n),
         }
     }
 
-    fn has_read(&mut self, n: usize) -> Progress {
+    fn on_read(&mut self, n: usize) -> Progress {
         self.done += n;
         if n == 0 || self.done == self.total {
             return Progress::Done;
@@ -148,22 +161,22 @@ impl Transfer {
         // The read stopped inside a block: either at the end of the file, or it was a short read.
         match self.file.len() {
             Ok(len) if self.position + self.done as u64 >= len => Progress::Done,
-            Ok(_) => self.step_back(libc::EIO),
+            Ok(_) => self.retry_from_block_start(libc::EIO),
             Err(error) => Progress::Failed(error.raw_os_error().unwrap_or(libc::EIO)),
         }
     }
 
-    fn has_written(&mut self, n: usize) -> Progress {
+    fn on_write(&mut self, n: usize) -> Progress {
         self.done += n;
         match self.done {
             done if done == self.total => Progress::Done,
             done if n > 0 && done.is_multiple_of(BLOCK_BYTES) => Progress::Again,
-            _ => self.step_back(libc::EIO),
+            _ => self.retry_from_block_start(libc::EIO),
         }
     }
 
     /// Retries from the last block boundary, as direct I/O requires.
-    fn step_back(&mut self, errno: i32) -> Progress {
+    fn retry_from_block_start(&mut self, errno: i32) -> Progress {
         self.done -= self.done % BLOCK_BYTES;
         self.retry(errno)
     }

@@ -10,14 +10,14 @@ use crate::mailbox::Mailbox;
 /// How long a busy core postpones a wakeup.
 const DELAY_NS: u64 = 50_000;
 
-pub(super) struct Wakeups {
+pub(super) struct DeferredWakeups {
     mailboxes: Vec<Arc<Mailbox>>,
     cores: RefCell<Vec<usize>>,
     /// When the first of `cores` was added.
     since_ns: Cell<u64>,
 }
 
-impl Wakeups {
+impl DeferredWakeups {
     pub(super) fn new(mailboxes: Vec<Arc<Mailbox>>) -> Self {
         Self { mailboxes, cores: RefCell::default(), since_ns: Cell::new(0) }
     }
@@ -60,22 +60,22 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::mailbox::Bell;
+    use crate::mailbox::Wakeup;
 
-    struct Count(Arc<AtomicUsize>);
+    struct CountingWakeup(Arc<AtomicUsize>);
 
-    impl Bell for Count {
-        fn ring(&self) {
+    impl Wakeup for CountingWakeup {
+        fn signal(&self) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     #[test]
     fn a_sleeping_core_is_woken_once_when_the_sender_is_done_or_late() {
-        let rings = Arc::new(AtomicUsize::new(0));
-        let mailbox = Arc::new(Mailbox::new(Box::new(Count(rings.clone()))));
-        let wakeups = Wakeups::new(vec![mailbox.clone()]);
-        let send = |now_ns| (wakeups.send(0, Box::new(|| {}), || now_ns), rings.load(Ordering::Relaxed));
+        let signals = Arc::new(AtomicUsize::new(0));
+        let mailbox = Arc::new(Mailbox::new(Box::new(CountingWakeup(signals.clone()))));
+        let wakeups = DeferredWakeups::new(vec![mailbox.clone()]);
+        let send = |now_ns| (wakeups.send(0, Box::new(|| {}), || now_ns), signals.load(Ordering::Relaxed));
         assert!(mailbox.begin_wait());
         assert_eq!([send(0), send(1)], [(true, 0), (false, 0)]);
         wakeups.flush();

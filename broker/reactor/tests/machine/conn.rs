@@ -31,7 +31,12 @@ fn echo_server() -> SocketAddr {
 async fn read_exactly(conn: &Rc<dyn Conn>, bytes: usize) -> BytesMut {
     let mut read = BytesMut::with_capacity(bytes);
     while read.len() < bytes {
-        assert_ne!(conn.read(&mut read).await.unwrap(), 0, "end of stream after {} of {bytes} bytes", read.len());
+        assert_ne!(
+            conn.read(&mut read).await.unwrap(),
+            0,
+            "end of stream after {} of {bytes} bytes",
+            read.len()
+        );
     }
     read
 }
@@ -54,20 +59,20 @@ fn echo_returns_what_was_sent() {
 }
 
 #[test]
-fn a_big_gather_list_reaches_a_slow_reader_whole_while_both_sides_write() {
+fn large_gather_list_reaches_a_slow_reader_intact() {
     check(1, || async {
         let (near, far) = pair().await;
         // 5000 parts of uneven size, some empty, together 20 MB: more than any socket buffer.
-        let whole = pattern(20_000_000);
+        let data = pattern(20_000_000);
         let mut gather = Vec::new();
         let mut from = 0;
         for part in 0..5000 {
-            let to = if part == 4999 { whole.len() } else { (from + part % 7 * 1300).min(whole.len()) };
-            gather.push(whole.slice(from..to));
+            let to = if part == 4999 { data.len() } else { (from + part % 7 * 1300).min(data.len()) };
+            gather.push(data.slice(from..to));
             from = to;
         }
         let (reader, writer) = (far.clone(), near.clone());
-        let expected = whole.clone();
+        let expected = data.clone();
         let reading = async move {
             let mut read = BytesMut::new();
             while read.len() < expected.len() {
@@ -93,7 +98,7 @@ async fn pair() -> (Rc<dyn Conn>, Rc<dyn Conn>) {
 }
 
 #[test]
-fn who_waits_for_many_bytes_is_woken_by_the_last_of_them_or_by_the_end() {
+fn arrived_resolves_on_the_last_byte_or_end_of_stream() {
     for kind in kinds() {
         let main = move || async move {
             let (near, far) = pair().await;
@@ -117,7 +122,7 @@ fn who_waits_for_many_bytes_is_woken_by_the_last_of_them_or_by_the_end() {
 }
 
 #[test]
-fn a_few_bytes_are_heard_of_after_many_were_waited_for_in_vain() {
+fn small_read_works_after_arrived_is_canceled() {
     check(1, || async {
         let (near, far) = pair().await;
         or(far.arrived(40_000), sleep_ms(10)).await;
@@ -132,7 +137,7 @@ fn a_few_bytes_are_heard_of_after_many_were_waited_for_in_vain() {
 }
 
 #[test]
-fn one_task_reads_while_another_waits_for_room_to_write() {
+fn one_task_reads_while_another_is_blocked_writing() {
     check(1, || async {
         let conn = host().connect(echo_server()).await.unwrap();
         let (reader, writer) = (conn.clone(), conn);
@@ -144,7 +149,7 @@ fn one_task_reads_while_another_waits_for_room_to_write() {
 }
 
 #[test]
-fn a_read_without_room_gets_room_and_an_idle_one_holds_none() {
+fn read_allocates_only_when_data_arrives() {
     check(1, || async {
         let conn = host().connect(echo_server()).await.unwrap();
         conn.write(&[Bytes::from_static(b"hello")]).await.unwrap();
@@ -177,7 +182,10 @@ fn close_ends_a_pending_write() {
         both(
             async move {
                 let parts = [pattern(30_000_000)];
-                assert!(writer.write(&parts).await.is_err(), "the write must fail, since the peer never reads");
+                assert!(
+                    writer.write(&parts).await.is_err(),
+                    "the write must fail, since the peer never reads"
+                );
             },
             async move {
                 sleep_ms(20).await;
@@ -189,7 +197,7 @@ fn close_ends_a_pending_write() {
 }
 
 #[test]
-fn the_end_of_a_peer_that_also_sent_bytes_is_seen() {
+fn end_of_stream_is_seen_after_pending_data() {
     check(1, || async {
         let listener = host().listen("127.0.0.1:0".parse().unwrap(), 1).unwrap();
         let near = host().connect(listener.local()).await.unwrap();
@@ -209,8 +217,8 @@ fn a_dropped_read_loses_nothing() {
         let near = host().connect(listener.local()).await.unwrap();
         let far = host().adopt(listener.accept().await.unwrap()).unwrap();
         for round in 0..20 {
-            let mut nothing = BytesMut::new();
-            let reading = far.read(&mut nothing);
+            let mut buffer = BytesMut::new();
+            let reading = far.read(&mut buffer);
             let timeout = async {
                 host().sleep(std::time::Duration::from_micros(300)).await;
                 Ok(usize::MAX)
@@ -224,7 +232,7 @@ fn a_dropped_read_loses_nothing() {
 }
 
 #[test]
-fn a_crowd_that_speaks_at_once_is_heard_whole() {
+fn many_concurrent_senders_are_received_intact() {
     check(1, || async {
         let listener = host().listen("127.0.0.1:0".parse().unwrap(), 512).unwrap();
         let mut pairs = Vec::new();
@@ -267,16 +275,16 @@ fn a_second_listener_on_a_port_is_refused() {
 }
 
 #[test]
-fn nobody_listening_is_an_error() {
+fn connecting_to_a_closed_port_fails() {
     check(1, || async {
         let free = host().listen("127.0.0.1:0".parse().unwrap(), 1).unwrap().local();
-        let refused = host().connect(free).await.err().unwrap();
-        assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
+        let error = host().connect(free).await.err().unwrap();
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
     });
 }
 
 #[test]
-fn a_released_connection_goes_on_where_it_is_adopted() {
+fn released_connection_continues_on_the_adopting_core() {
     check(2, || async {
         if host().core() != 0 {
             return;

@@ -36,20 +36,18 @@ fn a_durable_write_reads_back_from_any_position() {
             file.write_at(u64::from(at) * 4096, data, sync, Class::Append).await.unwrap();
         }
         file.sync().await.unwrap();
-        let whole = file.read_at(0, 12 * BLOCK_BYTES, Class::Read).await.unwrap();
-        assert!(
-            (0..12).all(|block| whole[block * BLOCK_BYTES..][..BLOCK_BYTES] == [block as u8; BLOCK_BYTES])
-        );
+        let all = file.read_at(0, 12 * BLOCK_BYTES, Class::Read).await.unwrap();
+        assert!((0..12).all(|block| all[block * BLOCK_BYTES..][..BLOCK_BYTES] == [block as u8; BLOCK_BYTES]));
         for (position, bytes) in [(0, 1), (4095, 2), (5000, 9000), (1, 4095), (8191, 1), (12_288, 4096)] {
             let read = file.read_at(position, bytes, Class::Read).await.unwrap();
-            assert_eq!(read, whole[position as usize..][..bytes], "{bytes} at {position}");
+            assert_eq!(read, all[position as usize..][..bytes], "{bytes} at {position}");
         }
         assert!(file.read_at(77, 0, Class::Read).await.unwrap().is_empty());
     });
 }
 
 #[test]
-fn writes_by_way_of_the_kernel_alone_mix_with_direct_ones() {
+fn page_cache_writes_mix_with_direct_writes() {
     check(1, || async {
         let file = create("log").await;
         for round in 0..40_u8 {
@@ -74,16 +72,16 @@ fn writes_by_way_of_the_kernel_alone_mix_with_direct_ones() {
 }
 
 #[test]
-fn what_waits_is_counted() {
+fn load_counts_queued_work() {
     for kind in kinds() {
         let main = move || async move {
             let file = create("log").await;
             let data = numbered(1, 1).freeze();
-            let begin = |at: u64| file.write_at(at * 4096, data.clone(), Sync::Durable, Class::Append);
-            let mut under_way = Vec::new();
-            for mut write in (0..200).map(begin) {
+            let start_write = |at: u64| file.write_at(at * 4096, data.clone(), Sync::Durable, Class::Append);
+            let mut in_flight = Vec::new();
+            for mut write in (0..200).map(start_write) {
                 if poll_once(&mut write).await.is_none() {
-                    under_way.push(write);
+                    in_flight.push(write);
                 }
             }
             // Only the ring's counts are deterministic: its completions wait for the core, while helper
@@ -91,7 +89,7 @@ fn what_waits_is_counted() {
             if kind == Kind::Ring {
                 assert_eq!((host().load().transfers, host().load().transfers_waiting), (128, 72));
             }
-            for write in under_way {
+            for write in in_flight {
                 write.await.unwrap();
             }
             while host().load().transfers > 0 {
@@ -123,7 +121,7 @@ fn a_read_is_short_only_at_the_end_of_the_file() {
 }
 
 #[test]
-fn large_transfers_in_every_class_arrive_whole() {
+fn large_transfers_are_intact_in_every_class() {
     check(1, || async {
         let file = create("log").await;
         for (class, megabytes) in [(Class::Append, 3), (Class::Background, 5), (Class::Read, 9)] {
@@ -136,7 +134,7 @@ fn large_transfers_in_every_class_arrive_whole() {
 }
 
 #[test]
-fn many_writes_at_once_land_each_in_its_place() {
+fn concurrent_writes_reach_their_positions() {
     check(1, || async {
         let file = create("log").await;
         let blocks = 500;
@@ -162,7 +160,7 @@ fn many_writes_at_once_land_each_in_its_place() {
 }
 
 #[test]
-fn a_write_goes_on_when_its_future_is_dropped() {
+fn write_continues_after_its_future_is_dropped() {
     check(1, || async {
         let file = create("log").await;
         for round in 0..50 {
@@ -187,7 +185,7 @@ fn a_write_goes_on_when_its_future_is_dropped() {
 }
 
 #[test]
-fn a_dropped_read_does_not_write_into_anybodys_memory() {
+fn dropped_read_does_not_corrupt_other_buffers() {
     check(1, || async {
         let file = create("log").await;
         file.write_at(0, numbered(9, 64).freeze(), Sync::Durable, Class::Append).await.unwrap();
@@ -196,9 +194,9 @@ fn a_dropped_read_does_not_write_into_anybodys_memory() {
             poll_once(&mut reading).await;
             drop(reading);
             let mut mine = disk().buffer(64 * BLOCK_BYTES);
-            mine.whole().fill(1);
+            mine.as_mut_capacity().fill(1);
             host().sleep(Duration::from_micros(200)).await;
-            assert!(mine.whole().iter().all(|byte| *byte == 1));
+            assert!(mine.as_mut_capacity().iter().all(|byte| *byte == 1));
         }
     });
 }
@@ -231,7 +229,7 @@ fn a_file_keeps_its_length_and_content_when_it_is_renamed_or_removed() {
 }
 
 #[test]
-fn opening_what_is_not_there_says_so() {
+fn opening_a_missing_or_outside_path_fails() {
     check(1, || async {
         for mode in [Mode::Direct, Mode::Buffered] {
             assert_eq!(disk().open("none", mode).await.err().unwrap().kind(), ErrorKind::NotFound);
@@ -243,7 +241,7 @@ fn opening_what_is_not_there_says_so() {
 }
 
 #[test]
-fn buffered_files_take_any_position_and_length() {
+fn buffered_files_accept_any_position_and_length() {
     check(1, || async {
         let file = disk().open("index", Mode::BufferedCreate).await.unwrap();
         file.write_at(3, Bytes::from_static(b"abcdef"), Sync::Durable, Class::Append).await.unwrap();
@@ -256,31 +254,34 @@ fn buffered_files_take_any_position_and_length() {
 }
 
 #[test]
-fn an_unaligned_direct_write_is_refused_and_harms_nothing() {
+fn unaligned_direct_write_is_rejected_without_effect() {
     check(1, || async {
         let file = create("log").await;
         file.write_at(0, numbered(1, 1).freeze(), Sync::Durable, Class::Append).await.unwrap();
         for (position, data) in [(1, numbered(2, 1).freeze()), (0, numbered(2, 1).freeze().slice(..100))] {
-            let refused = file.write_at(position, data, Sync::Durable, Class::Append).await.unwrap_err();
-            assert_eq!(refused.kind(), ErrorKind::InvalidInput);
+            let error = file.write_at(position, data, Sync::Durable, Class::Append).await.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::InvalidInput);
         }
         assert_eq!(file.read_at(0, 4096, Class::Read).await.unwrap(), [1_u8; 4096][..]);
     });
 }
 
 #[test]
-fn buffers_are_given_back_by_any_thread() {
+fn any_thread_can_release_buffers() {
     check(1, || async {
         let disk = disk();
         for round in 0..200 {
             let mut buffers: Vec<Buffer> = (0..8).map(|step| disk.buffer(4096 << step)).collect();
             for (step, buffer) in buffers.iter_mut().enumerate() {
                 assert!(buffer.capacity() >= 4096 << step);
-                assert_eq!(buffer.whole().as_ptr() as usize % BLOCK_BYTES, 0);
-                buffer.whole().fill(step as u8);
+                assert_eq!(buffer.as_mut_capacity().as_ptr() as usize % BLOCK_BYTES, 0);
+                buffer.as_mut_capacity().fill(step as u8);
             }
             for (step, buffer) in buffers.iter_mut().enumerate() {
-                assert!(buffer.whole().iter().all(|byte| *byte == step as u8), "two buffers overlap");
+                assert!(
+                    buffer.as_mut_capacity().iter().all(|byte| *byte == step as u8),
+                    "two buffers overlap"
+                );
             }
             if round % 2 == 0 {
                 let frozen: Vec<Bytes> = buffers.into_iter().map(Buffer::freeze).collect();

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use reactor::machine::{Main, allowed_cpus};
-use reactor::probe::{Obstacle, io_uring};
-use reactor::{Found, Kind, Pin, Plan, host, start};
+use reactor::probe::{ProbeError, io_uring};
+use reactor::runtime::{Main, allowed_cpus};
+use reactor::{Environment, Kind, Pin, Plan, host, start};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use rustix::thread::{CapabilitySet, CpuSet, capabilities, sched_setaffinity, set_capabilities};
 use seccompiler::{
@@ -18,10 +18,10 @@ use seccompiler::{
 };
 use storage::disk::{Class, Mode, Sync};
 
-use super::{Folder, child, disk, kinds};
+use super::{TestDir, child, disk, kinds};
 
 #[test]
-fn limits_of_real_places_are_met() {
+fn runtime_works_under_real_world_limits() {
     let names = [
         "io_uring_is_denied",
         "io_uring_lacks_ext_arg",
@@ -42,9 +42,9 @@ fn limits_of_real_places_are_met() {
 }
 
 /// Runs a runtime that writes durably and reads back on every core. Returns the detected environment.
-fn works(kind: Kind, cores: usize) -> Found {
-    let folder = Folder::new();
-    let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![folder.0.clone()]) };
+fn smoke_test(kind: Kind, cores: usize) -> Environment {
+    let dir = TestDir::new();
+    let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![dir.0.clone()]) };
     let main: Main = Arc::new(|| {
         Box::pin(async {
             let name = format!("log-{}", host().core());
@@ -59,40 +59,40 @@ fn works(kind: Kind, cores: usize) -> Found {
             listener.accept().await.unwrap();
         })
     });
-    let machine = start(plan, main).unwrap();
-    let found = machine.found().clone();
-    machine.join().unwrap();
-    println!("{found}{:?}", found.complaints());
-    found
+    let runtime = start(plan, main).unwrap();
+    let environment = runtime.environment().clone();
+    runtime.join().unwrap();
+    println!("{environment}{:?}", environment.warnings());
+    environment
 }
 
 #[test]
 #[ignore = "run by runtime_works_under_real_world_limits"]
 fn io_uring_is_denied() {
     let denied = [libc::SYS_io_uring_setup, libc::SYS_io_uring_enter, libc::SYS_io_uring_register];
-    refuse(denied.map(|call| (call, Vec::new())), libc::EPERM);
+    deny_syscalls(denied.map(|call| (call, Vec::new())), libc::EPERM);
 
-    assert_eq!(io_uring(1), Err(Obstacle::Seccomp));
-    let found = works(Kind::Auto, 2);
-    assert_eq!(found.kind, Kind::Portable);
-    assert!(found.complaints()[0].contains("seccomp"));
+    assert_eq!(io_uring(1), Err(ProbeError::Seccomp));
+    let environment = smoke_test(Kind::Auto, 2);
+    assert_eq!(environment.kind, Kind::Portable);
+    assert!(environment.warnings()[0].contains("seccomp"));
     let plan = Plan { kind: Kind::Ring, ..Plan::new(1, Vec::new()) };
-    let refused = start(plan, Arc::new(|| unreachable!("the runtime must not start"))).err().unwrap();
-    assert_eq!(refused.kind(), ErrorKind::Unsupported);
-    assert!(refused.to_string().contains("--security-opt"), "{refused}");
+    let error = start(plan, Arc::new(|| unreachable!("the runtime must not start"))).err().unwrap();
+    assert_eq!(error.kind(), ErrorKind::Unsupported);
+    assert!(error.to_string().contains("--security-opt"), "{error}");
 }
 
 /// Installs a seccomp filter for this thread and those it spawns. The given system calls fail with `errno`:
 /// always, or if they match one of their rules.
-fn refuse<const N: usize>(calls: [(i64, Vec<SeccompRule>); N], errno: i32) {
-    let refusal = SeccompAction::Errno(errno as u32);
+fn deny_syscalls<const N: usize>(calls: [(i64, Vec<SeccompRule>); N], errno: i32) {
+    let action = SeccompAction::Errno(errno as u32);
     let target = std::env::consts::ARCH.try_into().unwrap();
-    let filter = SeccompFilter::new(BTreeMap::from(calls), SeccompAction::Allow, refusal, target).unwrap();
+    let filter = SeccompFilter::new(BTreeMap::from(calls), SeccompAction::Allow, action, target).unwrap();
     apply_filter(&BpfProgram::try_from(filter).unwrap()).unwrap();
 }
 
 /// Matches calls in which the low 32 bits of an argument, after masking, equal `value`.
-fn with(argument: u8, mask: u64, value: u64) -> Vec<SeccompRule> {
+fn arg_matches(argument: u8, mask: u64, value: u64) -> Vec<SeccompRule> {
     let operator = SeccompCmpOp::MaskedEq(mask);
     let condition = SeccompCondition::new(argument, SeccompCmpArgLen::Dword, operator, value).unwrap();
     vec![SeccompRule::new(vec![condition]).unwrap()]
@@ -101,11 +101,11 @@ fn with(argument: u8, mask: u64, value: u64) -> Vec<SeccompRule> {
 /// Simulates Linux 5.10, which lacks `IORING_ENTER_EXT_ARG`.
 #[test]
 #[ignore = "run by runtime_works_under_real_world_limits"]
-fn a_wait_has_no_deadline() {
+fn io_uring_lacks_ext_arg() {
     const EXT_ARG: u64 = 8;
-    refuse([(libc::SYS_io_uring_enter, with(3, EXT_ARG, EXT_ARG))], libc::EINVAL);
-    if io_uring(1) == Err(Obstacle::NoOperations(vec!["EXT_ARG"])) {
-        assert_eq!(works(Kind::Auto, 2).kind, Kind::Portable);
+    deny_syscalls([(libc::SYS_io_uring_enter, arg_matches(3, EXT_ARG, EXT_ARG))], libc::EINVAL);
+    if io_uring(1) == Err(ProbeError::NoOperations(vec!["EXT_ARG"])) {
+        assert_eq!(smoke_test(Kind::Auto, 2).kind, Kind::Portable);
     } else {
         assert_eq!(kinds(), [Kind::Portable]);
     }
@@ -117,7 +117,7 @@ fn a_wait_has_no_deadline() {
 fn no_thread_can_be_started() {
     let main: Main = Arc::new(|| {
         Box::pin(async {
-            refuse([(libc::SYS_clone, Vec::new()), (libc::SYS_clone3, Vec::new())], libc::EAGAIN);
+            deny_syscalls([(libc::SYS_clone, Vec::new()), (libc::SYS_clone3, Vec::new())], libc::EAGAIN);
             assert!(std::thread::Builder::new().spawn(|| {}).is_err());
             host().offload(Box::new(|| {})).await;
             let (one, other) = (disk(), disk());
@@ -131,8 +131,8 @@ fn no_thread_can_be_started() {
         })
     });
     for kind in kinds() {
-        let folder = Folder::new();
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![folder.0.clone()]) };
+        let dir = TestDir::new();
+        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.0.clone()]) };
         start(plan, main.clone()).unwrap().join().unwrap();
     }
 }
@@ -140,7 +140,7 @@ fn no_thread_can_be_started() {
 #[test]
 #[ignore = "run by runtime_works_under_real_world_limits"]
 fn there_is_no_ipv6() {
-    every_address_is("127.0.0.1", libc::AF_INET6);
+    check_wildcard_listener("127.0.0.1", libc::AF_INET6);
 }
 
 #[test]
@@ -149,19 +149,22 @@ fn there_is_no_ipv4() {
     if std::net::TcpListener::bind("[::1]:0").is_err() {
         return println!("skipped: this host has no IPv6 either");
     }
-    every_address_is("::1", libc::AF_INET);
+    check_wildcard_listener("::1", libc::AF_INET);
 }
 
 /// Checks that a wildcard listener opens when one address family is missing, and is reachable through the
 /// other.
-fn every_address_is(address: &'static str, missing: i32) {
-    refuse([(libc::SYS_socket, with(0, u64::from(u32::MAX), missing as u64))], libc::EAFNOSUPPORT);
+fn check_wildcard_listener(address: &'static str, missing: i32) {
+    deny_syscalls(
+        [(libc::SYS_socket, arg_matches(0, u64::from(u32::MAX), missing as u64))],
+        libc::EAFNOSUPPORT,
+    );
     let main: Main = Arc::new(move || {
         Box::pin(async move {
             let listener = host().listen("[::]:0".parse().unwrap(), 1).unwrap();
-            let there = SocketAddr::new(address.parse().unwrap(), listener.local().port());
-            host().connect(there).await.unwrap();
-            assert_eq!(listener.accept().await.unwrap().local, there);
+            let target = SocketAddr::new(address.parse().unwrap(), listener.local().port());
+            host().connect(target).await.unwrap();
+            assert_eq!(listener.accept().await.unwrap().local, target);
         })
     });
     for kind in kinds() {
@@ -189,11 +192,11 @@ fn few_files_may_be_open() {
         })
     });
     for kind in kinds() {
-        let folder = Folder::new();
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![folder.0.clone()]) };
-        let machine = start(plan, main.clone()).unwrap();
-        assert_eq!(machine.found().open_files, 400);
-        machine.join().unwrap();
+        let dir = TestDir::new();
+        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.0.clone()]) };
+        let runtime = start(plan, main.clone()).unwrap();
+        assert_eq!(runtime.environment().open_files, 400);
+        runtime.join().unwrap();
     }
 }
 
@@ -212,9 +215,9 @@ fn little_memory_may_be_locked() {
     limit_memlock(64 << 10);
     if kinds().contains(&Kind::Ring) {
         let (soft, hard, needed) = (64 << 10, 64 << 10, 512 << 10);
-        assert_eq!(io_uring(1), Err(Obstacle::Memlock { soft, hard, needed }));
+        assert_eq!(io_uring(1), Err(ProbeError::Memlock { soft, hard, needed }));
     }
-    assert_eq!(works(Kind::Auto, 2).kind, Kind::Portable);
+    assert_eq!(smoke_test(Kind::Auto, 2).kind, Kind::Portable);
 }
 
 #[test]
@@ -223,30 +226,30 @@ fn just_enough_memory() {
     limit_memlock(512 << 10);
     // The runtime raises the soft limit itself.
     setrlimit(Resource::Memlock, Rlimit { current: Some(4096), maximum: Some(512 << 10) }).unwrap();
-    let found = works(Kind::Auto, 4);
-    assert_eq!(found.memlock.soft, 512 << 10);
+    let environment = smoke_test(Kind::Auto, 4);
+    assert_eq!(environment.memlock.soft, 512 << 10);
     // The limit suffices for four cores' rings, unless this user's other processes use some of it; the
     // runtime then warns.
-    let is_explained = || found.complaints()[0].contains("ulimit -l") || kinds() == [Kind::Portable];
-    assert!(found.kind == Kind::Ring || is_explained(), "{:?}", found.complaints());
+    let is_explained = || environment.warnings()[0].contains("ulimit -l") || kinds() == [Kind::Portable];
+    assert!(environment.kind == Kind::Ring || is_explained(), "{:?}", environment.warnings());
 }
 
 #[test]
 #[ignore = "run by runtime_works_under_real_world_limits"]
 fn too_few_descriptors_for_the_rings() {
-    let rings = |kind| {
-        let folder = Folder::new();
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(12, vec![folder.0.clone()]) };
+    let start_runtime = |kind| {
+        let dir = TestDir::new();
+        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(12, vec![dir.0.clone()]) };
         start(plan, Arc::new(|| Box::pin(async {})))
     };
     setrlimit(Resource::Nofile, Rlimit { current: Some(72), maximum: Some(72) }).unwrap();
     if kinds().contains(&Kind::Ring) {
-        assert!(rings(Kind::Ring).is_err());
+        assert!(start_runtime(Kind::Ring).is_err());
     }
-    let machine = rings(Kind::Auto).unwrap();
-    assert_eq!(machine.found().kind, Kind::Portable);
-    println!("{:?}", machine.found().complaints());
-    machine.join().unwrap();
+    let runtime = start_runtime(Kind::Auto).unwrap();
+    assert_eq!(runtime.environment().kind, Kind::Portable);
+    println!("{:?}", runtime.environment().warnings());
+    runtime.join().unwrap();
 }
 
 #[test]
@@ -259,8 +262,8 @@ fn one_cpu() {
     let allowed = allowed_cpus().unwrap();
     assert_eq!((allowed.cores(), allowed.cpus.len()), (1, 1));
     for kind in kinds() {
-        works(kind, 1);
-        let crowded = works(kind, 2);
-        assert!(crowded.complaints().iter().any(|complaint| complaint.contains("compete for CPU time")));
+        smoke_test(kind, 1);
+        let crowded = smoke_test(kind, 2);
+        assert!(crowded.warnings().iter().any(|warning| warning.contains("compete for CPU time")));
     }
 }

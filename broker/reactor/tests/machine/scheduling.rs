@@ -8,14 +8,14 @@ use bytes::{Bytes, BytesMut};
 use reactor::{Handle, Kind, Pin, Plan, host, start};
 use storage::disk::{Class, LocalFuture};
 
-use super::{Folder, check, kinds, run, sleep_ms, spawn};
+use super::{TestDir, check, kinds, run, sleep_ms, spawn};
 
 #[test]
 fn every_core_runs_main_and_knows_its_number() {
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let theirs = seen.clone();
+    let shared = seen.clone();
     check(3, move || {
-        let seen = theirs.clone();
+        let seen = shared.clone();
         async move {
             assert_eq!(host().cores(), 3);
             seen.lock().unwrap().push(host().core());
@@ -53,14 +53,14 @@ fn a_core_whose_main_has_returned_still_serves_the_others() {
             return;
         }
         sleep_ms(20).await;
-        let (answer, answered) = tokio::sync::oneshot::channel();
+        let (reply_tx, reply_rx) = tokio::sync::oneshot::channel();
         host().send(
             1,
             Box::new(move || {
-                let _ = answer.send(host().core());
+                let _ = reply_tx.send(host().core());
             }),
         );
-        assert_eq!(answered.await.unwrap(), 1);
+        assert_eq!(reply_rx.await.unwrap(), 1);
     });
 }
 
@@ -68,11 +68,11 @@ fn a_core_whose_main_has_returned_still_serves_the_others() {
 fn a_core_can_send_to_itself_but_not_run_the_job_at_once() {
     check(1, || async {
         let ran = Arc::new(AtomicUsize::new(0));
-        let theirs = ran.clone();
+        let shared = ran.clone();
         host().send(
             0,
             Box::new(move || {
-                theirs.fetch_add(1, Ordering::Relaxed);
+                shared.fetch_add(1, Ordering::Relaxed);
             }),
         );
         assert_eq!(ran.load(Ordering::Relaxed), 0);
@@ -83,30 +83,30 @@ fn a_core_can_send_to_itself_but_not_run_the_job_at_once() {
 }
 
 #[test]
-fn foreign_threads_reach_a_core_by_its_handle() {
+fn other_threads_reach_a_core_through_the_handle() {
     for kind in kinds() {
-        let folder = Folder::new();
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(2, vec![folder.0.clone()]) };
+        let dir = TestDir::new();
+        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(2, vec![dir.0.clone()]) };
         let stop = Arc::new(tokio::sync::Notify::new());
-        let theirs = stop.clone();
+        let shared = stop.clone();
         let main = move || {
-            let stop = theirs.clone();
+            let stop = shared.clone();
             Box::pin(async move { stop.notified().await }) as _
         };
-        let machine = start(plan, Arc::new(main)).unwrap();
-        let handle: Handle = machine.handle();
+        let runtime = start(plan, Arc::new(main)).unwrap();
+        let handle: Handle = runtime.handle();
         assert_eq!(handle.cores(), 2);
-        let (answer, answers) = mpsc::channel();
+        let (reply_tx, reply_rx) = mpsc::channel();
         for round in 0..1000 {
-            let answer = answer.clone();
-            handle.send(round % 2, Box::new(move || answer.send((round, host().core())).unwrap()));
-            assert_eq!(answers.recv_timeout(Duration::from_secs(5)).unwrap(), (round, round % 2));
+            let reply_tx = reply_tx.clone();
+            handle.send(round % 2, Box::new(move || reply_tx.send((round, host().core())).unwrap()));
+            assert_eq!(reply_rx.recv_timeout(Duration::from_secs(5)).unwrap(), (round, round % 2));
         }
         for core in 0..2 {
             let stop = stop.clone();
             handle.send(core, Box::new(move || stop.notify_one()));
         }
-        machine.join().unwrap();
+        runtime.join().unwrap();
     }
 }
 
@@ -114,16 +114,16 @@ fn foreign_threads_reach_a_core_by_its_handle() {
 fn offloaded_work_runs_elsewhere_and_is_waited_for() {
     check(1, || async {
         let core = std::thread::current().id();
-        let place = Arc::new(Mutex::new(None));
-        let theirs = place.clone();
-        let work = move || *theirs.lock().unwrap() = Some(std::thread::current().id());
+        let worker_thread = Arc::new(Mutex::new(None));
+        let shared = worker_thread.clone();
+        let work = move || *shared.lock().unwrap() = Some(std::thread::current().id());
         host().offload(Box::new(work)).await;
-        assert!(place.lock().unwrap().is_some_and(|thread| thread != core));
+        assert!(worker_thread.lock().unwrap().is_some_and(|thread| thread != core));
     });
 }
 
 #[test]
-fn sleep_is_at_least_as_long_as_asked_and_not_much_longer() {
+fn sleep_is_never_early_and_not_very_late() {
     check(1, || async {
         sleep_ms(1).await; // The first one may be slow.
         let mut late_us: Vec<u64> = Vec::new();
@@ -141,7 +141,7 @@ fn sleep_is_at_least_as_long_as_asked_and_not_much_longer() {
 }
 
 #[test]
-fn a_background_task_that_breathes_leaves_the_foreground_quick() {
+fn yielding_background_task_keeps_foreground_latency_low() {
     check(1, || async {
         let working = Rc::new(Cell::new(true));
         let chunks = Rc::new(Cell::new(0_u64));
@@ -157,13 +157,18 @@ fn a_background_task_that_breathes_leaves_the_foreground_quick() {
             }
         };
         host().spawn(Class::Background, Box::pin(background));
-        let mut quick = round_trips(2000).await;
+        let mut latencies_us = round_trips(2000).await;
         working.set(false);
-        quick.sort_unstable();
-        println!("echo p50 {} us, p99 {} us, {} chunks", quick[1000], quick[1980], chunks.get());
+        latencies_us.sort_unstable();
+        println!(
+            "echo p50 {} us, p99 {} us, {} chunks",
+            latencies_us[1000],
+            latencies_us[1980],
+            chunks.get()
+        );
         assert!(chunks.get() > 10, "the background task was starved");
         // A core that polled its sockets only on a preempt timer would take milliseconds.
-        assert!(quick[1000] < 1000, "echo took {} us at the median", quick[1000]);
+        assert!(latencies_us[1000] < 1000, "echo took {} us at the median", latencies_us[1000]);
     });
 }
 
@@ -183,9 +188,9 @@ async fn round_trips(count: usize) -> Vec<u64> {
     for _ in 0..count {
         let before = host().now_ns();
         near.write(&request).await.unwrap();
-        let mut answer = BytesMut::new();
-        while answer.len() < 100 {
-            near.read(&mut answer).await.unwrap();
+        let mut response = BytesMut::new();
+        while response.len() < 100 {
+            near.read(&mut response).await.unwrap();
         }
         times.push((host().now_ns() - before) / 1000);
     }
@@ -194,7 +199,7 @@ async fn round_trips(count: usize) -> Vec<u64> {
 }
 
 #[test]
-fn an_idle_machine_uses_no_cpu() {
+fn idle_runtime_uses_no_cpu() {
     // Use a child process, since other tests run concurrently in this one.
     for kind in kinds() {
         let output = super::child("scheduling::idle_for_a_second", &[("REACTOR_KIND", &format!("{kind:?}"))]);
@@ -239,7 +244,7 @@ fn cpu_ms() -> u64 {
 }
 
 #[test]
-fn a_panic_in_a_job_stops_the_whole_machine() {
+fn panic_in_a_job_stops_the_runtime() {
     for kind in kinds() {
         let main = || {
             Box::pin(async {
@@ -255,7 +260,7 @@ fn a_panic_in_a_job_stops_the_whole_machine() {
 }
 
 #[test]
-fn a_panic_in_a_task_stops_the_whole_machine() {
+fn panic_in_a_task_stops_the_runtime() {
     for kind in kinds() {
         let main = || {
             Box::pin(async {
@@ -278,13 +283,13 @@ fn a_core_that_spins_is_not_woken() {
     }
     for (spin, expected) in [(Duration::ZERO, true), (Duration::from_secs(60), false)] {
         let was_woken = Arc::new(AtomicBool::new(!expected));
-        let said = was_woken.clone();
+        let result = was_woken.clone();
         let main = move || -> LocalFuture<'static, ()> {
-            let said = said.clone();
+            let result = result.clone();
             Box::pin(async move {
                 if host().core() == 0 {
                     sleep_ms(20).await;
-                    said.store(host().send(1, Box::new(|| {})), Ordering::Relaxed);
+                    result.store(host().send(1, Box::new(|| {})), Ordering::Relaxed);
                 }
             })
         };

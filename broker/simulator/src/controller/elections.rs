@@ -25,13 +25,13 @@ impl Controller {
             fenced: 1,
             ..BrokerRegistrationChangeRecord::default()
         };
-        let mut records = self.without(id);
+        let mut records = self.changes_without_broker(id);
         records.push(MetadataRecord::BrokerRegistrationChange(fenced));
         self.append(records);
     }
 
     /// Starts a broker's controlled shutdown.
-    pub(super) fn let_go(&mut self, id: i32) {
+    pub(super) fn start_controlled_shutdown(&mut self, id: i32) {
         let broker = &self.machine.image().brokers[&id];
         if !broker.is_in_controlled_shutdown {
             let leaving = BrokerRegistrationChangeRecord {
@@ -41,15 +41,15 @@ impl Controller {
                 ..BrokerRegistrationChangeRecord::default()
             };
             let mut records = vec![MetadataRecord::BrokerRegistrationChange(leaving)];
-            records.extend(self.without(id));
+            records.extend(self.changes_without_broker(id));
             self.append(records);
             let last = self.end_offset - 1;
-            self.sessions.entry(id).or_default().leaves_at = Some(last);
+            self.sessions.entry(id).or_default().shutdown_offset = Some(last);
         }
     }
 
     /// The partition changes that remove a broker from every ISR and leadership.
-    fn without(&self, id: i32) -> Vec<MetadataRecord> {
+    fn changes_without_broker(&self, id: i32) -> Vec<MetadataRecord> {
         let image = self.machine.image();
         let mut records = Vec::new();
         for topic in image.topics.iter() {
@@ -60,10 +60,10 @@ impl Controller {
         records
     }
 
-    fn change(&self, topic_id: Uuid, partition: &Partition, gone: i32) -> Option<PartitionChangeRecord> {
-        let mut isr: Vec<i32> = partition.isr.iter().copied().filter(|id| *id != gone).collect();
-        let leader = match self.candidates(partition).find(|id| *id != gone) {
-            _ if partition.leader != gone => None,
+    fn change(&self, topic_id: Uuid, partition: &Partition, removed: i32) -> Option<PartitionChangeRecord> {
+        let mut isr: Vec<i32> = partition.isr.iter().copied().filter(|id| *id != removed).collect();
+        let leader = match self.candidates(partition).find(|id| *id != removed) {
+            _ if partition.leader != removed => None,
             Some(next) => Some(next),
             None => Some(NO_LEADER),
         };
@@ -85,14 +85,14 @@ impl Controller {
     }
 
     pub(super) fn alter_partition(&mut self, request: &AlterPartitionRequest) -> AlterPartitionResponse {
-        if !self.knows(request.broker_id, request.broker_epoch) {
+        if !self.is_current_registration(request.broker_id, request.broker_epoch) {
             let error_code = ErrorCode::STALE_BROKER_EPOCH.0;
             return AlterPartitionResponse { error_code, ..AlterPartitionResponse::default() };
         }
         let mut topics = Vec::new();
         for topic in &request.topics {
-            let answer = |it: &Proposed| self.alter(request.broker_id, topic.topic_id, it);
-            let partitions = topic.partitions.iter().map(answer).collect();
+            let alter_one = |it: &Proposed| self.alter(request.broker_id, topic.topic_id, it);
+            let partitions = topic.partitions.iter().map(alter_one).collect();
             topics.push(TopicData { topic_id: topic.topic_id, partitions });
         }
         AlterPartitionResponse { topics, ..AlterPartitionResponse::default() }
@@ -146,12 +146,12 @@ impl Controller {
         if !has_leader || !are_replicas || (is_recovering && !may_recover) {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        let may_be = |id: i32, epoch: i64| {
+        let is_eligible = |id: i32, epoch: i64| {
             let broker = image.brokers.get(&id);
             broker.is_some_and(|it| it.is_active() && (epoch == -1 || epoch == it.epoch))
         };
         let mut members = proposed.new_isr_with_epochs.iter();
-        match members.all(|it| may_be(it.broker_id, it.broker_epoch)) {
+        match members.all(|it| is_eligible(it.broker_id, it.broker_epoch)) {
             true => Ok(()),
             false => Err(ErrorCode::INELIGIBLE_REPLICA),
         }

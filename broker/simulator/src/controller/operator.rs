@@ -4,14 +4,14 @@ use cluster::metadata::topics::LeaderRecovery;
 use cluster::metadata::{MetadataRecord, NO_LEADER, Partition, Topic};
 use protocol::messages::PartitionChangeRecord;
 use reactor::host;
-use storage::data_dir::folder_name;
+use storage::data_dir::partition_dir_name;
 
 use super::Controller;
 use crate::users::USERS;
 
 impl Controller {
     /// Elects a random ISR member for each partition, in a new epoch. This may be the current leader.
-    pub(crate) fn elect_anybody(&mut self) {
+    pub(crate) fn elect_random_leaders(&mut self) {
         self.change_each(|this, partition| {
             let candidates: Vec<i32> = this.candidates(partition).collect();
             let leader = *candidates.get(host().random() as usize % candidates.len().max(1))?;
@@ -20,7 +20,7 @@ impl Controller {
     }
 
     /// Removes a broker's replicas from the partitions that have two other in-sync replicas.
-    pub(crate) fn take_replicas(&mut self, broker: i32) {
+    pub(crate) fn remove_replicas(&mut self, broker: i32) {
         self.change_each(|this, partition| {
             let others: Vec<i32> = this.candidates(partition).filter(|id| *id != broker).collect();
             (others.len() == 2).then(|| PartitionChangeRecord {
@@ -37,7 +37,7 @@ impl Controller {
     /// Gives every broker back the replicas that were removed from it. Kafka: a broker that has missed both
     /// changes cannot know that its compacted replicas lack tombstones, so an operator waits until it has
     /// applied the first.
-    pub(crate) fn give_replicas(&mut self) {
+    pub(crate) fn restore_replicas(&mut self) {
         let has_applied_removal = |this: &Self, id: i32| {
             let applied = this.sessions.get(&id).map_or(-1, |session| session.metadata_offset);
             this.image().brokers[&id].is_active() && this.removals.get(&id).is_none_or(|at| applied >= *at)
@@ -87,7 +87,7 @@ impl Controller {
 
     /// The directory names of all partitions.
     pub(crate) fn partition_names(&self) -> Vec<String> {
-        self.partitions().map(|(topic, partition)| folder_name(&topic.name, partition.index)).collect()
+        self.partitions().map(|(topic, partition)| partition_dir_name(&topic.name, partition.index)).collect()
     }
 
     /// The leader of the topic's first partition.
@@ -96,7 +96,7 @@ impl Controller {
     }
 
     pub(crate) fn replicas_of(&self, name: &str) -> Vec<i32> {
-        let found = self.partitions().find(|(topic, it)| folder_name(&topic.name, it.index) == name);
+        let found = self.partitions().find(|(topic, it)| partition_dir_name(&topic.name, it.index) == name);
         found.map(|(_, partition)| partition.replicas.to_vec()).unwrap_or_default()
     }
 
@@ -110,10 +110,13 @@ impl Controller {
     pub(crate) fn replica_out_of_sync(&self) -> Option<String> {
         self.partitions().find_map(|(topic, it)| {
             let ready: Vec<i32> = self.candidates(it).collect();
-            let is_whole = it.leader != NO_LEADER && ready.len() == it.replicas.len();
-            (!is_whole || it.recovery != LeaderRecovery::Recovered).then(|| {
-                let (name, leader, recovery) = (folder_name(&topic.name, it.index), it.leader, it.recovery);
-                format!("not every replica of {name} joined the ISR: {ready:?}, leader {leader}, {recovery:?}")
+            let is_fully_replicated = it.leader != NO_LEADER && ready.len() == it.replicas.len();
+            (!is_fully_replicated || it.recovery != LeaderRecovery::Recovered).then(|| {
+                let (name, leader, recovery) =
+                    (partition_dir_name(&topic.name, it.index), it.leader, it.recovery);
+                format!(
+                    "not every replica of {name} joined the ISR: {ready:?}, leader {leader}, {recovery:?}"
+                )
             })
         })
     }

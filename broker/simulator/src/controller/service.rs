@@ -27,7 +27,7 @@ use reactor::{Conn, host};
 use storage::disk::Class;
 
 use super::{ADDRESS, Controller, NODE_ID};
-use crate::client::within;
+use crate::client::with_timeout;
 
 /// The APIs that the simulated controller serves.
 const SERVED: &[ApiKey] = &[
@@ -51,11 +51,11 @@ pub(super) async fn serve(controller: Rc<RefCell<Controller>>) {
         let Ok(socket) = listener.accept().await else { return };
         let conn = host().adopt(socket).expect("the socket is a simulated one");
         let controller = controller.clone();
-        let answering = async move {
+        let serving = async move {
             // Errors are ignored: a broker that crashed or was partitioned reconnects.
-            let _ = answer_all(&controller, &*conn).await;
+            let _ = serve_connection(&controller, &*conn).await;
         };
-        host().spawn(Class::Append, Box::pin(answering));
+        host().spawn(Class::Append, Box::pin(serving));
     }
 }
 
@@ -73,25 +73,25 @@ pub(super) async fn watch_sessions(controller: Rc<RefCell<Controller>>) {
     }
 }
 
-async fn answer_all(controller: &Rc<RefCell<Controller>>, conn: &dyn Conn) -> io::Result<()> {
-    let mut heard = BytesMut::new();
+async fn serve_connection(controller: &Rc<RefCell<Controller>>, conn: &dyn Conn) -> io::Result<()> {
+    let mut received = BytesMut::new();
     loop {
-        while let Some(prefix) = heard.first_chunk::<LENGTH_BYTES>() {
+        while let Some(prefix) = received.first_chunk::<LENGTH_BYTES>() {
             let bytes = frame_len(*prefix, REQUEST_BYTES_MAX).expect("the request is within the size limit");
-            if heard.len() < LENGTH_BYTES + bytes {
+            if received.len() < LENGTH_BYTES + bytes {
                 break;
             }
-            heard.advance(LENGTH_BYTES);
-            let request = heard.split_to(bytes);
-            conn.write(&[answer(controller, &request).await]).await?;
+            received.advance(LENGTH_BYTES);
+            let request = received.split_to(bytes);
+            conn.write(&[handle_request(controller, &request).await]).await?;
         }
-        if conn.read(&mut heard).await? == 0 {
+        if conn.read(&mut received).await? == 0 {
             return Err(ErrorKind::UnexpectedEof.into());
         }
     }
 }
 
-async fn answer(controller: &Rc<RefCell<Controller>>, request: &[u8]) -> Bytes {
+async fn handle_request(controller: &Rc<RefCell<Controller>>, request: &[u8]) -> Bytes {
     let mut body = Reader::new(request);
     let head = RequestHead::decode(&mut body).expect("a valid request header");
     match head.key {
@@ -129,7 +129,7 @@ fn decide(controller: &mut Controller, head: &RequestHead<'_>, body: &mut Reader
         ApiKey::AlterPartition => framed(head, &controller.alter_partition(&read(body, version))),
         ApiKey::AssignReplicasToDirs => {
             match controller.decide(Command::AssignReplicasToDirs(read(body, version))) {
-                Reply::AssignReplicasToDirs(answer) => framed(head, &answer),
+                Reply::AssignReplicasToDirs(reply) => framed(head, &reply),
                 other => unreachable!("{other:?}"),
             }
         }
@@ -140,7 +140,7 @@ fn decide(controller: &mut Controller, head: &RequestHead<'_>, body: &mut Reader
             let topic_ids = request.topics.iter().map(fresh).collect();
             let command = CreateTopics { request, topic_ids, random: host().random() };
             match controller.decide(Command::CreateTopics(command)) {
-                Reply::CreateTopics(answer) => framed(head, &answer),
+                Reply::CreateTopics(reply) => framed(head, &reply),
                 other => unreachable!("{other:?}"),
             }
         }
@@ -172,17 +172,17 @@ impl Controller {
     fn allocate_producer_ids(&mut self, request: &AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
         let &AllocateProducerIdsRequest { broker_id, broker_epoch } = request;
         let command = AllocateProducerIds { broker_id, broker_epoch };
-        let Reply::AllocateProducerIds(given) = self.decide(Command::AllocateProducerIds(command)) else {
+        let Reply::AllocateProducerIds(allocated) = self.decide(Command::AllocateProducerIds(command)) else {
             unreachable!("the reply matches the command")
         };
-        match given {
+        match allocated {
             Ok(ids) => AllocateProducerIdsResponse {
                 producer_id_start: ids.start,
                 producer_id_len: (ids.end - ids.start) as i32,
                 ..AllocateProducerIdsResponse::default()
             },
-            Err(refused) => AllocateProducerIdsResponse {
-                error_code: refused.code.0,
+            Err(rejection) => AllocateProducerIdsResponse {
+                error_code: rejection.code.0,
                 ..AllocateProducerIdsResponse::default()
             },
         }
@@ -191,19 +191,19 @@ impl Controller {
 
 /// Serves a metadata fetch, waiting until there are new records or `max_wait_ms` has passed.
 async fn fetch(controller: &RefCell<Controller>, request: &FetchRequest) -> FetchResponse {
-    let asked = &request.topics[0].partitions[0];
+    let requested = &request.topics[0].partitions[0];
     let grown = poll_fn(|context| {
         let mut controller = controller.borrow_mut();
-        let is_fenced = asked.current_leader_epoch < controller.epoch;
-        if is_fenced || controller.end_offset > asked.high_watermark.max(asked.fetch_offset) {
+        let is_fenced = requested.current_leader_epoch < controller.epoch;
+        if is_fenced || controller.end_offset > requested.high_watermark.max(requested.fetch_offset) {
             return Poll::Ready(());
         }
         controller.waiting.push(context.waker().clone());
         Poll::Pending
     });
     // A timeout is not an error: it yields an empty response.
-    let _ = within(Duration::from_millis(request.max_wait_ms.unsigned_abs().into()), grown).await;
-    let partition = controller.borrow().read_log(asked);
+    let _ = with_timeout(Duration::from_millis(request.max_wait_ms.unsigned_abs().into()), grown).await;
+    let partition = controller.borrow().read_log(requested);
     let endpoint = NodeEndpoint {
         node_id: NODE_ID,
         host: ADDRESS.ip().to_string(),
@@ -233,6 +233,7 @@ fn read<M: Message>(body: &mut Reader<'_>, version: i16) -> M {
     M::decode(body, version).unwrap_or_else(|error| panic!("{} {version}: {error}", M::NAME))
 }
 
-fn framed<M: Message>(head: &RequestHead<'_>, answer: &M) -> Bytes {
-    response_frame(head.key, head.version, head.correlation_id, answer).expect("the response can be encoded")
+fn framed<M: Message>(head: &RequestHead<'_>, response: &M) -> Bytes {
+    response_frame(head.key, head.version, head.correlation_id, response)
+        .expect("the response can be encoded")
 }

@@ -2,7 +2,7 @@
 //! it.
 
 use bytes::Bytes;
-use cluster::metadata::control::{ControlRecord, Quorum, foot_of_snapshot, head_of_snapshot};
+use cluster::metadata::control::{ControlRecord, Quorum, snapshot_footer, snapshot_header};
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_snapshot_response::{PartitionSnapshot, SnapshotId, TopicSnapshot};
 use protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
@@ -27,9 +27,9 @@ impl Controller {
         for record in self.image().records() {
             records.append(now_ms, None, Some(&record.to_bytes()), &[]).expect("a small batch");
         }
-        let head = control_batch(&head_of_snapshot(now_ms, &Quorum::default()));
+        let head = control_batch(&snapshot_header(now_ms, &Quorum::default()));
         let (mut bytes, mut base_offset) = (Vec::new(), 0);
-        for builder in [head, records, control_batch(&[foot_of_snapshot()])] {
+        for builder in [head, records, control_batch(&[snapshot_footer()])] {
             let count = builder.count();
             let mut batch = builder.build().expect("a small batch");
             stamp(&mut batch, base_offset, epoch, None);

@@ -8,7 +8,7 @@ use super::Run;
 use crate::controller::{self, Controller};
 use crate::events::EVENTS;
 use crate::history::Value;
-use crate::network::Ends;
+use crate::network::Teardown;
 use crate::node::{Crash, DISK_BYTES};
 use crate::users::USERS;
 
@@ -16,21 +16,21 @@ use crate::users::USERS;
 const FENCING: Duration = Duration::from_secs(5);
 
 impl Run {
-    pub(super) fn something_happens(&mut self) {
+    pub(super) fn inject_random_fault(&mut self) {
         let at = self.random.below(self.nodes.len() as u64) as usize;
-        let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerCut };
+        let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss };
         match self.random.below(31) {
-            0..3 => self.operate("random leaders are elected", Controller::elect_anybody),
+            0..3 => self.operate("random leaders are elected", Controller::elect_random_leaders),
             3..7 => self.nodes[at].crash(crash),
             7 => {
                 let timeout = Duration::from_secs(self.random.below(40));
                 self.nodes[at].stop(timeout);
             }
             8 => self.nodes.iter_mut().for_each(|node| node.crash(crash)),
-            9..13 => self.cut_somewhere(at),
+            9..13 => self.partition_randomly(at),
             13 => {
                 let address = self.nodes[at].address.ip();
-                self.world.tell(format_args!("all connections of {address} are reset"));
+                self.world.trace(format_args!("all connections of {address} are reset"));
                 self.world.break_connections(address);
             }
             14 => self.fill_disk(at),
@@ -38,9 +38,9 @@ impl Run {
                 let offset_ms = self.random.below(7_200_000) as i64 - 3_600_000;
                 self.nodes[at].set_clock_offset_ms(offset_ms);
             }
-            16 => self.operate("replicas are removed", |it| it.take_replicas(at as i32 + 1)),
-            17 => self.operate("replicas are restored", Controller::give_replicas),
-            18..20 => self.elect_in_haste(),
+            16 => self.operate("replicas are removed", |it| it.remove_replicas(at as i32 + 1)),
+            17 => self.operate("replicas are restored", Controller::restore_replicas),
+            18..20 => self.elect_rapidly(),
             20 => self.reassign_while_down(at),
             21..23 => self.lose_files(at),
             23 => self.elect_uncleanly(at),
@@ -48,7 +48,7 @@ impl Run {
             26..29 => self.lose_tail(crash),
             _ => self.operate("the controller takes a snapshot", Controller::take_snapshot),
         }
-        self.go_on();
+        self.advance();
         if self.random.one_in(2) {
             self.heal();
         }
@@ -58,9 +58,9 @@ impl Run {
     }
 
     /// Elects leaders faster than brokers learn of it, and while their earlier requests are still in flight.
-    fn elect_in_haste(&mut self) {
+    fn elect_rapidly(&mut self) {
         for _ in 0..5 {
-            self.operate("random leaders are elected", Controller::elect_anybody);
+            self.operate("random leaders are elected", Controller::elect_random_leaders);
             self.world.run_steps(self.random.below(400));
         }
     }
@@ -69,7 +69,7 @@ impl Run {
     fn lose_tail(&mut self, crash: Crash) {
         let leader = self.controller.borrow().leader_of(EVENTS);
         let Ok(at) = usize::try_from(leader - 1) else { return };
-        self.world.tell(format_args!("the fsyncs of broker {leader} hang"));
+        self.world.trace(format_args!("the fsyncs of broker {leader} hang"));
         self.nodes[at].sync_delay.set(FENCING);
         // The first probe may be in a write that the crash completes; the second is queued behind it.
         let probes = [0, 1].map(|_| Value { producer: 0, number: self.random.any() as u32 }.to_bytes());
@@ -88,7 +88,7 @@ impl Run {
     }
 
     /// Partitions a broker from another host, in one direction or both.
-    fn cut_somewhere(&mut self, at: usize) {
+    fn partition_randomly(&mut self, at: usize) {
         let broker = self.nodes[at].address.ip();
         let others = [
             self.nodes[(at + 1) % 3].address.ip(),
@@ -97,19 +97,21 @@ impl Run {
             self.clients.process.address,
         ];
         let other = others[self.random.below(4) as usize];
-        let ways = self.random.below(3);
-        self.world.tell(format_args!("{broker} is partitioned from {other} (mode {ways}: 0 inbound, 1 outbound, 2 both)"));
-        if ways != 0 {
-            self.world.cut(broker, other);
+        let direction = self.random.below(3);
+        self.world.trace(format_args!(
+            "{broker} is partitioned from {other} (mode {direction}: 0 inbound, 1 outbound, 2 both)"
+        ));
+        if direction != 0 {
+            self.world.partition(broker, other);
         }
-        if ways != 1 {
-            self.world.cut(other, broker);
+        if direction != 1 {
+            self.world.partition(other, broker);
         }
     }
 
     /// Fills a broker's disk, sometimes for long enough that the broker has to react.
     fn fill_disk(&mut self, at: usize) {
-        self.world.tell(format_args!("the disk of broker {} is full", at + 1));
+        self.world.trace(format_args!("the disk of broker {} is full", at + 1));
         // The broker treats a size of zero as unknown, so it notices the full disk only when writes fail.
         self.nodes[at].disk.set_capacity([0, 4096, 4096][self.random.below(3) as usize]);
         if self.random.one_in(3) {
@@ -119,8 +121,8 @@ impl Run {
 
     /// The broker finds directories of replicas that it no longer has, and gets the replicas back later.
     fn reassign_while_down(&mut self, at: usize) {
-        self.end_broker(at);
-        self.operate("replicas are removed", |it| it.take_replicas(at as i32 + 1));
+        self.stop_broker(at);
+        self.operate("replicas are removed", |it| it.remove_replicas(at as i32 + 1));
         self.start(at);
         self.world.run_for(Duration::from_millis(self.random.below(10_000)));
     }
@@ -128,7 +130,7 @@ impl Run {
     /// An operator replaces the disk or removes one directory, once the other brokers have everything that is
     /// on it.
     fn lose_files(&mut self, at: usize) {
-        self.end_broker(at);
+        self.stop_broker(at);
         let id = at as i32 + 1;
         if !self.world.run_until(FENCING, || self.controller.borrow().is_dispensable(id)) {
             return;
@@ -158,7 +160,7 @@ impl Run {
     }
 
     /// Stops a broker by SIGTERM or SIGKILL.
-    fn end_broker(&mut self, at: usize) {
+    fn stop_broker(&mut self, at: usize) {
         if self.random.one_in(2) {
             self.nodes[at].stop(FENCING);
         }
@@ -168,14 +170,14 @@ impl Run {
     /// Kills the controller. It stays down until [`Self::heal`].
     pub(super) fn stop_controller(&mut self) {
         if let Some(process) = self.controller_process.take() {
-            self.world.tell(format_args!("the controller is killed"));
-            process.kill(if self.random.one_in(2) { Ends::Closed } else { Ends::Silent });
+            self.world.trace(format_args!("the controller is killed"));
+            process.kill(if self.random.one_in(2) { Teardown::Closed } else { Teardown::Silent });
         }
     }
 
     /// Runs for a random number of steps, and sometimes for up to a session timeout or so, so that the next
     /// fault interrupts work in progress.
-    fn go_on(&mut self) {
+    fn advance(&mut self) {
         if self.random.one_in(3) {
             self.world.run_for(Duration::from_millis(self.random.below(5000)));
         }
@@ -186,7 +188,7 @@ impl Run {
         self.world.heal_network();
         self.nodes.iter().for_each(|node| node.disk.set_capacity(DISK_BYTES));
         if self.controller_process.is_none() {
-            self.world.tell(format_args!("the controller restarts"));
+            self.world.trace(format_args!("the controller restarts"));
             self.controller_process = Some(Controller::restart(&self.controller, &self.world));
         }
     }

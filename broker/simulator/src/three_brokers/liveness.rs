@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Run;
 use crate::controller::Controller;
 use crate::events::EVENTS;
-use crate::network::Ends;
+use crate::network::Teardown;
 use crate::node::{Crash, Node};
 use crate::stored_log::{Cleanup, SEGMENT_WRITE_DELAY, StoredLog};
 use crate::users::USERS;
@@ -17,27 +17,27 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Run {
     /// Clears all faults and checks everything, then checks again after all brokers have crashed.
-    pub(super) fn end(&mut self) {
+    pub(super) fn finish_and_check(&mut self) {
         self.heal();
         // A broker that is shutting down would exit in the middle of the checks.
         self.nodes.iter_mut().filter(|node| node.is_stopping).for_each(|node| node.crash(Crash::Killed));
         self.clients.finish();
-        self.world.tell(format_args!("all faults are cleared"));
+        self.world.trace(format_args!("all faults are cleared"));
         self.eventually(|run| {
             run.start_all();
-            run.operate_quietly(Controller::give_replicas);
+            run.operate_quietly(Controller::restore_replicas);
             let missing = run.controller.borrow().missing_replica();
             missing.or_else(|| (!run.clients.are_done()).then(|| "clients are stuck".to_owned()))
         });
         self.check();
         self.eventually(|run| {
-            let broker = run.world.network().unanswered(run.clients.process.number)?;
+            let broker = run.world.network().peer_without_response(run.clients.process.number)?;
             Some(format!("a request to {broker} never got a response"))
         });
-        let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerCut };
+        let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss };
         self.nodes.iter_mut().for_each(|node| node.crash(crash));
         self.check();
-        self.clients.process.kill(Ends::Closed);
+        self.clients.process.kill(Teardown::Closed);
         self.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
         self.stop_controller();
     }
@@ -45,7 +45,7 @@ impl Run {
     fn check(&mut self) {
         self.start_all();
         self.wait_for_all();
-        self.wait_until_whole();
+        self.wait_for_full_isr();
         // Until then the segments of all replicas may lack the same records.
         self.world.run_for(SEGMENT_WRITE_DELAY);
         self.eventually(|run| run.difference_between_replicas());
@@ -75,7 +75,7 @@ impl Run {
         });
     }
 
-    pub(super) fn wait_until_whole(&self) {
+    pub(super) fn wait_for_full_isr(&self) {
         let until_ns = self.world.now_ns() + RECOVERY_TIMEOUT.as_nanos() as u64;
         loop {
             let Some(problem) = self.controller.borrow().replica_out_of_sync() else { return };

@@ -36,7 +36,7 @@ const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
 
 impl Run {
     /// A cluster in which all replicas are in the ISR and the first broker leads.
-    fn whole(seed: u64, settings: &[(&str, &str)]) -> Self {
+    fn healthy(seed: u64, settings: &[(&str, &str)]) -> Self {
         let mut run = Self::new(World::new(seed, false));
         run.start_all();
         run.wait_for_all();
@@ -46,13 +46,13 @@ impl Run {
     }
 
     fn elect(&self, leader: i32) {
-        self.wait_until_whole();
+        self.wait_for_full_isr();
         let change = PartitionChangeRecord { leader, ..PartitionChangeRecord::default() };
         self.operate("an election", |it| it.change_each(|_, _| Some(change.clone())));
         self.world.run_for(Duration::from_secs(5));
     }
 
-    fn ask<Q: Message + 'static, A: Message + 'static>(&self, at: usize, version: i16, request: Q) -> A {
+    fn call<Q: Message + 'static, A: Message + 'static>(&self, at: usize, version: i16, request: Q) -> A {
         let address = self.nodes[at].address;
         self.clients.wait_for(Q::NAME, async move {
             let mut client = Client::connect(address, "test").await.unwrap();
@@ -66,14 +66,15 @@ impl Run {
         let mut batch = BatchBuilder::new(BatchHeader::default());
         batch.append(-1, Some(b"key"), Some(&vec![b'.'; bytes]), &[]).unwrap();
         let request = produce_request((TOPIC, 0), batch.build().unwrap().into());
-        let answer: ProduceResponse = self.ask(0, 9, ProduceRequest { acks, timeout_ms: 10_000, ..request });
-        ErrorCode(answer.responses[0].partition_responses[0].error_code)
+        let response: ProduceResponse =
+            self.call(0, 9, ProduceRequest { acks, timeout_ms: 10_000, ..request });
+        ErrorCode(response.responses[0].partition_responses[0].error_code)
     }
 
     /// Returns the number of bytes that a fetch from offset 0 gets.
     fn fetch(&self, at: usize) -> Result<usize, ErrorCode> {
-        let answer: FetchResponse = self.ask(at, 12, fetch_request((TOPIC, 0), 0, 0));
-        let found = &answer.responses[0].partitions[0];
+        let response: FetchResponse = self.call(at, 12, fetch_request((TOPIC, 0), 0, 0));
+        let found = &response.responses[0].partitions[0];
         match ErrorCode(found.error_code) {
             ErrorCode::NONE => Ok(found.records.as_ref().map_or(0, |records| records.len())),
             error => Err(error),
@@ -82,15 +83,15 @@ impl Run {
 
     /// Drops all packets from the controller, so that the brokers see no further ISR change.
     fn silence_controller(&self) {
-        self.nodes.iter().for_each(|node| self.world.cut(controller::ADDRESS.ip(), node.address.ip()));
+        self.nodes.iter().for_each(|node| self.world.partition(controller::ADDRESS.ip(), node.address.ip()));
     }
 }
 
 /// Regression test: metadata that did not fit on the disk was fetched repeatedly, and then applied once per
 /// fetch.
 #[test]
-fn a_member_without_room_applies_the_metadata_once() {
-    let mut run = Run::whole(1, &[("min.insync.replicas", "2")]);
+fn a_broker_with_a_full_disk_applies_metadata_once() {
+    let mut run = Run::healthy(1, &[("min.insync.replicas", "2")]);
     run.nodes[1].disk.set_capacity(0);
     // Leaders change, and a broker registers again.
     run.nodes[0].crash(Crash::Killed);
@@ -98,15 +99,15 @@ fn a_member_without_room_applies_the_metadata_once() {
     run.start(0);
     run.world.run_for(Duration::from_secs(12));
     run.heal();
-    run.clients.begin(&mut run.random);
+    run.clients.start(&mut run.random);
     run.world.run_for(Duration::from_secs(2));
-    run.end();
+    run.finish_and_check();
 }
 
 #[test]
-fn a_follower_does_not_vouch_for_what_it_could_not_write() {
+fn a_follower_does_not_acknowledge_failed_writes() {
     for seed in 0..4 {
-        let run = Run::whole(seed, &[]);
+        let run = Run::healthy(seed, &[]);
         assert_eq!(run.produce(100, -1), ErrorCode::NONE);
         run.silence_controller();
         run.nodes[1].disk.fail(Fault::on(Operation::Write).path("orders-0/").sticky());
@@ -115,33 +116,33 @@ fn a_follower_does_not_vouch_for_what_it_could_not_write() {
 }
 
 #[test]
-fn damage_that_a_reader_meets_is_repaired_wherever_the_broker_dies() {
+fn corruption_found_by_a_fetch_is_repaired_despite_crashes() {
     for seed in 0..60 {
-        let mut run = Run::whole(seed, &[("segment.bytes", "1048576")]);
+        let mut run = Run::healthy(seed, &[("segment.bytes", "1048576")]);
         (0..4).for_each(|_| assert_eq!(run.produce(600_000, -1), ErrorCode::NONE));
-        let (sound, at) = (run.fetch(2), seed as usize % 2);
+        let (intact, at) = (run.fetch(2), seed as usize % 2);
         run.world.run_for(Duration::from_secs(10));
         run.nodes[at].disk.flip_bit(FIRST_SEGMENT, 1000, 3);
         assert_eq!(run.fetch(at), Err(ErrorCode::KAFKA_STORAGE_ERROR), "seed {seed}");
         if seed >= 4 {
             run.world.run_steps(run.random.below(1500));
-            run.nodes[at].crash(if seed % 4 < 2 { Crash::Killed } else { Crash::PowerCut });
+            run.nodes[at].crash(if seed % 4 < 2 { Crash::Killed } else { Crash::PowerLoss });
             run.wait_for_all();
         }
         let is_repaired = (0..30).any(|_| {
             run.world.run_for(Duration::from_secs(1));
-            run.fetch(at) == sound
+            run.fetch(at) == intact
         });
         assert!(is_repaired, "seed {seed}");
         run.elect(at as i32 + 1);
-        assert_eq!(run.fetch(at), sound, "seed {seed}");
+        assert_eq!(run.fetch(at), intact, "seed {seed}");
     }
 }
 
 /// Kafka: with eligible leader replicas, even the last replica leaves the ISR.
 #[test]
-fn the_only_copy_that_has_everything_is_not_made_anew() {
-    let mut run = Run::whole(1, &[]);
+fn the_only_complete_replica_is_not_recreated() {
+    let mut run = Run::healthy(1, &[]);
     run.nodes[1..].iter_mut().for_each(|node| node.crash(Crash::Killed));
     assert_eq!(run.produce(100, -1), ErrorCode::NONE);
     run.nodes[0].disk.fail(Fault::on(Operation::Write).path("orders-0/").sticky());
@@ -157,25 +158,26 @@ fn the_only_copy_that_has_everything_is_not_made_anew() {
 
 #[test]
 fn records_are_deleted_on_every_replica_when_that_is_acknowledged() {
-    let run = Run::whole(1, &[]);
+    let run = Run::healthy(1, &[]);
     (0..2).for_each(|_| assert_eq!(run.produce(100, -1), ErrorCode::NONE));
     let delete = |offset| {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
         let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions }];
-        let answer: DeleteRecordsResponse = run.ask(0, 2, DeleteRecordsRequest { topics, timeout_ms: 5000 });
-        let result = &answer.topics[0].partitions[0];
+        let response: DeleteRecordsResponse =
+            run.call(0, 2, DeleteRecordsRequest { topics, timeout_ms: 5000 });
+        let result = &response.topics[0].partitions[0];
         (ErrorCode(result.error_code), result.low_watermark)
     };
     assert_eq!(delete(1), (ErrorCode::NONE, 1));
     assert_eq!([run.fetch(1), run.fetch(2)], [Err(ErrorCode::OFFSET_OUT_OF_RANGE); 2]);
-    run.world.cut(run.nodes[0].address.ip(), run.nodes[1].address.ip());
+    run.world.partition(run.nodes[0].address.ip(), run.nodes[1].address.ip());
     assert_eq!(delete(2), (ErrorCode::REQUEST_TIMED_OUT, 1));
 }
 
 /// The newer value may be truncated after an election, which would leave the key without a value.
 #[test]
-fn a_value_is_not_compacted_away_for_one_that_others_lack() {
-    let mut run = Run::whole(1, &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")]);
+fn compaction_keeps_a_value_until_its_successor_is_replicated() {
+    let mut run = Run::healthy(1, &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")]);
     assert_eq!(run.produce(100, -1), ErrorCode::NONE);
     let acknowledged = run.fetch(0);
     run.silence_controller();
@@ -186,10 +188,10 @@ fn a_value_is_not_compacted_away_for_one_that_others_lack() {
 }
 
 #[test]
-fn a_new_replica_is_copied_at_the_rate_that_either_side_is_held_to() {
+fn a_new_replica_obeys_leader_and_follower_throttles() {
     for (seed, side) in (0..6).zip(["leader", "follower"].into_iter().cycle()) {
         // The records have no timestamps, so retention would delete them during replication.
-        let run = Run::whole(
+        let run = Run::healthy(
             seed,
             &[(&format!("{side}.replication.throttled.replicas"), "*"), ("retention.ms", "-1")],
         );
@@ -200,34 +202,34 @@ fn a_new_replica_is_copied_at_the_rate_that_either_side_is_held_to() {
             value: Some("1000000".to_owned()),
         });
         run.operate("a throttle is set", |it| it.append(vec![rate]));
-        run.operate("replicas are removed", |it| it.take_replicas(3));
+        run.operate("replicas are removed", |it| it.remove_replicas(3));
         run.elect(1);
         let seconds = |work: &dyn Fn()| {
-            let began_ns = run.world.now_ns();
+            let started_ns = run.world.now_ns();
             work();
-            (run.world.now_ns() - began_ns) / 1_000_000_000
+            (run.world.now_ns() - started_ns) / 1_000_000_000
         };
         let in_sync =
             seconds(&|| (0..100).for_each(|_| assert_eq!(run.produce(200_000, -1), ErrorCode::NONE)));
         assert!(in_sync < 12, "{side}: in-sync replicas were throttled for {in_sync} s");
-        run.operate("replicas are restored", Controller::give_replicas);
-        let anew = seconds(&|| run.wait_until_whole());
-        assert!((17..26).contains(&anew), "{side}: 20 MB in {anew} s");
+        run.operate("replicas are restored", Controller::restore_replicas);
+        let catch_up = seconds(&|| run.wait_for_full_isr());
+        assert!((17..26).contains(&catch_up), "{side}: 20 MB in {catch_up} s");
     }
 }
 
 /// Kafka: its coordinator retries after NOT_LEADER_OR_FOLLOWER and gives up after a fencing error. It does
 /// not handle other errors, and the transaction hangs.
 #[test]
-fn the_end_of_a_transaction_is_refused_in_words_that_coordinators_know() {
-    let mut run = Run::whole(1, &[]);
-    run.clients.begin(&mut run.random);
+fn markers_are_rejected_with_errors_that_kafka_coordinators_handle() {
+    let mut run = Run::healthy(1, &[]);
+    run.clients.start(&mut run.random);
     run.world.run_for(Duration::from_secs(3));
     run.clients.finish();
     assert!(run.clients.are_done_within(TIMEOUT));
     run.elect(1);
     for name in [TOPIC, "__consumer_offsets"] {
-        let end = |at, producer_epoch, coordinator_epoch| {
+        let write_marker = |at, producer_epoch, coordinator_epoch| {
             let topics = vec![WritableTxnMarkerTopic { name: name.to_owned(), partition_indexes: vec![0] }];
             let marker = WritableTxnMarker {
                 producer_id: 1 << 40,
@@ -236,50 +238,50 @@ fn the_end_of_a_transaction_is_refused_in_words_that_coordinators_know() {
                 topics,
                 ..Default::default()
             };
-            let answer: WriteTxnMarkersResponse =
-                run.ask(at, 1, WriteTxnMarkersRequest { markers: vec![marker] });
-            ErrorCode(answer.markers[0].topics[0].partitions[0].error_code)
+            let response: WriteTxnMarkersResponse =
+                run.call(at, 1, WriteTxnMarkersRequest { markers: vec![marker] });
+            ErrorCode(response.markers[0].topics[0].partitions[0].error_code)
         };
-        assert_eq!(end(1, 5, 5), ErrorCode::NOT_LEADER_OR_FOLLOWER, "{name}");
-        assert_eq!(end(0, 5, 5), ErrorCode::NONE, "{name}");
-        assert_eq!(end(0, 4, 5), ErrorCode::INVALID_PRODUCER_EPOCH, "{name}");
-        assert_eq!(end(0, 5, 4), ErrorCode::TRANSACTION_COORDINATOR_FENCED, "{name}");
+        assert_eq!(write_marker(1, 5, 5), ErrorCode::NOT_LEADER_OR_FOLLOWER, "{name}");
+        assert_eq!(write_marker(0, 5, 5), ErrorCode::NONE, "{name}");
+        assert_eq!(write_marker(0, 4, 5), ErrorCode::INVALID_PRODUCER_EPOCH, "{name}");
+        assert_eq!(write_marker(0, 5, 4), ErrorCode::TRANSACTION_COORDINATOR_FENCED, "{name}");
     }
 }
 
 #[test]
-fn only_who_leads_keeps_new_records_in_memory() {
-    let run = Run::whole(1, &[]);
+fn only_the_leader_caches_new_records() {
+    let run = Run::healthy(1, &[]);
     run.elect(2);
     run.elect(1);
     run.nodes.iter().for_each(|node| node.disk.reset_counters());
     assert_eq!(run.produce(100, -1), ErrorCode::NONE);
     run.world.run_for(Duration::from_secs(1));
-    let asks_disk = |at: usize| {
+    let reads_disk = |at: usize| {
         assert!(run.fetch(at).unwrap() > 100);
         run.nodes[at].disk.counters().bytes_read > 0
     };
-    assert_eq!([0, 1, 2].map(asks_disk), [false, true, true]);
+    assert_eq!([0, 1, 2].map(reads_disk), [false, true, true]);
 }
 
 #[test]
 fn followers_get_commits_and_transactions_from_memory() {
-    let mut run = Run::whole(1, &[]);
-    run.clients.begin(&mut run.random);
+    let mut run = Run::healthy(1, &[]);
+    run.clients.start(&mut run.random);
     run.world.run_for(Duration::from_secs(10));
     run.nodes.iter().for_each(|node| node.disk.reset_counters());
     run.world.run_for(Duration::from_secs(2));
     let leader = run.nodes[0].disk.counters();
     assert!(leader.bytes_written > 0);
     assert_eq!(leader.bytes_read, 0);
-    run.end();
+    run.finish_and_check();
 }
 
 #[test]
 fn a_quorum_whose_log_names_no_voters_has_no_kraft_version() {
     let (client_software_name, client_software_version) = ("test".to_owned(), "1".to_owned());
     let request = ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
-    let answer: ApiVersionsResponse = Run::whole(1, &[]).ask(0, 3, request);
-    let is_finalized = |name: &str| answer.finalized_features.iter().any(|feature| feature.name == name);
+    let response: ApiVersionsResponse = Run::healthy(1, &[]).call(0, 3, request);
+    let is_finalized = |name: &str| response.finalized_features.iter().any(|feature| feature.name == name);
     assert!(is_finalized("metadata.version") && !is_finalized("kraft.version"));
 }

@@ -53,7 +53,9 @@ fn parse(text: &str) -> BTreeMap<String, Family> {
         let (name, labels, value) = sample(line);
         assert!(series.insert((name.clone(), labels.clone())), "duplicate series: {line}");
         let family = families.get_mut(&current).expect("a family starts with its TYPE line");
-        let suffix = name.strip_prefix(&current).unwrap_or_else(|| panic!("{line} does not belong to family {current}"));
+        let suffix = name
+            .strip_prefix(&current)
+            .unwrap_or_else(|| panic!("{line} does not belong to family {current}"));
         let suffixes: &[&str] = match family.kind.as_str() {
             "counter" => &["_total"],
             "gauge" => &[""],
@@ -121,15 +123,15 @@ fn check_histogram(family: &Family) {
 }
 
 /// The snapshot of a core that has seen requests with known and unknown API keys.
-fn busy() -> Snapshot {
+fn busy_snapshot() -> Snapshot {
     let metrics = Metrics::default();
     for key in [0, 1, 1, 18, -7, 9999, 32_000] {
         let frame = i16::to_be_bytes(key);
-        let timing = metrics.request_began(&frame, 1_000);
-        metrics.request_ended(&timing, 100, 1_000 + 90_000 * u64::from(key.unsigned_abs()));
+        let timing = metrics.request_started(&frame, 1_000);
+        metrics.request_completed(&timing, 100, 1_000 + 90_000 * u64::from(key.unsigned_abs()));
     }
-    metrics.request_ended(&metrics.request_began(&[], 5), 1, 10);
-    metrics.became_durable(123_456);
+    metrics.request_completed(&metrics.request_started(&[], 5), 1, 10);
+    metrics.record_durable_latency(123_456);
     metrics.flushed(Flushed { batches: 3, bytes: 8192 }, 700_000);
     metrics.flushed(Flushed { batches: 1, bytes: 4096 }, 400_000);
     metrics.flushed(Flushed::default(), 1);
@@ -140,17 +142,17 @@ fn busy() -> Snapshot {
 }
 
 #[test]
-fn the_text_is_open_metrics_to_the_letter() {
-    let mut with_groups = busy();
+fn output_conforms_to_open_metrics() {
+    let mut with_groups = busy_snapshot();
     with_groups.groups.groups.insert(("consumer", "Stable"), 3);
     let committed =
-        |partition| Committed { group: "a \"g\"".into(), topic: "t".into(), partition, offset: 7 };
+        |partition| CommittedOffset { group: "a \"g\"".into(), topic: "t".into(), partition, offset: 7 };
     with_groups.groups.committed = vec![committed(0), committed(1)];
     let holder = Holder { user: "alice".into(), client_id: "".into() };
     let waited = Throttled { times: 3, time_ms: 1500 };
     with_groups.quotas.add(QuotaType::Produce, Some(&holder), waited);
-    let ends = Ends::from([(("t".into(), 0), 10)]);
-    let families = parse(&text(&[Some(busy()), None, Some(with_groups)], &ends));
+    let ends = EndOffsets::from([(("t".into(), 0), 10)]);
+    let families = parse(&encode(&[Some(busy_snapshot()), None, Some(with_groups)], &ends));
     assert!(families.values().all(|family| family.help && !family.samples.is_empty()), "{families:?}");
     let of = |name: &str, suffix: &str, labels: &[(&str, &str)]| {
         let wanted: BTreeMap<_, _> =
@@ -176,28 +178,28 @@ fn the_text_is_open_metrics_to_the_letter() {
     let of_alice = [("core", "2"), ("quota", "Produce"), ("user", "alice"), ("client_id", "")];
     assert_eq!(of("millstream_throttled_seconds", "_total", &of_alice), 1.5);
     assert_eq!(of("millstream_throttled_requests", "_total", &of_alice), 3.0);
-    let place = [("group", "a \\\"g\\\""), ("topic", "t"), ("partition", "0")];
-    assert_eq!(of("millstream_group_lag", "", &place), 3.0);
-    assert_eq!(of("millstream_group_committed_offset", "", &place), 7.0);
+    let partition_labels = [("group", "a \\\"g\\\""), ("topic", "t"), ("partition", "0")];
+    assert_eq!(of("millstream_group_lag", "", &partition_labels), 3.0);
+    assert_eq!(of("millstream_group_committed_offset", "", &partition_labels), 7.0);
     assert_eq!(families["millstream_group_lag"].samples.len(), 1, "no lag without an end offset");
     let mut samples = families.values().flat_map(|family| &family.samples);
     assert!(samples.all(|(_, labels, _)| labels.get("core").is_none_or(|core| core != "1")));
 }
 
 #[test]
-fn what_clients_push_keeps_to_the_format_whatever_it_is_called() {
+fn pushed_metrics_conform_whatever_their_names() {
     let series = |name: &str, at: usize, value| Series {
         name: name.into(),
         labels: format!("client_instance_id=\"{at}\"").into(),
         value,
     };
-    let mut snapshot = busy();
+    let mut snapshot = busy_snapshot();
     snapshot.clients.pushed = vec![
         [series("sent_total", 1, 1e300), series("odd_total", 1, 1.0), series("rate", 1, 0.5)].into(),
         [series("sent_total", 2, 2.0), series("odd", 2, f64::INFINITY), series("odd_total_total", 2, 1.0)]
             .into(),
     ];
-    let text = text(&[Some(snapshot)], &Ends::new());
+    let text = encode(&[Some(snapshot)], &EndOffsets::new());
     let families = parse(&text);
     let kind = |name: &str| (families[name].kind.as_str(), families[name].samples.len());
     assert_eq!((kind("sent"), kind("rate")), (("counter", 2), ("gauge", 1)));
@@ -207,16 +209,16 @@ fn what_clients_push_keeps_to_the_format_whatever_it_is_called() {
 }
 
 #[test]
-fn a_broker_that_says_nothing_says_so() {
-    assert_eq!(text(&[None], &Ends::new()).lines().last(), Some("# EOF"));
+fn output_is_terminated_when_no_core_responds() {
+    assert_eq!(encode(&[None], &EndOffsets::new()).lines().last(), Some("# EOF"));
 }
 
 #[test]
-fn older_format_names_counters_as_their_samples() {
+fn prometheus_format_names_counters_like_their_samples() {
     let text = "# TYPE a_seconds counter\n# UNIT a_seconds seconds\n# HELP a_seconds Time\na_seconds_total{core=\"0\"} 1\n\
                 # TYPE b gauge\n# HELP b Some\nb 2\n# EOF\n";
     assert_eq!(
-        older(text),
+        to_prometheus_text(text),
         "# TYPE a_seconds_total counter\n# HELP a_seconds_total Time\na_seconds_total{core=\"0\"} 1\n\
          # TYPE b gauge\n# HELP b Some\nb 2\n"
     );

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
-use protocol::fetch::{EpochEndOffset, FetchAnswer, FetchRequestView};
+use protocol::fetch::{EpochEndOffset, FetchPartitionResponse, FetchRequestView};
 use protocol::leader_hint::NodeEndpoint;
 use protocol::primitives::EncodeError;
 
 use crate::api::{Caller, Header, Reply, Response};
-use crate::partition::read::Found;
+use crate::partition::read::FetchedData;
 use crate::shard::Shard;
-use crate::shard::reads::members::Members;
+use crate::shard::fetch::partitions::CachedPartitions;
 
 /// A response without partitions, for a session error or a throttled client.
 pub(super) fn empty(
@@ -27,29 +27,29 @@ pub(super) fn empty(
     let written = writer
         .begin(header.version, header.correlation_id, throttle_time_ms, error, session_id, 0)
         .and_then(|()| writer.finish(&[], &mut parts));
-    written.map_or_else(|error| header.unanswerable(&error), |()| Reply::Now(Response { parts }))
+    written.map_or_else(|error| header.encoding_failed(&error), |()| Reply::Now(Response { parts }))
 }
 
 /// The response to an invalid request: a top-level error and, before version 13, the same error for each
 /// requested partition.
-pub(super) fn refused_whole(shard: &Shard, header: &Header, asked: &FetchRequestView<'_>) -> Reply {
+pub(super) fn invalid_request(shard: &Shard, header: &Header, request: &FetchRequestView<'_>) -> Reply {
     let error = ErrorCode::UNKNOWN_SERVER_ERROR;
     let mut writer = shard.fetch_writer.borrow_mut();
     let mut write = || {
-        let topic_count = if header.version < 13 { asked.topics().count() } else { 0 };
+        let topic_count = if header.version < 13 { request.topics().count() } else { 0 };
         let (version, correlation_id) = (header.version, header.correlation_id);
-        writer.begin(version, correlation_id, 0, error, asked.session_id, topic_count)?;
-        for topic in asked.topics().take(topic_count) {
+        writer.begin(version, correlation_id, 0, error, request.session_id, topic_count)?;
+        for topic in request.topics().take(topic_count) {
             writer.topic(topic.key, topic.partitions.clone().count())?;
             for partition in topic.partitions {
-                writer.partition(&FetchAnswer::error(partition.index, error), Vec::new())?;
+                writer.partition(&FetchPartitionResponse::error(partition.index, error), Vec::new())?;
             }
         }
         let mut parts = Vec::new();
         writer.finish(&[], &mut parts)?;
         Ok(parts)
     };
-    write().map_or_else(|error| header.unanswerable(&error), |parts| Reply::Now(Response { parts }))
+    write().map_or_else(|error| header.encoding_failed(&error), |parts| Reply::Now(Response { parts }))
 }
 
 /// A response with the partitions' data. If `caller` is set, it includes the endpoints of other brokers that
@@ -59,12 +59,12 @@ pub(super) fn partitions(
     caller: Option<&Caller>,
     header: &Header,
     session_id: i32,
-    members: &mut Members,
+    members: &mut CachedPartitions,
 ) -> Reply {
     shard.metrics.fetched_bytes.add(members.bytes() as u64);
     match write(shard, caller, header, session_id, members) {
         Ok(parts) => Reply::Now(Response { parts: coalesce(parts) }),
-        Err(error) => header.unanswerable(&error),
+        Err(error) => header.encoding_failed(&error),
     }
 }
 
@@ -73,7 +73,7 @@ fn write(
     caller: Option<&Caller>,
     header: &Header,
     session_id: i32,
-    members: &mut Members,
+    members: &mut CachedPartitions,
 ) -> Result<Vec<Bytes>, EncodeError> {
     let (mut writer, image) = (shard.fetch_writer.borrow_mut(), shard.image.borrow());
     let topics = topic_runs(members);
@@ -81,18 +81,22 @@ fn write(
     let (mut nodes, mut first) = (BTreeMap::new(), 0);
     for count in topics {
         for at in first..first + count {
-            let (key, found) = members.response_at(at);
+            let (key, fetched) = members.response_at(at);
             if at == first {
                 writer.topic(key.topic.key(), count)?;
             }
-            let leads = leads_elsewhere(found.error).then(|| shard.leader(key.topic.key(), key.partition));
-            let leader = leads.flatten().filter(|_| header.version >= LEADERS_FROM);
+            let known_leader = is_leadership_error(fetched.error)
+                .then(|| shard.current_leader(key.topic.key(), key.partition));
+            let leader = known_leader.flatten().filter(|_| header.version >= LEADERS_FROM);
             if let (Some(leader), Some(caller)) = (leader, caller) {
                 nodes.extend(endpoint(&image, caller, leader.leader_id).map(|node| (node.node_id, node)));
             }
-            let parts = std::mem::take(&mut found.parts);
-            let said = FetchAnswer { current_leader: leader, ..partition_answer(key.partition, found) };
-            writer.partition(&said, parts)?;
+            let parts = std::mem::take(&mut fetched.parts);
+            let partition = FetchPartitionResponse {
+                current_leader: leader,
+                ..partition_response(key.partition, fetched)
+            };
+            writer.partition(&partition, parts)?;
         }
         first += count;
     }
@@ -103,7 +107,7 @@ fn write(
 }
 
 /// The length of each run of consecutive partitions of one topic.
-fn topic_runs(members: &Members) -> Vec<usize> {
+fn topic_runs(members: &CachedPartitions) -> Vec<usize> {
     let (mut runs, mut last) = (Vec::new(), None);
     for key in members.response_keys() {
         match runs.last_mut() {
@@ -143,7 +147,7 @@ fn coalesce(parts: Vec<Bytes>) -> Vec<Bytes> {
 /// The first version that reports the current leader (KIP-951).
 const LEADERS_FROM: i16 = 16;
 
-fn leads_elsewhere(error: ErrorCode) -> bool {
+fn is_leadership_error(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH)
 }
 
@@ -158,19 +162,19 @@ fn endpoint<'a>(image: &'a Image, caller: &Caller, id: i32) -> Option<NodeEndpoi
     })
 }
 
-fn partition_answer(index: i32, found: &Found) -> FetchAnswer<'_> {
-    FetchAnswer {
-        error_code: found.error,
-        high_watermark: found.high_watermark,
-        last_stable_offset: found.last_stable_offset,
-        log_start_offset: found.log_start_offset,
-        diverging_epoch: found
+fn partition_response(index: i32, fetched: &FetchedData) -> FetchPartitionResponse<'_> {
+    FetchPartitionResponse {
+        error_code: fetched.error,
+        high_watermark: fetched.high_watermark,
+        last_stable_offset: fetched.last_stable_offset,
+        log_start_offset: fetched.log_start_offset,
+        diverging_epoch: fetched
             .diverging
             .map(|it| EpochEndOffset { epoch: it.epoch, end_offset: it.end_offset }),
-        preferred_read_replica: found.preferred,
+        preferred_read_replica: fetched.preferred_replica,
         // Kafka: an empty list if there was nothing to read, null if the log rejected the read.
-        aborted_transactions: found.aborted.as_deref(),
-        ..FetchAnswer::error(index, found.error)
+        aborted_transactions: fetched.aborted.as_deref(),
+        ..FetchPartitionResponse::error(index, fetched.error)
     }
 }
 

@@ -2,10 +2,10 @@
 
 use protocol::messages::AccessControlEntryRecord;
 
-use super::rules::Rules;
-use super::said;
+use super::bindings::Bindings;
+use super::format_acl;
 use crate::cli::client::{Brokers, Client};
-use crate::cli::failure::{Failure, all_told};
+use crate::cli::failure::{Failure, report_all};
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
@@ -16,15 +16,15 @@ use crate::cli::output::Output;
   millstream acl add --deny-principal 'User:*' --deny-host 10.9.0.0/16 --topic '*'")]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    rules: Rules,
+    rules: Bindings,
     #[command(flatten)]
     brokers: Brokers,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    if !arguments.rules.names_somebody() {
+    if !arguments.rules.has_principal() {
         return Err(Failure::usage("no principal was specified for the ACL")
-            .next("specify one with --allow-principal or --deny-principal"));
+            .hint("specify one with --allow-principal or --deny-principal"));
     }
     let creations = arguments.rules.all()?;
     let mut client = Client::connect(&arguments.brokers)?;
@@ -43,10 +43,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             ..AccessControlEntryRecord::default()
         };
         match outcome {
-            Ok(()) => output.line(&format!("added {}", said(&acl)))?,
+            Ok(()) => output.line(&format!("added {}", format_acl(&acl)))?,
             Err(error) => failures.push(error),
         }
     }
     output.flush()?;
-    all_told(failures)
+    report_all(failures)
 }

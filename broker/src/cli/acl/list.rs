@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::resources::Resources;
-use super::{principal, words};
+use super::{enum_names, principal};
 use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
 use crate::cli::output::{JSON_VERSION, Output, Table};
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let is_wanted =
         |name: &str| arguments.principal.is_empty() || arguments.principal.iter().any(|it| it == name);
     let rows = acls.iter().filter(|acl| is_wanted(&acl.principal)).map(|acl| {
-        let [resource_type, pattern_type, operation, permission_type] = words(acl);
+        let [resource_type, pattern_type, operation, permission_type] = enum_names(acl);
         let (resource_name, principal, host) = (&*acl.resource_name, &*acl.principal, &*acl.host);
         Row { resource_type, resource_name, pattern_type, principal, host, operation, permission_type }
     });

@@ -3,8 +3,8 @@
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
 
-use super::rules::Rules;
-use super::said;
+use super::bindings::Bindings;
+use super::format_acl;
 use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
@@ -18,18 +18,18 @@ use crate::cli::output::Output;
 Without a principal, all ACLs of the specified resources are removed.")]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    rules: Rules,
+    rules: Bindings,
     #[command(flatten)]
     brokers: Brokers,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let rules = &arguments.rules;
-    let filters = if rules.names_somebody() {
-        rules.all()?.into_iter().map(exactly).collect()
+    let filters = if rules.has_principal() {
+        rules.all()?.into_iter().map(exact_filter).collect()
     } else if rules.resources.all().is_empty() {
         return Err(Failure::usage("no resource or principal was specified, which would remove every ACL")
-            .next("specify the resources, for example with --topic '*'"));
+            .hint("specify the resources, for example with --topic '*'"));
     } else {
         rules.resources.filters()
     };
@@ -37,16 +37,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let deleted = client.retry(|client| client.delete_acls(filters.clone()))?;
     let mut output = Output::stdout();
     for acl in &deleted {
-        output.line(&format!("removed {}", said(acl)))?;
+        output.line(&format!("removed {}", format_acl(acl)))?;
     }
     output.flush()?;
     if deleted.is_empty() {
-        return Err(Failure::failed("there is no such ACL").next("list the existing ACLs with `millstream acl list`"));
+        return Err(
+            Failure::failed("there is no such ACL").hint("list the existing ACLs with `millstream acl list`")
+        );
     }
     Ok(())
 }
 
-fn exactly(acl: AclCreation) -> DeleteAclsFilter {
+fn exact_filter(acl: AclCreation) -> DeleteAclsFilter {
     DeleteAclsFilter {
         resource_type_filter: acl.resource_type,
         resource_name_filter: Some(acl.resource_name),

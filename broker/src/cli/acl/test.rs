@@ -2,22 +2,24 @@
 
 use core::net::IpAddr;
 
-use cluster::access::{Acls, Asker, Authorizer, Operation, Principal, Resource, Rule};
+use cluster::access::{Acls, Authorizer, Operation, Principal, RequestIdentity, Resource, Rule};
 use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
 
 use super::resources::Resources;
-use super::{operation, said};
+use super::{format_acl, operation};
 use crate::cli::client::acls::any_acl;
 use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  millstream acl test --principal User:alice --operation read --topic orders\n  \
+#[command(
+    after_help = "Examples:\n  millstream acl test --principal User:alice --operation read --topic orders\n  \
      millstream acl test --principal User:alice --host 10.0.0.7 --operation alter --cluster\n\nExits \
      with 1 if any operation is denied. The check ignores super.users (who may do everything) and \
-     allow.everyone.if.no.acl.found, because brokers do not expose these settings.")]
+     allow.everyone.if.no.acl.found, because brokers do not expose these settings."
+)]
 pub(crate) struct Arguments {
     /// The principal to check, such as User:alice
     #[arg(long)]
@@ -38,28 +40,28 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let resources = arguments.resources.all();
     if resources.is_empty() {
         return Err(Failure::usage("no resource was specified")
-            .next("specify one with --topic, --group, --cluster or --transactional-id"));
+            .hint("specify one with --topic, --group, --cluster or --transactional-id"));
     }
     let mut client = Client::connect(&arguments.brokers)?;
     let acls = client.retry(|client| client.acls(&any_acl()))?;
     let numbered = |(at, acl)| AccessControlEntryRecord { id: Uuid::from_u64_pair(0, at), ..acl };
     let acls: Acls = (1..).zip(acls).map(numbered).collect();
-    let asker = Asker { principal: &arguments.principal, address: arguments.host };
+    let caller = RequestIdentity { principal: &arguments.principal, address: arguments.host };
     let mut output = Output::stdout();
     let mut denied = Vec::new();
     for (kind, name) in resources {
         let resource = Resource { kind, name };
-        let rule = Authorizer::default().decide(&acls, asker, arguments.operation, resource);
-        let what =
+        let decision = Authorizer::default().decide(&acls, caller, arguments.operation, resource);
+        let access =
             format!("{} {} on {}:{name}", arguments.principal, arguments.operation.name(), kind.name());
-        let why = match rule {
-            Rule::Allowed { by } | Rule::Denied { by } => acls.get(by).map(said),
+        let reason = match decision {
+            Rule::Allowed { by } | Rule::Denied { by } => acls.get(by).map(format_acl),
             _ => None,
         };
-        let why = why.unwrap_or_else(|| "no ACL allows it".to_owned());
-        match rule.allows() {
-            true => output.line(&format!("allowed: {what}: {why}"))?,
-            false => denied.push(format!("denied: {what}: {why}")),
+        let reason = reason.unwrap_or_else(|| "no ACL allows it".to_owned());
+        match decision.allows() {
+            true => output.line(&format!("allowed: {access}: {reason}"))?,
+            false => denied.push(format!("denied: {access}: {reason}")),
         }
     }
     output.flush()?;

@@ -11,10 +11,10 @@ use indicatif::HumanBytes;
 use protocol::ids::Uuid;
 use storage::catalogue;
 use storage::checkpoint::{MetaProperties, parse_meta_properties, parse_partition_metadata};
-use storage::data_dir::{FolderState, parse_folder_name};
+use storage::data_dir::{PartitionDirState, parse_partition_dir_name};
 use storage::format::{
-    CLEAN_SHUTDOWN, Fate, HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES, METADATA_LOG, PARTITION_METADATA,
-    RECOVERY_POINTS, SegmentFile, parse_segment_file_name,
+    CLEAN_SHUTDOWN, FileState, HIGH_WATERMARKS, LOG_STARTS, META_PROPERTIES, METADATA_LOG,
+    PARTITION_METADATA, RECOVERY_POINTS, SegmentFile, parse_segment_file_name,
 };
 
 use crate::cli::commit_logs::CommitLogs;
@@ -30,7 +30,7 @@ pub(super) struct Directory {
     /// Whether a broker has run on the directory and left checkpoint or catalogue files.
     pub(super) was_used: bool,
     pub(super) commit_logs: CommitLogs,
-    pub(super) folders: Vec<Folder>,
+    pub(super) partition_dirs: Vec<PartitionDir>,
     /// Prevents a broker from starting on the directory during the check.
     pub(super) _lock: Option<DirLock>,
 }
@@ -40,15 +40,15 @@ pub(super) struct Directory {
 pub(super) enum Identity {
     #[default]
     Missing,
-    Of(MetaProperties),
+    Formatted(MetaProperties),
     /// Written by a Kafka broker in ZooKeeper mode.
-    ZooKeepers,
-    Damaged(String),
+    ZooKeeperMode,
+    Corrupt(String),
 }
 
 /// The directory of one partition.
 #[derive(Debug, Default)]
-pub(super) struct Folder {
+pub(super) struct PartitionDir {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) topic_id: Option<Uuid>,
@@ -60,63 +60,73 @@ pub(super) struct Folder {
 }
 
 /// The position of the magic byte in a batch, which is the same in all message formats.
-const MAGIC_AT: u64 = 16;
+const MAGIC_POSITION: u64 = 16;
 
 impl Directory {
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let failed = |error: io::Error| Failure::failed(format!("cannot read {}: {error}", path.display()));
         let entries = fs::read_dir(path).map_err(failed)?;
-        let mut found = Self { path: path.to_owned(), _lock: lock(path)?, ..Self::default() };
-        found.identity = identity(path).map_err(failed)?;
-        found.commit_logs = CommitLogs::find(path).map_err(failed)?;
+        let mut scanned = Self { path: path.to_owned(), _lock: lock(path)?, ..Self::default() };
+        scanned.identity = identity(path).map_err(failed)?;
+        scanned.commit_logs = CommitLogs::find(path).map_err(failed)?;
         for entry in entries {
             let entry = entry.map_err(failed)?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if entry.path().is_dir() {
-                found.take_folder(&name).map_err(failed)?;
+                scanned.add_subdirectory(&name).map_err(failed)?;
             } else {
-                found.is_clean |= name == CLEAN_SHUTDOWN;
-                found.was_used |= [RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS].contains(&&*name)
+                scanned.is_clean |= name == CLEAN_SHUTDOWN;
+                scanned.was_used |= [RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS].contains(&&*name)
                     || catalogue::parse_file_name(&name).is_some();
             }
         }
-        found.folders.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        Ok(found)
+        scanned.partition_dirs.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        Ok(scanned)
     }
 
-    fn take_folder(&mut self, name: &str) -> io::Result<()> {
+    fn add_subdirectory(&mut self, name: &str) -> io::Result<()> {
         if name == METADATA_LOG {
             self.has_metadata_log = true;
-        } else if let Some(folder) = parse_folder_name(name).filter(|it| it.state == FolderState::InUse) {
-            self.folders.push(Folder::read(&self.path.join(name), folder.topic, folder.partition)?);
+        } else if let Some(partition_dir) =
+            parse_partition_dir_name(name).filter(|it| it.state == PartitionDirState::InUse)
+        {
+            self.partition_dirs.push(PartitionDir::read(
+                &self.path.join(name),
+                partition_dir.topic,
+                partition_dir.partition,
+            )?);
         }
         Ok(())
     }
 
     pub(super) fn owner(&self) -> Option<&MetaProperties> {
         match &self.identity {
-            Identity::Of(owner) => Some(owner),
+            Identity::Formatted(owner) => Some(owner),
             _ => None,
         }
     }
 
     pub(super) fn summary(&self) -> String {
-        let whose = match &self.identity {
+        let owner_text = match &self.identity {
             Identity::Missing => "not formatted".to_owned(),
-            Identity::ZooKeepers => "written by Kafka in ZooKeeper mode".to_owned(),
-            Identity::Damaged(_) => "meta.properties is unreadable".to_owned(),
-            Identity::Of(owner) => {
+            Identity::ZooKeeperMode => "written by Kafka in ZooKeeper mode".to_owned(),
+            Identity::Corrupt(_) => "meta.properties is unreadable".to_owned(),
+            Identity::Formatted(owner) => {
                 let id = owner.directory_id.map_or_else(|| "without an id".to_owned(), |id| id.to_string());
                 format!("node {} of cluster {}, directory {id}", owner.node_id, owner.cluster_id)
             }
         };
-        let bytes = self.folders.iter().map(|folder| folder.bytes).sum();
+        let bytes = self.partition_dirs.iter().map(|partition_dir| partition_dir.bytes).sum();
         let stop = match (self.is_clean, self.was_used) {
             (true, _) => ", shut down cleanly",
             (false, true) => ", not shut down cleanly",
             (false, false) => "",
         };
-        format!("{whose}; partition directories: {}, {}{stop}", self.folders.len(), HumanBytes(bytes))
+        format!(
+            "{owner_text}; partition directories: {}, {}{stop}",
+            self.partition_dirs.len(),
+            HumanBytes(bytes)
+        )
     }
 }
 
@@ -125,7 +135,7 @@ fn lock(path: &Path) -> Result<Option<DirLock>, Failure> {
         Ok(lock) => Ok(Some(lock)),
         Err(error @ LockError::Held(_)) => {
             let failure = Failure::failed(format!("{}: {error}", path.display()));
-            Err(failure.next("stop that broker first, or check a snapshot of the filesystem"))
+            Err(failure.hint("stop that broker first, or check a snapshot of the filesystem"))
         }
         // No broker has run here yet, or the filesystem does not support locks. Read without a lock instead
         // of failing.
@@ -140,38 +150,38 @@ fn identity(dir: &Path) -> io::Result<Identity> {
     };
     let is_old = bytes.split(|byte| *byte == b'\n').any(|line| line.starts_with(b"broker.id="));
     Ok(match parse_meta_properties(&bytes) {
-        Ok(owner) => Identity::Of(owner),
-        Err(_) if is_old => Identity::ZooKeepers,
-        Err(damage) => Identity::Damaged(damage.to_string()),
+        Ok(owner) => Identity::Formatted(owner),
+        Err(_) if is_old => Identity::ZooKeeperMode,
+        Err(corruption) => Identity::Corrupt(corruption.to_string()),
     })
 }
 
-impl Folder {
+impl PartitionDir {
     fn read(path: &Path, topic: String, partition: i32) -> io::Result<Self> {
-        let mut folder = Self { topic, partition, ..Self::default() };
+        let mut partition_dir = Self { topic, partition, ..Self::default() };
         let id = fs::read(path.join(PARTITION_METADATA)).ok();
-        folder.topic_id = id.and_then(|bytes| parse_partition_metadata(&bytes).ok());
+        partition_dir.topic_id = id.and_then(|bytes| parse_partition_metadata(&bytes).ok());
         for entry in fs::read_dir(path)? {
             let entry = entry?;
             let parsed = parse_segment_file_name(&entry.file_name().to_string_lossy());
-            if let Some((_, SegmentFile::Log, Fate::InUse)) = parsed {
-                folder.bytes += entry.metadata()?.len();
-                folder.formats.extend(format(&entry.path())?);
-                folder.segments.push(entry.path());
+            if let Some((_, SegmentFile::Log, FileState::InUse)) = parsed {
+                partition_dir.bytes += entry.metadata()?.len();
+                partition_dir.formats.extend(read_magic(&entry.path())?);
+                partition_dir.segments.push(entry.path());
             }
         }
-        folder.segments.sort();
-        Ok(folder)
+        partition_dir.segments.sort();
+        Ok(partition_dir)
     }
 }
 
 /// Returns the magic byte of the segment's first batch, or `None` if the segment is empty or only
 /// preallocated.
-fn format(segment: &Path) -> io::Result<Option<u8>> {
-    let mut head = [0; MAGIC_AT as usize + 1];
+fn read_magic(segment: &Path) -> io::Result<Option<u8>> {
+    let mut head = [0; MAGIC_POSITION as usize + 1];
     match File::open(segment)?.read_exact_at(&mut head, 0) {
-        Ok(()) if head == [0; MAGIC_AT as usize + 1] => Ok(None),
-        Ok(()) => Ok(Some(head[MAGIC_AT as usize])),
+        Ok(()) if head == [0; MAGIC_POSITION as usize + 1] => Ok(None),
+        Ok(()) => Ok(Some(head[MAGIC_POSITION as usize])),
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
         Err(error) => Err(error),
     }

@@ -8,7 +8,7 @@ use cluster::metadata::features::FEATURES;
 use cluster::metadata::{Image, ResourceKind};
 use protocol::ids::Uuid;
 
-use super::directory::{Directory, Folder, Identity};
+use super::directory::{Directory, Identity, PartitionDir};
 use super::groups::Groups;
 use super::metadata::Metadata;
 
@@ -21,18 +21,18 @@ pub(super) struct Findings {
 }
 
 /// The current message format version. Older formats were written by Kafka before 0.11.
-const FORMAT: u8 = 2;
+const CURRENT_MAGIC: u8 = 2;
 
 /// Runs all checks. Also returns the cluster metadata, if it could be read.
-pub(super) fn find(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
+pub(super) fn evaluate(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
     let mut findings = Findings::default();
-    findings.identities(dirs);
+    findings.check_identities(dirs);
     // The remaining checks are meaningless unless the directories belong to one broker.
     if !findings.problems.is_empty() {
         return (None, findings);
     }
-    findings.formats(dirs);
-    let note = |dir: &Directory| Some(format!("{}: {}", dir.path.display(), dir.commit_logs.note()?));
+    findings.check_message_formats(dirs);
+    let note = |dir: &Directory| Some(format!("{}: {}", dir.path.display(), dir.commit_logs.notice()?));
     findings.notes.extend(dirs.iter().filter_map(note));
     match Groups::count(dirs) {
         Ok(groups) => findings.groups = groups,
@@ -40,13 +40,16 @@ pub(super) fn find(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
     }
     let found: Vec<DataDir> = dirs.iter().map(data_dir).collect();
     let Some(owner) = dirs.iter().find_map(Directory::owner) else {
-        findings.unowned(dirs);
+        findings.check_unformatted(dirs);
         return (None, findings);
     };
     let metadata = match data_dirs::metadata_log(&found, None) {
         Ok(MetadataLog::Found(at)) => Metadata::read(&dirs[at].path, dirs[at].is_clean, &owner.cluster_id),
         Ok(MetadataLog::New(_)) => {
-            findings.notes.push("the directories are formatted but were never used; a broker would start a new cluster".to_owned());
+            findings.notes.push(
+                "the directories are formatted but were never used; a broker would start a new cluster"
+                    .to_owned(),
+            );
             return (None, findings);
         }
         Err(why) => Err(why),
@@ -58,17 +61,17 @@ pub(super) fn find(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
             return (None, findings);
         }
     };
-    findings.places(&found, &metadata.image, owner.node_id);
-    findings.cluster(&metadata.image, owner.node_id);
-    findings.unsupported(&metadata.image);
+    findings.check_placement(&found, &metadata.image, owner.node_id);
+    findings.check_other_brokers(&metadata.image, owner.node_id);
+    findings.check_unsupported_features(&metadata.image);
     (Some(metadata), findings)
 }
 
 fn data_dir(dir: &Directory) -> DataDir {
-    let folder = |folder: &Folder| data_dirs::Folder {
-        topic: folder.topic.clone(),
-        partition: folder.partition,
-        owner: folder.topic_id.map_or(Owner::Unknown, Owner::Topic),
+    let partition_dir = |partition_dir: &PartitionDir| data_dirs::PartitionDir {
+        topic: partition_dir.topic.clone(),
+        partition: partition_dir.partition,
+        owner: partition_dir.topic_id.map_or(Owner::Unknown, Owner::Topic),
     };
     DataDir {
         path: dir.path.display().to_string(),
@@ -76,33 +79,35 @@ fn data_dir(dir: &Directory) -> DataDir {
         fresh_id: Uuid::ZERO,
         has_metadata_log: dir.has_metadata_log,
         was_used: dir.was_used,
-        folders: dir.folders.iter().map(folder).collect(),
+        folders: dir.partition_dirs.iter().map(partition_dir).collect(),
         ..DataDir::default()
     }
 }
 
 impl Findings {
-    fn identities(&mut self, dirs: &[Directory]) {
+    fn check_identities(&mut self, dirs: &[Directory]) {
         let mut owners = BTreeMap::new();
         for dir in dirs {
             let path = dir.path.display();
             match &dir.identity {
-                Identity::Of(owner) => {
+                Identity::Formatted(owner) => {
                     owners.entry((&owner.cluster_id, owner.node_id)).or_insert(path);
                 }
-                Identity::ZooKeepers => self.problems.push(format!(
+                Identity::ZooKeeperMode => self.problems.push(format!(
                     "{path} was written by Kafka in ZooKeeper mode, and Millstream cannot read metadata \
                      from ZooKeeper: migrate that Kafka to KRaft first, which Kafka 3.9 supports"
                 )),
-                Identity::Damaged(why) => self.problems.push(format!("meta.properties in {path} is corrupt: {why}")),
+                Identity::Corrupt(why) => {
+                    self.problems.push(format!("meta.properties in {path} is corrupt: {why}"))
+                }
                 Identity::Missing => (),
             }
         }
         if owners.len() > 1 {
-            let whose = |((cluster, node), path): (&(&String, i32), &_)| {
+            let describe_owner = |((cluster, node), path): (&(&String, i32), &_)| {
                 format!("{path} to node {node} of cluster {cluster}")
             };
-            let owners: Vec<_> = owners.iter().map(whose).collect();
+            let owners: Vec<_> = owners.iter().map(describe_owner).collect();
             self.problems.push(format!(
                 "the directories belong to several brokers, but a broker can use only its own: {}",
                 owners.join(", ")
@@ -111,58 +116,66 @@ impl Findings {
     }
 
     /// Handles the case that no directory has a `meta.properties`.
-    fn unowned(&mut self, dirs: &[Directory]) {
-        match dirs.iter().find(|dir| dir.has_metadata_log || !dir.folders.is_empty()) {
+    fn check_unformatted(&mut self, dirs: &[Directory]) {
+        match dirs.iter().find(|dir| dir.has_metadata_log || !dir.partition_dirs.is_empty()) {
             Some(dir) => self.problems.push(format!(
                 "{} contains partitions but no meta.properties that identifies their broker: pass the \
                  broker's other directories too, or restore the file from a backup",
                 dir.path.display()
             )),
-            None => self.notes.push("the directories are empty; a broker would start a new cluster".to_owned()),
+            None => {
+                self.notes.push("the directories are empty; a broker would start a new cluster".to_owned())
+            }
         }
     }
 
-    fn formats(&mut self, dirs: &[Directory]) {
-        let folders = dirs.iter().flat_map(|dir| &dir.folders);
-        let old = folders.filter(|folder| folder.formats.first().is_some_and(|format| *format < FORMAT));
-        let names: Vec<_> = old.map(|folder| format!("{}-{}", folder.topic, folder.partition)).collect();
+    fn check_message_formats(&mut self, dirs: &[Directory]) {
+        let partition_dirs = dirs.iter().flat_map(|dir| &dir.partition_dirs);
+        let old = partition_dirs.filter(|partition_dir| {
+            partition_dir.formats.first().is_some_and(|format| *format < CURRENT_MAGIC)
+        });
+        let names: Vec<_> =
+            old.map(|partition_dir| format!("{}-{}", partition_dir.topic, partition_dir.partition)).collect();
         if !names.is_empty() {
             let text = "messages in a format older than Kafka 0.11 are sent to consumers without conversion";
-            self.notes.push(format!("{text}: {}", some(&names)));
+            self.notes.push(format!("{text}: {}", abbreviate(&names)));
         }
     }
 
     /// Compares the partition directories on disk with the directory assignments in the metadata.
-    fn places(&mut self, dirs: &[DataDir], image: &Image, node_id: i32) {
-        let judged = match data_dirs::judge(dirs, image, node_id) {
-            Ok(judged) => judged,
+    fn check_placement(&mut self, dirs: &[DataDir], image: &Image, node_id: i32) {
+        let placement = match data_dirs::validate(dirs, image, node_id) {
+            Ok(placement) => placement,
             Err(why) => return self.problems.push(why),
         };
-        if !judged.missing.is_empty() {
-            let missing: Vec<_> = judged.missing.iter().map(ToString::to_string).collect();
+        if !placement.missing.is_empty() {
+            let missing: Vec<_> = placement.missing.iter().map(ToString::to_string).collect();
             self.problems.push(format!(
                 "the broker had further data directories; pass them too, or their partitions ({} in all) \
                  will be offline. Their directory.id: {}",
-                judged.offline,
-                some(&missing)
+                placement.offline,
+                abbreviate(&missing)
             ));
         }
-        if !judged.unowned.is_empty() {
-            let name = |(dir, folder): &(usize, usize)| {
+        if !placement.unowned.is_empty() {
+            let name = |(dir, partition_dir): &(usize, usize)| {
                 let dir = &dirs[*dir];
-                format!("{}/{}-{}", dir.path, dir.folders[*folder].topic, dir.folders[*folder].partition)
+                format!(
+                    "{}/{}-{}",
+                    dir.path, dir.folders[*partition_dir].topic, dir.folders[*partition_dir].partition
+                )
             };
-            let names: Vec<_> = judged.unowned.iter().map(name).collect();
+            let names: Vec<_> = placement.unowned.iter().map(name).collect();
             self.notes.push(format!(
                 "directories that belong to no partition of the cluster will not be served: {}",
-                some(&names)
+                abbreviate(&names)
             ));
         }
     }
 
     /// Reports the cluster's other brokers, because a broker that takes over these directories runs
     /// standalone.
-    fn cluster(&mut self, image: &Image, node_id: i32) {
+    fn check_other_brokers(&mut self, image: &Image, node_id: i32) {
         let others: Vec<_> =
             image.brokers.keys().filter(|id| **id != node_id).map(ToString::to_string).collect();
         if others.is_empty() {
@@ -170,22 +183,27 @@ impl Findings {
         }
         let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
         let elsewhere = partitions.filter(|partition| !partition.replicas.contains(&node_id)).count();
-        let text =
-            format!("the cluster has other brokers ({}), but this broker would run standalone", some(&others));
+        let text = format!(
+            "the cluster has other brokers ({}), but this broker would run standalone",
+            abbreviate(&others)
+        );
         match elsewhere {
             0 => self.notes.push(text),
-            count => self.problems.push(format!("{text}, without the {count} partitions that are stored only on those brokers")),
+            count => self.problems.push(format!(
+                "{text}, without the {count} partitions that are stored only on those brokers"
+            )),
         }
     }
 
-    fn unsupported(&mut self, image: &Image) {
+    fn check_unsupported_features(&mut self, image: &Image) {
         for (name, level) in image.features.iter().filter(|(_, level)| **level > 0) {
             let known = FEATURES.iter().find(|feature| feature.name == name).map(|it| (it.min, it.max));
             let (min, max) = known.unwrap_or_default();
             if !(min..=max).contains(level) {
-                let text =
-                    format!("the cluster uses {name} {level}, but this version of Millstream supports {min} \
-                         to {max}");
+                let text = format!(
+                    "the cluster uses {name} {level}, but this version of Millstream supports {min} \
+                         to {max}"
+                );
                 self.problems.push(text);
             }
         }
@@ -201,8 +219,10 @@ impl Findings {
             .collect();
         if !remote.is_empty() {
             let names: Vec<_> = remote.into_iter().collect();
-            self.problems
-                .push(format!("records in tiered storage (an object store) cannot be served; affected topics: {}", some(&names)));
+            self.problems.push(format!(
+                "records in tiered storage (an object store) cannot be served; affected topics: {}",
+                abbreviate(&names)
+            ));
         }
         let security = &image.security;
         for (count, what) in [
@@ -216,7 +236,10 @@ impl Findings {
                 "SCRAM credentials, which work on SASL listeners that list their mechanism in \
                  `sasl.enabled.mechanisms`",
             ),
-            (security.tokens.len(), "delegation tokens, which remain valid if `delegation.token.secret.key` is unchanged"),
+            (
+                security.tokens.len(),
+                "delegation tokens, which remain valid if `delegation.token.secret.key` is unchanged",
+            ),
         ] {
             if count > 0 {
                 self.notes.push(format!("{what}: {count}"));
@@ -226,12 +249,16 @@ impl Findings {
 }
 
 /// Joins the first few names and appends the number of omitted ones.
-fn some(names: &[String]) -> String {
-    let shown = names[..names.len().min(SHOWN)].join(", ");
-    if names.len() > SHOWN { format!("{shown} and {} more", names.len() - SHOWN) } else { shown }
+fn abbreviate(names: &[String]) -> String {
+    let shown = names[..names.len().min(NAMES_SHOWN_MAX)].join(", ");
+    if names.len() > NAMES_SHOWN_MAX {
+        format!("{shown} and {} more", names.len() - NAMES_SHOWN_MAX)
+    } else {
+        shown
+    }
 }
 
-const SHOWN: usize = 10;
+const NAMES_SHOWN_MAX: usize = 10;
 
 #[cfg(test)]
 mod tests {
@@ -241,41 +268,42 @@ mod tests {
 
     fn owned(path: &str, node_id: i32) -> Directory {
         let owner = MetaProperties { cluster_id: "c".to_owned(), node_id, directory_id: None };
-        Directory { path: path.into(), identity: Identity::Of(owner), ..Directory::default() }
+        Directory { path: path.into(), identity: Identity::Formatted(owner), ..Directory::default() }
     }
 
     fn problems(dirs: &[Directory]) -> String {
-        find(dirs).1.problems.join("; ")
+        evaluate(dirs).1.problems.join("; ")
     }
 
     #[test]
-    fn what_is_no_directory_of_one_broker_is_told_alone() {
+    fn identity_problems_end_the_check() {
         let several = problems(&[owned("a", 1), Directory { has_metadata_log: true, ..owned("b", 2) }]);
         assert!(several.ends_with("a to node 1 of cluster c, b to node 2 of cluster c"), "{several}");
-        let zookeepers = Directory { identity: Identity::ZooKeepers, ..owned("a", 1) };
+        let zookeepers = Directory { identity: Identity::ZooKeeperMode, ..owned("a", 1) };
         assert!(problems(&[zookeepers]).contains("migrate that Kafka to KRaft"));
-        let nobodys = Directory { folders: vec![Folder::default()], ..Directory::default() };
-        assert!(problems(&[nobodys]).contains("identifies their broker"));
-        let (_, empty) = find(&[Directory::default()]);
+        let unformatted = Directory { partition_dirs: vec![PartitionDir::default()], ..Directory::default() };
+        assert!(problems(&[unformatted]).contains("identifies their broker"));
+        let (_, empty) = evaluate(&[Directory::default()]);
         assert!(empty.problems.is_empty() && empty.notes.len() == 1, "{empty:?}");
     }
 
     #[test]
-    fn old_formats_are_named() {
-        let folder = |topic: &str, formats: &[u8]| Folder {
+    fn old_message_formats_are_reported() {
+        let partition_dir = |topic: &str, formats: &[u8]| PartitionDir {
             topic: topic.to_owned(),
             formats: formats.iter().copied().collect(),
-            ..Folder::default()
+            ..PartitionDir::default()
         };
-        let folders = vec![folder("old", &[1, 2]), folder("new", &[2]), folder("empty", &[])];
-        let (_, found) = find(&[Directory { folders, ..owned("a", 1) }]);
+        let partition_dirs =
+            vec![partition_dir("old", &[1, 2]), partition_dir("new", &[2]), partition_dir("empty", &[])];
+        let (_, found) = evaluate(&[Directory { partition_dirs, ..owned("a", 1) }]);
         assert!(found.notes[0].ends_with("without conversion: old-0"), "{found:?}");
     }
 
     #[test]
-    fn long_lists_are_cut() {
+    fn long_lists_are_abbreviated() {
         let names: Vec<String> = (0..12).map(|n| n.to_string()).collect();
-        assert_eq!(some(&names), "0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more");
-        assert_eq!(some(&names[..2]), "0, 1");
+        assert_eq!(abbreviate(&names), "0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more");
+        assert_eq!(abbreviate(&names[..2]), "0, 1");
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cluster::groups::GroupRecord;
 use serde::Serialize;
 
-use super::directory::{Directory, Folder};
+use super::directory::{Directory, PartitionDir};
 use super::records;
 use crate::config::groups::OFFSETS_TOPIC;
 
@@ -22,14 +22,15 @@ const BYTES_MAX: u64 = 512 << 20;
 impl Groups {
     /// Returns `None` if the offsets topic is empty or too large. The error describes what could not be read.
     pub(super) fn count(dirs: &[Directory]) -> Result<Option<Self>, String> {
-        let bytes: u64 = dirs.iter().flat_map(folders).map(|folder| folder.bytes).sum();
+        let bytes: u64 =
+            dirs.iter().flat_map(offsets_partitions).map(|partition_dir| partition_dir.bytes).sum();
         if !(1..=BYTES_MAX).contains(&bytes) {
             return Ok(None);
         }
         let (mut groups, mut offsets) = (BTreeSet::new(), 0);
         for dir in dirs {
-            for folder in folders(dir) {
-                let committed = committed(folder, dir.is_clean)?;
+            for partition_dir in offsets_partitions(dir) {
+                let committed = committed(partition_dir, dir.is_clean)?;
                 offsets += committed.len();
                 groups.extend(committed.into_iter().map(|(group, ..)| group));
             }
@@ -39,20 +40,23 @@ impl Groups {
 }
 
 /// Returns the partition directories of `__consumer_offsets`.
-fn folders(dir: &Directory) -> impl Iterator<Item = &Folder> {
-    dir.folders.iter().filter(|folder| folder.topic == OFFSETS_TOPIC)
+fn offsets_partitions(dir: &Directory) -> impl Iterator<Item = &PartitionDir> {
+    dir.partition_dirs.iter().filter(|partition_dir| partition_dir.topic == OFFSETS_TOPIC)
 }
 
 /// Returns the group, topic and partition of each committed offset that no tombstone has deleted.
-fn committed(folder: &Folder, is_clean: bool) -> Result<BTreeSet<(String, String, i32)>, String> {
+fn committed(
+    partition_dir: &PartitionDir,
+    is_clean: bool,
+) -> Result<BTreeSet<(String, String, i32)>, String> {
     let mut committed = BTreeSet::new();
-    for segment in &folder.segments {
-        records::each(segment, is_clean, |record| {
+    for segment in &partition_dir.segments {
+        records::for_each(segment, is_clean, |record| {
             // Records that fail to parse are skipped, because there are record types that this version does
             // not know.
-            if let Ok(GroupRecord::OffsetCommit(said)) = GroupRecord::from_bytes(record.key, record.value) {
-                let place = (said.key.group, said.key.topic, said.key.partition);
-                let _ = if said.value.is_some() { committed.insert(place) } else { committed.remove(&place) };
+            if let Ok(GroupRecord::OffsetCommit(commit)) = GroupRecord::from_bytes(record.key, record.value) {
+                let key = (commit.key.group, commit.key.topic, commit.key.partition);
+                let _ = if commit.value.is_some() { committed.insert(key) } else { committed.remove(&key) };
             }
             Ok(())
         })?;

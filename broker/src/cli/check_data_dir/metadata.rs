@@ -7,11 +7,11 @@ use std::path::Path;
 
 use cluster::metadata::{Image, MetadataRecord};
 use serde::Serialize;
-use storage::format::{Fate, METADATA_LOG, QUORUM_STATE, SegmentFile, parse_segment_file_name};
+use storage::format::{FileState, METADATA_LOG, QUORUM_STATE, SegmentFile, parse_segment_file_name};
 
 use super::records;
 use crate::controller::Epochs;
-use crate::controller::snapshot::{FIRST, SnapshotId};
+use crate::controller::snapshot::{BOOTSTRAP_SNAPSHOT, SnapshotId};
 
 #[derive(Serialize)]
 pub(crate) struct Metadata {
@@ -34,15 +34,15 @@ pub(crate) struct Metadata {
 impl Metadata {
     /// Reads the metadata log in the data directory `dir`. The error describes what is wrong with the log.
     pub(crate) fn read(dir: &Path, is_clean: bool, cluster_id: &str) -> Result<Self, String> {
-        let folder = dir.join(METADATA_LOG);
+        let metadata_dir = dir.join(METADATA_LOG);
         let (mut snapshots, mut segments) = (Vec::new(), Vec::new());
-        let failed = |error| format!("cannot read {}: {error}", folder.display());
-        for entry in fs::read_dir(&folder).map_err(failed)? {
+        let failed = |error| format!("cannot read {}: {error}", metadata_dir.display());
+        for entry in fs::read_dir(&metadata_dir).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let id = SnapshotId::parse(&name).filter(|id| *id != FIRST);
+            let id = SnapshotId::parse(&name).filter(|id| *id != BOOTSTRAP_SNAPSHOT);
             snapshots.extend(id.map(|id| (id, path.clone())));
-            if let Some((base_offset, SegmentFile::Log, Fate::InUse)) = parse_segment_file_name(&name) {
+            if let Some((base_offset, SegmentFile::Log, FileState::InUse)) = parse_segment_file_name(&name) {
                 segments.push((base_offset, path));
             }
         }
@@ -51,22 +51,22 @@ impl Metadata {
         let mut image = Image::new(cluster_id);
         let covered = newest.as_ref().map_or(0, |(id, _)| id.offset);
         if let Some((_, path)) = &newest {
-            take_in(&mut image, path, true, Some(covered - 1))?;
+            apply_file(&mut image, path, true, Some(covered - 1))?;
         }
         match segments.first() {
-            Some((begin, _)) if *begin > covered => {
+            Some((first_offset, _)) if *first_offset > covered => {
                 return Err(format!(
-                    "the metadata log in {} starts at offset {begin}, but no snapshot covers the records \
+                    "the metadata log in {} starts at offset {first_offset}, but no snapshot covers the records \
                      before it",
-                    folder.display()
+                    metadata_dir.display()
                 ));
             }
-            None if newest.is_none() => return Err(format!("{} holds no metadata", folder.display())),
+            None if newest.is_none() => return Err(format!("{} holds no metadata", metadata_dir.display())),
             _ => (),
         }
         let mut epoch = newest.as_ref().map_or(0, |(id, _)| id.epoch);
         for (_, path) in &segments {
-            epoch = epoch.max(take_in(&mut image, path, is_clean, None)?);
+            epoch = epoch.max(apply_file(&mut image, path, is_clean, None)?);
         }
         Ok(Self {
             features: image.features.clone(),
@@ -100,12 +100,12 @@ impl Metadata {
 
 /// Applies a segment or a snapshot to `image` and returns its last leader epoch. All records of a snapshot
 /// are applied at offset `at`.
-fn take_in(image: &mut Image, path: &Path, is_clean: bool, at: Option<i64>) -> Result<i32, String> {
-    let begun = image.offset;
-    records::each(path, is_clean, |record| {
+fn apply_file(image: &mut Image, path: &Path, is_clean: bool, at: Option<i64>) -> Result<i32, String> {
+    let applied_offset = image.offset;
+    records::for_each(path, is_clean, |record| {
         let offset = at.unwrap_or(record.offset);
         // The snapshot already covers this record.
-        if at.is_none() && offset <= begun {
+        if at.is_none() && offset <= applied_offset {
             return Ok(());
         }
         let change = MetadataRecord::from_bytes(record.value.unwrap_or_default());

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use protocol::records::compression::Decompressor;
 
-use crate::cli::UNPACKED_BYTES_MAX;
+use crate::cli::DECOMPRESSED_BYTES_MAX;
 use crate::cli::log::batches::{BatchFile, Next};
 
 pub(super) struct Record<'a> {
@@ -18,41 +18,42 @@ pub(super) struct Record<'a> {
 ///
 /// `is_clean` is true if the broker shut down cleanly. Otherwise an invalid batch may be a torn append: it
 /// ends the file without an error, and recovery handles it at the next start.
-pub(super) fn each(
+pub(super) fn for_each(
     path: &Path,
     is_clean: bool,
-    mut take: impl FnMut(&Record<'_>) -> Result<(), String>,
+    mut visit: impl FnMut(&Record<'_>) -> Result<(), String>,
 ) -> Result<i32, String> {
     let failed = |error| format!("cannot read {}: {error}", path.display());
     let mut file = BatchFile::open(path).map_err(failed)?;
     let mut decompressor = Decompressor::new();
     let mut epoch = 0;
     loop {
-        let damaged =
+        let corrupt =
             |position: u64, why: String| format!("{} is corrupt at byte {position}: {why}", path.display());
         let (position, entry) = match file.next().map_err(failed)? {
             Next::Batch(position, entry) => match entry.batch().verify_crc() {
                 Ok(()) => (position, entry),
-                Err(why) if is_clean => return Err(damaged(position, why.to_string())),
+                Err(why) if is_clean => return Err(corrupt(position, why.to_string())),
                 Err(_) => return Ok(epoch),
             },
             Next::Stopped(stopped) if is_clean && !stopped.is_zero => {
-                return Err(damaged(stopped.position, stopped.why));
+                return Err(corrupt(stopped.position, stopped.why));
             }
             Next::End | Next::Stopped(_) => return Ok(epoch),
         };
-        let damaged = |why: String| damaged(position, why);
+        let corrupt = |why: String| corrupt(position, why);
         let batch = entry.batch();
         epoch = batch.leader_epoch();
         if batch.is_control() {
             continue;
         }
-        let records = batch.records(&mut decompressor, UNPACKED_BYTES_MAX);
-        for record in records.map_err(|error| damaged(error.to_string()))? {
-            let record = record.map_err(|error| damaged(error.to_string()))?;
+        let records = batch.records(&mut decompressor, DECOMPRESSED_BYTES_MAX);
+        for record in records.map_err(|error| corrupt(error.to_string()))? {
+            let record = record.map_err(|error| corrupt(error.to_string()))?;
             let offset = batch.offset_of(&record);
             let (key, value) = (record.key.unwrap_or_default(), record.value);
-            take(&Record { offset, key, value }).map_err(|why| damaged(format!("record {offset}: {why}")))?;
+            visit(&Record { offset, key, value })
+                .map_err(|why| corrupt(format!("record {offset}: {why}")))?;
         }
     }
 }

@@ -8,7 +8,7 @@ use protocol::messages::{
     DescribeAclsRequest, DescribeAclsResponse,
 };
 
-use super::{Client, ClientError, To};
+use super::{Client, ClientError, Target};
 
 /// The highest version of the ACL APIs that this code was written for.
 const VERSION: i16 = 3;
@@ -40,10 +40,10 @@ impl Client {
             operation: filter.operation,
             permission_type: filter.permission_type,
         };
-        let answer: DescribeAclsResponse = self.ask(To::Any, &request, VERSION)?;
+        let response: DescribeAclsResponse = self.request(Target::Any, &request, VERSION)?;
         let what = || "cannot list ACLs".to_owned();
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), what)?;
-        let acls = answer.resources.into_iter().flat_map(|resource| {
+        ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        let acls = response.resources.into_iter().flat_map(|resource| {
             let (resource_type, pattern_type) = (resource.resource_type, resource.pattern_type);
             let name = resource.resource_name;
             resource.acls.into_iter().map(move |acl| AccessControlEntryRecord {
@@ -66,13 +66,13 @@ impl Client {
         creations: &[AclCreation],
     ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
         let request = CreateAclsRequest { creations: creations.to_vec() };
-        let answer: CreateAclsResponse = self.ask(To::Any, &request, VERSION)?;
+        let response: CreateAclsResponse = self.request(Target::Any, &request, VERSION)?;
         let outcome =
             |(creation, it): (&AclCreation, &protocol::messages::create_acls_response::AclCreationResult)| {
                 let what = || format!("cannot create the ACL of {}", creation.principal);
                 ClientError::check(it.error_code, it.error_message.as_deref(), what)
             };
-        Ok(creations.iter().zip(&answer.results).map(outcome).collect())
+        Ok(creations.iter().zip(&response.results).map(outcome).collect())
     }
 
     /// Returns the deleted ACLs.
@@ -80,9 +80,10 @@ impl Client {
         &mut self,
         filters: Vec<DeleteAclsFilter>,
     ) -> Result<Vec<AccessControlEntryRecord>, ClientError> {
-        let answer: DeleteAclsResponse = self.ask(To::Any, &DeleteAclsRequest { filters }, VERSION)?;
+        let response: DeleteAclsResponse =
+            self.request(Target::Any, &DeleteAclsRequest { filters }, VERSION)?;
         let mut deleted = Vec::new();
-        for result in answer.filter_results {
+        for result in response.filter_results {
             let what = || "cannot delete ACLs".to_owned();
             ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
             deleted.extend(result.matching_acls.into_iter().map(|acl| AccessControlEntryRecord {

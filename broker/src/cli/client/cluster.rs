@@ -11,10 +11,10 @@ use protocol::messages::{
     DescribeQuorumRequest, DescribeQuorumResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
 
-use super::{Client, ClientError, LATEST, ResourceKind, To, address_of};
+use super::{Client, ClientError, LATEST, ResourceKind, Target, address_of};
 
 /// A topic name and a partition index.
-pub(crate) type Place = (String, i32);
+pub(crate) type TopicPartition = (String, i32);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
@@ -30,48 +30,48 @@ pub(crate) struct Node {
 pub(crate) struct Quorum {
     pub(crate) leader: i32,
     pub(crate) epoch: i32,
-    pub(crate) voters: Vec<Keeper>,
-    pub(crate) observers: Vec<Keeper>,
+    pub(crate) voters: Vec<QuorumReplica>,
+    pub(crate) observers: Vec<QuorumReplica>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Keeper {
+pub(crate) struct QuorumReplica {
     pub(crate) id: i32,
     /// The number of records that this replica is behind the leader.
-    pub(crate) behind: i64,
+    pub(crate) lag: i64,
     /// The time since this replica last fetched from the leader. `None` if it never did or the time is
     /// unknown.
-    pub(crate) silent_ms: Option<i64>,
+    pub(crate) since_last_fetch_ms: Option<i64>,
 }
 
-const METADATA: &str = "__cluster_metadata";
-const BROKERS: i8 = 1;
+const METADATA_TOPIC: &str = "__cluster_metadata";
+const BROKER_ENDPOINT_TYPE: i8 = 1;
 /// The last DescribeCluster version that cannot include fenced brokers.
 const WITHOUT_FENCED: i16 = 1;
 // Kafka: followers also respond to a ListOffsets request with this replica ID.
-const ASKS_ANY_REPLICA: i32 = -2;
+const DEBUGGING_REPLICA_ID: i32 = -2;
 
 impl Client {
     /// Returns the cluster ID and the brokers sorted by ID, including fenced brokers if the cluster reports
     /// them.
     pub(crate) fn nodes(&mut self) -> Result<(String, Vec<Node>), ClientError> {
         let request = DescribeClusterRequest {
-            endpoint_type: BROKERS,
+            endpoint_type: BROKER_ENDPOINT_TYPE,
             include_fenced_brokers: true,
             ..DescribeClusterRequest::default()
         };
-        let answer: DescribeClusterResponse = match self.ask(To::Any, &request, i16::MAX) {
+        let response: DescribeClusterResponse = match self.request(Target::Any, &request, i16::MAX) {
             // An older broker, whose DescribeCluster version has no `include_fenced_brokers` field.
             Err(ClientError::Malformed { .. }) => {
                 let request = DescribeClusterRequest { include_fenced_brokers: false, ..request };
-                self.ask(To::Any, &request, WITHOUT_FENCED)?
+                self.request(Target::Any, &request, WITHOUT_FENCED)?
             }
-            answer => answer?,
+            response => response?,
         };
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+        ClientError::check(response.error_code, response.error_message.as_deref(), || {
             "cannot list the brokers".to_owned()
         })?;
-        let brokers = answer.brokers.into_iter().map(|broker| Node {
+        let brokers = response.brokers.into_iter().map(|broker| Node {
             id: broker.broker_id,
             address: address_of(&broker.host, broker.port),
             rack: broker.rack,
@@ -79,30 +79,30 @@ impl Client {
         });
         let mut nodes: Vec<Node> = brokers.collect();
         nodes.sort_by_key(|node| node.id);
-        Ok((answer.cluster_id, nodes))
+        Ok((response.cluster_id, nodes))
     }
 
     pub(crate) fn quorum(&mut self) -> Result<Quorum, ClientError> {
         let partition = describe_quorum_request::PartitionData { partition_index: 0 };
-        let topic = TopicData { topic_name: METADATA.to_owned(), partitions: vec![partition] };
+        let topic = TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions: vec![partition] };
         let request = DescribeQuorumRequest { topics: vec![topic] };
-        let answer: DescribeQuorumResponse = self.ask(To::Any, &request, i16::MAX)?;
+        let response: DescribeQuorumResponse = self.request(Target::Any, &request, i16::MAX)?;
         let what = || "cannot describe the controllers".to_owned();
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), what)?;
-        let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let partition = partition.unwrap_or_default();
         ClientError::check(partition.error_code, partition.error_message.as_deref(), what)?;
         Ok(Quorum::of(&partition))
     }
 
     /// Returns the log end offset of each partition that `node` hosts, as leader or follower.
-    pub(crate) fn replica_ends(
+    pub(crate) fn log_end_offsets(
         &mut self,
         node: i32,
-        places: &[Place],
-    ) -> Result<BTreeMap<Place, i64>, ClientError> {
+        topic_partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (topic, index) in places {
+        for (topic, index) in topic_partitions {
             topics.entry(topic).or_default().push(ListOffsetsPartition {
                 partition_index: *index,
                 current_leader_epoch: -1,
@@ -113,15 +113,15 @@ impl Client {
             .into_iter()
             .map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions });
         let request = ListOffsetsRequest {
-            replica_id: ASKS_ANY_REPLICA,
+            replica_id: DEBUGGING_REPLICA_ID,
             topics: topics.collect(),
             ..ListOffsetsRequest::default()
         };
-        let answer: ListOffsetsResponse = self.ask(To::Node(node), &request, i16::MAX)?;
+        let response: ListOffsetsResponse = self.request(Target::Node(node), &request, i16::MAX)?;
         let mut ends = BTreeMap::new();
-        for topic in answer.topics {
-            let told = topic.partitions.iter().filter(|partition| partition.error_code == 0);
-            ends.extend(told.map(|it| ((topic.name.clone(), it.partition_index), it.offset)));
+        for topic in response.topics {
+            let succeeded = topic.partitions.iter().filter(|partition| partition.error_code == 0);
+            ends.extend(succeeded.map(|it| ((topic.name.clone(), it.partition_index), it.offset)));
         }
         Ok(ends)
     }
@@ -141,15 +141,15 @@ impl Client {
         setting: &str,
         topics: impl Iterator<Item = String>,
     ) -> Result<BTreeMap<String, String>, ClientError> {
-        let asked = topics.map(|resource_name| DescribeConfigsResource {
+        let requested = topics.map(|resource_name| DescribeConfigsResource {
             resource_type: ResourceKind::Topic.code(),
             resource_name,
             configuration_keys: Some(vec![setting.to_owned()]),
         });
-        let request = DescribeConfigsRequest { resources: asked.collect(), ..Default::default() };
-        let answer: DescribeConfigsResponse = self.ask(To::Any, &request, i16::MAX)?;
+        let request = DescribeConfigsRequest { resources: requested.collect(), ..Default::default() };
+        let response: DescribeConfigsResponse = self.request(Target::Any, &request, i16::MAX)?;
         let mut values = BTreeMap::new();
-        for topic in answer.results {
+        for topic in response.results {
             let value = topic.configs.into_iter().find(|config| config.name == setting);
             values.extend(value.and_then(|config| config.value).map(|value| (topic.resource_name, value)));
         }
@@ -161,17 +161,17 @@ impl Quorum {
     fn of(log: &PartitionData) -> Self {
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
         let (end, now_ms) = leader.map_or((0, -1), |it| (it.log_end_offset, it.last_fetch_timestamp));
-        let keeper = |it: &ReplicaState| Keeper {
+        let replica = |it: &ReplicaState| QuorumReplica {
             id: it.replica_id,
-            behind: (end - it.log_end_offset.max(0)).max(0),
-            silent_ms: (it.last_fetch_timestamp >= 0 && now_ms >= 0)
+            lag: (end - it.log_end_offset.max(0)).max(0),
+            since_last_fetch_ms: (it.last_fetch_timestamp >= 0 && now_ms >= 0)
                 .then(|| (now_ms - it.last_fetch_timestamp).max(0)),
         };
         Self {
             leader: log.leader_id,
             epoch: log.leader_epoch,
-            voters: log.current_voters.iter().map(keeper).collect(),
-            observers: log.observers.iter().map(keeper).collect(),
+            voters: log.current_voters.iter().map(replica).collect(),
+            observers: log.observers.iter().map(replica).collect(),
         }
     }
 }

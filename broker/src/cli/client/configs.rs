@@ -12,7 +12,7 @@ use protocol::messages::{
 
 pub(crate) use cluster::metadata::ResourceKind;
 
-use super::{Client, ClientError, Missing, To};
+use super::{Client, ClientError, IfMissing, Target};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Resource {
@@ -59,15 +59,15 @@ impl Operation {
 impl Resource {
     /// Returns the broker that the request must go to, if only that broker can describe the resource.
     pub(crate) fn node(&self) -> Option<i32> {
-        let is_its_own = matches!(self.kind, ResourceKind::Broker | ResourceKind::BrokerLogger);
-        if is_its_own { self.name.parse().ok() } else { None }
+        let is_per_broker = matches!(self.kind, ResourceKind::Broker | ResourceKind::BrokerLogger);
+        if is_per_broker { self.name.parse().ok() } else { None }
     }
 
-    fn to(&self) -> To {
-        self.node().map_or(To::Any, To::Node)
+    fn target(&self) -> Target {
+        self.node().map_or(Target::Any, Target::Node)
     }
 
-    fn told(&self) -> String {
+    fn display_name(&self) -> String {
         match (self.kind, self.name.as_str()) {
             (ResourceKind::Topic, name) => format!("topic {name}"),
             (ResourceKind::Group, name) => format!("group {name}"),
@@ -102,7 +102,7 @@ impl Setting {
     }
 
     /// Returns the name of the value's source.
-    pub(crate) fn set_by(&self) -> &'static str {
+    pub(crate) fn source_name(&self) -> &'static str {
         let sources = [
             (Source::Topic, "topic"),
             (Source::DynamicBroker, "broker, dynamic"),
@@ -113,7 +113,7 @@ impl Setting {
             (Source::ClientMetrics, "client metrics"),
             (Source::BrokerLogger, "logger"),
         ];
-        sources.iter().find(|(source, _)| source.code() == self.source).map_or("unknown", |(_, said)| said)
+        sources.iter().find(|(source, _)| source.code() == self.source).map_or("unknown", |(_, name)| name)
     }
 }
 
@@ -124,23 +124,23 @@ impl Client {
         resource: &Resource,
         names: &[String],
     ) -> Result<Vec<Setting>, ClientError> {
-        self.is_there(resource)?;
-        let asked = DescribeConfigsResource {
+        self.check_exists(resource)?;
+        let requested = DescribeConfigsResource {
             resource_type: resource.kind.code(),
             resource_name: resource.name.clone(),
             configuration_keys: Some(names.to_vec()).filter(|names| !names.is_empty()),
         };
-        let request = DescribeConfigsRequest { resources: vec![asked], ..Default::default() };
-        let answer = self.retry(|client| {
-            let answer: DescribeConfigsResponse = client.ask(resource.to(), &request, i16::MAX)?;
-            for result in &answer.results {
-                let what = || format!("cannot read the settings of {}", resource.told());
+        let request = DescribeConfigsRequest { resources: vec![requested], ..Default::default() };
+        let response = self.retry(|client| {
+            let response: DescribeConfigsResponse = client.request(resource.target(), &request, i16::MAX)?;
+            for result in &response.results {
+                let what = || format!("cannot read the settings of {}", resource.display_name());
                 ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
             }
-            Ok(answer)
+            Ok(response)
         })?;
         let mut settings: Vec<Setting> =
-            answer.results.into_iter().flat_map(|result| result.configs).map(Setting::of).collect();
+            response.results.into_iter().flat_map(|result| result.configs).map(Setting::of).collect();
         settings.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(settings)
     }
@@ -151,22 +151,23 @@ impl Client {
         changes: &[Alteration],
         validate_only: bool,
     ) -> Result<(), ClientError> {
-        self.is_there(resource)?;
+        self.check_exists(resource)?;
         let config = |change: &Alteration| AlterableConfig {
             name: change.name.clone(),
             config_operation: change.operation.code(),
             value: change.value.clone(),
         };
-        let asked = AlterConfigsResource {
+        let requested = AlterConfigsResource {
             resource_type: resource.kind.code(),
             resource_name: resource.name.clone(),
             configs: changes.iter().map(config).collect(),
         };
-        let request = IncrementalAlterConfigsRequest { resources: vec![asked], validate_only };
+        let request = IncrementalAlterConfigsRequest { resources: vec![requested], validate_only };
         self.retry(|client| {
-            let answer: IncrementalAlterConfigsResponse = client.ask(resource.to(), &request, i16::MAX)?;
-            for result in &answer.responses {
-                let what = || format!("cannot change the settings of {}", resource.told());
+            let response: IncrementalAlterConfigsResponse =
+                client.request(resource.target(), &request, i16::MAX)?;
+            for result in &response.responses {
+                let what = || format!("cannot change the settings of {}", resource.display_name());
                 ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
             }
             Ok(())
@@ -174,9 +175,9 @@ impl Client {
     }
 
     /// Fails early for an unknown topic, which would otherwise be retried until the timeout.
-    fn is_there(&mut self, resource: &Resource) -> Result<(), ClientError> {
+    fn check_exists(&mut self, resource: &Resource) -> Result<(), ClientError> {
         if resource.kind == ResourceKind::Topic {
-            self.topic(&resource.name, Missing::Fails)?;
+            self.topic(&resource.name, IfMissing::Fail)?;
         }
         Ok(())
     }

@@ -13,23 +13,23 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 
 use super::error::ClientError;
-use super::login::Login;
+use super::sasl::SaslSession;
 use super::security::{Security, Stream};
 
 const CLIENT_ID: &str = "millstream";
 /// The maximum accepted response size. Fetch requests are limited to far less.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) struct Connection {
     pub(super) address: String,
     stream: BufReader<Stream>,
     timeout: Duration,
     /// The lowest and highest version that the broker supports, by API key.
-    pub(super) served: BTreeMap<i16, (i16, i16)>,
+    pub(super) supported_versions: BTreeMap<i16, (i16, i16)>,
     correlation_id: i32,
     /// The number of requests whose responses have not been read yet.
-    unanswered: usize,
-    pub(super) login: Option<Login>,
+    in_flight: usize,
+    pub(super) sasl: Option<SaslSession>,
 }
 
 /// A request whose response has not been read yet. Responses arrive in request order.
@@ -45,15 +45,15 @@ impl Connection {
     pub(crate) fn open(address: &str, timeout: Duration, security: &Security) -> Result<Self, ClientError> {
         let unreachable = |source| ClientError::Unreachable { address: address.to_owned(), source };
         let stream = connect(address, timeout).map_err(unreachable)?;
-        let stream = security.over(stream, address).map_err(unreachable)?;
-        let served = BTreeMap::new();
+        let stream = security.wrap(stream, address).map_err(unreachable)?;
+        let supported_versions = BTreeMap::new();
         let stream = BufReader::with_capacity(64 << 10, stream);
-        let login = security.login.clone().map(Login::new);
+        let sasl = security.credentials.clone().map(SaslSession::new);
         let address = address.to_owned();
         let mut connection =
-            Self { address, stream, timeout, served, correlation_id: 0, unanswered: 0, login };
+            Self { address, stream, timeout, supported_versions, correlation_id: 0, in_flight: 0, sasl };
         connection.negotiate()?;
-        connection.log_in()?;
+        connection.authenticate()?;
         Ok(connection)
     }
 
@@ -64,19 +64,21 @@ impl Connection {
             ..ApiVersionsRequest::default()
         };
         let pending = self.write(ApiKey::ApiVersions, 3, &request)?;
-        let answer = self.read(&pending)?;
+        let response = self.read(&pending)?;
         // Kafka: a broker responds to an unsupported ApiVersions version with an error in version 0.
-        let code = answer.get(..2).map(|code| i16::from_be_bytes([code[0], code[1]]));
-        let answer = if code == Some(ErrorCode::UNSUPPORTED_VERSION.0) {
+        let code = response.get(..2).map(|code| i16::from_be_bytes([code[0], code[1]]));
+        let response = if code == Some(ErrorCode::UNSUPPORTED_VERSION.0) {
             let pending = self.write(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())?;
-            let answer = self.read(&pending)?;
-            self.decode::<ApiVersionsResponse>(&pending, &answer)?
+            let response = self.read(&pending)?;
+            self.decode::<ApiVersionsResponse>(&pending, &response)?
         } else {
-            self.decode::<ApiVersionsResponse>(&pending, &answer)?
+            self.decode::<ApiVersionsResponse>(&pending, &response)?
         };
-        ClientError::check(answer.error_code, None, || format!("ApiVersions request to {} failed", self.address))?;
-        let keys = answer.api_keys.iter();
-        self.served = keys.map(|row| (row.api_key, (row.min_version, row.max_version))).collect();
+        ClientError::check(response.error_code, None, || {
+            format!("ApiVersions request to {} failed", self.address)
+        })?;
+        let keys = response.api_keys.iter();
+        self.supported_versions = keys.map(|row| (row.api_key, (row.min_version, row.max_version))).collect();
         Ok(())
     }
 
@@ -84,22 +86,22 @@ impl Connection {
     /// pipelined.
     pub(crate) fn send<Q: Message>(&mut self, request: &Q, version_max: i16) -> Result<Pending, ClientError> {
         let api = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
-        let (ours, theirs) = (api.versions(), self.served.get(&api.as_i16()).copied());
+        let (ours, theirs) = (api.versions(), self.supported_versions.get(&api.as_i16()).copied());
         let version = theirs.and_then(|(lowest, highest)| {
             let version = ours.1.min(highest).min(version_max);
             (version >= ours.0.max(lowest)).then_some(version)
         });
-        let unserved = || ClientError::Unserved { address: self.address.clone(), api: api.name() };
-        let version = version.ok_or_else(unserved)?;
-        if self.unanswered == 0 && self.login.as_ref().is_some_and(Login::is_due) {
-            self.log_in()?;
+        let unsupported = || ClientError::Unsupported { address: self.address.clone(), api: api.name() };
+        let version = version.ok_or_else(unsupported)?;
+        if self.in_flight == 0 && self.sasl.as_ref().is_some_and(SaslSession::needs_reauthentication) {
+            self.authenticate()?;
         }
         self.write(api, version, request)
     }
 
     pub(crate) fn receive<A: Message>(&mut self, pending: &Pending) -> Result<A, ClientError> {
-        let answer = self.read(pending)?;
-        self.decode(pending, &answer)
+        let response = self.read(pending)?;
+        self.decode(pending, &response)
     }
 
     pub(super) fn write<Q: Message>(
@@ -113,38 +115,41 @@ impl Connection {
         let head = RequestHead { key: api, version, correlation_id, client_id: Some(Cow::from(CLIENT_ID)) };
         let frame = head.frame(request).map_err(|error| self.malformed(api, &error))?;
         self.stream.get_mut().write_all(&frame).map_err(|error| self.lost(error))?;
-        self.unanswered += 1;
+        self.in_flight += 1;
         Ok(Pending { api, version, correlation_id })
     }
 
     /// Reads a response and returns its body.
     fn read(&mut self, pending: &Pending) -> Result<Vec<u8>, ClientError> {
-        self.unanswered = self.unanswered.saturating_sub(1);
+        self.in_flight = self.in_flight.saturating_sub(1);
         let mut prefix = [0; frame::LENGTH_BYTES];
         self.stream.read_exact(&mut prefix).map_err(|error| self.lost(error))?;
-        let bytes = frame::frame_len(prefix, ANSWER_BYTES_MAX)
+        let bytes = frame::frame_len(prefix, RESPONSE_BYTES_MAX)
             .map_err(|error| self.malformed(pending.api, &error))?;
         // The buffer grows as bytes arrive, because the length prefix is not trusted.
-        let mut answer = Vec::new();
-        (&mut self.stream).take(bytes as u64).read_to_end(&mut answer).map_err(|error| self.lost(error))?;
-        if answer.len() < bytes {
+        let mut response = Vec::new();
+        (&mut self.stream).take(bytes as u64).read_to_end(&mut response).map_err(|error| self.lost(error))?;
+        if response.len() < bytes {
             return Err(self.lost(io::ErrorKind::UnexpectedEof.into()));
         }
-        let mut reader = Reader::new(&answer);
+        let mut reader = Reader::new(&response);
         let correlation_id = frame::decode_response_head(&mut reader, pending.api, pending.version)
             .map_err(|error| self.malformed(pending.api, &error))?;
         if correlation_id != pending.correlation_id {
-            let why = format!("received a response with correlation ID {correlation_id} instead of {}", pending.correlation_id);
+            let why = format!(
+                "received a response with correlation ID {correlation_id} instead of {}",
+                pending.correlation_id
+            );
             return Err(self.malformed(pending.api, &why));
         }
-        let head_bytes = answer.len() - reader.remaining();
-        answer.drain(..head_bytes);
-        Ok(answer)
+        let head_bytes = response.len() - reader.remaining();
+        response.drain(..head_bytes);
+        Ok(response)
     }
 
-    fn decode<A: Message>(&self, pending: &Pending, answer: &[u8]) -> Result<A, ClientError> {
+    fn decode<A: Message>(&self, pending: &Pending, response: &[u8]) -> Result<A, ClientError> {
         debug_assert_eq!(A::KEY, Some(pending.api.as_i16()));
-        A::from_bytes(answer, pending.version).map_err(|error| self.malformed(pending.api, &error))
+        A::from_bytes(response, pending.version).map_err(|error| self.malformed(pending.api, &error))
     }
 
     fn malformed(&self, api: ApiKey, why: &dyn std::fmt::Display) -> ClientError {
@@ -155,9 +160,9 @@ impl Connection {
         let address = self.address.clone();
         match source.kind() {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-                ClientError::Silent { address, timeout: self.timeout }
+                ClientError::TimedOut { address, timeout: self.timeout }
             }
-            _ => ClientError::Lost { address, source },
+            _ => ClientError::Disconnected { address, source },
         }
     }
 }

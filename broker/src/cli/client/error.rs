@@ -12,11 +12,11 @@ pub(crate) enum ClientError {
     #[error("cannot reach a broker at {address}: {source}")]
     Unreachable { address: String, source: io::Error },
     #[error("lost the connection to {address}: {source}")]
-    Lost { address: String, source: io::Error },
+    Disconnected { address: String, source: io::Error },
     #[error("{address} did not respond within {} s", .timeout.as_secs_f64())]
-    Silent { address: String, timeout: Duration },
+    TimedOut { address: String, timeout: Duration },
     #[error("the broker at {address} does not support {api} in any version that this client supports")]
-    Unserved { address: String, api: &'static str },
+    Unsupported { address: String, api: &'static str },
     #[error("{address}, {api}: {why}")]
     Malformed { address: String, api: &'static str, why: String },
     #[error("{path}: {why}")]
@@ -24,7 +24,7 @@ pub(crate) enum ClientError {
     #[error("there is no topic {0}")]
     NoSuchTopic(String),
     #[error("{what}: {code}{}", .message.as_ref().map(|text| format!(": {text}")).unwrap_or_default())]
-    Refused { what: String, code: ErrorCode, message: Option<String> },
+    Rejected { what: String, code: ErrorCode, message: Option<String> },
 }
 
 impl ClientError {
@@ -32,13 +32,13 @@ impl ClientError {
     pub(crate) fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Self> {
         match ErrorCode(code) {
             ErrorCode::NONE => Ok(()),
-            code => Err(Self::Refused { what: what(), code, message: message.map(str::to_owned) }),
+            code => Err(Self::Rejected { what: what(), code, message: message.map(str::to_owned) }),
         }
     }
 
     pub(crate) fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Refused { code, .. } => Some(*code),
+            Self::Rejected { code, .. } => Some(*code),
             _ => None,
         }
     }
@@ -46,9 +46,9 @@ impl ClientError {
     /// Whether the request may succeed when it is retried with fresh metadata.
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Lost { .. } | Self::Silent { .. } => true,
-            Self::Refused { code, .. } => code.is_retriable(),
-            Self::Unserved { .. }
+            Self::Unreachable { .. } | Self::Disconnected { .. } | Self::TimedOut { .. } => true,
+            Self::Rejected { code, .. } => code.is_retriable(),
+            Self::Unsupported { .. }
             | Self::Malformed { .. }
             | Self::Properties { .. }
             | Self::NoSuchTopic(_) => false,
@@ -56,30 +56,29 @@ impl ClientError {
     }
 
     /// Whether the connection is unusable after this error.
-    pub(crate) fn ends_the_connection(&self) -> bool {
-        matches!(self, Self::Lost { .. } | Self::Silent { .. } | Self::Malformed { .. })
+    pub(crate) fn breaks_connection(&self) -> bool {
+        matches!(self, Self::Disconnected { .. } | Self::TimedOut { .. } | Self::Malformed { .. })
     }
 }
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let text = error.to_string();
-        let (failure, next) = match error {
+        let (failure, hint) = match error {
             ClientError::Unreachable { .. } => (
                 Self::unreachable(text),
                 "start a broker with `millstream start --dev`, or specify one with --bootstrap HOST:PORT"
                     .to_owned(),
             ),
-            ClientError::Lost { .. } => (
+            ClientError::Disconnected { .. } => (
                 Self::unreachable(text),
                 "if the listener requires TLS or SASL, pass the client settings with --command-config \
                  FILE; the broker's log has details"
                     .to_owned(),
             ),
-            ClientError::Silent { .. } => (
-                Self::unreachable(text),
-                "check the broker's log, or increase --timeout SECONDS".to_owned(),
-            ),
+            ClientError::TimedOut { .. } => {
+                (Self::unreachable(text), "check the broker's log, or increase --timeout SECONDS".to_owned())
+            }
             ClientError::NoSuchTopic(name) => (
                 Self::failed(text),
                 format!(
@@ -87,21 +86,23 @@ impl From<ClientError> for Failure {
                      topic create {name}`"
                 ),
             ),
-            ClientError::Refused { code, .. } => match next_step(code) {
-                Some(next) => (Self::failed(text), next.to_owned()),
+            ClientError::Rejected { code, .. } => match hint_for(code) {
+                Some(hint) => (Self::failed(text), hint.to_owned()),
                 None => return Self::failed(text),
             },
             ClientError::Properties { .. } => return Self::usage(text),
-            ClientError::Unserved { .. } | ClientError::Malformed { .. } => return Self::failed(text),
+            ClientError::Unsupported { .. } | ClientError::Malformed { .. } => return Self::failed(text),
         };
-        failure.next(next)
+        failure.hint(hint)
     }
 }
 
 /// Returns a hint for the most common error codes.
-fn next_step(code: ErrorCode) -> Option<&'static str> {
+fn hint_for(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
-        ErrorCode::TOPIC_ALREADY_EXISTS => "inspect it with `millstream topic describe`, or ignore this error with --if-not-exists",
+        ErrorCode::TOPIC_ALREADY_EXISTS => {
+            "inspect it with `millstream topic describe`, or ignore this error with --if-not-exists"
+        }
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             "create it with `millstream topic create`; if automatic topic creation is enabled, the \
              broker's log shows why it failed"

@@ -8,11 +8,11 @@ use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, Of
 use protocol::messages::*;
 use protocol::primitives::Reader;
 
-use super::{Client, ClientError, To};
+use super::{Client, ClientError, Target};
 
 /// One entry of a ListGroups response.
 #[derive(Clone, Debug)]
-pub(crate) struct Listed {
+pub(crate) struct GroupListing {
     pub(crate) name: String,
     /// The group type, such as `classic` or `consumer`. Empty if the broker is too old to report it.
     pub(crate) kind: String,
@@ -39,16 +39,16 @@ pub(crate) struct Member {
     pub(crate) client_id: String,
     pub(crate) host: String,
     /// `None` if the assignment is not in the consumer protocol's format.
-    pub(crate) partitions: Option<Places>,
+    pub(crate) partitions: Option<PartitionsByTopic>,
 }
 
 /// Partitions by topic.
-pub(crate) type Places = BTreeMap<String, Vec<i32>>;
+pub(crate) type PartitionsByTopic = BTreeMap<String, Vec<i32>>;
 
 /// A group's committed offsets, by topic and partition.
-pub(crate) type Committed = BTreeMap<String, BTreeMap<i32, i64>>;
+pub(crate) type CommittedOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
 
-const GROUP: i8 = 0;
+const GROUP_KEY_TYPE: i8 = 0;
 
 /// The highest API versions that address a single group and identify topics by name.
 const FIND_ONE_MAX: i16 = 3;
@@ -61,13 +61,13 @@ const NO_GENERATION: i32 = -1;
 impl Client {
     /// Returns the node ID of the group's coordinator.
     pub(crate) fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
-        self.find_coordinator(group, GROUP)
+        self.find_coordinator(group, GROUP_KEY_TYPE)
     }
 
     /// Returns the node ID of the coordinator for a group or transactional ID, depending on `key_type`.
     pub(super) fn find_coordinator(&mut self, name: &str, key_type: i8) -> Result<i32, ClientError> {
         let request = FindCoordinatorRequest { key: name.to_owned(), key_type, ..Default::default() };
-        let found: FindCoordinatorResponse = self.ask(To::Any, &request, FIND_ONE_MAX)?;
+        let found: FindCoordinatorResponse = self.request(Target::Any, &request, FIND_ONE_MAX)?;
         let what = || format!("cannot find the coordinator of {name}");
         ClientError::check(found.error_code, found.error_message.as_deref(), what)?;
         self.brokers.insert(found.node_id, super::address_of(&found.host, found.port));
@@ -75,16 +75,18 @@ impl Client {
     }
 
     /// Lists the groups of all brokers, sorted by name.
-    pub(crate) fn groups(&mut self) -> Result<Vec<Listed>, ClientError> {
+    pub(crate) fn groups(&mut self) -> Result<Vec<GroupListing>, ClientError> {
         // Refresh the list of brokers.
         self.topics()?;
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
         let mut groups = Vec::new();
         for node in nodes {
-            let answer: ListGroupsResponse =
-                self.ask(To::Node(node), &ListGroupsRequest::default(), i16::MAX)?;
-            ClientError::check(answer.error_code, None, || format!("cannot list the groups of node {node}"))?;
-            groups.extend(answer.groups.into_iter().map(|group| Listed {
+            let response: ListGroupsResponse =
+                self.request(Target::Node(node), &ListGroupsRequest::default(), i16::MAX)?;
+            ClientError::check(response.error_code, None, || {
+                format!("cannot list the groups of node {node}")
+            })?;
+            groups.extend(response.groups.into_iter().map(|group| GroupListing {
                 name: group.group_id,
                 kind: group.group_type.to_lowercase(),
                 protocol_type: group.protocol_type,
@@ -101,15 +103,16 @@ impl Client {
         let coordinator = self.coordinator(name)?;
         match self.consumer_group(name, coordinator) {
             Ok(Some(group)) => Ok(Some(group)),
-            Ok(None) | Err(ClientError::Unserved { .. }) => self.classic_group(name, coordinator),
+            Ok(None) | Err(ClientError::Unsupported { .. }) => self.classic_group(name, coordinator),
             Err(error) => Err(error),
         }
     }
 
     fn consumer_group(&mut self, name: &str, coordinator: i32) -> Result<Option<Group>, ClientError> {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![name.to_owned()], ..Default::default() };
-        let answer: ConsumerGroupDescribeResponse = self.ask(To::Node(coordinator), &request, i16::MAX)?;
-        let Some(group) = answer.groups.into_iter().next() else { return Ok(None) };
+        let response: ConsumerGroupDescribeResponse =
+            self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        let Some(group) = response.groups.into_iter().next() else { return Ok(None) };
         if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND {
             return Ok(None);
         }
@@ -140,21 +143,25 @@ impl Client {
 
     fn classic_group(&mut self, name: &str, coordinator: i32) -> Result<Option<Group>, ClientError> {
         let request = DescribeGroupsRequest { groups: vec![name.to_owned()], ..Default::default() };
-        let answer: DescribeGroupsResponse = self.ask(To::Node(coordinator), &request, i16::MAX)?;
-        let Some(group) = answer.groups.into_iter().next() else { return Ok(None) };
+        let response: DescribeGroupsResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        let Some(group) = response.groups.into_iter().next() else { return Ok(None) };
         // Before version 6, a group that does not exist is described as Dead.
         if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND || group.group_state == "Dead" {
             return Ok(None);
         }
         let what = || format!("group {name}");
         ClientError::check(group.error_code, group.error_message.as_deref(), what)?;
-        let is_of_consumers = group.protocol_type == "consumer";
+        let is_consumer_protocol = group.protocol_type == "consumer";
         let member = |member: describe_groups_response::DescribedGroupMember| Member {
             id: member.member_id,
             instance: member.group_instance_id,
             client_id: member.client_id,
             host: member.client_host,
-            partitions: if is_of_consumers { assigned(&member.member_assignment) } else { None },
+            partitions: if is_consumer_protocol {
+                decode_assignment(&member.member_assignment)
+            } else {
+                None
+            },
         };
         Ok(Some(Group {
             kind: "classic",
@@ -166,14 +173,15 @@ impl Client {
     }
 
     /// Fetches all committed offsets of a group.
-    pub(crate) fn committed(&mut self, group: &str) -> Result<Committed, ClientError> {
+    pub(crate) fn committed(&mut self, group: &str) -> Result<CommittedOffsets, ClientError> {
         let coordinator = self.coordinator(group)?;
         let request = OffsetFetchRequest { group_id: group.to_owned(), topics: None, ..Default::default() };
-        let answer: OffsetFetchResponse = self.ask(To::Node(coordinator), &request, FETCH_ONE_MAX)?;
+        let response: OffsetFetchResponse =
+            self.request(Target::Node(coordinator), &request, FETCH_ONE_MAX)?;
         let what = || format!("offsets of group {group}");
-        ClientError::check(answer.error_code, None, what)?;
-        let mut committed = Committed::new();
-        for topic in answer.topics {
+        ClientError::check(response.error_code, None, what)?;
+        let mut committed = CommittedOffsets::new();
+        for topic in response.topics {
             let of_topic: &mut BTreeMap<i32, i64> = committed.entry(topic.name).or_default();
             for partition in topic.partitions {
                 ClientError::check(partition.error_code, None, what)?;
@@ -184,7 +192,7 @@ impl Client {
     }
 
     /// Commits offsets as a non-member. The group must be empty.
-    pub(crate) fn commit(&mut self, group: &str, offsets: &Committed) -> Result<(), ClientError> {
+    pub(crate) fn commit(&mut self, group: &str, offsets: &CommittedOffsets) -> Result<(), ClientError> {
         let coordinator = self.coordinator(group)?;
         let partition = |(index, offset): (&i32, &i64)| OffsetCommitRequestPartition {
             partition_index: *index,
@@ -203,8 +211,9 @@ impl Client {
             topics: topics.collect(),
             ..Default::default()
         };
-        let answer: OffsetCommitResponse = self.ask(To::Node(coordinator), &request, COMMIT_BY_NAME_MAX)?;
-        for topic in &answer.topics {
+        let response: OffsetCommitResponse =
+            self.request(Target::Node(coordinator), &request, COMMIT_BY_NAME_MAX)?;
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 let what =
                     || format!("offset of group {group} for {} [{}]", topic.name, partition.partition_index);
@@ -218,16 +227,16 @@ impl Client {
     pub(crate) fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
         let coordinator = self.coordinator(group)?;
         let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
-        let answer: DeleteGroupsResponse = self.ask(To::Node(coordinator), &request, i16::MAX)?;
+        let response: DeleteGroupsResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
         let what = || format!("cannot delete group {group}");
-        answer.results.iter().try_for_each(|result| ClientError::check(result.error_code, None, what))
+        response.results.iter().try_for_each(|result| ClientError::check(result.error_code, None, what))
     }
 }
 
 /// Decodes a member's assignment. Returns `None` if it is not in the consumer protocol's format.
-fn assigned(assignment: &Bytes) -> Option<Places> {
+fn decode_assignment(assignment: &Bytes) -> Option<PartitionsByTopic> {
     if assignment.is_empty() {
-        return Some(Places::new());
+        return Some(PartitionsByTopic::new());
     }
     let mut r = Reader::new(assignment);
     let version = r.i16().ok()?;

@@ -9,11 +9,11 @@ use protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
 
-use super::cluster::Place;
-use super::{Client, ClientError, To};
+use super::cluster::TopicPartition;
+use super::{Client, ClientError, Target};
 
 /// A partition's name, and whether its move was started.
-type Begun = (String, Result<(), ClientError>);
+type MoveResult = (String, Result<(), ClientError>);
 
 impl Client {
     /// Describes the log directories of every broker, with all partitions.
@@ -32,11 +32,11 @@ impl Client {
     pub(crate) fn log_dirs_of(
         &mut self,
         node: i32,
-        places: Option<&[Place]>,
+        topic_partitions: Option<&[TopicPartition]>,
     ) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
-        let named = places.map(|places| {
+        let named = topic_partitions.map(|topic_partitions| {
             let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-            for (topic, index) in places {
+            for (topic, index) in topic_partitions {
                 topics.entry(topic).or_default().push(*index);
             }
             let topic = |(topic, partitions): (&str, _)| DescribableLogDirTopic {
@@ -46,9 +46,9 @@ impl Client {
             topics.into_iter().map(topic).collect()
         });
         let request = DescribeLogDirsRequest { topics: named };
-        let answer: DescribeLogDirsResponse = self.ask(To::Node(node), &request, i16::MAX)?;
-        ClientError::check(answer.error_code, None, || format!("data directories of node {node}"))?;
-        Ok(answer.results)
+        let response: DescribeLogDirsResponse = self.request(Target::Node(node), &request, i16::MAX)?;
+        ClientError::check(response.error_code, None, || format!("data directories of node {node}"))?;
+        Ok(response.results)
     }
 
     /// Starts moving partitions to the log directory `to` on `node`.
@@ -57,20 +57,21 @@ impl Client {
         node: i32,
         to: &str,
         topics: BTreeMap<String, Vec<i32>>,
-    ) -> Result<Vec<Begun>, ClientError> {
+    ) -> Result<Vec<MoveResult>, ClientError> {
         let topics =
             topics.into_iter().map(|(name, partitions)| AlterReplicaLogDirTopic { name, partitions });
         let dir = AlterReplicaLogDir { path: to.to_owned(), topics: topics.collect() };
         let request = AlterReplicaLogDirsRequest { dirs: vec![dir] };
-        let answer: AlterReplicaLogDirsResponse = self.ask(To::Node(node), &request, i16::MAX)?;
-        let mut begun = Vec::new();
-        for topic in answer.results {
+        let response: AlterReplicaLogDirsResponse = self.request(Target::Node(node), &request, i16::MAX)?;
+        let mut results = Vec::new();
+        for topic in response.results {
             for partition in topic.partitions {
                 let name = format!("{}-{}", topic.topic_name, partition.partition_index);
-                let checked = ClientError::check(partition.error_code, None, || format!("cannot move {name} to {to}"));
-                begun.push((name, checked));
+                let checked =
+                    ClientError::check(partition.error_code, None, || format!("cannot move {name} to {to}"));
+                results.push((name, checked));
             }
         }
-        Ok(begun)
+        Ok(results)
     }
 }

@@ -7,7 +7,7 @@ use protocol::messages::{
     DescribeClientQuotasResponse,
 };
 
-use super::{Client, ClientError, To};
+use super::{Client, ClientError, Target};
 
 pub(crate) const USERS: &str = "user";
 pub(crate) const CLIENTS: &str = "client-id";
@@ -37,14 +37,14 @@ impl Client {
         };
         let components = entity.iter().map(component).collect();
         let request = DescribeClientQuotasRequest { components, strict: false };
-        let answer = self.retry(|client| {
-            let answer: DescribeClientQuotasResponse = client.ask(To::Any, &request, i16::MAX)?;
+        let response = self.retry(|client| {
+            let response: DescribeClientQuotasResponse = client.request(Target::Any, &request, i16::MAX)?;
             let what = || "cannot read quotas".to_owned();
-            ClientError::check(answer.error_code, answer.error_message.as_deref(), what)?;
-            Ok(answer)
+            ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+            Ok(response)
         })?;
         let mut quotas = Vec::new();
-        for entry in answer.entries.unwrap_or_default() {
+        for entry in response.entries.unwrap_or_default() {
             // Sort the user before the client ID, which is the customary order.
             let mut entity: Entity =
                 entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect();
@@ -76,8 +76,8 @@ impl Client {
             EntryData { entity: entity.iter().map(part).collect(), ops: changes.iter().map(op).collect() };
         let request = AlterClientQuotasRequest { entries: vec![entry], validate_only };
         self.retry(|client| {
-            let answer: AlterClientQuotasResponse = client.ask(To::Any, &request, i16::MAX)?;
-            for entry in &answer.entries {
+            let response: AlterClientQuotasResponse = client.request(Target::Any, &request, i16::MAX)?;
+            for entry in &response.entries {
                 let what = || "cannot change quotas".to_owned();
                 ClientError::check(entry.error_code, entry.error_message.as_deref(), what)?;
             }

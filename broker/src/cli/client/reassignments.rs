@@ -10,8 +10,8 @@ use protocol::messages::{
     ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
-use super::cluster::Place;
-use super::{Client, ClientError, To};
+use super::cluster::TopicPartition;
+use super::{Client, ClientError, Target};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Reassignment {
@@ -23,14 +23,14 @@ pub(crate) struct Reassignment {
 const PREFERRED: i8 = 0;
 
 impl Client {
-    pub(crate) fn reassignments(&mut self) -> Result<BTreeMap<Place, Reassignment>, ClientError> {
+    pub(crate) fn reassignments(&mut self) -> Result<BTreeMap<TopicPartition, Reassignment>, ClientError> {
         let request = ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
-        let answer: ListPartitionReassignmentsResponse = self.ask(To::Any, &request, i16::MAX)?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+        let response: ListPartitionReassignmentsResponse = self.request(Target::Any, &request, i16::MAX)?;
+        ClientError::check(response.error_code, response.error_message.as_deref(), || {
             "cannot list partition reassignments".to_owned()
         })?;
         let mut found = BTreeMap::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             found.extend(topic.partitions.into_iter().map(|it| {
                 let (adding, removing) = (it.adding_replicas, it.removing_replicas);
                 ((topic.name.clone(), it.partition_index), Reassignment { adding, removing })
@@ -43,10 +43,10 @@ impl Client {
     /// Returns the partitions that failed.
     pub(crate) fn reassign(
         &mut self,
-        wanted: &BTreeMap<Place, Option<Vec<i32>>>,
-    ) -> Result<Vec<(Place, ClientError)>, ClientError> {
+        targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    ) -> Result<Vec<(TopicPartition, ClientError)>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
-        for ((topic, partition_index), replicas) in wanted {
+        for ((topic, partition_index), replicas) in targets {
             let partition =
                 ReassignablePartition { partition_index: *partition_index, replicas: replicas.clone() };
             topics.entry(topic).or_default().push(partition);
@@ -57,13 +57,13 @@ impl Client {
             allow_replication_factor_change: true,
             topics: topics.into_iter().map(topic).collect(),
         };
-        let answer: AlterPartitionReassignmentsResponse =
-            self.retry(|client| client.ask(To::Any, &request, i16::MAX))?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || {
+        let response: AlterPartitionReassignmentsResponse =
+            self.retry(|client| client.request(Target::Any, &request, i16::MAX))?;
+        ClientError::check(response.error_code, response.error_message.as_deref(), || {
             "cannot move partitions".to_owned()
         })?;
         let mut failed = Vec::new();
-        for topic in answer.responses {
+        for topic in response.responses {
             for it in topic.partitions {
                 let what = || format!("cannot move {} [{}]", topic.name, it.partition_index);
                 if let Err(error) = ClientError::check(it.error_code, it.error_message.as_deref(), what) {
@@ -75,9 +75,12 @@ impl Client {
     }
 
     /// Runs a preferred leader election for each partition. Returns the errors of those that failed.
-    pub(crate) fn elect_preferred(&mut self, places: &[Place]) -> Result<Vec<ClientError>, ClientError> {
+    pub(crate) fn elect_preferred(
+        &mut self,
+        partitions_to_elect: &[TopicPartition],
+    ) -> Result<Vec<ClientError>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for (topic, index) in places {
+        for (topic, index) in partitions_to_elect {
             topics.entry(topic).or_default().push(*index);
         }
         let topic = |(topic, partitions): (&str, _)| TopicPartitions { topic: topic.to_owned(), partitions };
@@ -86,13 +89,14 @@ impl Client {
             topic_partitions: Some(topics.into_iter().map(topic).collect()),
             timeout_ms: self.timeout_ms(),
         };
-        let answer: ElectLeadersResponse = self.retry(|client| client.ask(To::Any, &request, i16::MAX))?;
+        let response: ElectLeadersResponse =
+            self.retry(|client| client.request(Target::Any, &request, i16::MAX))?;
         let what = || "cannot elect leaders".to_owned();
-        ClientError::check(answer.error_code, None, what)?;
+        ClientError::check(response.error_code, None, what)?;
         let mut failed = Vec::new();
-        for topic in answer.replica_election_results {
-            let leads = ErrorCode::ELECTION_NOT_NEEDED.0;
-            for it in topic.partition_result.iter().filter(|it| it.error_code != leads) {
+        for topic in response.replica_election_results {
+            let not_needed = ErrorCode::ELECTION_NOT_NEEDED.0;
+            for it in topic.partition_result.iter().filter(|it| it.error_code != not_needed) {
                 let what = || format!("cannot elect a leader of {} [{}]", topic.topic, it.partition_id);
                 failed.extend(ClientError::check(it.error_code, it.error_message.as_deref(), what).err());
             }

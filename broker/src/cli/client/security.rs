@@ -12,16 +12,16 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use super::{ClientError, bearer};
 use crate::config::client_properties;
-use crate::config::sasl::{ClientLogin, Mechanism};
+use crate::config::sasl::{ClientCredentials, Mechanism};
+use crate::transport::configs;
 use crate::transport::failure::explain_io;
 use crate::transport::settings::SslSettings;
-use crate::transport::sides;
 
 /// The security settings for all connections of a command. The default is plaintext without authentication.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Security {
     tls: Option<Arc<ClientConfig>>,
-    pub(super) login: Option<ClientLogin>,
+    pub(super) credentials: Option<ClientCredentials>,
 }
 
 /// A plaintext or TLS stream.
@@ -33,30 +33,31 @@ pub(super) enum Stream {
 impl Security {
     pub(crate) fn read(file: &Path) -> Result<Self, ClientError> {
         let path = file.display().to_string();
-        let wrong = |why: String| ClientError::Properties { path: path.clone(), why };
-        let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
-        let said = client_properties::read(&path, &bytes).map_err(|error| wrong(error.to_string()))?;
-        Self::of(&said).map_err(wrong)
+        let invalid = |why: String| ClientError::Properties { path: path.clone(), why };
+        let bytes = std::fs::read(file).map_err(|error| invalid(error.to_string()))?;
+        let properties =
+            client_properties::read(&path, &bytes).map_err(|error| invalid(error.to_string()))?;
+        Self::of(&properties).map_err(invalid)
     }
 
-    fn of(said: &BTreeMap<String, String>) -> Result<Self, String> {
-        let protocol = said.get("security.protocol").map_or("PLAINTEXT", |text| text.trim());
+    fn of(properties: &BTreeMap<String, String>) -> Result<Self, String> {
+        let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |text| text.trim());
         let protocol = SecurityProtocol::from_name(protocol)
             .ok_or_else(|| format!("`security.protocol`: {protocol} is not a valid security protocol"))?;
-        let tls = protocol.is_encrypted().then(|| client_side(said)).transpose()?;
-        let login = protocol.wants_login().then(|| {
+        let tls = protocol.is_encrypted().then(|| tls_config(properties)).transpose()?;
+        let credentials = protocol.uses_sasl().then(|| {
             // Kafka: GSSAPI is the clients' default mechanism.
-            let mechanism = said.get("sasl.mechanism").map_or("GSSAPI", |text| text.trim());
+            let mechanism = properties.get("sasl.mechanism").map_or("GSSAPI", |text| text.trim());
             match Mechanism::from_name(mechanism) {
-                Some(Mechanism::OauthBearer) => Ok(ClientLogin::bearer(bearer::token(said)?)),
-                _ => ClientLogin::of(mechanism, said.get("sasl.jaas.config").map(String::as_str)),
+                Some(Mechanism::OauthBearer) => Ok(ClientCredentials::bearer(bearer::token(properties)?)),
+                _ => ClientCredentials::of(mechanism, properties.get("sasl.jaas.config").map(String::as_str)),
             }
         });
-        Ok(Self { tls, login: login.transpose()? })
+        Ok(Self { tls, credentials: credentials.transpose()? })
     }
 
     /// Wraps the stream in TLS, if configured. The broker's certificate must match the host in `address`.
-    pub(super) fn over(&self, stream: TcpStream, address: &str) -> io::Result<Stream> {
+    pub(super) fn wrap(&self, stream: TcpStream, address: &str) -> io::Result<Stream> {
         let Some(config) = &self.tls else { return Ok(Stream::Plain(stream)) };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -66,12 +67,12 @@ impl Security {
     }
 }
 
-fn client_side(said: &BTreeMap<String, String>) -> Result<Arc<ClientConfig>, String> {
+fn tls_config(properties: &BTreeMap<String, String>) -> Result<Arc<ClientConfig>, String> {
     // Kafka: host names are verified unless the setting is empty.
     let default = |name: &str| (name == "ssl.endpoint.identification.algorithm").then(|| "https".to_owned());
-    let settings = SslSettings::of(|name| said.get(name).cloned().or_else(|| default(name)));
+    let settings = SslSettings::from_settings(|name| properties.get(name).cloned().or_else(|| default(name)));
     let settings = settings.map_err(|(setting, why)| format!("`{setting}`: {why}"))?;
-    sides::client(&settings).map_err(|error| error.to_string())
+    configs::client(&settings).map_err(|error| error.to_string())
 }
 
 impl Read for Stream {

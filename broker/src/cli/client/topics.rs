@@ -11,22 +11,22 @@ use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse};
 
-use super::{Client, ClientError, To, address_of};
+use super::{Client, ClientError, Target, address_of};
 
 /// The special ListOffsets timestamps for the end and the start of the log.
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
 
 /// How long to wait for the metadata of a newly created topic to reach the broker.
-const PATIENCE_FOR_NEWS: Duration = Duration::from_millis(500);
-const PATIENCE_FOR_CREATION: Duration = Duration::from_secs(5);
+const METADATA_PROPAGATION_TIMEOUT: Duration = Duration::from_millis(500);
+const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What to do if a topic does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Missing {
-    Fails,
+pub(crate) enum IfMissing {
+    Fail,
     /// The broker creates the topic, if automatic creation is enabled.
-    IsCreated,
+    Create,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -75,11 +75,11 @@ impl Topic {
 
     /// Returns the partition's leader, or a retriable error if it has none.
     pub(crate) fn leader(&self, index: i32) -> Result<i32, ClientError> {
-        let refused =
-            |code| ClientError::Refused { what: format!("{} [{index}]", self.name), code, message: None };
+        let rejected =
+            |code| ClientError::Rejected { what: format!("{} [{index}]", self.name), code, message: None };
         let partition =
-            self.partition(index).ok_or_else(|| refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
-        partition.leader.ok_or_else(|| refused(ErrorCode::LEADER_NOT_AVAILABLE))
+            self.partition(index).ok_or_else(|| rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
+        partition.leader.ok_or_else(|| rejected(ErrorCode::LEADER_NOT_AVAILABLE))
     }
 
     /// Returns the highest API version that can address this topic. Versions from `ids_from` on require a
@@ -92,25 +92,25 @@ impl Topic {
 impl Client {
     /// Returns all topics, sorted by name.
     pub(crate) fn topics(&mut self) -> Result<Vec<Topic>, ClientError> {
-        let answer = self.metadata(None, Missing::Fails)?;
+        let response = self.metadata(None, IfMissing::Fail)?;
         // A topic that is being deleted is listed with an error and no partitions.
-        let whole = answer.topics.into_iter().filter(|topic| topic.error_code == 0);
-        let mut topics: Vec<Topic> = whole.filter_map(Topic::of).collect();
+        let valid = response.topics.into_iter().filter(|topic| topic.error_code == 0);
+        let mut topics: Vec<Topic> = valid.filter_map(Topic::of).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
     /// Returns one topic, waiting briefly if the broker does not know it yet.
-    pub(crate) fn topic(&mut self, name: &str, missing: Missing) -> Result<Topic, ClientError> {
+    pub(crate) fn topic(&mut self, name: &str, if_missing: IfMissing) -> Result<Topic, ClientError> {
         let started = Instant::now();
-        let patience = match missing {
-            Missing::Fails => PATIENCE_FOR_NEWS,
-            Missing::IsCreated => PATIENCE_FOR_CREATION.min(self.timeout()),
+        let timeout = match if_missing {
+            IfMissing::Fail => METADATA_PROPAGATION_TIMEOUT,
+            IfMissing::Create => AUTO_CREATE_TIMEOUT.min(self.timeout()),
         };
-        self.retry(|client| match client.look_up(name, missing) {
+        self.retry(|client| match client.look_up(name, if_missing) {
             Err(error)
                 if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                    && started.elapsed() >= patience =>
+                    && started.elapsed() >= timeout =>
             {
                 Err(ClientError::NoSuchTopic(name.to_owned()))
             }
@@ -118,9 +118,9 @@ impl Client {
         })
     }
 
-    fn look_up(&mut self, name: &str, missing: Missing) -> Result<Topic, ClientError> {
-        let answer = self.metadata(Some(name), missing)?;
-        let found = answer.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name));
+    fn look_up(&mut self, name: &str, if_missing: IfMissing) -> Result<Topic, ClientError> {
+        let response = self.metadata(Some(name), if_missing)?;
+        let found = response.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name));
         let unknown = || ClientError::NoSuchTopic(name.to_owned());
         let found = found.ok_or_else(unknown)?;
         ClientError::check(found.error_code, None, || format!("topic {name}"))?;
@@ -128,31 +128,35 @@ impl Client {
     }
 
     /// Refreshes the list of brokers.
-    pub(crate) fn meet_brokers(&mut self) -> Result<(), ClientError> {
-        self.ask_metadata(Some(Vec::new()), Missing::Fails).map(|_| ())
+    pub(crate) fn refresh_brokers(&mut self) -> Result<(), ClientError> {
+        self.request_metadata(Some(Vec::new()), IfMissing::Fail).map(|_| ())
     }
 
-    fn metadata(&mut self, topic: Option<&str>, missing: Missing) -> Result<MetadataResponse, ClientError> {
+    fn metadata(
+        &mut self,
+        topic: Option<&str>,
+        if_missing: IfMissing,
+    ) -> Result<MetadataResponse, ClientError> {
         let named = |name: &str| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
-        self.ask_metadata(topic.map(|name| vec![named(name)]), missing)
+        self.request_metadata(topic.map(|name| vec![named(name)]), if_missing)
     }
 
-    fn ask_metadata(
+    fn request_metadata(
         &mut self,
         topics: Option<Vec<MetadataRequestTopic>>,
-        missing: Missing,
+        if_missing: IfMissing,
     ) -> Result<MetadataResponse, ClientError> {
         let request = MetadataRequest {
             topics,
-            allow_auto_topic_creation: missing == Missing::IsCreated,
+            allow_auto_topic_creation: if_missing == IfMissing::Create,
             ..Default::default()
         };
-        let answer: MetadataResponse = self.ask(To::Any, &request, i16::MAX)?;
-        ClientError::check(answer.error_code, None, || "cluster metadata".to_owned())?;
-        let brokers = answer.brokers.iter();
+        let response: MetadataResponse = self.request(Target::Any, &request, i16::MAX)?;
+        ClientError::check(response.error_code, None, || "cluster metadata".to_owned())?;
+        let brokers = response.brokers.iter();
         self.brokers =
             brokers.map(|broker| (broker.node_id, address_of(&broker.host, broker.port))).collect();
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns, for each partition, the offset of the first record at or after its timestamp, or the start or
@@ -178,23 +182,23 @@ impl Client {
             }
         }
         for (leader, partitions) in by_leader {
-            let asked: Vec<i32> = partitions.iter().map(|partition| partition.partition_index).collect();
-            match self.ask_offsets(topic, leader, partitions, isolation) {
+            let requested: Vec<i32> = partitions.iter().map(|partition| partition.partition_index).collect();
+            match self.request_offsets(topic, leader, partitions, isolation) {
                 Ok(offsets) => found.extend(offsets),
                 // Report the error once per leader, because the other partitions depend on the same broker.
-                Err(error) => found.extend(asked.first().map(|index| (*index, Err(error)))),
+                Err(error) => found.extend(requested.first().map(|index| (*index, Err(error)))),
             }
         }
         for (index, _) in timestamps {
             found.entry(*index).or_insert_with(|| {
                 let what = format!("{} [{index}]", topic.name);
-                Err(ClientError::Refused { what, code: ErrorCode::NETWORK_EXCEPTION, message: None })
+                Err(ClientError::Rejected { what, code: ErrorCode::NETWORK_EXCEPTION, message: None })
             });
         }
         found
     }
 
-    fn ask_offsets(
+    fn request_offsets(
         &mut self,
         topic: &Topic,
         leader: i32,
@@ -207,8 +211,8 @@ impl Client {
             topics: vec![ListOffsetsTopic { name: topic.name.clone(), partitions }],
             timeout_ms: self.timeout().as_millis().try_into().unwrap_or(i32::MAX),
         };
-        let answer: ListOffsetsResponse = self.ask(To::Node(leader), &request, i16::MAX)?;
-        let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+        let response: ListOffsetsResponse = self.request(Target::Node(leader), &request, i16::MAX)?;
+        let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
         let offset = |partition: ListOffsetsPartitionResponse| {
             let index = partition.partition_index;
             let what = || format!("offsets of {} [{index}]", topic.name);
@@ -219,22 +223,27 @@ impl Client {
 }
 
 impl Topic {
-    fn of(answer: MetadataResponseTopic) -> Option<Self> {
-        let mut partitions: Vec<Partition> = answer.partitions.into_iter().map(Partition::of).collect();
+    fn of(response: MetadataResponseTopic) -> Option<Self> {
+        let mut partitions: Vec<Partition> = response.partitions.into_iter().map(Partition::of).collect();
         partitions.sort_by_key(|partition| partition.index);
-        Some(Self { name: answer.name?, id: answer.topic_id, is_internal: answer.is_internal, partitions })
+        Some(Self {
+            name: response.name?,
+            id: response.topic_id,
+            is_internal: response.is_internal,
+            partitions,
+        })
     }
 }
 
 impl Partition {
-    fn of(answer: MetadataResponsePartition) -> Self {
+    fn of(response: MetadataResponsePartition) -> Self {
         Self {
-            index: answer.partition_index,
-            leader: (answer.leader_id >= 0).then_some(answer.leader_id),
-            leader_epoch: answer.leader_epoch,
-            replicas: answer.replica_nodes,
-            isr: answer.isr_nodes,
-            offline: answer.offline_replicas,
+            index: response.partition_index,
+            leader: (response.leader_id >= 0).then_some(response.leader_id),
+            leader_epoch: response.leader_epoch,
+            replicas: response.replica_nodes,
+            isr: response.isr_nodes,
+            offline: response.offline_replicas,
         }
     }
 }

@@ -12,12 +12,12 @@ use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableT
 use protocol::messages::*;
 use protocol::partitioner::partition_of_coordinator;
 
-use super::{Client, ClientError, To, Topic};
+use super::{Client, ClientError, Target, Topic};
 use crate::config::transactions::TRANSACTIONS_TOPIC;
 
 /// One entry of a ListTransactions response.
 #[derive(Clone, Debug)]
-pub(crate) struct ListedId {
+pub(crate) struct TransactionListing {
     pub(crate) id: String,
     pub(crate) producer_id: i64,
     pub(crate) state: String,
@@ -26,7 +26,7 @@ pub(crate) struct ListedId {
 
 /// A transaction that is open in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Open {
+pub(crate) struct OpenTransaction {
     pub(crate) topic: String,
     pub(crate) index: i32,
     pub(crate) leader: i32,
@@ -35,16 +35,16 @@ pub(crate) struct Open {
     pub(crate) coordinator_epoch: i32,
     pub(crate) start_offset: i64,
     /// The timestamp of the producer's last write.
-    pub(crate) last_ms: i64,
+    pub(crate) last_write_ms: i64,
 }
 
-impl Open {
-    pub(crate) fn place(&self) -> String {
+impl OpenTransaction {
+    pub(crate) fn location(&self) -> String {
         format!("{} [{}] from offset {}", self.topic, self.index, self.start_offset)
     }
 }
 
-const TRANSACTION: i8 = 1;
+const TRANSACTION_KEY_TYPE: i8 = 1;
 /// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
 const FETCH_BYTES_MAX: i32 = 4 << 20;
@@ -55,7 +55,10 @@ const FENCE_TIMEOUT_MS: i32 = 60_000;
 
 impl Client {
     /// Lists the transactional IDs of all coordinators, sorted by name and optionally filtered by state.
-    pub(crate) fn transactional_ids(&mut self, state: Option<&str>) -> Result<Vec<ListedId>, ClientError> {
+    pub(crate) fn transactional_ids(
+        &mut self,
+        state: Option<&str>,
+    ) -> Result<Vec<TransactionListing>, ClientError> {
         // Refresh the list of brokers.
         self.topics()?;
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
@@ -64,9 +67,9 @@ impl Client {
         for node in nodes {
             let request =
                 ListTransactionsRequest { state_filters: state_filters.clone(), ..Default::default() };
-            let answer: ListTransactionsResponse = self.ask(To::Node(node), &request, i16::MAX)?;
-            ClientError::check(answer.error_code, None, || format!("transactions of node {node}"))?;
-            ids.extend(answer.transaction_states.into_iter().map(|it| ListedId {
+            let response: ListTransactionsResponse = self.request(Target::Node(node), &request, i16::MAX)?;
+            ClientError::check(response.error_code, None, || format!("transactions of node {node}"))?;
+            ids.extend(response.transaction_states.into_iter().map(|it| TransactionListing {
                 id: it.transactional_id,
                 producer_id: it.producer_id,
                 state: it.transaction_state,
@@ -80,19 +83,19 @@ impl Client {
     /// Like [`Client::transactional_ids`], but fails if the list could be incomplete. ListTransactions
     /// silently omits the IDs of partitions without a coordinator, and IDs that the caller is not authorized
     /// to describe.
-    pub(crate) fn all_transactional_ids(&mut self) -> Result<Vec<ListedId>, ClientError> {
+    pub(crate) fn all_transactional_ids(&mut self) -> Result<Vec<TransactionListing>, ClientError> {
         let before = self.check_coordinators()?;
         let ids = self.transactional_ids(None)?;
         if self.check_coordinators()? != before {
             let what = format!("a coordinator moved while {TRANSACTIONS_TOPIC} was listed");
-            return Err(ClientError::Refused { what, code: ErrorCode::NOT_COORDINATOR, message: None });
+            return Err(ClientError::Rejected { what, code: ErrorCode::NOT_COORDINATOR, message: None });
         }
         Ok(ids)
     }
 
     /// Returns the transaction state topic, or `None` if no transaction was ever started.
     pub(crate) fn transactions_topic(&mut self) -> Result<Option<Topic>, ClientError> {
-        match self.topic(TRANSACTIONS_TOPIC, super::Missing::Fails) {
+        match self.topic(TRANSACTIONS_TOPIC, super::IfMissing::Fail) {
             Err(ClientError::NoSuchTopic(_)) => Ok(None),
             found => found.map(Some),
         }
@@ -112,18 +115,21 @@ impl Client {
         }
         for (index, id) in probes {
             let what = || {
-                format!("cannot detect hanging transactions without the coordinator of {TRANSACTIONS_TOPIC} \
-                     [{index}]")
+                format!(
+                    "cannot detect hanging transactions without the coordinator of {TRANSACTIONS_TOPIC} \
+                     [{index}]"
+                )
             };
             let code = ErrorCode::LEADER_NOT_AVAILABLE;
-            let leader = topic.leader(index).map_err(|_| ClientError::Refused {
+            let leader = topic.leader(index).map_err(|_| ClientError::Rejected {
                 what: what(),
                 code,
                 message: None,
             })?;
             let request = DescribeTransactionsRequest { transactional_ids: vec![id] };
-            let answer: DescribeTransactionsResponse = self.ask(To::Node(leader), &request, i16::MAX)?;
-            match answer.transaction_states.first().map(|it| ErrorCode(it.error_code)) {
+            let response: DescribeTransactionsResponse =
+                self.request(Target::Node(leader), &request, i16::MAX)?;
+            match response.transaction_states.first().map(|it| ErrorCode(it.error_code)) {
                 Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {}
                 code => ClientError::check(code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR).0, None, what)?,
             }
@@ -151,22 +157,23 @@ impl Client {
             }],
             ..Default::default()
         };
-        let answer: FetchResponse = self.ask(To::Node(leader), &request, FETCH_BY_NAME)?;
+        let response: FetchResponse = self.request(Target::Node(leader), &request, FETCH_BY_NAME)?;
         let what = || format!("cannot read {topic} [{index}]");
-        ClientError::check(answer.error_code, None, what)?;
-        let found = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        ClientError::check(response.error_code, None, what)?;
+        let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         let code = ErrorCode::UNKNOWN_SERVER_ERROR;
-        let found = found.ok_or_else(|| ClientError::Refused { what: what(), code, message: None })?;
+        let found = found.ok_or_else(|| ClientError::Rejected { what: what(), code, message: None })?;
         ClientError::check(found.error_code, None, what)?;
         Ok((found.records.unwrap_or_default(), found.high_watermark))
     }
 
     /// Describes a transactional ID. Returns `None` if its coordinator does not know it.
     pub(crate) fn transaction(&mut self, id: &str) -> Result<Option<TransactionState>, ClientError> {
-        let coordinator = self.find_coordinator(id, TRANSACTION)?;
+        let coordinator = self.find_coordinator(id, TRANSACTION_KEY_TYPE)?;
         let request = DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()] };
-        let answer: DescribeTransactionsResponse = self.ask(To::Node(coordinator), &request, i16::MAX)?;
-        let Some(found) = answer.transaction_states.into_iter().next() else { return Ok(None) };
+        let response: DescribeTransactionsResponse =
+            self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        let Some(found) = response.transaction_states.into_iter().next() else { return Ok(None) };
         if ErrorCode(found.error_code) == ErrorCode::TRANSACTIONAL_ID_NOT_FOUND {
             return Ok(None);
         }
@@ -176,18 +183,18 @@ impl Client {
 
     /// Fences a producer, which aborts its open transaction.
     pub(crate) fn fence_producer(&mut self, id: &str) -> Result<(), ClientError> {
-        let coordinator = self.find_coordinator(id, TRANSACTION)?;
+        let coordinator = self.find_coordinator(id, TRANSACTION_KEY_TYPE)?;
         let request = InitProducerIdRequest {
             transactional_id: Some(id.to_owned()),
             transaction_timeout_ms: FENCE_TIMEOUT_MS,
             ..Default::default()
         };
-        let answer: InitProducerIdResponse = self.ask(To::Node(coordinator), &request, i16::MAX)?;
-        ClientError::check(answer.error_code, None, || format!("producer of {id}"))
+        let response: InitProducerIdResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        ClientError::check(response.error_code, None, || format!("producer of {id}"))
     }
 
     /// Returns the open transactions in those partitions of a topic that have a leader.
-    pub(crate) fn open_transactions(&mut self, topic: &Topic) -> Result<Vec<Open>, ClientError> {
+    pub(crate) fn open_transactions(&mut self, topic: &Topic) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
         for partition in &topic.partitions {
             if let Some(leader) = partition.leader {
@@ -197,15 +204,15 @@ impl Client {
         let mut open = Vec::new();
         for (leader, partition_indexes) in by_leader {
             let topics = vec![TopicRequest { name: topic.name.clone(), partition_indexes }];
-            let answer: DescribeProducersResponse =
-                self.ask(To::Node(leader), &DescribeProducersRequest { topics }, i16::MAX)?;
-            for partition in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
+            let response: DescribeProducersResponse =
+                self.request(Target::Node(leader), &DescribeProducersRequest { topics }, i16::MAX)?;
+            for partition in response.topics.into_iter().flat_map(|topic| topic.partitions) {
                 let index = partition.partition_index;
                 let what = || format!("producers of {} [{index}]", topic.name);
                 ClientError::check(partition.error_code, partition.error_message.as_deref(), what)?;
                 let producers =
                     partition.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
-                open.extend(producers.map(|it| Open {
+                open.extend(producers.map(|it| OpenTransaction {
                     topic: topic.name.clone(),
                     index,
                     leader,
@@ -213,7 +220,7 @@ impl Client {
                     producer_epoch: i16::try_from(it.producer_epoch).unwrap_or(i16::MAX),
                     coordinator_epoch: it.coordinator_epoch,
                     start_offset: it.current_txn_start_offset,
-                    last_ms: it.last_timestamp,
+                    last_write_ms: it.last_timestamp,
                 }));
             }
         }
@@ -222,7 +229,11 @@ impl Client {
 
     /// Writes a commit or abort marker directly to the partition, for a transaction that no coordinator will
     /// end.
-    pub(crate) fn end_in_partition(&mut self, open: &Open, is_commit: bool) -> Result<(), ClientError> {
+    pub(crate) fn write_marker(
+        &mut self,
+        open: &OpenTransaction,
+        is_commit: bool,
+    ) -> Result<(), ClientError> {
         let topics =
             vec![WritableTxnMarkerTopic { name: open.topic.clone(), partition_indexes: vec![open.index] }];
         let marker = WritableTxnMarker {
@@ -234,10 +245,11 @@ impl Client {
             ..Default::default()
         };
         let request = WriteTxnMarkersRequest { markers: vec![marker] };
-        let answer: WriteTxnMarkersResponse = self.ask(To::Node(open.leader), &request, i16::MAX)?;
-        let told =
-            answer.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
-        for partition in told {
+        let response: WriteTxnMarkersResponse =
+            self.request(Target::Node(open.leader), &request, i16::MAX)?;
+        let results =
+            response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
+        for partition in results {
             let what =
                 || format!("transaction of producer {} in {} [{}]", open.producer_id, open.topic, open.index);
             ClientError::check(partition.error_code, None, what)?;

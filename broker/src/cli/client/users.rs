@@ -15,7 +15,7 @@ use protocol::messages::{
 };
 use rustix::rand::{GetRandomFlags, getrandom};
 
-use super::{Client, ClientError, To};
+use super::{Client, ClientError, Target};
 use crate::security::scram::{Hash, salt, salted_password};
 
 impl Client {
@@ -25,7 +25,7 @@ impl Client {
 
     pub(crate) fn user(&mut self, name: &str) -> Result<DescribeUserScramCredentialsResult, ClientError> {
         let found = self.describe_users(Some(vec![UserName { name: name.to_owned() }]))?;
-        let missing = || ClientError::Refused {
+        let missing = || ClientError::Rejected {
             what: format!("user {name}"),
             code: ErrorCode::RESOURCE_NOT_FOUND,
             message: None,
@@ -38,13 +38,13 @@ impl Client {
         users: Option<Vec<UserName>>,
     ) -> Result<Vec<DescribeUserScramCredentialsResult>, ClientError> {
         let request = DescribeUserScramCredentialsRequest { users };
-        let answer: DescribeUserScramCredentialsResponse = self.ask(To::Any, &request, i16::MAX)?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref(), || "users".to_owned())?;
-        for it in &answer.results {
+        let response: DescribeUserScramCredentialsResponse = self.request(Target::Any, &request, i16::MAX)?;
+        ClientError::check(response.error_code, response.error_message.as_deref(), || "users".to_owned())?;
+        for it in &response.results {
             let what = || format!("user {}", it.user);
             ClientError::check(it.error_code, it.error_message.as_deref(), what)?;
         }
-        Ok(answer.results)
+        Ok(response.results)
     }
 
     /// Sets a user's SCRAM credential. Only the salted password is sent to the broker.
@@ -56,7 +56,8 @@ impl Client {
         iterations: NonZeroU32,
     ) -> Result<(), ClientError> {
         let mut random = [0; _];
-        getrandom(&mut random, GetRandomFlags::empty()).expect("getrandom does not fail once Linux has booted");
+        getrandom(&mut random, GetRandomFlags::empty())
+            .expect("getrandom does not fail once Linux has booted");
         let salt = salt(random);
         let salted_password = salted_password(hash, password, &salt, iterations);
         let upsertion = ScramCredentialUpsertion {
@@ -76,8 +77,8 @@ impl Client {
     }
 
     fn alter_user(&mut self, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
-        let answer: AlterUserScramCredentialsResponse = self.ask(To::Any, request, i16::MAX)?;
-        for it in &answer.results {
+        let response: AlterUserScramCredentialsResponse = self.request(Target::Any, request, i16::MAX)?;
+        for it in &response.results {
             let what = || format!("user {}", it.user);
             ClientError::check(it.error_code, it.error_message.as_deref(), what)?;
         }

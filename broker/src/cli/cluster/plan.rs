@@ -30,7 +30,7 @@ pub(super) struct Partition {
 }
 
 /// The placeholder broker ID for a replica that has yet to be assigned.
-pub(super) const NOBODY: i32 = -1;
+pub(super) const UNASSIGNED: i32 = -1;
 
 /// There are fewer brokers than this partition has replicas.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,30 +46,30 @@ const REPLICA_BYTES_MIN: u64 = 64 << 10;
 /// for.
 const TRAFFIC_MIN: u64 = 1 << 20;
 /// A partition with less than this fraction (1/N) of a broker's fair traffic share is placed by size alone.
-const IDLE_PARTS: u64 = 10_000;
+const IDLE_TRAFFIC_DIVISOR: u64 = 10_000;
 /// The limit on passes over all replicas. Each move narrows the gap between two brokers, so the algorithm
 /// converges much earlier.
 const ROUNDS_MAX: usize = 100;
 /// The broker index of a replica that is unassigned or on an excluded broker.
-const ELSEWHERE: usize = usize::MAX;
+const EXCLUDED: usize = usize::MAX;
 
 /// Returns the target replicas of each partition.
 pub(super) fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
     let mut layout = Layout::of(brokers, partitions);
-    layout.leave_others()?;
-    for by in [By::Traffic, By::Amount] {
+    layout.drain_excluded_brokers()?;
+    for by in [Dimension::Traffic, Dimension::Amount] {
         for _ in 0..ROUNDS_MAX {
             // Not `||`: after the moves that stay within the fair share, each round must also try those that
             // exceed it.
             let has_moved =
-                layout.share_replicas(by, Fit::WithinShare) | layout.share_replicas(by, Fit::Nearer);
+                layout.balance_replicas(by, Fit::WithinShare) | layout.balance_replicas(by, Fit::Nearer);
             if !has_moved {
                 break;
             }
         }
     }
-    layout.share_leaders(By::Traffic);
-    layout.share_leaders(By::Amount);
+    layout.balance_leaders(Dimension::Traffic);
+    layout.balance_leaders(Dimension::Amount);
     let ids = |it: Replicas| it.on.into_iter().map(|at| brokers[at].id).collect();
     Ok(layout.partitions.into_iter().map(ids).collect())
 }
@@ -102,7 +102,7 @@ struct Weight {
 
 /// The dimension being balanced.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum By {
+enum Dimension {
     Traffic,
     Amount,
 }
@@ -118,12 +118,12 @@ enum Fit {
 
 impl<'a> Layout<'a> {
     fn of(brokers: &'a [Broker], partitions: &[Partition]) -> Self {
-        let places: BTreeMap<i32, usize> =
+        let indexes: BTreeMap<i32, usize> =
             brokers.iter().enumerate().map(|(at, broker)| (broker.id, at)).collect();
-        let place = |id: &i32| places.get(id).copied().unwrap_or(ELSEWHERE);
+        let index = |id: &i32| indexes.get(id).copied().unwrap_or(EXCLUDED);
         let is_busy = partitions.iter().map(|it| it.traffic).sum::<u64>() >= TRAFFIC_MIN;
         let replicas = |it: &Partition| Replicas {
-            on: it.replicas.iter().map(place).collect(),
+            on: it.replicas.iter().map(index).collect(),
             weight: Weight {
                 amount: it.bytes.max(REPLICA_BYTES_MIN),
                 traffic: if is_busy { it.traffic } else { 0 },
@@ -137,7 +137,7 @@ impl<'a> Layout<'a> {
         let partitions: Vec<Replicas> = partitions.iter().map(replicas).collect();
         let mut loads: Vec<Load<'_>> = brokers.iter().map(load).collect();
         for (at, partition) in partitions.iter().enumerate() {
-            for broker in partition.on.iter().filter(|broker| **broker != ELSEWHERE) {
+            for broker in partition.on.iter().filter(|broker| **broker != EXCLUDED) {
                 loads[*broker].add(partition.weight, at);
             }
         }
@@ -146,15 +146,15 @@ impl<'a> Layout<'a> {
 
     /// Moves replicas off excluded brokers. The largest are placed first, so that the small ones can fill the
     /// gaps.
-    fn leave_others(&mut self) -> Result<(), TooFewBrokers> {
+    fn drain_excluded_brokers(&mut self) -> Result<(), TooFewBrokers> {
         let mut order: Vec<usize> = (0..self.partitions.len()).collect();
         order.sort_by_key(|at| std::cmp::Reverse(self.partitions[*at].weight.amount));
         for at in order {
-            while self.partitions[at].on.contains(&ELSEWHERE) {
+            while self.partitions[at].on.contains(&EXCLUDED) {
                 let free = (0..self.loads.len()).filter(|to| !self.partitions[at].on.contains(to));
                 let best = free
-                    .min_by_key(|to| (self.shares_rack(at, ELSEWHERE, *to), self.loads[*to].weight.amount));
-                self.shift(at, ELSEWHERE, best.ok_or(TooFewBrokers { partition: at })?);
+                    .min_by_key(|to| (self.shares_rack(at, EXCLUDED, *to), self.loads[*to].weight.amount));
+                self.move_replica(at, EXCLUDED, best.ok_or(TooFewBrokers { partition: at })?);
             }
         }
         Ok(())
@@ -162,8 +162,8 @@ impl<'a> Layout<'a> {
 
     /// Makes one pass over the replicas, starting with the most loaded broker. Returns whether any replica
     /// moved.
-    fn share_replicas(&mut self, by: By, fit: Fit) -> bool {
-        let aim = Aim::of(by, &self.loads.iter().map(|load| load.weight).collect::<Vec<_>>());
+    fn balance_replicas(&mut self, by: Dimension, fit: Fit) -> bool {
+        let goal = Goal::of(by, &self.loads.iter().map(|load| load.weight).collect::<Vec<_>>());
         let mut order: Vec<usize> = (0..self.loads.len()).collect();
         order.sort_by_key(|broker| std::cmp::Reverse(self.loads[*broker].weight.by(by)));
         let mut has_moved = false;
@@ -175,8 +175,8 @@ impl<'a> Layout<'a> {
                 held.reverse();
             }
             for (_, at) in held {
-                if let Some(to) = self.taker(&aim, fit, from, at) {
-                    self.shift(at, from, to);
+                if let Some(to) = self.find_target(&goal, fit, from, at) {
+                    self.move_replica(at, from, to);
                     has_moved = true;
                 }
             }
@@ -185,15 +185,15 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the least loaded broker to which moving the replica is allowed and improves the balance.
-    fn taker(&self, aim: &Aim, fit: Fit, from: usize, at: usize) -> Option<usize> {
-        let (moved, giver) = (self.partitions[at].weight, self.loads[from].weight);
-        let takes = |to: &usize| {
-            aim.is_served(fit, moved, giver, self.loads[*to].weight) && self.may_go(at, from, *to)
+    fn find_target(&self, goal: &Goal, fit: Fit, from: usize, at: usize) -> Option<usize> {
+        let (moved, source) = (self.partitions[at].weight, self.loads[from].weight);
+        let accepts = |to: &usize| {
+            goal.is_improved_by(fit, moved, source, self.loads[*to].weight) && self.may_move(at, from, *to)
         };
-        (0..self.loads.len()).filter(takes).min_by_key(|to| self.loads[*to].weight.by(aim.by))
+        (0..self.loads.len()).filter(accepts).min_by_key(|to| self.loads[*to].weight.by(goal.by))
     }
 
-    fn may_go(&self, at: usize, from: usize, to: usize) -> bool {
+    fn may_move(&self, at: usize, from: usize, to: usize) -> bool {
         !self.partitions[at].on.contains(&to)
             && (!self.shares_rack(at, from, to) || self.shares_rack(at, from, from))
     }
@@ -201,13 +201,17 @@ impl<'a> Layout<'a> {
     /// Whether a replica would share a rack with another replica of its partition after moving from `from` to
     /// `to`.
     fn shares_rack(&self, at: usize, from: usize, to: usize) -> bool {
-        let mut others = self.partitions[at].on.iter().filter(|on| **on != from && **on != ELSEWHERE);
+        let mut others = self.partitions[at].on.iter().filter(|on| **on != from && **on != EXCLUDED);
         others.any(|on| self.loads[*on].rack == self.loads[to].rack)
     }
 
-    fn shift(&mut self, at: usize, from: usize, to: usize) {
+    fn move_replica(&mut self, at: usize, from: usize, to: usize) {
         let partition = &mut self.partitions[at];
-        *partition.on.iter_mut().find(|on| **on == from).expect("the partition has a replica on the source broker") = to;
+        *partition
+            .on
+            .iter_mut()
+            .find(|on| **on == from)
+            .expect("the partition has a replica on the source broker") = to;
         if let Some(load) = self.loads.get_mut(from) {
             load.weight.remove(partition.weight);
             load.held.remove(&at);
@@ -217,20 +221,20 @@ impl<'a> Layout<'a> {
 
     /// Balances preferred leaders (first replicas). An overloaded leader swaps places with the replica whose
     /// broker leads the least.
-    fn share_leaders(&mut self, by: By) {
+    fn balance_leaders(&mut self, by: Dimension) {
         let leadership = |it: &Replicas| Weight { amount: 1, ..it.weight };
         let mut leads = vec![Weight::default(); self.loads.len()];
         for partition in self.partitions.iter().filter(|it| !it.on.is_empty()) {
             leads[partition.on[0]].add(leadership(partition));
         }
-        let aim = Aim::of(by, &leads);
+        let goal = Goal::of(by, &leads);
         for _ in 0..ROUNDS_MAX {
             let mut has_changed = false;
             for partition in &mut self.partitions {
-                let least = (0..partition.on.len()).min_by_key(|place| leads[partition.on[*place]].by(by));
+                let least = (0..partition.on.len()).min_by_key(|index| leads[partition.on[*index]].by(by));
                 let Some(least) = least else { continue };
                 let (moved, high, low) = (leadership(partition), partition.on[0], partition.on[least]);
-                if aim.is_served(Fit::Nearer, moved, leads[high], leads[low]) {
+                if goal.is_improved_by(Fit::Nearer, moved, leads[high], leads[low]) {
                     partition.on.swap(0, least);
                     leads[high].remove(moved);
                     leads[low].add(moved);
@@ -252,10 +256,10 @@ impl Load<'_> {
 }
 
 impl Weight {
-    fn by(self, by: By) -> u64 {
+    fn by(self, by: Dimension) -> u64 {
         match by {
-            By::Traffic => self.traffic,
-            By::Amount => self.amount,
+            Dimension::Traffic => self.traffic,
+            Dimension::Amount => self.amount,
         }
     }
 
@@ -271,21 +275,21 @@ impl Weight {
 }
 
 /// The balancing target for one dimension, and the traffic balance that must be preserved meanwhile.
-struct Aim {
-    by: By,
+struct Goal {
+    by: Dimension,
     share: Share,
     traffic: Share,
 }
 
-impl Aim {
-    fn of(by: By, brokers: &[Weight]) -> Self {
+impl Goal {
+    fn of(by: Dimension, brokers: &[Weight]) -> Self {
         let share = |by| Share::of(brokers.iter().map(|weight| weight.by(by)));
-        Self { by, share: share(by), traffic: share(By::Traffic) }
+        Self { by, share: share(by), traffic: share(Dimension::Traffic) }
     }
 
     /// Whether moving the load `moved` from `source` to `target` improves the balance.
-    fn is_served(&self, fit: Fit, moved: Weight, giver: Weight, taker: Weight) -> bool {
-        let (share, high, low) = (&self.share, giver.by(self.by), taker.by(self.by));
+    fn is_improved_by(&self, fit: Fit, moved: Weight, source: Weight, target: Weight) -> bool {
+        let (share, high, low) = (&self.share, source.by(self.by), target.by(self.by));
         if high <= low || high <= share.most && low >= share.least {
             return false;
         }
@@ -293,18 +297,18 @@ impl Aim {
             Fit::WithinShare => high.saturating_sub(share.fair).min(share.fair.saturating_sub(low)),
             Fit::Nearer => (high - low) * 3 / 4,
         };
-        let moved_min = if self.by == By::Traffic { share.fair / IDLE_PARTS + 1 } else { 1 };
+        let moved_min = if self.by == Dimension::Traffic { share.fair / IDLE_TRAFFIC_DIVISOR + 1 } else { 1 };
         (moved_min..=moved_max).contains(&moved.by(self.by))
-            && self.keeps_traffic(moved.traffic, giver.traffic, taker.traffic)
+            && self.keeps_traffic(moved.traffic, source.traffic, target.traffic)
     }
 
     /// Whether the move keeps traffic balanced: the gap does not widen, or both brokers stay near their
     /// share. Negligible traffic counts as none.
-    fn keeps_traffic(&self, moved: u64, giver: u64, taker: u64) -> bool {
+    fn keeps_traffic(&self, moved: u64, source: u64, target: u64) -> bool {
         let Share { fair, most, least } = self.traffic;
-        moved <= fair / IDLE_PARTS
-            || taker + moved <= giver
-            || taker + moved <= most && giver - moved >= least
+        moved <= fair / IDLE_TRAFFIC_DIVISOR
+            || target + moved <= source
+            || target + moved <= most && source - moved >= least
     }
 }
 
@@ -333,9 +337,9 @@ mod tests {
     const SEEDS: u64 = 100;
 
     /// A seeded random number generator.
-    struct Chance(u64);
+    struct Rng(u64);
 
-    impl Chance {
+    impl Rng {
         fn below(&mut self, end: u64) -> u64 {
             self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (self.0 >> 33) % end
@@ -348,18 +352,18 @@ mod tests {
     }
 
     /// Returns randomly placed partitions, skewed toward the first brokers.
-    fn partitions(chance: &mut Chance, brokers: u64, count: u64, replicas: usize) -> Vec<Partition> {
+    fn partitions(rng: &mut Rng, brokers: u64, count: u64, replicas: usize) -> Vec<Partition> {
         let mut partition = || {
             let mut chosen = Vec::new();
             while chosen.len() < replicas {
-                let end = 1 + chance.below(brokers);
-                let id = 1 + i32::try_from(chance.below(end.max(replicas as u64))).unwrap();
+                let end = 1 + rng.below(brokers);
+                let id = 1 + i32::try_from(rng.below(end.max(replicas as u64))).unwrap();
                 if !chosen.contains(&id) {
                     chosen.push(id);
                 }
             }
-            let bytes = REPLICA_BYTES_MIN << chance.below(12);
-            Partition { replicas: chosen, bytes: bytes + chance.below(bytes), traffic: 0 }
+            let bytes = REPLICA_BYTES_MIN << rng.below(12);
+            Partition { replicas: chosen, bytes: bytes + rng.below(bytes), traffic: 0 }
         };
         (0..count).map(|_| partition()).collect()
     }
@@ -395,13 +399,13 @@ mod tests {
     }
 
     #[test]
-    fn whatever_the_cluster_nothing_gets_worse_and_a_second_plan_is_empty() {
+    fn plan_never_worsens_balance_and_is_stable() {
         for seed in 0..SEEDS {
-            let mut chance = Chance(seed);
-            let count = 3 + chance.below(9);
-            let brokers = brokers(i32::try_from(count).unwrap(), i32::try_from(chance.below(5)).unwrap());
-            let (of, replicas) = (1 + chance.below(120), 1 + usize::try_from(chance.below(3)).unwrap());
-            let before = partitions(&mut chance, count, of, replicas);
+            let mut rng = Rng(seed);
+            let count = 3 + rng.below(9);
+            let brokers = brokers(i32::try_from(count).unwrap(), i32::try_from(rng.below(5)).unwrap());
+            let (of, replicas) = (1 + rng.below(120), 1 + usize::try_from(rng.below(3)).unwrap());
+            let before = partitions(&mut rng, count, of, replicas);
             let planned = plan(&brokers, &before).unwrap();
             let after = moved(&before, &planned);
             for (before, after) in before.iter().zip(&after) {
@@ -421,17 +425,18 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_is_to_go_is_emptied_and_the_others_keep_what_they_have() {
+    fn draining_a_broker_moves_little_else() {
         for seed in 0..SEEDS {
-            let mut chance = Chance(seed);
+            let mut rng = Rng(seed);
             let all = brokers(7, 7);
-            let even: Vec<Partition> = partitions(&mut chance, 7, 200, 3);
+            let even: Vec<Partition> = partitions(&mut rng, 7, 200, 3);
             let even = moved(&even, &plan(&all, &even).unwrap());
             let planned = plan(&all[..6], &even).unwrap();
             assert!(planned.iter().all(|replicas| !replicas.contains(&7)), "seed {seed}");
-            let lay_there: u64 = even.iter().filter(|it| it.replicas.contains(&7)).map(|it| it.bytes).sum();
-            let (copied, fair) = (copied(&even, &planned), lay_there + lay_there / 4);
-            assert!(copied <= fair, "seed {seed}: {copied} for {lay_there}");
+            let drained_bytes: u64 =
+                even.iter().filter(|it| it.replicas.contains(&7)).map(|it| it.bytes).sum();
+            let (copied, fair) = (copied(&even, &planned), drained_bytes + drained_bytes / 4);
+            assert!(copied <= fair, "seed {seed}: {copied} for {drained_bytes}");
         }
     }
 
@@ -474,18 +479,18 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_copied_for_a_trickle() {
+    fn negligible_traffic_causes_no_moves() {
         let before = busy_on_one(1, 1000);
         assert_eq!(copied(&before, &plan(&brokers(3, 0), &before).unwrap()), 0);
     }
 
     #[test]
-    fn traffic_and_bytes_are_both_shared_though_one_says_nothing_of_the_other() {
+    fn uncorrelated_traffic_and_size_are_both_balanced() {
         for seed in 0..SEEDS {
-            let mut chance = Chance(seed);
-            let mut before = partitions(&mut chance, 6, 300, 2);
+            let mut rng = Rng(seed);
+            let mut before = partitions(&mut rng, 6, 300, 2);
             for partition in &mut before {
-                partition.traffic = 1000 << chance.below(10);
+                partition.traffic = 1000 << rng.below(10);
             }
             let after = moved(&before, &plan(&brokers(6, 0), &before).unwrap());
             let measures: [fn(&Partition) -> u64; 2] = [|it| it.traffic, |it| it.bytes];
@@ -499,8 +504,8 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_nobody_has_yet_are_spread_over_racks() {
-        let one = Partition { replicas: vec![1, NOBODY, NOBODY], bytes: 0, traffic: 0 };
+    fn new_replicas_are_spread_over_racks() {
+        let one = Partition { replicas: vec![1, UNASSIGNED, UNASSIGNED], bytes: 0, traffic: 0 };
         let planned = plan(&brokers(6, 3), &[one]).unwrap();
         assert_eq!(racks(&brokers(6, 3), &planned[0]), 3, "{planned:?}");
         let three = Partition { replicas: vec![1, 2, 3], bytes: 0, traffic: 0 };
@@ -509,13 +514,13 @@ mod tests {
 
     #[test]
     fn ten_thousand_partitions_are_planned_within_a_second() {
-        let mut chance = Chance(1);
-        let before = partitions(&mut chance, 30, 10_000, 3);
+        let mut rng = Rng(1);
+        let before = partitions(&mut rng, 30, 10_000, 3);
         // Measure thread CPU time, so that other processes do not affect the result.
         let now = || clock_gettime(ClockId::ThreadCPUTime);
-        let began = now();
+        let started = now();
         plan(&brokers(30, 3), &before).unwrap();
-        let took = now() - began;
+        let took = now() - started;
         assert!(took.tv_sec < 1, "{took:?}");
     }
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::survey::{Broker, Survey};
-use super::{ids, size};
-use crate::cli::client::cluster::{Keeper, Quorum};
+use super::{format_size, ids};
+use crate::cli::client::cluster::{Quorum, QuorumReplica};
 use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
 use crate::cli::output::{JSON_VERSION, Output, Table};
-use findings::{Finding, Moving};
+use findings::{Finding, MoveStatus};
 use progress::Progress;
 
 mod findings;
@@ -45,7 +45,7 @@ struct Listing {
     controllers: Option<Controllers>,
     /// Only the partitions with a problem.
     partitions: Vec<Finding>,
-    moving: Vec<Moving>,
+    moving: Vec<MoveStatus>,
 }
 
 #[derive(Serialize)]
@@ -80,7 +80,7 @@ struct Controller {
 }
 
 /// A controller that has not fetched for this long is reported. A healthy one fetches every half second.
-const SILENT_MS_MAX: i64 = 10_000;
+const FETCH_AGE_MAX_MS: i64 = 10_000;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = Client::connect(&arguments.brokers)?;
@@ -89,7 +89,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Ok(quorum) => (Ok(quorum), client.retry(Client::reassignments)?),
         Err(error) => (Err(error), BTreeMap::new()),
     };
-    let survey = Survey::take(&mut client, reassignments)?;
+    let survey = Survey::collect(&mut client, reassignments)?;
     let partitions = findings::find(&mut client, &survey)?;
     let progress = progress::watch(&mut client, &survey)?;
     let mut listing = Listing {
@@ -102,7 +102,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         cluster_id: survey.cluster_id,
     };
     listing.wrong.extend(quorum.err().map(|error| format!("the controller quorum is unavailable: {error}")));
-    listing.wrong.extend(wrong(&listing));
+    listing.wrong.extend(problems(&listing));
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&listing)?
@@ -123,14 +123,15 @@ fn row(survey: &Survey, broker: &Broker) -> Row {
         is_fenced: broker.node.is_fenced,
         leads: partitions.clone().filter(|partition| partition.leader == Some(id)).count(),
         holds: partitions.filter(|partition| partition.replicas.contains(&id)).count(),
-        bytes: broker.free_bytes.map(|_| broker.held.values().sum()),
+        bytes: broker.free_bytes.map(|_| broker.replica_bytes.values().sum()),
         free_bytes: broker.free_bytes,
         trouble: broker.trouble.clone(),
     }
 }
 
 fn controllers(quorum: &Quorum) -> Controllers {
-    let controller = |it: &Keeper| Controller { id: it.id, behind: it.behind, silent_ms: it.silent_ms };
+    let controller =
+        |it: &QuorumReplica| Controller { id: it.id, behind: it.lag, silent_ms: it.since_last_fetch_ms };
     Controllers {
         leader: quorum.leader,
         epoch: quorum.epoch,
@@ -139,24 +140,26 @@ fn controllers(quorum: &Quorum) -> Controllers {
     }
 }
 
-fn wrong(listing: &Listing) -> Vec<String> {
-    let mut wrong = Vec::new();
+fn problems(listing: &Listing) -> Vec<String> {
+    let mut problems = Vec::new();
     for broker in &listing.brokers {
-        wrong.extend(broker.trouble.as_ref().map(|trouble| format!("broker {}: {trouble}", broker.id)));
+        problems.extend(broker.trouble.as_ref().map(|trouble| format!("broker {}: {trouble}", broker.id)));
         if broker.is_fenced && broker.holds > 0 {
-            wrong.push(format!("broker {} is down", broker.id));
+            problems.push(format!("broker {} is down", broker.id));
         }
     }
     if let Some(controllers) = &listing.controllers {
         let others = controllers.voters.iter().filter(|voter| voter.id != controllers.leader);
-        let silent = others.filter(|voter| voter.silent_ms.is_none_or(|silent| silent > SILENT_MS_MAX));
-        wrong.extend(silent.map(|voter| format!("controller {} is not fetching from the quorum leader", voter.id)));
+        let silent = others.filter(|voter| voter.silent_ms.is_none_or(|silent| silent > FETCH_AGE_MAX_MS));
+        problems.extend(
+            silent.map(|voter| format!("controller {} is not fetching from the quorum leader", voter.id)),
+        );
     }
-    let mut count = |is_so: fn(&Finding) -> bool, what: &str| {
-        let count = listing.partitions.iter().filter(|partition| is_so(partition)).count();
+    let mut count = |applies: fn(&Finding) -> bool, what: &str| {
+        let count = listing.partitions.iter().filter(|partition| applies(partition)).count();
         if count > 0 {
             let s = if count == 1 { "" } else { "s" };
-            wrong.push(format!("{count} partition{s} {what}"));
+            problems.push(format!("{count} partition{s} {what}"));
         }
     };
     count(|partition| partition.is_without_leader, "without leader");
@@ -165,16 +168,14 @@ fn wrong(listing: &Listing) -> Vec<String> {
     count(|partition| !partition.offline.is_empty(), "with an offline replica");
     match listing.moving.iter().filter(|it| it.progress == Progress::Stalled).count() {
         0 => {}
-        1 => wrong.push("1 move is stalled; see the log of its target broker".to_owned()),
-        count => {
-            wrong.push(format!("{count} moves are stalled; see the logs of their target brokers"))
-        }
+        1 => problems.push("1 move is stalled; see the log of its target broker".to_owned()),
+        count => problems.push(format!("{count} moves are stalled; see the logs of their target brokers")),
     }
-    wrong
+    problems
 }
 
 fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
-    let or_unknown = |bytes: Option<u64>| bytes.map_or_else(|| "?".to_owned(), size);
+    let or_unknown = |bytes: Option<u64>| bytes.map_or_else(|| "?".to_owned(), format_size);
     let mut table = Table::new(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "SIZE", "FREE"]);
     for broker in &listing.brokers {
         let state = match (broker.is_fenced, &broker.trouble) {
@@ -222,12 +223,12 @@ fn print_controllers(output: &mut Output<'_>, controllers: &Controllers) -> Resu
     let mut table = Table::new(&["METADATA", "ROLE", "BEHIND", "LAST HEARD"]);
     let voters = controllers.voters.iter().map(|it| (it, "voter"));
     for (it, role) in voters.chain(controllers.observers.iter().map(|it| (it, "observer"))) {
-        let heard = |ms: i64| format!("{}.{} s ago", ms / 1000, ms % 1000 / 100);
+        let format_age = |ms: i64| format!("{}.{} s ago", ms / 1000, ms % 1000 / 100);
         table.row(vec![
             it.id.to_string(),
             if it.id == controllers.leader && role == "voter" { "leader" } else { role }.to_owned(),
             it.behind.to_string(),
-            it.silent_ms.map_or_else(|| "never".to_owned(), heard),
+            it.silent_ms.map_or_else(|| "never".to_owned(), format_age),
         ]);
     }
     output.table(&table)
@@ -242,13 +243,13 @@ fn print_partitions(output: &mut Output<'_>, partitions: &[Finding]) -> Result<(
             (it.is_under_min_isr, "under min.insync.replicas"),
             (!it.offline.is_empty(), "offline replica"),
         ];
-        let wrong = wrong.into_iter().filter(|(is_so, _)| *is_so).map(|(_, what)| what);
+        let wrong = wrong.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what);
         let behind = it.behind.iter().map(|behind| match behind.offsets {
             Some(offsets) => format!("{} by {offsets}", behind.broker),
             None => format!("{} by ?", behind.broker),
         });
         table.row(vec![
-            super::told(&(it.topic.clone(), it.partition)),
+            super::format_partition(&(it.topic.clone(), it.partition)),
             wrong.collect::<Vec<_>>().join(", "),
             it.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
             ids(&it.replicas),
@@ -259,15 +260,15 @@ fn print_partitions(output: &mut Output<'_>, partitions: &[Finding]) -> Result<(
     output.table(&table)
 }
 
-fn print_moving(output: &mut Output<'_>, moving: &[Moving]) -> Result<(), Failure> {
+fn print_moving(output: &mut Output<'_>, moving: &[MoveStatus]) -> Result<(), Failure> {
     let mut table = Table::new(&["MOVING", "TO", "FROM", "COPIED", "OF", "PROGRESS"]);
     for it in moving {
         table.row(vec![
-            super::told(&(it.topic.clone(), it.partition)),
+            super::format_partition(&(it.topic.clone(), it.partition)),
             ids(&it.adding),
             ids(&it.removing),
-            size(it.bytes_copied),
-            size(it.bytes),
+            format_size(it.bytes_copied),
+            format_size(it.bytes),
             match it.progress {
                 Progress::Copying => "copying",
                 Progress::Waiting => "waiting",

@@ -13,19 +13,19 @@ use signal_hook::consts::SIGINT;
 use super::moves::Move;
 use super::survey::Survey;
 use super::throttle::Throttle;
-use super::{ids, told};
-use crate::cli::client::cluster::Place;
-use crate::cli::client::{Client, ClientError, Patience};
-use crate::cli::failure::{Failure, all_told};
+use super::{format_partition, ids};
+use crate::cli::client::cluster::TopicPartition;
+use crate::cli::client::{Backoff, Client, ClientError};
+use crate::cli::failure::{Failure, report_all};
 use crate::cli::output::Output;
 use crate::cli::progress::{Progress, Unit};
 
 /// The limits of one step. A single partition that exceeds the byte limit forms its own step.
 const STEP_PARTITIONS_MAX: usize = 20;
 const STEP_BYTES_MAX: u64 = 10 << 30;
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long to wait for a change to reach the metadata of the broker being queried.
-const PATIENCE_FOR_NEWS: Duration = Duration::from_secs(10);
+const METADATA_PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Mover<'a> {
     client: &'a mut Client,
@@ -37,23 +37,23 @@ struct Mover<'a> {
 }
 
 /// Executes the moves, elects the preferred leaders, and removes the throttle if one was set.
-pub(super) fn carry_out(
+pub(super) fn execute(
     client: &mut Client,
     survey: &Survey,
     moves: &[Move],
     throttle: Option<u64>,
 ) -> Result<(), Failure> {
-    let limits = Throttle::over(survey, moves.iter().map(|it| it.topic.clone()));
+    let limits = Throttle::for_topics(survey, moves.iter().map(|it| it.topic.clone()));
     let interrupts = Interrupts::watch()?;
-    let begun = throttle.map_or(Ok(()), |rate| limits.set(client, moves, rate));
-    let moved = begun.map_err(Failure::from).and_then(|()| {
+    let started = throttle.map_or(Ok(()), |rate| limits.set(client, moves, rate));
+    let moved = started.map_err(Failure::from).and_then(|()| {
         let progress = Progress::new(Unit::Bytes);
-        progress.expect(moves.iter().map(Move::copied_bytes).sum());
+        progress.set_total(moves.iter().map(Move::copied_bytes).sum());
         Mover { client: &mut *client, interrupts, progress, done_bytes: 0, shown_bytes: 0 }.steps(moves)
     });
-    let left = if throttle.is_some() { limits.lift(client) } else { Vec::new() };
+    let left = if throttle.is_some() { limits.remove(client) } else { Vec::new() };
     match moved {
-        Ok(()) => all_told(left),
+        Ok(()) => report_all(left),
         Err(failure) => {
             for error in left {
                 Failure::from(error).report();
@@ -64,14 +64,14 @@ pub(super) fn carry_out(
 }
 
 /// Runs a preferred leader election for each partition.
-pub(super) fn elect(client: &mut Client, places: &[Place]) -> Result<(), Failure> {
-    all_told(client.elect_preferred(places)?)
+pub(super) fn elect(client: &mut Client, topic_partitions: &[TopicPartition]) -> Result<(), Failure> {
+    report_all(client.elect_preferred(topic_partitions)?)
 }
 
 /// Starts the reassignments without waiting for them.
-pub(super) fn begin(client: &mut Client, moves: &[Move]) -> Result<(), Failure> {
-    let wanted = moves.iter().map(|it| (it.place(), Some(it.after.clone()))).collect();
-    all_told(client.reassign(&wanted)?.into_iter().map(|(_, error)| error).collect())
+pub(super) fn start(client: &mut Client, moves: &[Move]) -> Result<(), Failure> {
+    let targets = moves.iter().map(|it| (it.topic_partition(), Some(it.after.clone()))).collect();
+    report_all(client.reassign(&targets)?.into_iter().map(|(_, error)| error).collect())
 }
 
 impl Mover<'_> {
@@ -83,29 +83,31 @@ impl Mover<'_> {
             left = rest;
             if self.interrupts.count() > 0 && !left.is_empty() {
                 let text = format!("stopped: {} of {} partitions were not moved", left.len(), moves.len());
-                return Err(Failure::failed(text).next("run the same command again to continue"));
+                return Err(Failure::failed(text).hint("run the same command again to continue"));
             }
         }
         self.progress.finish();
-        elect(self.client, &moves.iter().map(Move::place).collect::<Vec<_>>())
+        elect(self.client, &moves.iter().map(Move::topic_partition).collect::<Vec<_>>())
     }
 
     fn step(&mut self, step: &[Move]) -> Result<(), Failure> {
-        let wanted = step.iter().map(|it| (it.place(), Some(it.after.clone()))).collect();
-        let failed: BTreeMap<Place, ClientError> = self.client.reassign(&wanted)?.into_iter().collect();
-        let begun: Vec<&Move> = step.iter().filter(|it| !failed.contains_key(&it.place())).collect();
-        self.wait(&begun)?;
-        self.arrive(&begun)?;
+        let targets = step.iter().map(|it| (it.topic_partition(), Some(it.after.clone()))).collect();
+        let failed: BTreeMap<TopicPartition, ClientError> =
+            self.client.reassign(&targets)?.into_iter().collect();
+        let started: Vec<&Move> =
+            step.iter().filter(|it| !failed.contains_key(&it.topic_partition())).collect();
+        self.wait(&started)?;
+        self.verify_completed(&started)?;
         self.done_bytes += step.iter().map(Move::copied_bytes).sum::<u64>();
         self.show(self.done_bytes);
-        all_told(failed.into_values().collect())
+        report_all(failed.into_values().collect())
     }
 
-    fn wait(&mut self, begun: &[&Move]) -> Result<(), Failure> {
+    fn wait(&mut self, started: &[&Move]) -> Result<(), Failure> {
         let mut is_warned = false;
         loop {
-            let under_way = self.client.retry(Client::reassignments)?;
-            if !begun.iter().any(|it| under_way.contains_key(&it.place())) {
+            let in_progress = self.client.retry(Client::reassignments)?;
+            if !started.iter().any(|it| in_progress.contains_key(&it.topic_partition())) {
                 return Ok(());
             }
             match self.interrupts.count() {
@@ -115,31 +117,33 @@ impl Mover<'_> {
                     is_warned = true;
                     let text = "stopping after the reassignments in progress have completed; press Ctrl-C again \
                          to cancel them";
-                    self.progress.aside(|| eprintln!("millstream: {text}"));
+                    self.progress.suspend(|| eprintln!("millstream: {text}"));
                 }
-                _ => return self.take_back(begun),
+                _ => return self.cancel(started),
             }
-            let copied = self.copied(begun);
+            let copied = self.copied(started);
             self.show(self.done_bytes + copied);
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Returns the total size of the new replicas. It only drives the progress bar, so a broker that does not
     /// respond counts as zero.
-    fn copied(&mut self, begun: &[&Move]) -> u64 {
-        let mut arriving: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
-        for it in begun {
-            it.arriving().for_each(|id| arriving.entry(id).or_default().push(it.place()));
+    fn copied(&mut self, started: &[&Move]) -> u64 {
+        let mut arriving: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+        for it in started {
+            it.added_brokers().for_each(|id| arriving.entry(id).or_default().push(it.topic_partition()));
         }
-        let bytes: BTreeMap<Place, u64> = begun.iter().map(|it| (it.place(), it.bytes)).collect();
+        let bytes: BTreeMap<TopicPartition, u64> =
+            started.iter().map(|it| (it.topic_partition(), it.bytes)).collect();
         let mut copied = 0;
-        for (broker, places) in arriving {
-            let dirs = self.client.log_dirs_of(broker, Some(&places)).unwrap_or_default();
+        for (broker, topic_partitions) in arriving {
+            let dirs = self.client.log_dirs_of(broker, Some(&topic_partitions)).unwrap_or_default();
             for topic in dirs.into_iter().flat_map(|dir| dir.topics) {
                 copied += topic.partitions.iter().fold(0, |sum, it| {
-                    let whole = bytes.get(&(topic.name.clone(), it.partition_index)).copied().unwrap_or(0);
-                    sum + whole.min(it.partition_size.try_into().unwrap_or(0))
+                    let full_size =
+                        bytes.get(&(topic.name.clone(), it.partition_index)).copied().unwrap_or(0);
+                    sum + full_size.min(it.partition_size.try_into().unwrap_or(0))
                 });
             }
         }
@@ -153,47 +157,60 @@ impl Mover<'_> {
 
     /// Verifies that the partitions are on their target brokers, because another client may have canceled the
     /// reassignment.
-    fn arrive(&mut self, begun: &[&Move]) -> Result<(), Failure> {
-        let mut patience = Patience::new(PATIENCE_FOR_NEWS);
+    fn verify_completed(&mut self, started: &[&Move]) -> Result<(), Failure> {
+        let mut backoff = Backoff::new(METADATA_PROPAGATION_TIMEOUT);
         loop {
             let topics = self.client.retry(Client::topics)?;
             let now = |it: &Move| {
                 let topic = topics.iter().find(|topic| topic.name == it.topic)?;
                 topic.partition(it.partition).map(|partition| partition.replicas.clone())
             };
-            let astray = begun.iter().find_map(|it| {
+            let mismatch = started.iter().find_map(|it| {
                 let on = now(it).filter(|on| *on != it.after)?;
-                Some(format!("{} is on {} instead of {}", told(&it.place()), ids(&on), ids(&it.after)))
+                Some(format!(
+                    "{} is on {} instead of {}",
+                    format_partition(&it.topic_partition()),
+                    ids(&on),
+                    ids(&it.after)
+                ))
             });
-            let Some(astray) = astray else { break };
-            if !patience.wait() {
-                return Err(Failure::failed(format!("{astray}: the reassignment was canceled")));
+            let Some(mismatch) = mismatch else { break };
+            if !backoff.wait() {
+                return Err(Failure::failed(format!("{mismatch}: the reassignment was canceled")));
             }
         }
-        self.progress.aside(|| {
+        self.progress.suspend(|| {
             let mut output = Output::stdout();
-            for it in begun {
-                output.line(&format!("{} is on {}", told(&it.place()), ids(&it.after)))?;
+            for it in started {
+                output.line(&format!(
+                    "{} is on {}",
+                    format_partition(&it.topic_partition()),
+                    ids(&it.after)
+                ))?;
             }
             output.flush()
         })
     }
 
-    fn take_back(&mut self, begun: &[&Move]) -> Result<(), Failure> {
-        take_back(self.client, begun.iter().map(|it| it.place()))?;
+    fn cancel(&mut self, started: &[&Move]) -> Result<(), Failure> {
+        cancel(self.client, started.iter().map(|it| it.topic_partition()))?;
         Err(Failure::failed("stopped: the reassignments in progress were canceled"))
     }
 }
 
 /// Cancels reassignments. Those that have already completed are not reverted.
-pub(super) fn take_back(client: &mut Client, places: impl Iterator<Item = Place>) -> Result<(), Failure> {
-    let wanted: BTreeMap<Place, Option<Vec<i32>>> = places.map(|place| (place, None)).collect();
-    if wanted.is_empty() {
+pub(super) fn cancel(
+    client: &mut Client,
+    topic_partitions: impl Iterator<Item = TopicPartition>,
+) -> Result<(), Failure> {
+    let targets: BTreeMap<TopicPartition, Option<Vec<i32>>> =
+        topic_partitions.map(|topic_partition| (topic_partition, None)).collect();
+    if targets.is_empty() {
         return Ok(());
     }
-    let failed = client.reassign(&wanted)?.into_iter().map(|(_, error)| error);
-    let arrived = Some(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
-    all_told(failed.filter(|error| error.code() != arrived).collect())
+    let failed = client.reassign(&targets)?.into_iter().map(|(_, error)| error);
+    let already_completed = Some(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
+    report_all(failed.filter(|error| error.code() != already_completed).collect())
 }
 
 fn step_len(moves: &[Move]) -> usize {

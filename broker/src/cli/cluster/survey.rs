@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-use crate::cli::client::cluster::{Node, Place};
+use crate::cli::client::cluster::{Node, TopicPartition};
 use crate::cli::client::reassignments::Reassignment;
 use crate::cli::client::{Client, ClientError, Partition};
 
@@ -13,16 +13,16 @@ pub(super) struct Survey {
     pub(super) cluster_id: String,
     /// Sorted by ID.
     pub(super) brokers: Vec<Broker>,
-    pub(super) partitions: BTreeMap<Place, Partition>,
-    pub(super) reassignments: BTreeMap<Place, Reassignment>,
+    pub(super) partitions: BTreeMap<TopicPartition, Partition>,
+    pub(super) reassignments: BTreeMap<TopicPartition, Reassignment>,
     /// Write rates in bytes per second. Empty unless they were measured.
-    pub(super) traffic: BTreeMap<Place, u64>,
+    pub(super) traffic: BTreeMap<TopicPartition, u64>,
 }
 
 pub(super) struct Broker {
     pub(super) node: Node,
     /// The size in bytes of each replica on this broker.
-    pub(super) held: BTreeMap<Place, u64>,
+    pub(super) replica_bytes: BTreeMap<TopicPartition, u64>,
     /// The free space in all log directories. `None` if the broker did not report it.
     pub(super) free_bytes: Option<u64>,
     /// Why the broker, or one of its log directories, is unusable.
@@ -31,16 +31,16 @@ pub(super) struct Broker {
 
 impl Survey {
     /// Takes a snapshot, including the reassignments in progress.
-    pub(super) fn take_whole(client: &mut Client) -> Result<Self, ClientError> {
+    pub(super) fn collect_with_reassignments(client: &mut Client) -> Result<Self, ClientError> {
         let reassignments = client.retry(Client::reassignments)?;
-        Self::take(client, reassignments)
+        Self::collect(client, reassignments)
     }
 
     /// Takes a snapshot with the given reassignments. Listing them requires the controllers, so the caller
     /// decides whether to do that.
-    pub(super) fn take(
+    pub(super) fn collect(
         client: &mut Client,
-        reassignments: BTreeMap<Place, Reassignment>,
+        reassignments: BTreeMap<TopicPartition, Reassignment>,
     ) -> Result<Self, ClientError> {
         let (cluster_id, nodes) = client.retry(Client::nodes)?;
         let mut partitions = BTreeMap::new();
@@ -48,7 +48,7 @@ impl Survey {
             let name = topic.name;
             partitions.extend(topic.partitions.into_iter().map(|it| ((name.clone(), it.index), it)));
         }
-        let brokers = nodes.into_iter().map(|node| Broker::ask(client, node)).collect();
+        let brokers = nodes.into_iter().map(|node| Broker::query(client, node)).collect();
         Ok(Self { cluster_id, brokers, partitions, reassignments, traffic: BTreeMap::new() })
     }
 
@@ -56,24 +56,25 @@ impl Survey {
         self.brokers.iter().find(|broker| broker.node.id == id)
     }
 
-    pub(super) fn traffic_of(&self, place: &Place) -> u64 {
-        self.traffic.get(place).copied().unwrap_or(0)
+    pub(super) fn traffic_of(&self, topic_partition: &TopicPartition) -> u64 {
+        self.traffic.get(topic_partition).copied().unwrap_or(0)
     }
 
     /// Returns the size of the leader's replica, or of the largest replica if the leader did not report it.
-    pub(super) fn bytes(&self, place: &Place) -> u64 {
-        let leader = self.partitions.get(place).and_then(|partition| partition.leader);
-        let led = leader.and_then(|leader| self.broker(leader)?.held.get(place));
-        let largest = || self.brokers.iter().filter_map(|broker| broker.held.get(place)).max();
-        led.or_else(largest).copied().unwrap_or(0)
+    pub(super) fn bytes(&self, topic_partition: &TopicPartition) -> u64 {
+        let leader = self.partitions.get(topic_partition).and_then(|partition| partition.leader);
+        let on_leader = leader.and_then(|leader| self.broker(leader)?.replica_bytes.get(topic_partition));
+        let largest =
+            || self.brokers.iter().filter_map(|broker| broker.replica_bytes.get(topic_partition)).max();
+        on_leader.or_else(largest).copied().unwrap_or(0)
     }
 }
 
 impl Broker {
     /// Queries the broker's log directories. A failure is recorded in `trouble`, so that the other brokers
     /// can still be shown.
-    fn ask(client: &mut Client, node: Node) -> Self {
-        let mut broker = Self { node, held: BTreeMap::new(), free_bytes: None, trouble: None };
+    fn query(client: &mut Client, node: Node) -> Self {
+        let mut broker = Self { node, replica_bytes: BTreeMap::new(), free_bytes: None, trouble: None };
         if broker.node.is_fenced {
             return broker;
         }
@@ -95,7 +96,7 @@ impl Broker {
         for topic in dir.topics {
             for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
                 let bytes = it.partition_size.try_into().unwrap_or(0);
-                self.held.insert((topic.name.clone(), it.partition_index), bytes);
+                self.replica_bytes.insert((topic.name.clone(), it.partition_index), bytes);
             }
         }
     }

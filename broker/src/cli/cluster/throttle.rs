@@ -19,7 +19,7 @@ pub(super) struct Throttle {
 impl Throttle {
     /// Covers the given topics and all brokers that are up. A broker that is not involved has no replicas to
     /// throttle, and one that is down cannot be configured.
-    pub(super) fn over(survey: &Survey, topics: impl Iterator<Item = String>) -> Self {
+    pub(super) fn for_topics(survey: &Survey, topics: impl Iterator<Item = String>) -> Self {
         let up = survey.brokers.iter().filter(|broker| !broker.node.is_fenced);
         let brokers =
             up.map(|it| (Resource { kind: ResourceKind::Broker, name: it.node.id.to_string() }, RATES));
@@ -34,7 +34,7 @@ impl Throttle {
         for it in moves {
             let [senders, fetchers] = listed.entry(&it.topic).or_default();
             senders.extend(it.before.iter().map(|id| format!("{}:{id}", it.partition)));
-            fetchers.extend(it.arriving().map(|id| format!("{}:{id}", it.partition)));
+            fetchers.extend(it.added_brokers().map(|id| format!("{}:{id}", it.partition)));
         }
         for (resource, names) in &self.resources {
             let values = match listed.get(resource.name.as_str()) {
@@ -55,8 +55,8 @@ impl Throttle {
 
     /// Removes the throttle. Continues after a failure, because a forgotten throttle would keep slowing down
     /// replication.
-    pub(super) fn lift(&self, client: &mut Client) -> Vec<ClientError> {
-        let lift = |(resource, names): &(Resource, [&str; 2])| {
+    pub(super) fn remove(&self, client: &mut Client) -> Vec<ClientError> {
+        let remove = |(resource, names): &(Resource, [&str; 2])| {
             let delete = |name: &&str| Alteration {
                 name: (*name).to_owned(),
                 operation: Operation::Delete,
@@ -66,7 +66,7 @@ impl Throttle {
             client.alter_configs(resource, &changes, false).err()
         };
         // A topic that was deleted in the meantime has no settings left to remove.
-        let failed = self.resources.iter().filter_map(lift);
+        let failed = self.resources.iter().filter_map(remove);
         failed.filter(|error| !matches!(error, ClientError::NoSuchTopic(_))).collect()
     }
 }

@@ -7,30 +7,40 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::survey::Survey;
-use crate::cli::client::cluster::Place;
+use crate::cli::client::cluster::TopicPartition;
 use crate::cli::client::{Client, ClientError};
 
 /// Several samples are taken, because retention may delete records between two samples and hide the growth.
-const LOOKS: u32 = 5;
+const SAMPLES: u32 = 5;
 
 /// Returns the write rates in bytes per second.
-pub(super) fn measure(client: &mut Client, time: Duration) -> Result<BTreeMap<Place, u64>, ClientError> {
-    let mut growths: BTreeMap<Place, Growth> = BTreeMap::new();
-    let began = Instant::now();
-    for look in 0..=LOOKS {
-        thread::sleep((time * look / LOOKS).saturating_sub(began.elapsed()));
-        let survey = Survey::take(client, BTreeMap::new())?;
-        let at_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        for (place, partition) in &survey.partitions {
+pub(super) fn measure(
+    client: &mut Client,
+    time: Duration,
+) -> Result<BTreeMap<TopicPartition, u64>, ClientError> {
+    let mut growths: BTreeMap<TopicPartition, Growth> = BTreeMap::new();
+    let started = Instant::now();
+    for sample in 0..=SAMPLES {
+        thread::sleep((time * sample / SAMPLES).saturating_sub(started.elapsed()));
+        let survey = Survey::collect(client, BTreeMap::new())?;
+        let at_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        for (topic_partition, partition) in &survey.partitions {
             let size = partition.leader.and_then(|leader| {
-                Some(Size { leader, bytes: *survey.broker(leader)?.held.get(place)?, at_ms })
+                Some(Size {
+                    leader,
+                    bytes: *survey.broker(leader)?.replica_bytes.get(topic_partition)?,
+                    at_ms,
+                })
             });
             if let Some(size) = size {
-                growths.entry(place.clone()).or_default().see(size);
+                growths.entry(topic_partition.clone()).or_default().record(size);
             }
         }
     }
-    Ok(growths.into_iter().map(|(place, growth)| (place, growth.bytes_a_second())).collect())
+    Ok(growths
+        .into_iter()
+        .map(|(topic_partition, growth)| (topic_partition, growth.bytes_per_second()))
+        .collect())
 }
 
 #[derive(Clone, Copy)]
@@ -48,7 +58,7 @@ struct Growth {
 }
 
 impl Growth {
-    fn see(&mut self, now: Size) {
+    fn record(&mut self, now: Size) {
         // Each replica applies retention on its own schedule, so sizes from different leaders are not
         // comparable.
         let is_comparable = |last: &Size| last.leader == now.leader && last.bytes <= now.bytes;
@@ -58,7 +68,7 @@ impl Growth {
         }
     }
 
-    fn bytes_a_second(&self) -> u64 {
+    fn bytes_per_second(&self) -> u64 {
         self.bytes.saturating_mul(1000).checked_div(self.time_ms).unwrap_or(0)
     }
 }
@@ -70,11 +80,11 @@ mod tests {
     #[test]
     fn removed_records_and_new_leaders_do_not_falsify_the_rate() {
         let mut growth = Growth::default();
-        assert_eq!(growth.bytes_a_second(), 0);
-        let looks = [(1, 5000, 0), (1, 5200, 2000), (1, 300, 4000), (2, 9000, 6000), (2, 9200, 8000)];
-        for (leader, bytes, at_ms) in looks {
-            growth.see(Size { leader, bytes, at_ms });
+        assert_eq!(growth.bytes_per_second(), 0);
+        let samples = [(1, 5000, 0), (1, 5200, 2000), (1, 300, 4000), (2, 9000, 6000), (2, 9200, 8000)];
+        for (leader, bytes, at_ms) in samples {
+            growth.record(Size { leader, bytes, at_ms });
         }
-        assert_eq!(growth.bytes_a_second(), 100);
+        assert_eq!(growth.bytes_per_second(), 100);
     }
 }

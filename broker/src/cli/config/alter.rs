@@ -1,6 +1,6 @@
 //! `millstream config set` and `unset`.
 
-use super::{Whose, connect};
+use super::{ResourceSelector, connect};
 use crate::cli::client::{Alteration, Brokers, Operation};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
@@ -18,7 +18,7 @@ Examples:
   millstream config set broker all message.max.bytes=2097152 --dry-run")]
 pub(crate) struct Set {
     #[command(flatten)]
-    whose: Whose,
+    whose: ResourceSelector,
     /// KEY=VALUE sets a value; KEY+=VALUE appends to a list, and KEY-=VALUE removes from it
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = alteration)]
     changes: Vec<Alteration>,
@@ -35,7 +35,7 @@ pub(crate) struct Set {
   millstream config unset broker 1 message.max.bytes log.segment.bytes")]
 pub(crate) struct Unset {
     #[command(flatten)]
-    whose: Whose,
+    whose: ResourceSelector,
     /// The settings to reset
     #[arg(required = true, value_name = "KEY")]
     names: Vec<String>,
@@ -56,18 +56,23 @@ pub(crate) fn unset(arguments: &Unset) -> Result<(), Failure> {
     alter(&arguments.whose, &changes, &arguments.brokers, arguments.dry_run)
 }
 
-fn alter(whose: &Whose, changes: &[Alteration], brokers: &Brokers, dry_run: bool) -> Result<(), Failure> {
-    let resource = whose.resource()?;
+fn alter(
+    selector: &ResourceSelector,
+    changes: &[Alteration],
+    brokers: &Brokers,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let resource = selector.resource()?;
     let mut client = connect(brokers, &resource)?;
-    client.alter_configs(&resource, changes, dry_run).map_err(|error| whose.failed(error))?;
+    client.alter_configs(&resource, changes, dry_run).map_err(|error| selector.failed(error))?;
     let mut output = Output::stdout();
     for change in changes {
-        output.line(&told(whose, change, dry_run))?;
+        output.line(&format_change(selector, change, dry_run))?;
     }
     output.flush()
 }
 
-fn told(whose: &Whose, change: &Alteration, dry_run: bool) -> String {
+fn format_change(selector: &ResourceSelector, change: &Alteration, dry_run: bool) -> String {
     let (name, value) = (&change.name, change.value.as_deref().unwrap_or_default());
     // The setting's name may have a listener prefix.
     let is_secret =
@@ -80,7 +85,7 @@ fn told(whose: &Whose, change: &Alteration, dry_run: bool) -> String {
         Operation::Delete => format!("{name} back to its default"),
     };
     let done = if dry_run { "could be changed" } else { "changed" };
-    format!("{whose} {done}: {what}")
+    format!("{selector} {done}: {what}")
 }
 
 /// Parses one change. The value may be empty or contain another `=`.
@@ -103,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_told_by_their_sign() {
+    fn operator_selects_the_operation() {
         let is = |text, name: &str, operation, value: &str| {
             let value = Some(value.to_owned());
             assert_eq!(alteration(text), Ok(Alteration { name: name.to_owned(), operation, value }));

@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let command_line = CommandLine { settings: arguments.settings.clone(), ..CommandLine::default() };
-    let mut config = start::configured(Some(&arguments.file), &command_line).map_err(Failure::failed)?;
+    let mut config = start::load_config(Some(&arguments.file), &command_line).map_err(Failure::failed)?;
     let keys = keys::check(&mut config);
     let mut output = Output::stdout();
     for note in &config.notes {

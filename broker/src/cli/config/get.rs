@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Whose, connect};
+use super::{ResourceSelector, connect};
 use crate::cli::client::{Brokers, Setting};
 use crate::cli::failure::Failure;
 use crate::cli::output::{JSON_VERSION, Output, Table};
@@ -15,7 +15,7 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
   millstream config get broker all --json | jq '.settings[] | {name, value}'")]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    whose: Whose,
+    whose: ResourceSelector,
     /// Show only these settings, even if they have their default values
     #[arg(value_name = "SETTING")]
     names: Vec<String>,
@@ -45,15 +45,15 @@ struct Row<'a> {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let whose = &arguments.whose;
-    let resource = whose.resource()?;
+    let selector = &arguments.whose;
+    let resource = selector.resource()?;
     let mut client = connect(&arguments.brokers, &resource)?;
     let described = client.describe_configs(&resource, &arguments.names);
-    let settings = described.map_err(|error| whose.failed(error))?;
+    let settings = described.map_err(|error| selector.failed(error))?;
     if let Some(unknown) = arguments.names.iter().find(|name| settings.iter().all(|it| it.name != **name)) {
-        let text = format!("{whose} has no setting {unknown}");
-        let next = "list the valid settings with `millstream config get` and --all";
-        return Err(Failure::failed(text).next(next));
+        let text = format!("{selector} has no setting {unknown}");
+        let hint = "list the valid settings with `millstream config get` and --all";
+        return Err(Failure::failed(text).hint(hint));
     }
     let is_shown = |setting: &&Setting| arguments.all || !arguments.names.is_empty() || !setting.is_default();
     let shown: Vec<&Setting> = settings.iter().filter(is_shown).collect();
@@ -69,7 +69,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["CONFIG", "VALUE", "SET BY"]);
     for setting in shown {
-        table.row(vec![setting.name.clone(), setting.shown_value().to_owned(), setting.set_by().to_owned()]);
+        table.row(vec![
+            setting.name.clone(),
+            setting.shown_value().to_owned(),
+            setting.source_name().to_owned(),
+        ]);
     }
     output.table(&table)?;
     output.flush()
@@ -79,7 +83,7 @@ fn row(setting: &Setting) -> Row<'_> {
     Row {
         name: &setting.name,
         value: setting.value.as_deref(),
-        source: setting.set_by(),
+        source: setting.source_name(),
         sensitive: setting.is_sensitive,
     }
 }

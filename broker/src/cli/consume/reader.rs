@@ -9,15 +9,15 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::records::aborted::Aborted;
+use protocol::records::aborted::AbortedFilter;
 use protocol::records::batch::BatchView;
 use protocol::records::compression::Decompressor;
-use protocol::records::old::entries;
+use protocol::records::legacy::entries;
 use protocol::records::record::Record;
 
-use crate::cli::UNPACKED_BYTES_MAX;
+use crate::cli::DECOMPRESSED_BYTES_MAX;
 use crate::cli::bounds::{Bounds, Range};
-use crate::cli::client::{Client, ClientError, EARLIEST, Isolation, LATEST, Missing, Patience, Topic};
+use crate::cli::client::{Backoff, Client, ClientError, EARLIEST, IfMissing, Isolation, LATEST, Topic};
 use crate::cli::failure::Failure;
 
 /// A record and where it came from.
@@ -31,7 +31,7 @@ pub(super) struct Consumed<'a> {
 }
 
 /// A callback that processes a record and returns whether to continue.
-pub(super) type Taker<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
+pub(super) type RecordHandler<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
 
 pub(super) struct Reader {
     client: Client,
@@ -40,7 +40,7 @@ pub(super) struct Reader {
     ranges: BTreeMap<i32, Range>,
     decompressor: Decompressor,
     /// The retry backoff, reset after each successful round.
-    patience: Patience,
+    backoff: Backoff,
 }
 
 const WAIT_MS: i32 = 500;
@@ -61,22 +61,25 @@ impl Reader {
     ) -> Result<Self, Failure> {
         let name = topic.name.clone();
         let (topic, ranges) = client.retry(|client| {
-            let topic = client.topic(&name, Missing::Fails)?;
+            let topic = client.topic(&name, IfMissing::Fail)?;
             let ranges = bounds.resolve(client, &topic, partitions, isolation)?;
             Ok((topic, ranges))
         })?;
         for (index, range) in &ranges {
-            if let Some(asked) = bounds.exact().filter(|asked| *asked != range.next) {
-                let why = if asked < range.next { "has been deleted" } else { "is beyond the end" };
-                note(&format!("{name} [{index}]: offset {asked} {why}; starting at {}", range.next));
+            if let Some(requested) = bounds.exact().filter(|requested| *requested != range.next) {
+                let why = if requested < range.next { "has been deleted" } else { "is beyond the end" };
+                print_notice(&format!(
+                    "{name} [{index}]: offset {requested} {why}; starting at {}",
+                    range.next
+                ));
             }
         }
-        let patience = Patience::new(client.timeout());
-        Ok(Self { client, topic, isolation, ranges, decompressor: Decompressor::new(), patience })
+        let backoff = Backoff::new(client.timeout());
+        Ok(Self { client, topic, isolation, ranges, decompressor: Decompressor::new(), backoff })
     }
 
     /// Whether any partition has records left to read, now or in the future.
-    pub(super) fn is_open(&self) -> bool {
+    pub(super) fn has_more(&self) -> bool {
         self.ranges.values().any(is_wanted)
     }
 
@@ -87,14 +90,14 @@ impl Reader {
     }
 
     /// Fetches once from every leader, waiting up to half a second for new records.
-    pub(super) fn round(&mut self, taker: &mut Taker<'_>) -> Result<(), Failure> {
-        match self.try_round(taker)? {
+    pub(super) fn poll(&mut self, handler: &mut RecordHandler<'_>) -> Result<(), Failure> {
+        match self.try_poll(handler)? {
             Ok(()) => {
-                self.patience = Patience::new(self.client.timeout());
+                self.backoff = Backoff::new(self.client.timeout());
                 Ok(())
             }
-            Err(error) if error.is_retriable() && self.patience.wait() => {
-                match self.client.topic(&self.topic.name, Missing::Fails) {
+            Err(error) if error.is_retriable() && self.backoff.wait() => {
+                match self.client.topic(&self.topic.name, IfMissing::Fail) {
                     Ok(topic) => self.topic = topic,
                     Err(error) if error.is_retriable() => {}
                     Err(error) => return Err(error.into()),
@@ -106,28 +109,28 @@ impl Reader {
     }
 
     /// The outer error is fatal. The inner error may be retriable.
-    fn try_round(&mut self, taker: &mut Taker<'_>) -> Result<Result<(), ClientError>, Failure> {
+    fn try_poll(&mut self, handler: &mut RecordHandler<'_>) -> Result<Result<(), ClientError>, Failure> {
         let mut failed = Ok(());
-        let mut asked = Vec::new();
+        let mut in_flight = Vec::new();
         for (leader, partitions) in self.by_leader(&mut failed) {
             let request = self.request(&partitions);
             match self.client.send(leader, &request, self.topic.version_max(FETCH_IDS_FROM)) {
-                Ok(pending) => asked.push((leader, pending)),
+                Ok(pending) => in_flight.push((leader, pending)),
                 Err(error) => failed = Err(error),
             }
         }
-        for (leader, pending) in asked {
-            let answer: FetchResponse = match self.client.receive(leader, &pending) {
-                Ok(answer) => answer,
+        for (leader, pending) in in_flight {
+            let response: FetchResponse = match self.client.receive(leader, &pending) {
+                Ok(response) => response,
                 Err(error) => {
                     failed = Err(error);
                     continue;
                 }
             };
             let what = || format!("cannot consume from node {leader}");
-            failed = failed.and(ClientError::check(answer.error_code, None, what));
-            for partition in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
-                match self.take(leader, &partition, taker)? {
+            failed = failed.and(ClientError::check(response.error_code, None, what));
+            for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+                match self.process_partition(leader, &partition, handler)? {
                     Ok(ControlFlow::Continue(())) => {}
                     Ok(ControlFlow::Break(())) => return Ok(Ok(())),
                     Err(error) => failed = Err(error),
@@ -169,52 +172,52 @@ impl Reader {
         }
     }
 
-    fn take(
+    fn process_partition(
         &mut self,
         leader: i32,
-        answer: &PartitionData,
-        taker: &mut Taker<'_>,
+        response: &PartitionData,
+        handler: &mut RecordHandler<'_>,
     ) -> Result<Result<ControlFlow<()>, ClientError>, Failure> {
-        let index = answer.partition_index;
-        if ErrorCode(answer.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE {
-            return Ok(self.find_again(index).map(ControlFlow::Continue));
+        let index = response.partition_index;
+        if ErrorCode(response.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE {
+            return Ok(self.reset_position(index).map(ControlFlow::Continue));
         }
         let what = || format!("cannot consume {} [{index}]", self.topic.name);
-        if let Err(error) = ClientError::check(answer.error_code, None, what) {
+        if let Err(error) = ClientError::check(response.error_code, None, what) {
             return Ok(Err(error));
         }
         let Some(mut range) = self.ranges.get(&index).copied() else {
             return Ok(Ok(ControlFlow::Continue(())));
         };
-        let records = answer.records.as_deref().unwrap_or_default();
-        let mut aborted = Aborted::new(answer.aborted_transactions.as_deref().unwrap_or_default());
+        let records = response.records.as_deref().unwrap_or_default();
+        let mut aborted = AbortedFilter::new(response.aborted_transactions.as_deref().unwrap_or_default());
         let before = range.next;
         for entry in entries(records) {
-            let entry = entry.map_err(|error| self.damaged(index, range.next, &error))?;
+            let entry = entry.map_err(|error| self.corruption_error_at(index, range.next, &error))?;
             let batch = entry.batch();
-            let flow = self.take_batch(leader, index, &mut range, &batch, &mut aborted, taker)?;
+            let flow = self.process_batch(leader, index, &mut range, &batch, &mut aborted, handler)?;
             if flow.is_break() {
                 return Ok(Ok(flow));
             }
         }
         self.ranges.insert(index, range);
         if !records.is_empty() && range.next == before {
-            return Err(self.damaged(index, before, &"the broker returned no complete batch"));
+            return Err(self.corruption_error_at(index, before, &"the broker returned no complete batch"));
         }
         Ok(Ok(ControlFlow::Continue(())))
     }
 
-    fn take_batch(
+    fn process_batch(
         &mut self,
         leader: i32,
         partition: i32,
         range: &mut Range,
         batch: &BatchView<'_>,
-        aborted: &mut Aborted,
-        taker: &mut Taker<'_>,
+        aborted: &mut AbortedFilter,
+        handler: &mut RecordHandler<'_>,
     ) -> Result<ControlFlow<()>, Failure> {
         let is_hidden = match self.isolation {
-            Isolation::ReadCommitted => aborted.drops(batch),
+            Isolation::ReadCommitted => aborted.should_skip(batch),
             Isolation::ReadUncommitted => batch.is_control(),
         };
         // A fetch response starts with the batch that contains the offset, so it may include earlier offsets.
@@ -222,16 +225,16 @@ impl Reader {
             return Ok(ControlFlow::Continue(()));
         }
         let (name, from) = (&self.topic.name, range.next);
-        batch.verify_crc().map_err(|error| damage(name, partition, from, &error))?;
+        batch.verify_crc().map_err(|error| corruption_error(name, partition, from, &error))?;
         if !is_hidden {
-            let records = batch.records(&mut self.decompressor, UNPACKED_BYTES_MAX);
-            for record in records.map_err(|error| damage(name, partition, from, &error))? {
-                let record = record.map_err(|error| damage(name, partition, from, &error))?;
+            let records = batch.records(&mut self.decompressor, DECOMPRESSED_BYTES_MAX);
+            for record in records.map_err(|error| corruption_error(name, partition, from, &error))? {
+                let record = record.map_err(|error| corruption_error(name, partition, from, &error))?;
                 let offset = batch.offset_of(&record);
                 if offset < range.next || range.stop.is_some_and(|stop| offset >= stop) {
                     continue;
                 }
-                let flow = taker(&Consumed {
+                let flow = handler(&Consumed {
                     partition,
                     leader,
                     offset,
@@ -249,7 +252,7 @@ impl Reader {
     }
 
     /// Resets an out-of-range position. Retention has deleted the offset, or a new leader never had it.
-    fn find_again(&mut self, index: i32) -> Result<(), ClientError> {
+    fn reset_position(&mut self, index: i32) -> Result<(), ClientError> {
         let end = |client: &mut Client, topic: &Topic, end| {
             let mut found = client.offsets(topic, &[(index, end)], Isolation::ReadUncommitted);
             found.remove(&index).expect("the result has an entry for every requested partition")
@@ -260,12 +263,15 @@ impl Reader {
         let lost = range.next;
         range.next = lost.clamp(earliest, latest.max(earliest));
         let why = if lost < earliest { "was deleted meanwhile" } else { "is beyond the end" };
-        note(&format!("{} [{index}]: offset {lost} {why}; continuing at {}", self.topic.name, range.next));
+        print_notice(&format!(
+            "{} [{index}]: offset {lost} {why}; continuing at {}",
+            self.topic.name, range.next
+        ));
         Ok(())
     }
 
-    fn damaged(&self, partition: i32, offset: i64, why: &dyn std::fmt::Display) -> Failure {
-        damage(&self.topic.name, partition, offset, why)
+    fn corruption_error_at(&self, partition: i32, offset: i64, why: &dyn std::fmt::Display) -> Failure {
+        corruption_error(&self.topic.name, partition, offset, why)
     }
 }
 
@@ -273,14 +279,14 @@ fn is_wanted(range: &Range) -> bool {
     range.stop.is_none_or(|stop| range.next < stop)
 }
 
-fn damage(topic: &str, partition: i32, offset: i64, why: &dyn std::fmt::Display) -> Failure {
-    Failure::failed(format!("{topic} [{partition}] from offset {offset}: {why}")).next(
+fn corruption_error(topic: &str, partition: i32, offset: i64, why: &dyn std::fmt::Display) -> Failure {
+    Failure::failed(format!("{topic} [{partition}] from offset {offset}: {why}")).hint(
         "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is \
          corrupt too",
     )
 }
 
 /// Prints a notice to standard error, so that it does not mix with the records.
-fn note(text: &str) {
+fn print_notice(text: &str) {
     let _ = writeln!(io::stderr(), "millstream: {text}");
 }

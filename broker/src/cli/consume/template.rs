@@ -37,8 +37,9 @@ impl Template {
                     rest = &rest[taken..];
                 }
                 b'%' => {
-                    let (name, after) =
-                        rest.split_first().ok_or("the format ends with a single %; write %% for a percent sign")?;
+                    let (name, after) = rest
+                        .split_first()
+                        .ok_or("the format ends with a single %; write %% for a percent sign")?;
                     template.token(*name)?;
                     rest = after;
                 }
@@ -86,7 +87,7 @@ impl Template {
         Ok(())
     }
 
-    pub(crate) fn fill(&self, topic: &str, consumed: &Consumed<'_>, shows_null: bool, out: &mut Vec<u8>) {
+    pub(crate) fn render(&self, topic: &str, consumed: &Consumed<'_>, shows_null: bool, out: &mut Vec<u8>) {
         let null: &[u8] = if shows_null { b"NULL" } else { b"" };
         let record = consumed.record;
         for part in &self.parts {
@@ -132,7 +133,7 @@ mod tests {
     use super::*;
 
     /// Renders `template` for a record at offset 7 of partition 3.
-    fn filled(template: &Template, key: Option<&[u8]>, value: Option<&[u8]>, shows_null: bool) -> Vec<u8> {
+    fn rendered(template: &Template, key: Option<&[u8]>, value: Option<&[u8]>, shows_null: bool) -> Vec<u8> {
         let mut builder = BatchBuilder::new(BatchHeader { base_offset: 7, ..BatchHeader::default() });
         let headers = [Header { key: b"a", value: Some(b"1") }, Header { key: b"b", value: None }];
         builder.append(1_000, key, value, &headers).unwrap();
@@ -149,14 +150,14 @@ mod tests {
             record: &record,
         };
         let mut out = Vec::new();
-        template.fill("orders", &consumed, shows_null, &mut out);
+        template.render("orders", &consumed, shows_null, &mut out);
         out
     }
 
     #[test]
     fn every_token_stands_for_its_part_of_the_record() {
         let is = |format: &str, expected: &str| {
-            let out = filled(&Template::parse(format).unwrap(), Some(b"key"), Some(b"value"), false);
+            let out = rendered(&Template::parse(format).unwrap(), Some(b"key"), Some(b"value"), false);
             assert_eq!(String::from_utf8(out).unwrap(), expected, "{format}");
         };
         is(
@@ -169,17 +170,20 @@ mod tests {
     }
 
     #[test]
-    fn null_is_nothing_or_named() {
+    fn null_is_printed_as_empty_or_null() {
         let template = Template::parse("[%k|%s|%K|%S]").unwrap();
-        assert_eq!(filled(&template, None, None, false), b"[||-1|-1]");
-        assert_eq!(filled(&template, None, None, true), b"[NULL|NULL|-1|-1]");
-        assert_eq!(filled(&Template::parse("%R").unwrap(), None, None, true), [0xff; 4]);
+        assert_eq!(rendered(&template, None, None, false), b"[||-1|-1]");
+        assert_eq!(rendered(&template, None, None, true), b"[NULL|NULL|-1|-1]");
+        assert_eq!(rendered(&Template::parse("%R").unwrap(), None, None, true), [0xff; 4]);
     }
 
     #[test]
     fn without_a_format_payloads_are_lines() {
-        assert_eq!(filled(&Template::lines(None), Some(b"k"), Some(b"v"), false), b"v\n");
-        assert_eq!(filled(&Template::lines(Some(b": ".to_vec())), Some(b"k"), Some(b"v"), false), b"k: v\n");
+        assert_eq!(rendered(&Template::lines(None), Some(b"k"), Some(b"v"), false), b"v\n");
+        assert_eq!(
+            rendered(&Template::lines(Some(b": ".to_vec())), Some(b"k"), Some(b"v"), false),
+            b"k: v\n"
+        );
     }
 
     #[test]

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_that_of_the_standard() {
+    fn encoding_matches_the_standard() {
         for (bytes, text) in [
             ("", ""),
             ("f", "Zg=="),
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_is_refused() {
+    fn invalid_text_is_rejected() {
         for text in ["Z", "Zg=", "Zg===", "Z*==", "Zm9v=", "====", "Zm 9v"] {
             assert_eq!(decode(text), None, "{text}");
         }

@@ -1,7 +1,7 @@
 //! `millstream group delete`.
 
 use crate::cli::client::{Brokers, Client};
-use crate::cli::failure::{Failure, all_told};
+use crate::cli::failure::{Failure, report_all};
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
@@ -27,5 +27,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    all_told(failures)
+    report_all(failures)
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{no_such_group, place};
-use crate::cli::client::groups::{Committed, Group};
-use crate::cli::client::{Brokers, Client, Isolation, LATEST, Missing};
+use super::{format_partition, no_such_group};
+use crate::cli::client::groups::{CommittedOffsets, Group};
+use crate::cli::client::{Brokers, Client, IfMissing, Isolation, LATEST};
 use crate::cli::failure::Failure;
 use crate::cli::output::{JSON_VERSION, Output, Table};
 
@@ -88,7 +88,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.flush()
 }
 
-fn description(client: &mut Client, name: &str, group: Group, committed: &Committed) -> Description {
+fn description(client: &mut Client, name: &str, group: Group, committed: &CommittedOffsets) -> Description {
     let mut owners: BTreeMap<(&str, i32), &str> = BTreeMap::new();
     for member in &group.members {
         for (topic, indexes) in member.partitions.iter().flatten() {
@@ -105,9 +105,9 @@ fn description(client: &mut Client, name: &str, group: Group, committed: &Commit
     }
     let mut partitions = Vec::new();
     for (topic, of_topic) in shown {
-        let ends = ends(client, topic, &of_topic);
+        let end_offsets = end_offsets(client, topic, &of_topic);
         partitions.extend(of_topic.into_iter().map(|(index, committed)| {
-            let end = ends.get(&index).copied();
+            let end = end_offsets.get(&index).copied();
             Partition {
                 topic: topic.to_owned(),
                 index,
@@ -131,10 +131,14 @@ fn description(client: &mut Client, name: &str, group: Group, committed: &Commit
 }
 
 /// Returns the current end offsets of the partitions whose leaders respond.
-fn ends(client: &mut Client, topic: &str, of_topic: &BTreeMap<i32, Option<i64>>) -> BTreeMap<i32, i64> {
-    let Ok(topic) = client.topic(topic, Missing::Fails) else { return BTreeMap::new() };
-    let asked: Vec<(i32, i64)> = of_topic.keys().map(|index| (*index, LATEST)).collect();
-    let found = client.offsets(&topic, &asked, Isolation::ReadUncommitted);
+fn end_offsets(
+    client: &mut Client,
+    topic: &str,
+    of_topic: &BTreeMap<i32, Option<i64>>,
+) -> BTreeMap<i32, i64> {
+    let Ok(topic) = client.topic(topic, IfMissing::Fail) else { return BTreeMap::new() };
+    let requested: Vec<(i32, i64)> = of_topic.keys().map(|index| (*index, LATEST)).collect();
+    let found = client.offsets(&topic, &requested, Isolation::ReadUncommitted);
     found.into_iter().filter_map(|(index, offset)| Some((index, offset.ok()?))).collect()
 }
 
@@ -160,7 +164,7 @@ fn print(output: &mut Output<'_>, group: &Description) -> Result<(), Failure> {
         let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
         for it in &group.partitions {
             table.row(vec![
-                place(&it.topic, it.index),
+                format_partition(&it.topic, it.index),
                 number(it.committed),
                 number(it.end),
                 number(it.lag),

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::place;
+use super::format_partition;
 use crate::cli::bounds::{Bound, Bounds};
-use crate::cli::client::groups::Committed;
-use crate::cli::client::{Brokers, Client, EARLIEST, Isolation, LATEST, Missing, Topic};
+use crate::cli::client::groups::CommittedOffsets;
+use crate::cli::client::{Brokers, Client, EARLIEST, IfMissing, Isolation, LATEST, Topic};
 use crate::cli::failure::Failure;
 use crate::cli::output::{JSON_VERSION, Output, Table};
 
@@ -69,12 +69,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let before = client.retry(|client| client.committed(&arguments.group))?;
     let names =
         if arguments.topics.is_empty() { before.keys().cloned().collect() } else { arguments.topics.clone() };
-    let nothing = BTreeMap::new();
-    let mut after = Committed::new();
+    let no_offsets = BTreeMap::new();
+    let mut after = CommittedOffsets::new();
     for name in names {
-        let topic = client.topic(&name, Missing::Fails)?;
-        let committed = before.get(&name).unwrap_or(&nothing);
-        let partitions = wanted(arguments, &topic, committed)?;
+        let topic = client.topic(&name, IfMissing::Fail)?;
+        let committed = before.get(&name).unwrap_or(&no_offsets);
+        let partitions = selected_partitions(arguments, &topic, committed)?;
         let offsets = match bounds {
             Some(bounds) => {
                 let found = bounds.resolve(&mut client, &topic, &partitions, Isolation::ReadUncommitted)?;
@@ -99,7 +99,11 @@ fn bounds(text: &str) -> Result<Bounds, String> {
 
 /// Returns the partitions to reset: those given with `--partitions`, else all partitions of an explicitly
 /// named topic, else those with a committed offset.
-fn wanted(arguments: &Arguments, topic: &Topic, committed: &BTreeMap<i32, i64>) -> Result<Vec<i32>, Failure> {
+fn selected_partitions(
+    arguments: &Arguments,
+    topic: &Topic,
+    committed: &BTreeMap<i32, i64>,
+) -> Result<Vec<i32>, Failure> {
     let all = topic.partitions.iter().map(|partition| partition.index);
     if !arguments.partitions.is_empty() {
         let missing = arguments.partitions.iter().find(|index| topic.partition(**index).is_none());
@@ -121,14 +125,14 @@ fn shifted(
     shift: i64,
 ) -> Result<BTreeMap<i32, i64>, Failure> {
     let mut end = |which: i64| {
-        let asked: Vec<(i32, i64)> = partitions.iter().map(|index| (*index, which)).collect();
-        client.offsets(topic, &asked, Isolation::ReadUncommitted)
+        let requested: Vec<(i32, i64)> = partitions.iter().map(|index| (*index, which)).collect();
+        client.offsets(topic, &requested, Isolation::ReadUncommitted)
     };
     let (mut earliest, mut latest) = (end(EARLIEST), end(LATEST));
     let mut offsets = BTreeMap::new();
     for index in partitions {
         let Some(offset) = committed.get(index) else {
-            let text = format!("nothing is committed for {}", place(&topic.name, *index));
+            let text = format!("nothing is committed for {}", format_partition(&topic.name, *index));
             return Err(Failure::failed(text));
         };
         let low = earliest.remove(index).expect("the partition was requested")?;
@@ -138,7 +142,7 @@ fn shifted(
     Ok(offsets)
 }
 
-fn print(arguments: &Arguments, before: &Committed, after: &Committed) -> Result<(), Failure> {
+fn print(arguments: &Arguments, before: &CommittedOffsets, after: &CommittedOffsets) -> Result<(), Failure> {
     let rows: Vec<Row<'_>> = after
         .iter()
         .flat_map(|(topic, offsets)| {
@@ -159,7 +163,7 @@ fn print(arguments: &Arguments, before: &Committed, after: &Committed) -> Result
     let mut table = Table::new(&["PARTITION", "BEFORE", "AFTER"]);
     for row in rows {
         let before = row.before.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
-        table.row(vec![place(row.topic, row.index), before, row.after.to_string()]);
+        table.row(vec![format_partition(row.topic, row.index), before, row.after.to_string()]);
     }
     output.table(&table)?;
     if !arguments.execute {

@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use protocol::records::batch::{BatchError, LENGTH_OVERHEAD_BYTES, next_len};
-use protocol::records::old::Entry;
+use protocol::records::legacy::Entry;
 
 pub(in crate::cli) struct BatchFile {
     reader: BufReader<File>,
@@ -35,7 +35,7 @@ pub(in crate::cli) struct Stopped {
 const READ_BYTES: usize = 1 << 20;
 /// The header bytes up to and including the magic byte, which are enough to determine the batch length.
 const HEAD_BYTES: u64 = 17;
-const LENGTH_AT: usize = 8;
+const LENGTH_POSITION: usize = 8;
 
 impl BatchFile {
     pub(in crate::cli) fn open(path: &Path) -> io::Result<Self> {
@@ -54,19 +54,19 @@ impl BatchFile {
             return Ok(Next::End);
         }
         self.batch.clear();
-        self.read_on(HEAD_BYTES.min(left))?;
-        let whole = match next_len(&self.batch) {
+        self.read_more(HEAD_BYTES.min(left))?;
+        let batch_bytes = match next_len(&self.batch) {
             _ if (self.batch.len() as u64) < HEAD_BYTES => {
                 return self.stopped("the file ends within a batch's header");
             }
             Err(error) => return self.stopped(&error.to_string()),
             Ok(_) => LENGTH_OVERHEAD_BYTES as u64 + u64::from(self.length_field()),
         };
-        if whole > left {
-            return self.stopped(&format!("a batch of {whole} bytes where {left} are left"));
+        if batch_bytes > left {
+            return self.stopped(&format!("a batch of {batch_bytes} bytes where {left} are left"));
         }
-        self.read_on(whole - HEAD_BYTES)?;
-        if (self.batch.len() as u64) < whole {
+        self.read_more(batch_bytes - HEAD_BYTES)?;
+        if (self.batch.len() as u64) < batch_bytes {
             return self.stopped("the file became shorter while it was read");
         }
         let position = self.position;
@@ -74,18 +74,18 @@ impl BatchFile {
         if let Err(error) = Entry::parse(&self.batch) {
             return self.stopped(&error.to_string());
         }
-        self.position += whole;
+        self.position += batch_bytes;
         let batch = Entry::parse(&self.batch).map_err(|error: BatchError| io::Error::other(error))?;
         Ok(Next::Batch(position, batch))
     }
 
-    fn read_on(&mut self, bytes: u64) -> io::Result<()> {
+    fn read_more(&mut self, bytes: u64) -> io::Result<()> {
         (&mut self.reader).take(bytes).read_to_end(&mut self.batch).map(|_| ())
     }
 
     /// Returns the batch's length field. The header must have been read and validated.
     fn length_field(&self) -> u32 {
-        let field = self.batch[LENGTH_AT..].first_chunk().expect("the header contains the length");
+        let field = self.batch[LENGTH_POSITION..].first_chunk().expect("the header contains the length");
         u32::from_be_bytes(*field)
     }
 
@@ -121,7 +121,7 @@ mod tests {
     use protocol::records::builder::BatchBuilder;
 
     use super::*;
-    use crate::cli::scratch::Folder;
+    use crate::cli::scratch::TempDir;
 
     fn batch() -> Vec<u8> {
         let mut builder = BatchBuilder::new(BatchHeader::default());
@@ -131,8 +131,8 @@ mod tests {
 
     /// Returns the positions of the batches, and where and why reading stopped.
     fn read(bytes: &[u8]) -> (Vec<u64>, Option<Stopped>) {
-        let folder = Folder::new("batches");
-        let path = folder.path().join("00000000000000000000.log");
+        let temp_dir = TempDir::new("batches");
+        let path = temp_dir.path().join("00000000000000000000.log");
         fs::write(&path, bytes).unwrap();
         let mut file = BatchFile::open(&path).unwrap();
         let mut found = Vec::new();
@@ -146,16 +146,16 @@ mod tests {
     }
 
     #[test]
-    fn every_whole_batch_is_found_and_what_follows_is_told() {
+    fn complete_batches_are_read_and_the_rest_is_reported() {
         let batch = batch();
         let len = batch.len() as u64;
         let two = batch.repeat(2);
         assert_eq!(read(&two), (vec![0, len], None));
         assert_eq!(read(b""), (vec![], None));
-        for cut in 1..batch.len() {
-            let (found, stopped) = read(&two[..batch.len() + cut]);
+        for partial_len in 1..batch.len() {
+            let (found, stopped) = read(&two[..batch.len() + partial_len]);
             let stopped = stopped.unwrap();
-            assert_eq!((found, stopped.position, stopped.bytes_left), (vec![0], len, cut as u64));
+            assert_eq!((found, stopped.position, stopped.bytes_left), (vec![0], len, partial_len as u64));
         }
         let (found, stopped) = read(&[&batch[..], &[0; 5000]].concat());
         let stopped = stopped.unwrap();

@@ -9,13 +9,13 @@ use protocol::primitives::DecodeError;
 use protocol::records::batch::{BatchView, NO_SEQUENCE, sequence_after};
 use protocol::records::compression::{Codec, Decompressor};
 use protocol::records::control::ControlRecord;
-use protocol::records::old::Entry;
+use protocol::records::legacy::Entry;
 use protocol::records::record::Record;
 use storage::format::{self, SegmentFile, parse_segment_file_name};
 
 use super::batches::{BatchFile, Next};
-use super::{commit_log_notes, listed, name, unreadable};
-use crate::cli::UNPACKED_BYTES_MAX;
+use super::{commit_log_notices, file_name, list_dir, unreadable};
+use crate::cli::DECOMPRESSED_BYTES_MAX;
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 use crate::cli::progress::{Progress, Unit};
@@ -69,13 +69,13 @@ impl Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut output = Output::stdout();
-    let dumped = dump_all(arguments, &mut output).and_then(|damaged| output.flush().map(|()| damaged));
-    for (dir, note) in commit_log_notes(&arguments.paths) {
+    let dumped = dump_all(arguments, &mut output).and_then(|corrupt| output.flush().map(|()| corrupt));
+    for (dir, note) in commit_log_notices(&arguments.paths) {
         // The notice goes to standard error, because standard output follows the format of Kafka's tool.
         let _ = writeln!(io::stderr(), "millstream: note: {}: {note}", dir.display());
     }
-    let damaged = dumped?;
-    match damaged {
+    let corrupt = dumped?;
+    match corrupt {
         0 => Ok(()),
         1 => Err(Failure::failed("one file is corrupt")),
         many => Err(Failure::failed(format!("{many} files are corrupt"))),
@@ -99,27 +99,27 @@ fn dump_all(arguments: &Arguments, output: &mut Output<'_>) -> Result<u32, Failu
         return Err(Failure::failed("no log files were found"));
     }
     let mut progress = Progress::beside_output(Unit::Bytes);
-    let bytes = |path: &PathBuf| fs::metadata(path).map_or(0, |facts| facts.len());
-    progress.expect(files.iter().filter(|path| kind(path) == Some(Kind::Batches)).map(bytes).sum());
-    let mut damaged = 0;
+    let bytes = |path: &PathBuf| fs::metadata(path).map_or(0, |file_metadata| file_metadata.len());
+    progress.set_total(files.iter().filter(|path| kind(path) == Some(Kind::Batches)).map(bytes).sum());
+    let mut corrupt = 0;
     for path in files {
         output.line(&format!("Dumping {}", path.display()))?;
         let found = match kind(&path) {
-            Some(Kind::Batches) => batches(&path, arguments.depth(), &mut progress, output)?,
+            Some(Kind::Batches) => dump_batches(&path, arguments.depth(), &mut progress, output)?,
             Some(Kind::Small(file)) => small_files::dump(&path, file, output)?,
             None => None,
         };
         if let Some(found) = found {
             output.line(&format!("Damaged {} {found}", path.display()))?;
-            damaged += 1;
+            corrupt += 1;
         }
     }
     progress.finish();
-    Ok(damaged)
+    Ok(corrupt)
 }
 
-fn find(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Failure> {
-    for path in listed(folder)? {
+fn find(dir: &Path, files: &mut Vec<PathBuf>) -> Result<(), Failure> {
+    for path in list_dir(dir)? {
         if path.is_dir() {
             find(&path, files)?;
         } else if kind(&path).is_some() {
@@ -138,7 +138,7 @@ enum Kind {
 /// Determines a file's type from its name. Files that compaction or deletion has renamed keep their type.
 fn kind(path: &Path) -> Option<Kind> {
     use small_files::Kind as Small;
-    let name = name(path);
+    let name = file_name(path);
     if let Some((base_offset, file, _)) = parse_segment_file_name(name) {
         return Some(match file {
             SegmentFile::Log => Kind::Batches,
@@ -167,21 +167,21 @@ fn metadata_snapshot(name: &str) -> Option<(i64, i32)> {
 }
 
 /// Prints the batches of a file. Returns a description of the first corruption, if any.
-fn batches(
+fn dump_batches(
     path: &Path,
     depth: Depth,
     progress: &mut Progress,
     output: &mut Output<'_>,
 ) -> Result<Option<String>, Failure> {
     let failed = |error| unreadable(path, &error);
-    if let Some((end_offset, epoch)) = metadata_snapshot(name(path)) {
+    if let Some((end_offset, epoch)) = metadata_snapshot(file_name(path)) {
         output.line(&format!("Snapshot end offset: {end_offset}, epoch: {epoch}"))?;
-    } else if let Some((base_offset, ..)) = parse_segment_file_name(name(path)) {
+    } else if let Some((base_offset, ..)) = parse_segment_file_name(file_name(path)) {
         output.line(&format!("Log starting offset: {base_offset}"))?;
     }
     let mut file = BatchFile::open(path).map_err(failed)?;
     let mut decompressor = Decompressor::new();
-    let mut damage = None;
+    let mut corruption = None;
     loop {
         match file.next().map_err(failed)? {
             Next::Batch(position, entry) => {
@@ -190,23 +190,25 @@ fn batches(
                 let is_valid = batch.verify_crc();
                 output.line(&batch_line(&entry, position, is_valid.is_ok()))?;
                 if let Err(error) = is_valid {
-                    damage = damage.or_else(|| Some(format!("at byte {position}: {error}")));
+                    corruption = corruption.or_else(|| Some(format!("at byte {position}: {error}")));
                 } else if depth != Depth::Batch {
                     let walked = records(&batch, depth, &mut decompressor, output)?;
-                    damage = damage.or_else(|| walked.map(|why| format!("at byte {position}: {why}")));
+                    corruption =
+                        corruption.or_else(|| walked.map(|why| format!("at byte {position}: {why}")));
                 }
             }
-            Next::End => return Ok(damage),
+            Next::End => return Ok(corruption),
             Next::Stopped(stopped) => {
                 progress.advance(stopped.bytes_left);
                 let (bytes, position) = (stopped.bytes_left, stopped.position);
                 if stopped.is_zero {
-                    output
-                        .line(&format!("{bytes} bytes of preallocated space from byte {position} on are unused"))?;
-                    return Ok(damage);
+                    output.line(&format!(
+                        "{bytes} bytes of preallocated space from byte {position} on are unused"
+                    ))?;
+                    return Ok(corruption);
                 }
                 let here = format!("at byte {position}: {}; {bytes} bytes are left", stopped.why);
-                return Ok(damage.or(Some(here)));
+                return Ok(corruption.or(Some(here)));
             }
         }
     }
@@ -246,7 +248,7 @@ fn records(
     decompressor: &mut Decompressor,
     output: &mut Output<'_>,
 ) -> Result<Option<String>, Failure> {
-    let records = match batch.records(decompressor, UNPACKED_BYTES_MAX) {
+    let records = match batch.records(decompressor, DECOMPRESSED_BYTES_MAX) {
         Ok(records) => records,
         Err(error) => return Ok(Some(error.to_string())),
     };

@@ -31,19 +31,19 @@ impl File for PlainFile {
     }
 
     fn write_at(&self, _: u64, _: Bytes, _: Sync, _: Class) -> LocalFuture<'_, io::Result<()>> {
-        refused()
+        read_only_error()
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
-        refused()
+        read_only_error()
     }
 
     fn allocate(&self, _: u64, _: u64) -> LocalFuture<'_, io::Result<()>> {
-        refused()
+        read_only_error()
     }
 
     fn truncate(&self, _: u64) -> LocalFuture<'_, io::Result<()>> {
-        refused()
+        read_only_error()
     }
 
     fn len(&self) -> LocalFuture<'_, io::Result<u64>> {
@@ -51,14 +51,14 @@ impl File for PlainFile {
     }
 }
 
-fn refused() -> LocalFuture<'static, io::Result<()>> {
+fn read_only_error() -> LocalFuture<'static, io::Result<()>> {
     Box::pin(async { Err(io::ErrorKind::ReadOnlyFilesystem.into()) })
 }
 
 /// Runs a future that only reads a `PlainFile`, and is therefore ready on the first poll.
-pub(super) fn finished<T>(future: impl Future<Output = T>) -> T {
+pub(super) fn poll_ready<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(done) => done,
+        Poll::Ready(result) => result,
         Poll::Pending => unreachable!("operations on a plain file complete immediately"),
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use indicatif::HumanBytes;
 
 use self::directory::Directory;
-use super::{commit_log_notes, listed, name, unreadable};
+use super::{commit_log_notices, file_name, list_dir, unreadable};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 use crate::cli::progress::{Progress, Unit};
@@ -45,12 +45,12 @@ struct Findings<'w> {
     progress: Progress,
     partitions: u64,
     segments: u64,
-    damaged: u64,
+    corrupt: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Severity {
-    Damage,
+    Corruption,
     /// Harmless, or a normal result of an unclean shutdown.
     Note,
 }
@@ -58,9 +58,9 @@ enum Severity {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut findings = Findings::new(Output::stdout());
     verify(arguments, &mut findings)?;
-    let damaged = findings.damaged;
+    let corrupt = findings.corrupt;
     findings.finish()?;
-    match damaged {
+    match corrupt {
         0 => Ok(()),
         count => {
             let places = if count == 1 {
@@ -68,9 +68,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             } else {
                 format!("found corruption in {count} places")
             };
-            let next =
+            let hint =
                 "inspect it with `millstream log dump FILE`; a replica or a backup may have the data intact";
-            Err(Failure::failed(places).next(next))
+            Err(Failure::failed(places).hint(hint))
         }
     }
 }
@@ -79,45 +79,51 @@ fn verify(arguments: &Arguments, findings: &mut Findings<'_>) -> Result<(), Fail
     let directories =
         arguments.dirs.iter().map(|dir| Directory::open(dir)).collect::<Result<Vec<_>, Failure>>()?;
     let bytes = directories.iter().map(Directory::log_bytes).sum::<Result<u64, Failure>>()?;
-    findings.progress.expect(bytes);
+    findings.progress.set_total(bytes);
     let epochs = directories.iter().find_map(Directory::epochs);
     for directory in &directories {
         directory.verify(epochs, arguments.deep, findings)?;
     }
-    for (dir, note) in commit_log_notes(&arguments.dirs) {
-        findings.note(&dir, None, note)?;
+    for (dir, notice) in commit_log_notices(&arguments.dirs) {
+        findings.report_note(&dir, None, notice)?;
     }
     Ok(())
 }
 
 impl<'w> Findings<'w> {
     fn new(output: Output<'w>) -> Self {
-        Self { output, progress: Progress::new(Unit::Bytes), partitions: 0, segments: 0, damaged: 0 }
+        Self { output, progress: Progress::new(Unit::Bytes), partitions: 0, segments: 0, corrupt: 0 }
     }
 
-    fn found(&mut self, severity: Severity, path: &Path, at: Option<u64>, what: &str) -> Result<(), Failure> {
+    fn report(
+        &mut self,
+        severity: Severity,
+        path: &Path,
+        at: Option<u64>,
+        what: &str,
+    ) -> Result<(), Failure> {
         let word = match severity {
-            Severity::Damage => "damaged",
+            Severity::Corruption => "damaged",
             Severity::Note => "note",
         };
-        self.damaged += u64::from(severity == Severity::Damage);
+        self.corrupt += u64::from(severity == Severity::Corruption);
         let place = at.map_or_else(String::new, |position| format!(" at byte {position}"));
         let Self { output, progress, .. } = self;
         let line = format!("{word}: {}{place}: {what}", path.display());
-        progress.aside(|| output.line(&line).and_then(|()| output.flush()))
+        progress.suspend(|| output.line(&line).and_then(|()| output.flush()))
     }
 
-    fn damage(&mut self, path: &Path, at: Option<u64>, what: &str) -> Result<(), Failure> {
-        self.found(Severity::Damage, path, at, what)
+    fn report_corruption(&mut self, path: &Path, at: Option<u64>, what: &str) -> Result<(), Failure> {
+        self.report(Severity::Corruption, path, at, what)
     }
 
-    fn note(&mut self, path: &Path, at: Option<u64>, what: &str) -> Result<(), Failure> {
-        self.found(Severity::Note, path, at, what)
+    fn report_note(&mut self, path: &Path, at: Option<u64>, what: &str) -> Result<(), Failure> {
+        self.report(Severity::Note, path, at, what)
     }
 
     fn finish(mut self) -> Result<(), Failure> {
         let (bytes, took) = self.progress.finish();
-        let verdict = match self.damaged {
+        let verdict = match self.corrupt {
             0 => "nothing is damaged".to_owned(),
             count => format!("{count} damaged"),
         };
@@ -129,17 +135,17 @@ impl<'w> Findings<'w> {
 }
 
 /// Takes a shared lock that keeps brokers from starting on the directory. Fails if a broker is running on it.
-fn locked(dir: &Path) -> Result<Option<DirLock>, Failure> {
+fn lock_shared(dir: &Path) -> Result<Option<DirLock>, Failure> {
     match DirLock::shared(dir) {
         Ok(lock) => Ok(Some(lock)),
-        Err(error) if error.is_absence() => Ok(None),
+        Err(error) if error.is_missing_file() => Ok(None),
         Err(LockError::Held(pid)) => {
-            let who = pid.map_or_else(String::new, |pid| format!(" (process {pid})"));
+            let process = pid.map_or_else(String::new, |pid| format!(" (process {pid})"));
             let text = format!(
-                "a broker runs on {}{who}, so its writes in progress would appear corrupt",
+                "a broker runs on {}{process}, so its writes in progress would appear corrupt",
                 dir.display()
             );
-            Err(Failure::failed(text).next("stop the broker, or verify a snapshot of the filesystem"))
+            Err(Failure::failed(text).hint("stop the broker, or verify a snapshot of the filesystem"))
         }
         Err(LockError::Open { path, source }) => Err(unreadable(&path, &source)),
         Err(error @ LockError::Lock { .. }) => {

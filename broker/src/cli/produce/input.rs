@@ -11,7 +11,7 @@ use crate::cli::failure::Failure;
 const READ_BYTES: usize = 256 << 10;
 /// No broker accepts a larger record, and such input is probably not text.
 const LINE_BYTES_MAX: usize = 256 << 20;
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 pub(super) struct Input {
     name: String,
@@ -32,7 +32,7 @@ impl Input {
             let name = path.display().to_string();
             let file =
                 File::open(path).map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
-            let bytes = file.metadata().map_or(0, |facts| facts.len());
+            let bytes = file.metadata().map_or(0, |metadata| metadata.len());
             Ok(Self { bytes, ..Self::of(&name, Box::new(file)) })
         };
         files.iter().map(open).collect()
@@ -55,7 +55,7 @@ impl Input {
         }
         self.count += 1;
         if self.count == 1 {
-            self.unmark()?;
+            self.strip_bom()?;
         }
         if self.line.last() == Some(&b'\n') {
             self.line.pop();
@@ -64,20 +64,20 @@ impl Input {
         } else if self.line.len() > LINE_BYTES_MAX {
             return Err(Failure::failed(format!(
                 "{}: the line is longer than {LINE_BYTES_MAX} bytes",
-                self.place()
+                self.location()
             )));
         }
         Ok(Some(&self.line))
     }
 
-    fn unmark(&mut self) -> Result<(), Failure> {
-        if self.line.starts_with(UTF8_MARK) {
-            self.line.drain(..UTF8_MARK.len());
+    fn strip_bom(&mut self) -> Result<(), Failure> {
+        if self.line.starts_with(UTF8_BOM) {
+            self.line.drain(..UTF8_BOM.len());
         }
         if self.is_utf16() {
             let text = format!("{} is text in UTF-16, which would be sent garbled", self.name);
             return Err(
-                Failure::failed(text).next("save it as UTF-8, or pipe it through `iconv -f UTF-16 -t UTF-8`")
+                Failure::failed(text).hint("save it as UTF-8, or pipe it through `iconv -f UTF-16 -t UTF-8`")
             );
         }
         Ok(())
@@ -101,12 +101,12 @@ impl Input {
     }
 
     /// Whether reading the next line may block, in which case the pending records should be flushed first.
-    pub(super) fn would_wait(&self) -> bool {
+    pub(super) fn would_block(&self) -> bool {
         !self.reader.buffer().contains(&b'\n')
     }
 
     /// Returns the input name and number of the line that was read last.
-    pub(super) fn place(&self) -> String {
+    pub(super) fn location(&self) -> String {
         format!("{}, line {}", self.name, self.count)
     }
 }
@@ -123,7 +123,7 @@ mod tests {
             lines.push(line.to_vec());
         }
         assert_eq!(lines, [&b"a\r"[..], b"", b" b ", b"last"]);
-        assert_eq!(input.place(), "test, line 4");
+        assert_eq!(input.location(), "test, line 4");
     }
 
     #[test]
@@ -150,8 +150,8 @@ mod tests {
     fn line_that_is_already_there_is_not_waited_for() {
         let mut input = Input::of("test", Box::new(&b"a\nb\nhalf"[..]));
         input.next_line().unwrap();
-        assert!(!input.would_wait(), "line b is buffered");
+        assert!(!input.would_block(), "line b is buffered");
         input.next_line().unwrap();
-        assert!(input.would_wait(), "only a partial line is buffered");
+        assert!(input.would_block(), "only a partial line is buffered");
     }
 }

@@ -17,8 +17,8 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use protocol::records::record::Header;
 
-use crate::cli::client::{Client, ClientError, Missing, Patience, To, Topic};
-use crate::cli::envelope::Parcel;
+use crate::cli::client::{Backoff, Client, ClientError, IfMissing, Target, Topic};
+use crate::cli::envelope::ProducerRecord;
 use crate::cli::failure::Failure;
 
 #[derive(Clone, Copy, Debug)]
@@ -62,12 +62,12 @@ const PRODUCE_IDS_FROM: i16 = 13;
 
 impl Sender {
     pub(super) fn open(mut client: Client, topic: &str, settings: Settings) -> Result<Self, Failure> {
-        let topic = client.topic(topic, Missing::IsCreated)?;
+        let topic = client.topic(topic, IfMissing::Create)?;
         let producer = match settings.is_idempotent {
-            true => introduce(&mut client).map_err(with_way_out)?,
+            true => init_producer_id(&mut client).map_err(with_idempotence_hint)?,
             false => (NO_PRODUCER_ID, NO_PRODUCER_EPOCH),
         };
-        let sticky = first_led(&topic, (now_ms() & i64::from(i32::MAX)) as i32);
+        let sticky = first_with_leader(&topic, (now_ms() & i64::from(i32::MAX)) as i32);
         let (sequences, open) = (BTreeMap::new(), BTreeMap::new());
         Ok(Self { client, topic, settings, producer, sequences, open, open_bytes: 0, sticky, sent: 0 })
     }
@@ -77,11 +77,11 @@ impl Sender {
         self.sent
     }
 
-    pub(super) fn push(&mut self, parcel: &Parcel) -> Result<(), Failure> {
-        let partition = self.partition_of(parcel)?;
+    pub(super) fn push(&mut self, record: &ProducerRecord) -> Result<(), Failure> {
+        let partition = self.partition_of(record)?;
         let headers: Vec<Header<'_>> =
-            parcel.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
-        let (key, payload) = (parcel.key.as_deref(), parcel.payload.as_deref());
+            record.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
+        let (key, payload) = (record.key.as_deref(), record.payload.as_deref());
         let in_headers =
             headers.iter().map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len) + 10);
         let bytes = key.map_or(0, <[u8]>::len)
@@ -103,15 +103,15 @@ impl Sender {
                 ..BatchHeader::default()
             })
         });
-        let timestamp = parcel.timestamp.unwrap_or_else(now_ms);
+        let timestamp = record.timestamp.unwrap_or_else(now_ms);
         let appended = builder.append(timestamp, key, payload, &headers);
         self.open_bytes += bytes;
         appended.map(|_| ()).map_err(|error| Failure::failed(format!("a record is too large: {error}")))
     }
 
-    fn partition_of(&self, parcel: &Parcel) -> Result<i32, Failure> {
+    fn partition_of(&self, record: &ProducerRecord) -> Result<i32, Failure> {
         let partitions = self.topic.partitions.len() as i32;
-        match (parcel.partition, &parcel.key) {
+        match (record.partition, &record.key) {
             _ if partitions == 0 => {
                 Err(Failure::failed(format!("topic {} has no partitions", self.topic.name)))
             }
@@ -132,24 +132,24 @@ impl Sender {
     /// Sends the buffered records and waits until they are acknowledged.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let mut waiting = self.close_batches()?;
-        let mut patience = Patience::new(self.client.timeout());
+        let mut backoff = Backoff::new(self.client.timeout());
         while !waiting.is_empty() {
             let failed = self.deliver(waiting);
             let Some((_, worst)) = failed.iter().find(|(_, error)| !error.is_retriable()).or(failed.first())
             else {
                 break;
             };
-            if !worst.is_retriable() || !patience.wait() {
-                return Err(self.gave_up(failed));
+            if !worst.is_retriable() || !backoff.wait() {
+                return Err(self.delivery_failure(failed));
             }
-            match self.client.topic(&self.topic.name, Missing::Fails) {
+            match self.client.topic(&self.topic.name, IfMissing::Fail) {
                 Ok(topic) => self.topic = topic,
                 Err(error) if error.is_retriable() => {}
                 Err(error) => return Err(error.into()),
             }
             waiting = failed.into_iter().map(|(batch, _)| batch).collect();
         }
-        self.sticky = first_led(&self.topic, self.sticky + 1);
+        self.sticky = first_with_leader(&self.topic, self.sticky + 1);
         Ok(())
     }
 
@@ -180,19 +180,19 @@ impl Sender {
                 Err(error) => failed.push((batch, error)),
             }
         }
-        let mut asked = Vec::new();
+        let mut in_flight = Vec::new();
         for (leader, batches) in by_leader {
             let request = self.request(&batches);
             match self.client.send(leader, &request, self.topic.version_max(PRODUCE_IDS_FROM)) {
                 Ok(_) if self.settings.acks == 0 => batches.iter().for_each(|batch| self.count(batch)),
-                Ok(pending) => asked.push((leader, batches, pending)),
-                Err(error) => failed.extend(blamed(batches, error, &self.topic)),
+                Ok(pending) => in_flight.push((leader, batches, pending)),
+                Err(error) => failed.extend(fail_all(batches, error, &self.topic)),
             }
         }
-        for (leader, batches, pending) in asked {
+        for (leader, batches, pending) in in_flight {
             match self.client.receive::<ProduceResponse>(leader, &pending) {
-                Ok(answer) => self.settle(batches, &answer, &mut failed),
-                Err(error) => failed.extend(blamed(batches, error, &self.topic)),
+                Ok(response) => self.handle_response(batches, &response, &mut failed),
+                Err(error) => failed.extend(fail_all(batches, error, &self.topic)),
             }
         }
         failed
@@ -215,30 +215,30 @@ impl Sender {
         }
     }
 
-    fn settle(
+    fn handle_response(
         &mut self,
         batches: Vec<Batch>,
-        answer: &ProduceResponse,
+        response: &ProduceResponse,
         failed: &mut Vec<(Batch, ClientError)>,
     ) {
-        let answers: BTreeMap<i32, &PartitionProduceResponse> = answer
+        let responses: BTreeMap<i32, &PartitionProduceResponse> = response
             .responses
             .iter()
             .flat_map(|topic| &topic.partition_responses)
             .map(|partition| (partition.index, partition))
             .collect();
         for batch in batches {
-            let answer = answers.get(&batch.partition);
-            match answer.map_or(ErrorCode::NETWORK_EXCEPTION, |answer| ErrorCode(answer.error_code)) {
+            let response = responses.get(&batch.partition);
+            match response.map_or(ErrorCode::NETWORK_EXCEPTION, |response| ErrorCode(response.error_code)) {
                 // A duplicate means that the first attempt was written and only its response was lost.
                 ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {
                     self.count(&batch);
-                    self.tell(&batch, answer.map_or(-1, |answer| answer.base_offset));
+                    self.print_batch(&batch, response.map_or(-1, |response| response.base_offset));
                 }
                 code => {
-                    let what = place(&self.topic, &batch);
-                    let message = answer.and_then(|answer| reason(answer));
-                    failed.push((batch, ClientError::Refused { what, code, message }));
+                    let what = error_context(&self.topic, &batch);
+                    let message = response.and_then(|response| reason(response));
+                    failed.push((batch, ClientError::Rejected { what, code, message }));
                 }
             }
         }
@@ -248,7 +248,7 @@ impl Sender {
         self.sent += u64::from(batch.count.unsigned_abs());
     }
 
-    fn tell(&self, batch: &Batch, base_offset: i64) {
+    fn print_batch(&self, batch: &Batch, base_offset: i64) {
         if self.settings.is_verbose {
             let last_offset = base_offset + i64::from(batch.count) - 1;
             let (topic, partition, bytes) = (&self.topic.name, batch.partition, batch.records.len());
@@ -258,71 +258,72 @@ impl Sender {
         }
     }
 
-    fn gave_up(&self, failed: Vec<(Batch, ClientError)>) -> Failure {
+    fn delivery_failure(&self, failed: Vec<(Batch, ClientError)>) -> Failure {
         let records: i64 = failed.iter().map(|(batch, _)| i64::from(batch.count)).sum();
         let is_final = |(_, error): &(Batch, ClientError)| !error.is_retriable();
         let at = failed.iter().position(is_final).unwrap_or(0);
         let failure = failed.into_iter().nth(at).map(|(_, error)| Failure::from(error));
         match failure.expect("at least one batch failed") {
-            Failure::Told { code, text, next } => {
+            Failure::Error { code, text, hint: next } => {
                 let text =
                     format!("{text} ({records} records not acknowledged, {} before them were)", self.sent);
-                Failure::Told { code, text, next }
+                Failure::Error { code, text, hint: next }
             }
-            other @ Failure::NobodyReads => other,
+            other @ Failure::BrokenPipe => other,
         }
     }
 }
 
 /// Returns the first partition at or after `from` that has a leader, as Kafka's clients do, or `from` if none
 /// has.
-fn first_led(topic: &Topic, from: i32) -> i32 {
+fn first_with_leader(topic: &Topic, from: i32) -> i32 {
     let count = (topic.partitions.len() as i32).max(1);
-    let mut in_turn = (0..count).map(|step| (from % count + step) % count);
-    let is_led = |index: &i32| topic.partitions.get(*index as usize).is_some_and(|it| it.leader.is_some());
-    in_turn.find(is_led).unwrap_or(from % count)
+    let mut candidates = (0..count).map(|step| (from % count + step) % count);
+    let has_leader =
+        |index: &i32| topic.partitions.get(*index as usize).is_some_and(|it| it.leader.is_some());
+    candidates.find(has_leader).unwrap_or(from % count)
 }
 
 /// Requests a producer ID and epoch.
-fn introduce(client: &mut Client) -> Result<(i64, i16), ClientError> {
+fn init_producer_id(client: &mut Client) -> Result<(i64, i16), ClientError> {
     let request = InitProducerIdRequest {
         transactional_id: None,
         transaction_timeout_ms: i32::MAX,
         ..Default::default()
     };
     client.retry(|client| {
-        let answer: InitProducerIdResponse = client.ask(To::Any, &request, i16::MAX)?;
-        ClientError::check(answer.error_code, None, || "cannot obtain a producer ID".to_owned())?;
-        Ok((answer.producer_id, answer.producer_epoch))
+        let response: InitProducerIdResponse = client.request(Target::Any, &request, i16::MAX)?;
+        ClientError::check(response.error_code, None, || "cannot obtain a producer ID".to_owned())?;
+        Ok((response.producer_id, response.producer_epoch))
     })
 }
 
-fn with_way_out(error: ClientError) -> Failure {
+fn with_idempotence_hint(error: ClientError) -> Failure {
     match error {
-        error @ (ClientError::Refused { .. } | ClientError::Unserved { .. }) => Failure::from(error)
-            .next("--no-idempotence works without a producer ID, but a retry may then write a record twice"),
+        error @ (ClientError::Rejected { .. } | ClientError::Unsupported { .. }) => Failure::from(error)
+            .hint("--no-idempotence works without a producer ID, but a retry may then write a record twice"),
         error => error.into(),
     }
 }
 
 /// Fails all batches of a request. The first batch gets `error`, the others a retriable network error.
-fn blamed(batches: Vec<Batch>, error: ClientError, topic: &Topic) -> Vec<(Batch, ClientError)> {
+fn fail_all(batches: Vec<Batch>, error: ClientError, topic: &Topic) -> Vec<(Batch, ClientError)> {
     let mut first = Some(error);
-    let fate = |batch: Batch| {
-        let what = place(topic, &batch);
-        let same = ClientError::Refused { what, code: ErrorCode::NETWORK_EXCEPTION, message: None };
+    let fail = |batch: Batch| {
+        let what = error_context(topic, &batch);
+        let same = ClientError::Rejected { what, code: ErrorCode::NETWORK_EXCEPTION, message: None };
         (batch, first.take().unwrap_or(same))
     };
-    batches.into_iter().map(fate).collect()
+    batches.into_iter().map(fail).collect()
 }
 
-fn place(topic: &Topic, batch: &Batch) -> String {
+fn error_context(topic: &Topic, batch: &Batch) -> String {
     format!("cannot produce to {} [{}]", topic.name, batch.partition)
 }
 
-fn reason(answer: &PartitionProduceResponse) -> Option<String> {
-    let of_record = answer.record_errors.first().and_then(|error| error.batch_index_error_message.clone());
-    of_record.or_else(|| answer.error_message.clone())
+fn reason(response: &PartitionProduceResponse) -> Option<String> {
+    let of_record = response.record_errors.first().and_then(|error| error.batch_index_error_message.clone());
+    of_record.or_else(|| response.error_message.clone())
 }
 
 fn now_ms() -> i64 {

@@ -1,23 +1,21 @@
 //! `millstream quota set` and `remove`.
 
-use super::{Whose, told};
+use super::{EntitySelector, format_entity};
 use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
-#[command(
-    after_help = "Quotas for users and clients: producer_byte_rate and consumer_byte_rate (bytes per \
+#[command(after_help = "Quotas for users and clients: producer_byte_rate and consumer_byte_rate (bytes per \
          second),\nrequest_percentage (of one core's time), controller_mutation_rate (partitions created \
          or deleted per second).\nQuota for IP addresses: connection_creation_rate (new connections per \
          second). Each quota applies per broker.\n\nExamples:\n  millstream quota set --user alice \
          producer_byte_rate=1048576 consumer_byte_rate=2097152\n  millstream quota set --user alice \
          --client etl request_percentage=50\n  millstream quota set --client-defaults \
-         producer_byte_rate=10485760\n  millstream quota set --ip 10.0.0.7 connection_creation_rate=5"
-)]
+         producer_byte_rate=10485760\n  millstream quota set --ip 10.0.0.7 connection_creation_rate=5")]
 pub(crate) struct Set {
     #[command(flatten)]
-    whose: Whose,
+    whose: EntitySelector,
     /// A quota and its value
     #[arg(required = true, value_name = "QUOTA=VALUE", value_parser = change)]
     changes: Vec<(String, f64)>,
@@ -34,7 +32,7 @@ pub(crate) struct Set {
   millstream quota remove --ip-defaults connection_creation_rate")]
 pub(crate) struct Remove {
     #[command(flatten)]
-    whose: Whose,
+    whose: EntitySelector,
     /// The quotas to remove
     #[arg(required = true, value_name = "QUOTA")]
     names: Vec<String>,
@@ -56,18 +54,18 @@ pub(crate) fn remove(arguments: &Remove) -> Result<(), Failure> {
 }
 
 fn alter(
-    whose: &Whose,
+    selector: &EntitySelector,
     changes: &[(String, Option<f64>)],
     brokers: &Brokers,
     dry_run: bool,
 ) -> Result<(), Failure> {
-    let entity = whose.required()?;
+    let entity = selector.required()?;
     Client::connect(brokers)?.alter_quotas(&entity, changes, dry_run)?;
     let mut output = Output::stdout();
     let done = if dry_run { "could be changed" } else { "changed" };
     for (name, value) in changes {
         let what = value.map_or_else(|| format!("{name} removed"), |value| format!("{name}={value}"));
-        output.line(&format!("{} {done}: {what}", told(&entity)))?;
+        output.line(&format!("{} {done}: {what}", format_entity(&entity)))?;
     }
     output.flush()
 }

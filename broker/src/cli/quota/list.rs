@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Whose, told};
+use super::{EntitySelector, format_entity};
 use crate::cli::client::quotas::{CLIENTS, IPS, Quota, USERS};
 use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
@@ -15,7 +15,7 @@ use crate::cli::output::{JSON_VERSION, Output, Table};
   millstream quota list --json | jq '.quotas[] | select(.ip)'")]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    whose: Whose,
+    whose: EntitySelector,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["WHOSE", "QUOTA", "VALUE"]);
     for quota in quotas {
-        table.row(vec![told(&quota.entity), quota.name, quota.value.to_string()]);
+        table.row(vec![format_entity(&quota.entity), quota.name, quota.value.to_string()]);
     }
     output.table(&table)?;
     output.flush()

@@ -21,15 +21,16 @@ pub(super) fn become_owner_of(files: &[&Path]) -> Result<(), Failure> {
     let (mut owners, mut groups) = (Vec::new(), BTreeSet::new());
     for file in files {
         let failed = |error| Failure::failed(format!("cannot read {}: {error}", file.display()));
-        let facts = fs::symlink_metadata(file).map_err(failed)?;
-        owners.push((facts.uid(), facts.gid()));
+        let metadata = fs::symlink_metadata(file).map_err(failed)?;
+        owners.push((metadata.uid(), metadata.gid()));
         // A volume may be writable for the broker only through a supplementary group.
         groups.insert(fs::metadata(file.parent().unwrap_or(file)).map_err(failed)?.gid());
     }
     let Some(&(user, group)) = owners.first() else { return Ok(()) };
     if let Some((other, _)) = owners.iter().find(|(other, _)| *other != user) {
         let text = format!("the commit logs belong to different users, {user} and {other}");
-        return Err(Failure::failed(text).next("make the broker's user the owner of all data directories with `chown -R`"));
+        return Err(Failure::failed(text)
+            .hint("make the broker's user the owner of all data directories with `chown -R`"));
     }
     if user == 0 {
         return Ok(());
@@ -37,7 +38,7 @@ pub(super) fn become_owner_of(files: &[&Path]) -> Result<(), Failure> {
     let groups: Vec<Gid> = groups.into_iter().filter(|id| *id != 0).map(Gid::from_raw).collect();
     switch(Uid::from_raw(user), Gid::from_raw(group), &groups).map_err(|error| {
         Failure::failed(format!("failed to switch to user {user}, who owns the commit logs: {error}"))
-            .next("run the command as that user")
+            .hint("run the command as that user")
     })
 }
 

@@ -5,8 +5,8 @@ use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicCo
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
-use crate::cli::client::{Brokers, Client, ClientError, To};
-use crate::cli::failure::{Failure, all_told};
+use crate::cli::client::{Brokers, Client, ClientError, Target};
+use crate::cli::failure::{Failure, report_all};
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
@@ -47,10 +47,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         timeout_ms: client.timeout().as_millis().try_into().unwrap_or(i32::MAX),
         validate_only: arguments.dry_run,
     };
-    let answer: CreateTopicsResponse = client.retry(|client| client.ask(To::Any, &request, i16::MAX))?;
+    let response: CreateTopicsResponse =
+        client.retry(|client| client.request(Target::Any, &request, i16::MAX))?;
     let mut output = Output::stdout();
     let mut failures = Vec::new();
-    for result in &answer.topics {
+    for result in &response.topics {
         let existed = ErrorCode(result.error_code) == ErrorCode::TOPIC_ALREADY_EXISTS;
         if existed && arguments.if_not_exists {
             output.line(&format!("{} exists", result.name))?;
@@ -58,12 +59,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
         let what = || format!("cannot create topic {}", result.name);
         match ClientError::check(result.error_code, result.error_message.as_deref(), what) {
-            Ok(()) => output.line(&told(arguments, result))?,
+            Ok(()) => output.line(&format_result(arguments, result))?,
             Err(error) => failures.push(error),
         }
     }
     output.flush()?;
-    all_told(failures)
+    report_all(failures)
 }
 
 fn creatable(arguments: &Arguments, name: &str) -> CreatableTopic {
@@ -80,7 +81,7 @@ fn creatable(arguments: &Arguments, name: &str) -> CreatableTopic {
     }
 }
 
-fn told(arguments: &Arguments, result: &CreatableTopicResult) -> String {
+fn format_result(arguments: &Arguments, result: &CreatableTopicResult) -> String {
     let done = if arguments.dry_run { "could be created" } else { "created" };
     // Responses before version 5 do not include the counts.
     match (result.num_partitions, result.replication_factor) {

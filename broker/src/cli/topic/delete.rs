@@ -6,8 +6,8 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use crate::cli::client::{Brokers, Client, ClientError, To};
-use crate::cli::failure::{Failure, all_told};
+use crate::cli::client::{Brokers, Client, ClientError, Target};
+use crate::cli::failure::{Failure, report_all};
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
@@ -39,10 +39,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         timeout_ms: client.timeout().as_millis().try_into().unwrap_or(i32::MAX),
         ..Default::default()
     };
-    let answer: DeleteTopicsResponse = client.retry(|client| client.ask(To::Any, &request, i16::MAX))?;
+    let response: DeleteTopicsResponse =
+        client.retry(|client| client.request(Target::Any, &request, i16::MAX))?;
     let mut output = Output::stdout();
     let mut failures = Vec::new();
-    for result in &answer.responses {
+    for result in &response.responses {
         let name = result.name.as_deref().unwrap_or("?");
         let is_unknown = ErrorCode(result.error_code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         if is_unknown && arguments.if_exists {
@@ -57,18 +58,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    all_told(failures)
+    report_all(failures)
 }
 
 fn confirm(names: &[String]) -> Result<(), Failure> {
     let listed = names.join(", ");
     if !io::stdin().is_terminal() {
-        let text = format!("deleting {listed} cannot be undone, and there is no terminal to prompt for confirmation");
-        return Err(Failure::usage(text).next("add --yes to confirm"));
+        let text = format!(
+            "deleting {listed} cannot be undone, and there is no terminal to prompt for confirmation"
+        );
+        return Err(Failure::usage(text).hint("add --yes to confirm"));
     }
     let (word, noun) = (if names.len() == 1 { names[0].as_str() } else { "delete" }, "and all records in it");
-    let asked = write!(io::stderr(), "This deletes {listed} {noun}. Type `{word}` to continue: ");
-    asked.and_then(|()| io::stderr().flush()).map_err(|error| Failure::of_output(&error))?;
+    let prompted = write!(io::stderr(), "This deletes {listed} {noun}. Type `{word}` to continue: ");
+    prompted.and_then(|()| io::stderr().flush()).map_err(|error| Failure::from_output_error(&error))?;
     let mut typed = String::new();
     let read = io::stdin().read_line(&mut typed);
     match read {

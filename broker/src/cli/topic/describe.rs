@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::cli::client::{
-    Brokers, Client, ClientError, EARLIEST, Isolation, LATEST, Missing, Resource, ResourceKind, Setting,
+    Brokers, Client, ClientError, EARLIEST, IfMissing, Isolation, LATEST, Resource, ResourceKind, Setting,
     Topic,
 };
 use crate::cli::failure::Failure;
@@ -69,10 +69,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = Client::connect(&arguments.brokers)?;
     let mut topics = Vec::new();
     for name in &arguments.names {
-        let topic = client.topic(name, Missing::Fails)?;
+        let topic = client.topic(name, IfMissing::Fail)?;
         let configs = configs(&mut client, name)?;
-        let start = ends(&mut client, &topic, EARLIEST);
-        let end = ends(&mut client, &topic, LATEST);
+        let start = list_offsets(&mut client, &topic, EARLIEST);
+        let end = list_offsets(&mut client, &topic, LATEST);
         topics.push(description(&topic, &start, &end, configs));
     }
     let mut output = Output::stdout();
@@ -90,9 +90,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Returns the start or end offset of each partition whose leader responds.
-fn ends(client: &mut Client, topic: &Topic, end: i64) -> BTreeMap<i32, i64> {
-    let asked: Vec<(i32, i64)> = topic.partitions.iter().map(|partition| (partition.index, end)).collect();
-    let found = client.offsets(topic, &asked, Isolation::ReadUncommitted);
+fn list_offsets(client: &mut Client, topic: &Topic, timestamp: i64) -> BTreeMap<i32, i64> {
+    let requested: Vec<(i32, i64)> =
+        topic.partitions.iter().map(|partition| (partition.index, timestamp)).collect();
+    let found = client.offsets(topic, &requested, Isolation::ReadUncommitted);
     found.into_iter().filter_map(|(index, offset)| Some((index, offset.ok()?))).collect()
 }
 
@@ -101,12 +102,12 @@ fn configs(client: &mut Client, name: &str) -> Result<Option<Vec<Config>>, Clien
     let resource = Resource { kind: ResourceKind::Topic, name: name.to_owned() };
     let settings = match client.describe_configs(&resource, &[]) {
         Ok(settings) => settings,
-        Err(ClientError::Unserved { .. }) => return Ok(None),
+        Err(ClientError::Unsupported { .. }) => return Ok(None),
         Err(error) => return Err(error),
     };
     let set = settings.into_iter().filter(|setting| !setting.is_default());
     let config = |setting: Setting| {
-        let source = setting.set_by();
+        let source = setting.source_name();
         Config { name: setting.name, value: setting.value, source }
     };
     Ok(Some(set.map(config).collect()))

@@ -3,7 +3,7 @@
 use super::hanging::Hanging;
 use super::no_such_id;
 use crate::cli::client::{Brokers, Client};
-use crate::cli::failure::{Failure, all_told};
+use crate::cli::failure::{Failure, report_all};
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
@@ -38,7 +38,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    all_told(failures)?;
+    report_all(failures)?;
     if arguments.hanging.hanging {
         arguments.hanging.end(&mut client, false, arguments.force)?;
     }

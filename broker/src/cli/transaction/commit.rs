@@ -21,7 +21,7 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if !arguments.hanging.hanging {
         let usage = Failure::usage("only its producer can commit a transaction that is in progress");
-        return Err(usage.next("add --hanging to commit transactions that no coordinator will end"));
+        return Err(usage.hint("add --hanging to commit transactions that no coordinator will end"));
     }
     arguments.hanging.end(&mut Client::connect(&arguments.brokers)?, true, arguments.force)
 }

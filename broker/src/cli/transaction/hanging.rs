@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::history::History;
-use super::recorded::Recorded;
-use crate::cli::client::transactions::{Open, now_ms};
-use crate::cli::client::{Client, ClientError, Missing};
+use super::outcomes::Outcomes;
+use crate::cli::client::transactions::{OpenTransaction, now_ms};
+use crate::cli::client::{Client, ClientError, IfMissing};
 use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 
@@ -24,16 +24,18 @@ pub(super) struct Hanging {
 }
 
 impl Hanging {
-    pub(super) fn find(&self, client: &mut Client) -> Result<Vec<Open>, ClientError> {
+    pub(super) fn find(&self, client: &mut Client) -> Result<Vec<OpenTransaction>, ClientError> {
         let topics = match &*self.topic {
             [] => client.retry(Client::topics)?,
-            names => names.iter().map(|name| client.topic(name, Missing::Fails)).collect::<Result<_, _>>()?,
+            names => {
+                names.iter().map(|name| client.topic(name, IfMissing::Fail)).collect::<Result<_, _>>()?
+            }
         };
-        let heard_before = now_ms() - i64::from(self.silent_for) * 1_000;
+        let last_write_cutoff_ms = now_ms() - i64::from(self.silent_for) * 1_000;
         let mut found = Vec::new();
         for topic in &topics {
             let open = client.retry(|client| client.open_transactions(topic))?;
-            found.extend(open.into_iter().filter(|it| it.last_ms <= heard_before));
+            found.extend(open.into_iter().filter(|it| it.last_write_ms <= last_write_cutoff_ms));
         }
         if found.is_empty() {
             return Ok(found);
@@ -75,9 +77,9 @@ impl Hanging {
                 failures.push(objection);
                 continue;
             }
-            match client.retry(|client| client.end_in_partition(open, is_commit)) {
-                Ok(()) if is_commit => output.line(&format!("{} committed", open.place()))?,
-                Ok(()) => output.line(&format!("{} aborted", open.place()))?,
+            match client.retry(|client| client.write_marker(open, is_commit)) {
+                Ok(()) if is_commit => output.line(&format!("{} committed", open.location()))?,
+                Ok(()) => output.line(&format!("{} aborted", open.location()))?,
                 Err(error) => failures.push(error.into()),
             }
         }
@@ -92,16 +94,17 @@ impl Hanging {
 
 /// Returns why the transaction must not be ended this way, if there is a reason. A commit needs proof in the
 /// coordinator's log. An abort is the default outcome and only needs the absence of a recorded commit.
-fn objection(open: &Open, recorded: Recorded, is_commit: bool) -> Option<Failure> {
-    const CHOOSE: &str = "a single marker ends all these records: with --force, `transaction commit` makes them all \
+fn objection(open: &OpenTransaction, recorded: Outcomes, is_commit: bool) -> Option<Failure> {
+    const FORCE_HINT: &str = "a single marker ends all these records: with --force, `transaction commit` makes them all \
          visible to consumers and `transaction abort` discards them all";
-    let Recorded { commits, aborts, is_complete, is_in_progress } = recorded;
-    let (why, next) = match is_commit {
-        _ if is_in_progress => {
-            ("its producer has started another transaction in that partition".to_owned(), "stop the producer and try again")
-        }
+    let Outcomes { commits, aborts, is_complete, is_in_progress } = recorded;
+    let (why, hint) = match is_commit {
+        _ if is_in_progress => (
+            "its producer has started another transaction in that partition".to_owned(),
+            "stop the producer and try again",
+        ),
         _ if commits > 0 && aborts > 0 => {
-            (format!("it spans {commits} committed and {aborts} aborted transactions"), CHOOSE)
+            (format!("it spans {commits} committed and {aborts} aborted transactions"), FORCE_HINT)
         }
         true if commits > 0 && is_complete => return None,
         false if commits == 0 => return None,
@@ -118,8 +121,8 @@ fn objection(open: &Open, recorded: Recorded, is_commit: bool) -> Option<Failure
                 "the coordinator's log does not show the outcome of all its records ({commits} commits \
                  are on record)"
             ),
-            CHOOSE,
+            FORCE_HINT,
         ),
     };
-    Some(Failure::failed(format!("{} is left open: {why}", open.place())).next(next))
+    Some(Failure::failed(format!("{} is left open: {why}", open.location())).hint(hint))
 }

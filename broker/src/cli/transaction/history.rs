@@ -8,8 +8,8 @@ use protocol::partitioner::partition_of_coordinator;
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 
-use super::recorded::Recorded;
-use crate::cli::client::transactions::Open;
+use super::outcomes::Outcomes;
+use crate::cli::client::transactions::OpenTransaction;
 use crate::cli::client::{Client, ClientError, EARLIEST, Isolation, Topic};
 use crate::cli::failure::Failure;
 use crate::partition::records::BATCH_BYTES_MAX;
@@ -24,40 +24,41 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn read(client: &mut Client, hanging: &[Open]) -> Result<Self, Failure> {
-        let unread = |error: ClientError| {
-            Failure::from(error)
-                .next("the outcome of a transaction is read from the coordinators' log; --force skips that \
-                     check")
+    pub(super) fn read(client: &mut Client, hanging: &[OpenTransaction]) -> Result<Self, Failure> {
+        let with_force_hint = |error: ClientError| {
+            Failure::from(error).hint(
+                "the outcome of a transaction is read from the coordinators' log; --force skips that \
+                     check",
+            )
         };
         let mut first_epochs = BTreeMap::new();
         for open in hanging {
-            let epoch = client.retry(|client| first_epoch(client, open)).map_err(unread)?;
+            let epoch = client.retry(|client| first_epoch(client, open)).map_err(with_force_hint)?;
             first_epochs.insert((open.topic.clone(), open.index, open.producer_id), epoch);
         }
         let producers: BTreeSet<i64> = hanging.iter().map(|open| open.producer_id).collect();
-        let entries = client.retry(|client| read_twice(client, &producers)).map_err(unread)?;
+        let entries = client.retry(|client| read_twice(client, &producers)).map_err(with_force_hint)?;
         Ok(Self { entries, first_epochs })
     }
 
-    pub(super) fn of(&self, open: &Open) -> Recorded {
+    pub(super) fn of(&self, open: &OpenTransaction) -> Outcomes {
         let entries = self.entries.get(&open.producer_id).map_or(&[][..], Vec::as_slice);
         let first_epoch = self.first_epochs[&(open.topic.clone(), open.index, open.producer_id)];
-        Recorded::of(entries, open, first_epoch)
+        Outcomes::of(entries, open, first_epoch)
     }
 }
 
 /// Returns the producer epoch of the transaction's first batch. If the batch was deleted, returns 0, which
 /// excludes no transaction.
-fn first_epoch(client: &mut Client, open: &Open) -> Result<i16, ClientError> {
+fn first_epoch(client: &mut Client, open: &OpenTransaction) -> Result<i16, ClientError> {
     let bytes = match client.batches_from(open.leader, (&open.topic, open.index), open.start_offset) {
         Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => return Ok(0),
         fetched => fetched?.0,
     };
     let first = batches(&bytes).next().and_then(Result::ok);
-    let is_it =
+    let is_first_batch =
         |it: &BatchView<'_>| it.base_offset() == open.start_offset && it.producer_id() == open.producer_id;
-    Ok(first.filter(is_it).map_or(0, |batch| batch.producer_epoch()))
+    Ok(first.filter(is_first_batch).map_or(0, |batch| batch.producer_epoch()))
 }
 
 /// Reads the entries twice. Compaction during one pass could leave a gap in its result, which shows as a
@@ -83,7 +84,7 @@ fn read_twice(client: &mut Client, producers: &BTreeSet<i64>) -> Result<Entries,
         |(id, entries): (&i64, &Vec<Transaction>)| second.get(id).is_some_and(|it| it.starts_with(entries));
     if !first.iter().all(has_only_grown) {
         let what = format!("{} was compacted while it was read", topic.name);
-        return Err(ClientError::Refused { what, code: ErrorCode::REQUEST_TIMED_OUT, message: None });
+        return Err(ClientError::Rejected { what, code: ErrorCode::REQUEST_TIMED_OUT, message: None });
     }
     Ok(second)
 }
@@ -103,24 +104,24 @@ fn read_partition(
     while end.is_none_or(|end| offset < end) {
         let (bytes, high_watermark) = client.batches_from(leader, (&topic.name, index), offset)?;
         let (before, end) = (offset, *end.get_or_insert(high_watermark));
-        let damaged = |message: String| ClientError::Refused {
+        let corrupt = |message: String| ClientError::Rejected {
             what: format!("{} [{index}] at offset {before}", topic.name),
             code: ErrorCode::INVALID_RECORD,
             message: Some(message),
         };
         for batch in batches(&bytes) {
-            let batch = batch.map_err(|error| damaged(error.to_string()))?;
-            take_batch(&batch, &mut decompressor, producers, entries).map_err(damaged)?;
+            let batch = batch.map_err(|error| corrupt(error.to_string()))?;
+            collect_entries(&batch, &mut decompressor, producers, entries).map_err(corrupt)?;
             offset = batch.next_offset();
         }
         if offset == before && offset < end {
-            return Err(damaged("the broker returned no complete batch".to_owned()));
+            return Err(corrupt("the broker returned no complete batch".to_owned()));
         }
     }
     Ok(())
 }
 
-fn take_batch(
+fn collect_entries(
     batch: &BatchView<'_>,
     decompressor: &mut Decompressor,
     producers: &BTreeSet<i64>,

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::hanging::Hanging;
-use crate::cli::client::transactions::{ListedId, Open};
+use crate::cli::client::transactions::{OpenTransaction, TransactionListing};
 use crate::cli::client::{Brokers, Client};
 use crate::cli::failure::Failure;
 use crate::cli::output::{JSON_VERSION, Output, Table};
@@ -71,9 +71,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.flush()
 }
 
-fn show(output: &mut Output<'_>, ids: Vec<ListedId>, is_json: bool) -> Result<(), Failure> {
+fn show(output: &mut Output<'_>, ids: Vec<TransactionListing>, is_json: bool) -> Result<(), Failure> {
     if is_json {
-        let row = |it: ListedId| Row {
+        let row = |it: TransactionListing| Row {
             id: it.id,
             state: it.state,
             producer_id: it.producer_id,
@@ -89,15 +89,15 @@ fn show(output: &mut Output<'_>, ids: Vec<ListedId>, is_json: bool) -> Result<()
     output.table(&table)
 }
 
-fn show_hanging(output: &mut Output<'_>, found: Vec<Open>, is_json: bool) -> Result<(), Failure> {
+fn show_hanging(output: &mut Output<'_>, found: Vec<OpenTransaction>, is_json: bool) -> Result<(), Failure> {
     if is_json {
-        let row = |it: Open| HangingRow {
+        let row = |it: OpenTransaction| HangingRow {
             topic: it.topic,
             index: it.index,
             producer_id: it.producer_id,
             producer_epoch: it.producer_epoch,
             start_offset: it.start_offset,
-            last_timestamp_ms: it.last_ms,
+            last_timestamp_ms: it.last_write_ms,
         };
         return output
             .json(&HangingListing { version: JSON_VERSION, hanging: found.into_iter().map(row).collect() });

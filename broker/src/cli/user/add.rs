@@ -43,7 +43,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             let unreadable = |error| Failure::failed(format!("cannot read {}: {error}", path.display()));
             fs::read_to_string(path).map_err(unreadable)?
         }
-        None => asked(&arguments.name)?,
+        None => prompt_password(&arguments.name)?,
     };
     let password = password.lines().next().unwrap_or_default();
     if password.is_empty() {
@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.flush()
 }
 
-fn asked(user: &str) -> Result<String, Failure> {
+fn prompt_password(user: &str) -> Result<String, Failure> {
     let input = io::stdin();
     let failed = |error: io::Error| Failure::failed(format!("cannot read the password: {error}"));
     let mut line = String::new();

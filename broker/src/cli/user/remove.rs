@@ -2,7 +2,7 @@
 
 use super::Mechanism;
 use crate::cli::client::{Brokers, Client, ClientError};
-use crate::cli::failure::{Failure, all_told};
+use crate::cli::failure::{Failure, report_all};
 use crate::cli::output::Output;
 
 #[derive(clap::Args)]
@@ -33,7 +33,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    all_told(failures)
+    report_all(failures)
 }
 
 fn remove(client: &mut Client, name: &str, mechanism: Option<Mechanism>) -> Result<(), ClientError> {

@@ -25,8 +25,8 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     live("transaction.partition.verification.enable"),
     row("transaction.two.phase.commit.enable", Boolean, Text("false"), Any, Low, ReadOnly, NotYet,
         "Whether producers may take part in an external two-phase commit."),
-    row("add.partitions.to.txn.retry.backoff.ms", Int, Text("20"), AtLeast(1), High, ReadOnly, Accepted(WAITING),
+    row("add.partitions.to.txn.retry.backoff.ms", Int, Text("20"), AtLeast(1), High, ReadOnly, Accepted(NO_PURGATORY),
         "Initial backoff before adding a partition to a transaction is retried."),
-    row("add.partitions.to.txn.retry.backoff.max.ms", Int, Text("100"), AtLeast(0), High, ReadOnly, Accepted(WAITING),
+    row("add.partitions.to.txn.retry.backoff.max.ms", Int, Text("100"), AtLeast(0), High, ReadOnly, Accepted(NO_PURGATORY),
         "Maximum backoff before adding a partition to a transaction is retried."),
 ];

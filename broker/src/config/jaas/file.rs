@@ -54,18 +54,18 @@ fn sections(
             Token::End => break,
             token => token.text().ok_or("expected the name of a section")?,
         };
-        if tokens.next()? != Token::Sign('{') {
+        if tokens.next()? != Token::Punct('{') {
             return Err("expected `{` after the name of a section");
         }
         let mut entries = Vec::new();
         loop {
             match tokens.next()? {
-                Token::Sign('}') => break,
+                Token::Punct('}') => break,
                 Token::Text(class) => entries.push(expanded(JaasEntry::read(&class, tokens)?, java)?),
                 _ => return Err("expected a `LoginModule` class or `}`"),
             }
         }
-        if tokens.next()? != Token::Sign(';') {
+        if tokens.next()? != Token::Punct(';') {
             return Err("expected `;` after `}`");
         }
         if sections.insert(name, entries).is_some() {

@@ -4,7 +4,7 @@
 #[derive(Debug, PartialEq)]
 pub(super) enum Token {
     Text(String),
-    Sign(char),
+    Punct(char),
     End,
 }
 
@@ -21,14 +21,14 @@ pub(super) struct Tokenizer<'a> {
     text: &'a str,
     rest: &'a str,
     /// The characters that are tokens by themselves.
-    signs: &'static str,
+    punctuation: &'static str,
 }
 
 const LINE_ENDS: [char; 2] = ['\n', '\r'];
 
 impl<'a> Tokenizer<'a> {
-    pub(super) fn new(text: &'a str, signs: &'static str) -> Self {
-        Self { text, rest: text, signs }
+    pub(super) fn new(text: &'a str, punctuation: &'static str) -> Self {
+        Self { text, rest: text, punctuation }
     }
 
     /// The number of the line in which the last token ended.
@@ -49,9 +49,9 @@ impl<'a> Tokenizer<'a> {
                 self.rest = chars.as_str();
                 self.quoted(quote).map(Token::Text)
             }
-            Some(sign) if self.signs.contains(sign) => {
+            Some(punct) if self.punctuation.contains(punct) => {
                 self.rest = chars.as_str();
-                Ok(Token::Sign(sign))
+                Ok(Token::Punct(punct))
             }
             Some('#') if !self.consumed().ends_with('=') => Err("`#` does not start a comment; use `//`"),
             Some(_) => self.word().map(Token::Text),
@@ -65,7 +65,7 @@ impl<'a> Tokenizer<'a> {
             self.rest = self.rest.trim_start_matches(is_space);
             let is_path = self.consumed().ends_with('=') && !self.rest.starts_with("//");
             self.rest = match self.rest.strip_prefix("/*") {
-                Some(comment) => comment.split_once("*/").map_or("", |(_, behind)| behind),
+                Some(comment) => comment.split_once("*/").map_or("", |(_, after)| after),
                 None if self.rest.starts_with('/') && !is_path => {
                     self.rest.trim_start_matches(|char| !LINE_ENDS.contains(&char))
                 }
@@ -77,7 +77,7 @@ impl<'a> Tokenizer<'a> {
     fn word(&mut self) -> Result<String, &'static str> {
         let ends_word = |(at, char): &(usize, char)| {
             let is_comment = ["/*", "//"].iter().any(|start| self.rest[*at..].starts_with(start));
-            is_space(*char) || *char == '"' || self.signs.contains(*char) || is_comment
+            is_space(*char) || *char == '"' || self.punctuation.contains(*char) || is_comment
         };
         let end = self.rest.char_indices().find(ends_word).map_or(self.rest.len(), |(at, _)| at);
         let (word, rest) = self.rest.split_at(end);

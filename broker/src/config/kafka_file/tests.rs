@@ -19,17 +19,17 @@ fn load(content: &[u8], set: &[&str]) -> Result<Config, String> {
     Config::load(&sources).map_err(|error| error.to_string())
 }
 
-fn taken(text: &str) -> Config {
+fn accepted(text: &str) -> Config {
     load(text.as_bytes(), &[]).unwrap()
 }
 
-fn refused(text: &str) -> String {
+fn rejected(text: &str) -> String {
     load(text.as_bytes(), &[]).map(|config| config.warnings).unwrap_err()
 }
 
 #[test]
-fn file_of_a_single_node_is_taken_as_it_is() {
-    let config = taken(SINGLE_NODE);
+fn single_node_file_is_accepted_unchanged() {
+    let config = accepted(SINGLE_NODE);
     assert_eq!((config.node_id, config.log_dirs), (1, vec!["/tmp/kraft-combined-logs".into()]));
     assert_eq!(config.listeners.len(), 1);
     assert_eq!((config.listeners[0].port, &*config.listeners[0].advertised_host), (9092, "localhost"));
@@ -43,7 +43,7 @@ fn file_of_a_single_node_is_taken_as_it_is() {
 fn file_is_read_however_it_was_saved() {
     let facts =
         |config: Config| format!("{:?} {:?} {:?}", config.listeners, config.values.statics(), config.notes);
-    let expected = facts(taken(SINGLE_NODE));
+    let expected = facts(accepted(SINGLE_NODE));
     let windows = format!("\u{feff}{}", SINGLE_NODE.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let colons = SINGLE_NODE.replace('=', " : ").replace("\n#", "\n \t!");
@@ -59,30 +59,30 @@ fn file_is_read_however_it_was_saved() {
 }
 
 #[test]
-fn what_the_file_protects_is_not_given_away() {
+fn protective_settings_are_not_ignored() {
     for (line, off) in [
         ("create.topic.policy.class.name=com.example.Policy", "create.topic.policy.class.name="),
         ("remote.log.storage.system.enable=true", "remote.log.storage.system.enable=false"),
     ] {
-        let refused = refused(line);
+        let rejected = rejected(line);
         assert!(
-            refused.starts_with("server.properties:1:1: ")
-                && refused.ends_with(&format!("pass `--set {off}`")),
-            "{refused}"
+            rejected.starts_with("server.properties:1:1: ")
+                && rejected.ends_with(&format!("pass `--set {off}`")),
+            "{rejected}"
         );
         load(line.as_bytes(), &[off]).unwrap();
     }
-    assert!(refused("authorizer.class.name=com.example.Rules").contains("plug-in"));
+    assert!(rejected("authorizer.class.name=com.example.Rules").contains("plug-in"));
     let standard = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin";
-    let config = taken(&format!("{standard}\nallow.everyone.if.no.acl.found=true"));
+    let config = accepted(&format!("{standard}\nallow.everyone.if.no.acl.found=true"));
     assert!(config.authorizer.unwrap().allow_everyone_if_no_acl_found);
     let listeners = "listeners=PLAINTEXT://:9092,SSL://:9093\nadvertised.listeners=PLAINTEXT://a:1,SSL://a:2";
-    let config = taken(&format!("ssl.keystore.location=/k\n{listeners}"));
+    let config = accepted(&format!("ssl.keystore.location=/k\n{listeners}"));
     assert_eq!((config.listeners.len(), config.warnings.len()), (2, 0));
-    let config = taken(&format!("ssl.truststore.location=/k\n{listeners}"));
+    let config = accepted(&format!("ssl.truststore.location=/k\n{listeners}"));
     assert_eq!(config.listeners.len(), 1);
     assert_eq!(config.warnings, ["listener SSL is not opened: it has no key: set `ssl.keystore.location`"]);
-    let config = taken(
+    let config = accepted(
         "listeners=PLAINTEXT://:9092,SASL_PLAINTEXT://:9093\nadvertised.listeners=PLAINTEXT://a:1,SASL_PLAINTEXT://a:2",
     );
     assert_eq!((config.listeners.len(), config.sasl.len(), config.warnings.len()), (1, 0, 1));
@@ -92,26 +92,26 @@ fn what_the_file_protects_is_not_given_away() {
         config.warnings
     );
     assert!(
-        refused("listeners=SASL_PLAINTEXT://:9093")
+        rejected("listeners=SASL_PLAINTEXT://:9093")
             .starts_with("server.properties:1:11: listener SASL_PLAINTEXT: GSSAPI")
     );
-    assert!(refused("listeners=SSL://:9093").ends_with("it has no key: set `ssl.keystore.location`"));
+    assert!(rejected("listeners=SSL://:9093").ends_with("it has no key: set `ssl.keystore.location`"));
 }
 
 #[test]
-fn a_member_of_a_cluster_is_taken_and_one_with_zookeeper_refused_with_a_remedy() {
-    let config = taken(BROKER_ALONE);
+fn broker_only_file_is_accepted_and_zookeeper_file_rejected() {
+    let config = accepted(BROKER_ALONE);
     assert_eq!(config.membership.unwrap().controllers[0].to_string(), "localhost:9093");
     assert_eq!(config.warnings, [""; 0]);
-    let said = refused(ZOOKEEPER);
-    assert!(said.starts_with("server.properties:6:1: ") && said.contains("KRaft"), "{said}");
+    let error = rejected(ZOOKEEPER);
+    assert!(error.starts_with("server.properties:6:1: ") && error.contains("KRaft"), "{error}");
     let config = load(ZOOKEEPER.as_bytes(), &["process.roles=broker,controller"]).unwrap();
     assert_eq!(config.node_id, 3, "broker.id is used if node.id is not set");
 }
 
 #[test]
-fn the_rest_is_passed_over_and_told() {
-    let config = taken(
+fn unsupported_settings_are_ignored_with_a_warning() {
+    let config = accepted(
         "log.dir.failure.timeout.ms=16777216\nconfluent.support.metrics.enable=true\nnum.partitons=3\nport=1\n\
          default.replication.factor=3\noffsets.topic.replication.factor=3\nlog.dirs = /a , /b\nhttp_listen=127.0.0.1:1",
     );
@@ -127,16 +127,17 @@ fn the_rest_is_passed_over_and_told() {
     );
     assert_eq!((config.log_dirs.len(), config.offsets_topic.replication_factor), (2, 1));
     assert!(config.http.is_some());
-    assert!(refused("num.partitions=many").starts_with("server.properties:1:16: Invalid value many"));
+    assert!(rejected("num.partitions=many").starts_with("server.properties:1:16: Invalid value many"));
     assert!(
-        refused("log.dirs=\"/a\"").starts_with("server.properties:1:10: quotation marks are part of the value")
+        rejected("log.dirs=\"/a\"")
+            .starts_with("server.properties:1:10: quotation marks are part of the value")
     );
-    assert!(refused("log4j.rootLogger=INFO, stdout").contains("is it the right one?"));
-    assert_eq!(taken("# nothing\n").node_id, 1);
-    let config = taken("log.dirs=/gr\u{f6}\u{df}e");
+    assert!(rejected("log4j.rootLogger=INFO, stdout").contains("is it the right one?"));
+    assert_eq!(accepted("# nothing\n").node_id, 1);
+    let config = accepted("log.dirs=/gr\u{f6}\u{df}e");
     assert!(config.warnings[0].contains("but Apache Kafka reads /gr\u{c3}\u{b6}"), "{:?}", config.warnings);
     assert_eq!(
-        taken("log.dirs=/gr\\u00f6\\u00dfe").log_dirs,
+        accepted("log.dirs=/gr\\u00f6\\u00dfe").log_dirs,
         ["/gr\u{f6}\u{df}e".into()] as [std::path::PathBuf; 1]
     );
     assert_eq!(load(b"log.dirs=/gr\xf6\xdfe", &[]).unwrap().warnings, [""; 0]);

@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 
 use crate::config::values::names;
-use crate::config::variables::{Meaning, meaning, spelled};
+use crate::config::variables::{Meaning, meaning, to_variable_form};
 use crate::config::{CommandLine, Config, Sources, kafka_variables};
 
 const TLS: &str = "listeners=SAFE://:1\nlistener.security.protocol.map=SAFE:SSL\nssl.keystore.location=/k\n";
@@ -46,11 +46,11 @@ fn output(loaded: Result<Config, String>) -> String {
 
 /// Loads the same setting from the file, from both kinds of variables and from the command line.
 fn from_each_source(base: &str, name: &str, text: &str) -> [Result<Config, String>; 4] {
-    let kafkas = name.replace('_', "__").replace('-', "___").replace('.', "_").to_uppercase();
+    let kafka_variable = name.replace('_', "__").replace('-', "___").replace('.', "_").to_uppercase();
     [
         load(&format!("node.id=1\n{base}\n{name}={text}"), &[], &[]),
-        load(base, &[IMAGE, &format!("KAFKA_{kafkas}={text}")], &[]),
-        load(base, &[&format!("MILLSTREAM_{}={text}", spelled(name))], &[]),
+        load(base, &[IMAGE, &format!("KAFKA_{kafka_variable}={text}")], &[]),
+        load(base, &[&format!("MILLSTREAM_{}={text}", to_variable_form(name))], &[]),
         load(base, &[], &[&format!("{name}={text}")]),
     ]
 }
@@ -154,7 +154,7 @@ fn controller_listener_never_serves_clients() {
 #[test]
 fn every_setting_has_a_variable() {
     for name in names() {
-        let variable = format!("MILLSTREAM_{}", spelled(name));
+        let variable = format!("MILLSTREAM_{}", to_variable_form(name));
         assert_eq!(meaning(&variable), Some(Meaning::Setting(name.to_owned())));
     }
     let environment = [

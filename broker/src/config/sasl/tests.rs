@@ -34,14 +34,14 @@ fn java(options: &str) -> JavaOptions {
 fn values(settings: &[(&str, &str)]) -> Values {
     let mut values = Values::default();
     for (name, text) in settings {
-        values.give(name, text, Origin::CommandLine((*name).to_owned())).unwrap();
+        values.set(name, text, Origin::CommandLine((*name).to_owned())).unwrap();
     }
     values
 }
 
 fn sasl(options: &str, listener: &str, settings: &[(&str, &str)]) -> Result<Sasl, String> {
     let values = values(&[&[(ENABLED, "PLAIN")], settings].concat());
-    let modules = LoginModules { values: &values, listener, java: &java(options) };
+    let modules = JaasModules { values: &values, listener, java: &java(options) };
     of(&values.narrowed_to(listener), &modules).map_err(|(_, cause)| cause)
 }
 
@@ -66,17 +66,21 @@ fn users_come_from_the_nearest_setting_or_section() {
 }
 
 #[test]
-fn nodes_and_tools_log_in_with_the_jaas_file() {
+fn nodes_and_tools_authenticate_with_the_jaas_file() {
     let setting = "sasl.mechanism.inter.broker.protocol";
-    let login = |listener, mechanism| {
+    let credentials = |listener, mechanism| {
         let (values, java) = (&values(&[(setting, mechanism)]), &java(OPTIONS));
-        let login = ClientLogin::of_listener(&LoginModules { values, listener, java }, setting)?;
-        Ok::<_, String>(format!("{}:{}", login.user, login.password.0.unwrap()))
+        let credentials = ClientCredentials::of_listener(&JaasModules { values, listener, java }, setting)?;
+        Ok::<_, String>(format!("{}:{}", credentials.user, credentials.password.0.unwrap()))
     };
-    assert_eq!(login("OUTER", "PLAIN").unwrap(), "admin:a");
-    assert_eq!(login("OUTER", "SCRAM-SHA-512").unwrap(), "node:n");
-    assert!(login("INNER", "PLAIN").unwrap_err().contains("`inner.KafkaServer` of JAAS file /etc/jaas.conf"));
-    assert!(login("INNER", "SCRAM-SHA-512").is_err(), "the listener's section hides the general one");
+    assert_eq!(credentials("OUTER", "PLAIN").unwrap(), "admin:a");
+    assert_eq!(credentials("OUTER", "SCRAM-SHA-512").unwrap(), "node:n");
+    assert!(
+        credentials("INNER", "PLAIN")
+            .unwrap_err()
+            .contains("`inner.KafkaServer` of JAAS file /etc/jaas.conf")
+    );
+    assert!(credentials("INNER", "SCRAM-SHA-512").is_err(), "the listener's section hides the general one");
     let tool = client_entry(Mechanism::Plain, None, &java(OPTIONS)).unwrap().unwrap();
     assert_eq!(tool.option("username"), Some("tool"));
 }
@@ -108,7 +112,7 @@ fn kerberos_takes_its_files_and_realm_from_java_options() {
 }
 
 #[test]
-fn identity_provider_is_verified_with_the_trust_store_of_the_login_module_or_the_jvm() {
+fn identity_provider_uses_the_trust_store_of_the_jaas_entry_or_the_jvm() {
     let https = |options: &str| {
         let jaas = format!("OAuthBearerLoginModule required {options};");
         let settings = [

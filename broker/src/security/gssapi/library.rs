@@ -91,13 +91,13 @@ struct Library {
 }
 
 const FILE: &CStr = c"libgssapi_krb5.so.2";
-const ACCEPTS: c_int = 2;
+const USAGE_ACCEPT: c_int = 2;
 /// A major status with any of the upper 16 bits set is an error. The lower bits include
 /// `GSS_S_CONTINUE_NEEDED`.
 const ERROR: u32 = 0xffff_0000;
-const GOES_ON: u32 = 1;
+const CONTINUE_NEEDED: u32 = 1;
 /// `GSS_C_MECH_CODE`: the status to display is mechanism-specific.
-const OF_MECHANISM: c_int = 2;
+const MECHANISM_CODE: c_int = 2;
 /// OID 1.2.840.113554.1.2.2.1, the Kerberos principal name type.
 const KERBEROS_NAME: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02, 0x01];
 
@@ -169,7 +169,7 @@ impl Library {
         }
         let mut text = Buffer::empty();
         // SAFETY: all pointers are valid for the call; a null mechanism selects the default.
-        unsafe { (self.explain)(&mut 0, reason, OF_MECHANISM, null(), &mut 0, &mut text) };
+        unsafe { (self.explain)(&mut 0, reason, MECHANISM_CODE, null(), &mut 0, &mut text) };
         Err(String::from_utf8_lossy(&self.take(text)).into_owned())
     }
 }
@@ -216,7 +216,7 @@ impl Credential {
                 name,
                 u32::MAX,
                 any,
-                ACCEPTS,
+                USAGE_ACCEPT,
                 &store,
                 &mut handle,
                 nothing,
@@ -252,7 +252,7 @@ unsafe impl Send for Context {}
 
 /// The result of accepting a client's token.
 pub(super) struct Accepted {
-    pub(super) answer: Vec<u8>,
+    pub(super) response: Vec<u8>,
     /// The client's Kerberos principal name, once the context is established.
     pub(super) client: Option<String>,
 }
@@ -264,7 +264,7 @@ impl Context {
     }
 
     pub(super) fn accept(&mut self, token: &[u8]) -> Result<Accepted, String> {
-        let (mut reason, mut client, mut answer) = (0, null_mut(), Buffer::empty());
+        let (mut reason, mut client, mut response) = (0, null_mut(), Buffer::empty());
         let token = Buffer::over(token);
         // SAFETY: the handle is null at first, and afterwards what the library stored there. The token is
         // only read. It and all outputs outlive the call, and optional outputs may be null.
@@ -278,17 +278,17 @@ impl Context {
                 unbound,
                 &mut client,
                 unwanted,
-                &mut answer,
+                &mut response,
                 null_mut(),
                 null_mut(),
                 null_mut(),
             )
         };
-        let answer = self.library.take(answer);
+        let response = self.library.take(response);
         let accepted = self.library.check(status, reason).and_then(|()| {
-            let is_done = status & GOES_ON == 0;
+            let is_done = status & CONTINUE_NEEDED == 0;
             let client = if is_done { Some(self.name(client)?) } else { None };
-            Ok(Accepted { answer, client })
+            Ok(Accepted { response, client })
         });
         if !client.is_null() {
             // SAFETY: the library allocated the name for us, and it is not used afterwards.

@@ -9,7 +9,7 @@ use aws_lc_rs::signature::{
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::Unfit;
+use super::TokenError;
 use super::object::{Object, WrongType};
 
 /// An identity provider's JSON Web Key Set.
@@ -40,11 +40,11 @@ pub(super) struct Selector {
 struct Key {
     /// The only algorithm allowed with this key, if it specifies one.
     algorithm: Option<String>,
-    public: Public,
+    public: PublicKey,
 }
 
 #[derive(Clone, Debug)]
-enum Public {
+enum PublicKey {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     Curve { curve: &'static Curve, point: Vec<u8> },
 }
@@ -81,23 +81,23 @@ impl Jwks {
         algorithm: &str,
         signed: &[u8],
         signature: &[u8],
-    ) -> Result<(), Unfit> {
+    ) -> Result<(), TokenError> {
         if !RSA.iter().any(|(name, _)| *name == algorithm)
             && !CURVES.iter().any(|it| it.algorithm == algorithm)
         {
-            return Err(Unfit::Algorithm);
+            return Err(TokenError::Algorithm);
         }
-        let mut refusal = Unfit::UnknownKey;
+        let mut rejection = TokenError::UnknownKey;
         for jwk in self.0.iter().filter(|jwk| wanted.selects(&jwk.selector)) {
-            let key = jwk.key.as_ref().map_err(|cause| Unfit::UnusableKey(cause));
+            let key = jwk.key.as_ref().map_err(|cause| TokenError::UnusableKey(cause));
             match key.and_then(|key| key.verify(algorithm, signed, signature)) {
                 Ok(()) => return Ok(()),
                 // A signature mismatch is more informative than the error of a key that was not tried.
-                Err(cause) if refusal != Unfit::Signature => refusal = cause,
+                Err(cause) if rejection != TokenError::Signature => rejection = cause,
                 Err(_) => {}
             }
         }
-        Err(refusal)
+        Err(rejection)
     }
 }
 
@@ -141,37 +141,37 @@ impl Key {
             curve.ok_or("its curve is none of P-256, P-384, P-521 and Ed25519")
         };
         let public = match text("kty")? {
-            Some("RSA") => Public::rsa(object)?,
-            Some("EC") if text("crv")? != Some(EDWARDS) => Public::weierstrass(object, curve()?)?,
+            Some("RSA") => PublicKey::rsa(object)?,
+            Some("EC") if text("crv")? != Some(EDWARDS) => PublicKey::weierstrass(object, curve()?)?,
             Some("OKP") if curve()?.name == EDWARDS => {
-                Public::Curve { curve: curve()?, point: bytes(object, "x")? }
+                PublicKey::Curve { curve: curve()?, point: bytes(object, "x")? }
             }
             _ => return Err("its type is none of RSA, EC and OKP; shared secrets are not supported"),
         };
         Ok(Self { algorithm: text("alg")?.map(str::to_owned), public })
     }
 
-    fn verify(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> Result<(), Unfit> {
+    fn verify(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> Result<(), TokenError> {
         // RFC 8725, 3.1. Kafka does not check this.
         if self.algorithm.as_ref().is_some_and(|own| own != algorithm) {
-            return Err(Unfit::OtherAlgorithm);
+            return Err(TokenError::OtherAlgorithm);
         }
         let verified = match &self.public {
-            Public::Rsa { n, e } => {
+            PublicKey::Rsa { n, e } => {
                 let (_, parameters) =
-                    RSA.iter().find(|(name, _)| *name == algorithm).ok_or(Unfit::OtherAlgorithm)?;
+                    RSA.iter().find(|(name, _)| *name == algorithm).ok_or(TokenError::OtherAlgorithm)?;
                 RsaPublicKeyComponents { n, e }.verify(parameters, signed, signature)
             }
-            Public::Curve { curve, point } if curve.algorithm == algorithm => {
+            PublicKey::Curve { curve, point } if curve.algorithm == algorithm => {
                 UnparsedPublicKey::new(curve.verifier, point).verify(signed, signature)
             }
-            Public::Curve { .. } => return Err(Unfit::OtherAlgorithm),
+            PublicKey::Curve { .. } => return Err(TokenError::OtherAlgorithm),
         };
-        verified.map_err(|_| Unfit::Signature)
+        verified.map_err(|_| TokenError::Signature)
     }
 }
 
-impl Public {
+impl PublicKey {
     fn rsa(object: &Object) -> Result<Self, &'static str> {
         let (n, e) = (number(object, "n")?, number(object, "e")?);
         let bits = n.first().map_or(0, |first| n.len() * 8 - first.leading_zeros() as usize);

@@ -14,7 +14,7 @@ use super::*;
 const JWKS: &[u8] = include_bytes!("../../../tests/fixtures/jwt/jwks.json");
 const TOKENS: &str = include_str!("../../../tests/fixtures/jwt/tokens.tsv");
 
-fn rules() -> OauthBearer {
+fn config() -> OauthBearer {
     OauthBearer {
         issuer: "https://issuer.example".to_owned(),
         audience: vec!["kafka".to_owned()],
@@ -24,46 +24,46 @@ fn rules() -> OauthBearer {
     }
 }
 
-fn judged(token: &str, now_s: i64) -> Result<Bearer, Unfit> {
-    judge(token, &Jwks::parse(JWKS).unwrap(), &rules(), now_s * 1000)
+fn validated(token: &str, now_s: i64) -> Result<Bearer, TokenError> {
+    validate(token, &Jwks::parse(JWKS).unwrap(), &config(), now_s * 1000)
 }
 
 #[test]
-fn tokens_are_judged() {
+fn fixture_tokens_have_the_expected_results() {
     for (name, token) in TOKENS.lines().map(|line| line.split_once('\t').unwrap()) {
-        let judged = judged(token, 1500);
+        let validated = validated(token, 1500);
         if name.starts_with("good") {
-            assert_eq!(judged, Ok(Bearer { user: "alice".to_owned(), until_ms: 2_000_000 }), "{name}");
+            assert_eq!(validated, Ok(Bearer { user: "alice".to_owned(), expires_ms: 2_000_000 }), "{name}");
         } else {
-            assert_eq!(format!("{:?}", judged.unwrap_err()), name);
+            assert_eq!(format!("{:?}", validated.unwrap_err()), name);
         }
     }
 }
 
 #[test]
-fn clocks_may_be_off_a_little_and_nobody_can_change_a_token() {
+fn clock_skew_is_tolerated_and_tampering_is_detected() {
     let good = TOKENS.lines().next().unwrap().split_once('\t').unwrap().1;
     for (now_s, is_good) in [(900, true), (2029, true), (2031, false)] {
-        assert_eq!(judged(good, now_s).is_ok(), is_good, "{now_s}");
+        assert_eq!(validated(good, now_s).is_ok(), is_good, "{now_s}");
     }
     let (_, from_1900) = TOKENS.rsplit_once("Early\t").unwrap();
     for (now_s, is_good) in [(1869, false), (1871, true)] {
-        assert_eq!(judged(from_1900.lines().next().unwrap(), now_s).is_ok(), is_good, "{now_s}");
+        assert_eq!(validated(from_1900.lines().next().unwrap(), now_s).is_ok(), is_good, "{now_s}");
     }
     for at in 0..good.len() {
         let mut bytes = good.as_bytes().to_vec();
         bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
         let changed = String::from_utf8(bytes).unwrap();
         // This includes the last character, which has some unused bits.
-        assert!(judged(&changed, 1500).is_err(), "{at}");
+        assert!(validated(&changed, 1500).is_err(), "{at}");
     }
     for bad in ["", ".", "..", "a.b.c", "....", "e30.e30."] {
-        assert!(judged(bad, 1500).is_err(), "{bad}");
+        assert!(validated(bad, 1500).is_err(), "{bad}");
     }
 }
 
 #[test]
-fn other_keys_are_passed_over() {
+fn key_sets_without_a_usable_key_are_rejected() {
     for bad in [
         "",
         "{}",
@@ -107,7 +107,7 @@ fn changed(mut base: Value, changes: &str) -> String {
 #[test]
 fn keys_headers_and_claims_are_validated_as_in_kafka() {
     let table = include_str!("../../../tests/fixtures/jwt/kafka_results.tsv");
-    let rules = OauthBearer { issuer: "issuer".to_owned(), ..rules() };
+    let config = OauthBearer { issuer: "issuer".to_owned(), ..config() };
     let rows: Vec<_> = table.lines().filter(|line| !line.starts_with('#')).collect();
     assert!(rows.len() > 100, "the table is incomplete");
     for row in rows {
@@ -120,7 +120,7 @@ fn keys_headers_and_claims_are_validated_as_in_kafka() {
         let (public, signature) = sign(algorithm, &signed);
         let keys = Jwks::parse(format!(r#"{{"keys":[{}]}}"#, changed(public, key)).as_bytes()).unwrap();
         let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
-        let user = judge(&token, &keys, &rules, 1_800_000_000_000).ok().map(|bearer| bearer.user);
+        let user = validate(&token, &keys, &config, 1_800_000_000_000).ok().map(|bearer| bearer.user);
         assert_eq!(user, serde_json::from_str::<Option<String>>(expected).unwrap(), "{row}");
     }
 }
@@ -136,6 +136,6 @@ fn numbers_of_keys_may_have_leading_zeros_and_padding() {
     }
     let keys = Jwks::parse(set.to_string().as_bytes()).unwrap();
     for line in TOKENS.lines().filter(|line| line.starts_with("good")) {
-        assert!(judge(line.split_once('\t').unwrap().1, &keys, &rules(), 1_500_000).is_ok(), "{line}");
+        assert!(validate(line.split_once('\t').unwrap().1, &keys, &config(), 1_500_000).is_ok(), "{line}");
     }
 }

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
 
 use super::credential::{Hash, ITERATIONS_MIN, salted_password};
-use super::message::{BY_TOKEN, escaped};
+use super::message::{TOKEN_EXTENSION, escaped};
 use crate::transport::settings::Secret;
 
 /// More iterations would keep the client busy for minutes.
@@ -35,7 +35,7 @@ impl std::fmt::Debug for Signature {
 impl Client {
     /// `nonce` must be printable and unpredictable.
     pub(crate) fn new(hash: Hash, user: &str, password: Secret, by_token: bool, nonce: String) -> Self {
-        let extension = if by_token { format!(",{BY_TOKEN}") } else { String::new() };
+        let extension = if by_token { format!(",{TOKEN_EXTENSION}") } else { String::new() };
         let bare = format!("n={},r={nonce}{extension}", escaped(user));
         Self { hash, password, nonce, bare, expected: None }
     }
@@ -51,8 +51,8 @@ impl Client {
             None => self.prove(text).map(Some),
             Some(Signature(expected)) => {
                 let signature = text.strip_prefix("v=").and_then(|it| STANDARD.decode(it).ok());
-                let is_known = signature.is_some_and(|it| bool::from(it.ct_eq(&expected)));
-                if is_known { Ok(None) } else { Err("the server's SCRAM signature is invalid") }
+                let is_valid = signature.is_some_and(|it| bool::from(it.ct_eq(&expected)));
+                if is_valid { Ok(None) } else { Err("the server's SCRAM signature is invalid") }
             }
         }
     }
@@ -72,14 +72,14 @@ impl Client {
         let password = self.password.0.as_deref().unwrap_or_default();
         let salted = salted_password(self.hash, password, &salt, iterations);
         let without_proof = format!("c={},r={nonce}", STANDARD.encode("n,,"));
-        let said = format!("{},{text},{without_proof}", self.bare);
-        let client_key = self.hash.keyed(&salted, b"Client Key");
+        let auth_message = format!("{},{text},{without_proof}", self.bare);
+        let client_key = self.hash.hmac(&salted, b"Client Key");
         let stored_key = self.hash.digest(client_key.as_ref());
-        let signature = self.hash.keyed(stored_key.as_ref(), said.as_bytes());
+        let signature = self.hash.hmac(stored_key.as_ref(), auth_message.as_bytes());
         let proof: Vec<u8> =
             client_key.as_ref().iter().zip(signature.as_ref()).map(|(key, mask)| key ^ mask).collect();
-        let server_key = self.hash.keyed(&salted, b"Server Key");
-        let expected = self.hash.keyed(server_key.as_ref(), said.as_bytes());
+        let server_key = self.hash.hmac(&salted, b"Server Key");
+        let expected = self.hash.hmac(server_key.as_ref(), auth_message.as_bytes());
         self.expected = Some(Signature(expected.as_ref().to_vec()));
         Ok(format!("{without_proof},p={}", STANDARD.encode(proof)).into_bytes())
     }

@@ -34,7 +34,7 @@ impl Hash {
         }
     }
 
-    pub(super) fn keyed(self, key: &[u8], message: &[u8]) -> hmac::Tag {
+    pub(super) fn hmac(self, key: &[u8], message: &[u8]) -> hmac::Tag {
         let algorithm = match self {
             Self::Sha256 => hmac::HMAC_SHA256,
             Self::Sha512 => hmac::HMAC_SHA512,
@@ -85,43 +85,43 @@ impl std::fmt::Debug for Credential {
 
 impl Credential {
     /// Derives a credential from a password.
-    pub(crate) fn of(hash: Hash, password: &str, salt: Bytes, iterations: NonZeroU32) -> Self {
+    pub(crate) fn from_password(hash: Hash, password: &str, salt: Bytes, iterations: NonZeroU32) -> Self {
         let salted = salted_password(hash, password, &salt, iterations);
-        let stored_key = hash.digest(hash.keyed(&salted, b"Client Key").as_ref());
+        let stored_key = hash.digest(hash.hmac(&salted, b"Client Key").as_ref());
         Self {
             salt,
             iterations: iterations.get(),
             stored_key: Bytes::copy_from_slice(stored_key.as_ref()),
-            server_key: Bytes::copy_from_slice(hash.keyed(&salted, b"Server Key").as_ref()),
+            server_key: Bytes::copy_from_slice(hash.hmac(&salted, b"Server Key").as_ref()),
         }
     }
 
     /// Whether `password` matches. Takes as long as [`Credential::from_password`].
-    pub(crate) fn is_of(&self, hash: Hash, password: &str) -> bool {
+    pub(crate) fn matches_password(&self, hash: Hash, password: &str) -> bool {
         let iterations = NonZeroU32::new(self.iterations).unwrap_or(NonZeroU32::MIN);
-        let said = Self::of(hash, password, self.salt.clone(), iterations);
-        bool::from(said.stored_key.ct_eq(&self.stored_key))
+        let derived = Self::from_password(hash, password, self.salt.clone(), iterations);
+        bool::from(derived.stored_key.ct_eq(&self.stored_key))
     }
 
     /// Looks up a user's credential in the cluster metadata.
     pub(crate) fn find(security: &Security, hash: Hash, user: &str) -> Option<Self> {
-        let kept = security.scram.get(&(user.to_owned(), hash.code()))?;
+        let stored = security.scram.get(&(user.to_owned(), hash.code()))?;
         Some(Self {
-            salt: kept.salt.clone(),
-            iterations: u32::try_from(kept.iterations).ok()?,
-            stored_key: kept.stored_key.clone(),
-            server_key: kept.server_key.clone(),
+            salt: stored.salt.clone(),
+            iterations: u32::try_from(stored.iterations).ok()?,
+            stored_key: stored.stored_key.clone(),
+            server_key: stored.server_key.clone(),
         })
     }
 
     /// A credential for an unknown user, which no password matches. It is the same every time and on every
     /// broker, so clients cannot distinguish it from a real one. It is derived from the secret server key of
     /// the first real user.
-    pub(crate) fn imagined(security: &Security, hash: Hash, user: &str) -> Self {
+    pub(crate) fn dummy(security: &Security, hash: Hash, user: &str) -> Self {
         let first = security.scram.values().find(|it| it.mechanism == hash.code());
         let secret = first.map_or(&[][..], |it| &it.server_key);
-        let drawn = |what: &str| hash.keyed(secret, format!("{what} {user}").as_bytes());
-        let random = [drawn("salt").as_ref(), drawn("more salt").as_ref()].concat();
+        let derive = |what: &str| hash.hmac(secret, format!("{what} {user}").as_bytes());
+        let random = [derive("salt").as_ref(), derive("more salt").as_ref()].concat();
         let salt = match first.filter(|it| !it.salt.iter().all(u8::is_ascii_alphanumeric)) {
             Some(first) => random.into_iter().take(first.salt.len()).collect(),
             None => salt(*random.first_chunk().expect("a digest is longer")),
@@ -130,8 +130,8 @@ impl Credential {
         Self {
             salt,
             iterations,
-            stored_key: Bytes::copy_from_slice(drawn("stored key").as_ref()),
-            server_key: Bytes::copy_from_slice(drawn("server key").as_ref()),
+            stored_key: Bytes::copy_from_slice(derive("stored key").as_ref()),
+            server_key: Bytes::copy_from_slice(derive("server key").as_ref()),
         }
     }
 }

@@ -4,7 +4,7 @@
 #[derive(Debug, PartialEq)]
 pub(super) struct ClientFirst<'a> {
     /// The authorization id; empty if none was sent.
-    pub(super) authorize: String,
+    pub(super) authorization_id: String,
     pub(super) user: String,
     pub(super) nonce: &'a str,
     /// Whether the client authenticates with a delegation token. `user` is then the token id.
@@ -26,13 +26,13 @@ pub(super) struct ClientFinal<'a> {
 }
 
 /// Kafka: the extension that marks authentication with a delegation token.
-pub(super) const BY_TOKEN: &str = "tokenauth=true";
+pub(super) const TOKEN_EXTENSION: &str = "tokenauth=true";
 
 impl<'a> ClientFirst<'a> {
     pub(super) fn parse(text: &'a str) -> Option<Self> {
         // Flags other than `n` concern TLS channel binding, which Kafka does not support.
-        let (authorize, bare) = text.strip_prefix("n,")?.split_once(',')?;
-        let authorize = match authorize {
+        let (authorization_id, bare) = text.strip_prefix("n,")?.split_once(',')?;
+        let authorization_id = match authorization_id {
             "" => String::new(),
             some => name(some.strip_prefix("a=")?)?,
         };
@@ -45,9 +45,9 @@ impl<'a> ClientFirst<'a> {
         let mut by_token = false;
         for extension in parts {
             extension.split_once('=')?;
-            by_token |= extension.eq_ignore_ascii_case(BY_TOKEN);
+            by_token |= extension.eq_ignore_ascii_case(TOKEN_EXTENSION);
         }
-        Some(Self { authorize, user, nonce, by_token, bare, header })
+        Some(Self { authorization_id, user, nonce, by_token, bare, header })
     }
 }
 
@@ -93,9 +93,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_malformed_is_nothing() {
+    fn malformed_messages_are_rejected() {
         let first = ClientFirst::parse("n,a=x=2Cy,m=1,n=a=3Db,r=abc,tokenauth=true,foo=bar").unwrap();
-        assert_eq!((first.authorize.as_str(), first.user.as_str()), ("x,y", "a=b"));
+        assert_eq!((first.authorization_id.as_str(), first.user.as_str()), ("x,y", "a=b"));
         assert_eq!((first.nonce, first.by_token, first.header), ("abc", true, "n,a=x=2Cy,"));
         assert_eq!(escaped("a=b,c"), "a=3Db=2Cc");
         for bad in [

@@ -6,7 +6,7 @@ use protocol::messages::UserScramCredentialRecord;
 
 use super::*;
 use crate::config::sasl::Sasl;
-use crate::security::exchange::{Known, Refused, Shown, Step};
+use crate::security::exchange::{AuthContext, AuthFailure, Authenticated, Step};
 use crate::transport::settings::Secret;
 
 const SALT: &[u8] = b"[m\x99h\x9d\x12\x35\x8e\xec\xa0\x4b\x14\x12\x36\xfa\x81";
@@ -15,7 +15,7 @@ fn security(users: &[(&str, Hash, &str)]) -> Security {
     let mut security = Security::default();
     for (name, hash, password) in users {
         let iterations = ITERATIONS_MIN.try_into().unwrap();
-        let it = Credential::of(*hash, password, Bytes::from_static(SALT), iterations);
+        let it = Credential::from_password(*hash, password, Bytes::from_static(SALT), iterations);
         let record = UserScramCredentialRecord {
             name: (*name).to_owned(),
             mechanism: hash.code(),
@@ -29,29 +29,37 @@ fn security(users: &[(&str, Hash, &str)]) -> Security {
     security
 }
 
-fn step(server: &mut Server, message: &[u8], security: &Security, nonce: &str) -> Result<Step, Refused> {
+fn step(server: &mut Server, message: &[u8], security: &Security, nonce: &str) -> Result<Step, AuthFailure> {
     let sasl = Sasl::default();
     server.step(
         message,
-        &Known { sasl: &sasl, security, token: &|_, _| None, jwks: None, unfit: &|_| {}, now_ms: 0, nonce },
+        &AuthContext {
+            sasl: &sasl,
+            security,
+            token: &|_, _| None,
+            jwks: None,
+            on_invalid_token: &|_| {},
+            now_ms: 0,
+            nonce,
+        },
     )
 }
 
 /// Runs a complete exchange; `None` if it fails.
-fn log_in(hash: Hash, security: &Security, user: &str, password: &str) -> Option<Shown> {
+fn authenticate(hash: Hash, security: &Security, user: &str, password: &str) -> Option<Authenticated> {
     let mut client = Client::new(hash, user, Secret(Some(password.to_owned())), false, "fyko+d2l".to_owned());
     let mut server = Server::new(hash);
-    let Ok(Step::GoesOn(challenge)) = step(&mut server, &client.first(), security, "3rfcNHYJY1Z") else {
+    let Ok(Step::Continue(challenge)) = step(&mut server, &client.first(), security, "3rfcNHYJY1Z") else {
         panic!("the first step never fails");
     };
     let proof = client.step(&challenge).unwrap().unwrap();
     match step(&mut server, &proof, security, "") {
-        Ok(Step::Done(signature, shown)) => {
+        Ok(Step::Done(signature, identity)) => {
             assert_eq!(client.step(&signature), Ok(None), "the server's signature is valid");
-            Some(shown)
+            Some(identity)
         }
-        refused => {
-            assert_eq!(refused.unwrap_err().message, None, "the client does not learn why");
+        failure => {
+            assert_eq!(failure.unwrap_err().message, None, "the client does not learn why");
             None
         }
     }
@@ -59,7 +67,7 @@ fn log_in(hash: Hash, security: &Security, user: &str, password: &str) -> Option
 
 /// RFC 7677, section 3.
 #[test]
-fn the_rfcs_login_is_ours_on_both_sides() {
+fn both_sides_match_the_rfc_example() {
     let first = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
     let challenge = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
     let proof = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
@@ -74,43 +82,47 @@ fn the_rfcs_login_is_ours_on_both_sides() {
 
     let security = security(&[("user", Hash::Sha256, "pencil")]);
     let mut server = Server::new(Hash::Sha256);
-    let asked = step(&mut server, first.as_bytes(), &security, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
-    assert_eq!(asked, Ok(Step::GoesOn(challenge.into())));
+    let challenged = step(&mut server, first.as_bytes(), &security, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
+    assert_eq!(challenged, Ok(Step::Continue(challenge.into())));
     let done = step(&mut server, proof.as_bytes(), &security, "");
-    assert_eq!(done, Ok(Step::Done(signature.into(), Shown::user("user"))));
+    assert_eq!(done, Ok(Step::Done(signature.into(), Authenticated::user("user"))));
 }
 
 #[test]
-fn who_knows_the_password_is_in_and_nobody_else() {
+fn only_the_correct_password_authenticates() {
     for hash in [Hash::Sha256, Hash::Sha512] {
         let security = security(&[("a=b,c", hash, "pass"), ("bob", hash, "word")]);
-        assert_eq!(log_in(hash, &security, "a=b,c", "pass"), Some(Shown::user("a=b,c")));
+        assert_eq!(authenticate(hash, &security, "a=b,c", "pass"), Some(Authenticated::user("a=b,c")));
         for (user, password) in [("a=b,c", "word"), ("nobody", "pass"), ("bob", "")] {
-            assert_eq!(log_in(hash, &security, user, password), None);
+            assert_eq!(authenticate(hash, &security, user, password), None);
         }
     }
     let other = security(&[("bob", Hash::Sha512, "word")]);
-    assert_eq!(log_in(Hash::Sha256, &other, "bob", "word"), None, "the user has a credential only for the other mechanism");
+    assert_eq!(
+        authenticate(Hash::Sha256, &other, "bob", "word"),
+        None,
+        "the user has a credential only for the other mechanism"
+    );
 }
 
 #[test]
-fn who_is_unknown_is_asked_as_everybody_is() {
+fn unknown_user_gets_a_plausible_challenge() {
     let security = security(&[("alice", Hash::Sha256, "x")]);
-    let ask = |user: &str, nonce: &str| {
+    let challenge_for = |user: &str, nonce: &str| {
         let first = format!("n,,n={user},r=abc");
         match step(&mut Server::new(Hash::Sha256), first.as_bytes(), &security, nonce) {
-            Ok(Step::GoesOn(challenge)) => String::from_utf8(challenge).unwrap(),
+            Ok(Step::Continue(challenge)) => String::from_utf8(challenge).unwrap(),
             other => panic!("{other:?}"),
         }
     };
-    let (known, unknown) = (ask("alice", "n"), ask("eve", "n"));
+    let (known, unknown) = (challenge_for("alice", "n"), challenge_for("eve", "n"));
     assert_eq!(known.len(), unknown.len());
-    assert_eq!(unknown, ask("eve", "n"), "the same salt every time");
-    assert_ne!(unknown, ask("mallory", "n"));
+    assert_eq!(unknown, challenge_for("eve", "n"), "the same salt every time");
+    assert_ne!(unknown, challenge_for("mallory", "n"));
 }
 
 #[test]
-fn hostile_messages_are_refused() {
+fn hostile_messages_are_rejected() {
     let security = security(&[("user", Hash::Sha256, "pencil")]);
     for bad in ["", "y,,n=user,r=x", "n,a=other,n=user,r=x", "c=biws,r=x,p=AAAA"] {
         assert!(step(&mut Server::new(Hash::Sha256), bad.as_bytes(), &security, "s").is_err(), "{bad}");
@@ -120,7 +132,7 @@ fn hostile_messages_are_refused() {
     {
         let mut server = Server::new(Hash::Sha256);
         step(&mut server, b"n,,n=user,r=x", &security, "s").unwrap();
-        assert_eq!(step(&mut server, bad.as_bytes(), &security, ""), Err(Refused::plainly()), "{bad}");
+        assert_eq!(step(&mut server, bad.as_bytes(), &security, ""), Err(AuthFailure::generic()), "{bad}");
     }
     let client = || Client::new(Hash::Sha256, "u", Secret(Some("p".to_owned())), false, "mine".to_owned());
     for bad in [

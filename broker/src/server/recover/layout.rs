@@ -11,17 +11,17 @@ use cluster::metadata::topics::directory;
 use cluster::metadata::{Image, Overrides};
 use protocol::ids::Uuid;
 use storage::Error;
-use storage::checkpoint::{parse_partition_metadata, read_whole};
-use storage::data_dir::{FolderState, folder_name, list_partitions};
+use storage::checkpoint::{parse_partition_metadata, read_small_file};
+use storage::data_dir::{PartitionDirState, list_partitions, partition_dir_name};
 use storage::disk::Disk;
 use storage::format::{PARTITION_METADATA, parse_segment_file_name};
-use storage::log::{LogConfig, LogDir};
+use storage::log::{LogConfig, LogIdentity};
 
 use crate::controller::Epochs;
 use crate::shard::PartitionId;
 
 /// `partition.metadata` has two lines.
-const IDENTITY_BYTES_MAX: usize = 4096;
+const METADATA_BYTES_MAX: usize = 4096;
 
 const NOT_ALL_DIRS: &str =
     "its log is in none of the given data directories; name all of log.dirs, and metadata.log.dir";
@@ -58,16 +58,18 @@ impl<'a> Layout<'a> {
     pub(super) async fn add(&mut self, disk: &dyn Disk, dir_id: Uuid) -> Result<(), Error> {
         let (dir, listing) = (self.dir_ids.len(), list_partitions(disk).await?);
         self.dir_ids.push(dir_id);
-        for (name, folder) in listing.partitions {
+        for (name, directory) in listing.partitions {
             if let Some(topic) = topic_id(disk, &name).await {
-                let id = PartitionId { topic, index: folder.partition };
-                self.stored.entry(id).or_default().push((dir, folder.topic));
+                let id = PartitionId { topic, index: directory.partition };
+                self.stored.entry(id).or_default().push((dir, directory.topic));
             } else if may_hold_segments(disk, &name).await {
-                self.unidentified.insert(folder.partition, name);
+                self.unidentified.insert(directory.partition, name);
             }
         }
-        for (name, folder) in listing.set_aside.iter().filter(|(_, it)| it.state == FolderState::Future) {
-            let index = folder.partition;
+        for (name, directory) in
+            listing.set_aside.iter().filter(|(_, it)| it.state == PartitionDirState::Future)
+        {
+            let index = directory.partition;
             self.moving.extend(topic_id(disk, name).await.map(|topic| PartitionId { topic, index }));
         }
         Ok(())
@@ -75,14 +77,18 @@ impl<'a> Layout<'a> {
 
     /// Returns the data directory and log for frames found in directory `found_in`, or `None` if no log needs
     /// them. An error explains why that cannot be determined, and what to do.
-    pub(super) fn locate(&self, id: PartitionId, found_in: usize) -> Result<Option<(usize, LogDir)>, String> {
+    pub(super) fn locate(
+        &self,
+        id: PartitionId,
+        found_in: usize,
+    ) -> Result<Option<(usize, LogIdentity)>, String> {
         let stored = self.stored.get(&id).map_or(&[][..], Vec::as_slice);
         let place = match (stored.iter().find(|(dir, _)| *dir == found_in), stored) {
             (Some(place), _) | (None, [place]) => Some(place.clone()),
             (None, []) => self.locate_unstored(id, found_in)?,
             (None, _) => return Err("it is stored in several data directories".to_owned()),
         };
-        Ok(place.map(|(dir, topic)| (dir, LogDir { topic, partition: id.index, topic_id: id.topic })))
+        Ok(place.map(|(dir, topic)| (dir, LogIdentity { topic, partition: id.index, topic_id: id.topic })))
     }
 
     fn locate_unstored(&self, id: PartitionId, found_in: usize) -> Result<Option<(usize, String)>, String> {
@@ -111,13 +117,13 @@ impl<'a> Layout<'a> {
     }
 
     /// Whether the log has a directory.
-    pub(super) fn is_stored(&self, log: &LogDir) -> bool {
+    pub(super) fn is_stored(&self, log: &LogIdentity) -> bool {
         self.stored.contains_key(&PartitionId { topic: log.topic_id, index: log.partition })
     }
 
     /// Whether the metadata assigns the log to this data directory. If not, it was moved there by hand, and
     /// that directory's catalogue may describe an earlier replica.
-    pub(super) fn is_assigned(&self, log: &LogDir, dir: usize) -> bool {
+    pub(super) fn is_assigned(&self, log: &LogIdentity, dir: usize) -> bool {
         let assigned = self.metadata.and_then(|metadata| {
             let topic = metadata.image.topics.by_id(log.topic_id)?;
             topic.partition(log.partition)?.directory_of(metadata.node_id)
@@ -128,7 +134,7 @@ impl<'a> Layout<'a> {
 
     /// The log's settings. They only affect segment rolling and index density, so defaults suffice if none
     /// are known.
-    pub(super) fn config(&self, log: &LogDir) -> LogConfig {
+    pub(super) fn config(&self, log: &LogIdentity) -> LogConfig {
         // The broker's default may be `compact`, in which case gaps between segments must not count as
         // corruption.
         let defaults = LogConfig { is_compacted: true, keeps_tail: false, ..LogConfig::default() };
@@ -146,20 +152,20 @@ impl<'a> Layout<'a> {
     /// The partition's name for messages.
     pub(super) fn name(&self, id: PartitionId) -> String {
         match self.metadata.and_then(|metadata| metadata.image.topics.by_id(id.topic)) {
-            Some(topic) => folder_name(&topic.name, id.index),
+            Some(topic) => partition_dir_name(&topic.name, id.index),
             None => format!("partition {} of topic id {}", id.index, id.topic),
         }
     }
 }
 
 /// Reads a directory's topic id; `None` if it is missing or corrupt.
-async fn topic_id(disk: &dyn Disk, folder: &str) -> Option<Uuid> {
-    let bytes = read_whole(disk, &format!("{folder}/{PARTITION_METADATA}"), IDENTITY_BYTES_MAX).await;
+async fn topic_id(disk: &dyn Disk, directory: &str) -> Option<Uuid> {
+    let bytes = read_small_file(disk, &format!("{directory}/{PARTITION_METADATA}"), METADATA_BYTES_MAX).await;
     parse_partition_metadata(&bytes.ok()??).ok()
 }
 
-async fn may_hold_segments(disk: &dyn Disk, folder: &str) -> bool {
-    let Ok(entries) = disk.list(folder).await else { return true };
+async fn may_hold_segments(disk: &dyn Disk, directory: &str) -> bool {
+    let Ok(entries) = disk.list(directory).await else { return true };
     entries.iter().any(|entry| parse_segment_file_name(&entry.name).is_some())
 }
 
@@ -209,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_without_a_directory_is_created_where_it_is_assigned_if_it_is_nowhere_else() {
+    fn a_missing_log_is_recreated_in_its_assigned_directory() {
         let metadata = metadata(NODE, DIRS[1]);
         assert_eq!(dir(&layout(&metadata), ID), Ok(Some(1)));
         let partial = Layout { dir_ids: vec![DIRS[1]], ..layout(&metadata) };
@@ -225,12 +231,12 @@ mod tests {
         assert_eq!(dir(&layout(&metadata), UNKNOWN), Ok(None));
         let partial = Layout { dir_ids: vec![DIRS[0]], ..layout(&metadata) };
         assert_eq!(dir(&partial, UNKNOWN), Err(NOT_ALL_DIRS.to_owned()));
-        let damaged = Layout { unidentified: [(0, "u-0".to_owned())].into(), ..layout(&metadata) };
-        assert!(dir(&damaged, UNKNOWN).unwrap_err().contains("may be u-0"));
+        let corrupt = Layout { unidentified: [(0, "u-0".to_owned())].into(), ..layout(&metadata) };
+        assert!(dir(&corrupt, UNKNOWN).unwrap_err().contains("may be u-0"));
     }
 
     #[test]
-    fn a_stored_log_counts_whatever_the_metadata_says() {
+    fn a_stored_log_takes_precedence_over_the_metadata() {
         let metadata = metadata(NODE + 1, DIRS[0]);
         let stored = |id, dirs: &[usize]| {
             let places = dirs.iter().map(|dir| (*dir, "t".to_owned())).collect();

@@ -5,53 +5,54 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cluster::access::{Asker, Operation, Resource, ResourceType, Rule};
+use cluster::access::{Operation, RequestIdentity, Resource, ResourceType, Rule};
 use reactor::host;
 use storage::disk::Class;
 
-use super::Rights;
+use super::Permissions;
 use crate::loggers;
 use crate::shard::Shard;
 
 /// The maximum number of unwritten lines per core.
-const WAITING_MAX: usize = 10_000;
+const QUEUED_MAX: usize = 10_000;
 
 /// One core's queue of audit log lines.
 #[derive(Default)]
 pub(crate) struct Audit {
-    waiting: RefCell<Vec<String>>,
+    queued: RefCell<Vec<String>>,
     is_writing: Cell<bool>,
 }
 
-impl Rights<'_> {
-    pub(super) fn audit(&self, wants: Operation, with: Resource<'_>, rule: Rule) {
+impl Permissions<'_> {
+    pub(super) fn audit(&self, operation: Operation, resource: Resource<'_>, rule: Rule) {
         let identity = self.caller.identity.borrow();
-        let asker = Asker { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
-        record(self.shard, asker, self.api.name(), wants, with, rule);
+        let requester =
+            RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
+        record(self.shard, requester, self.api.name(), operation, resource, rule);
     }
 }
 
 /// Adds a decision to the audit log. `request` names the API, or the HTTP path.
 pub(crate) fn record(
     shard: &Shard,
-    asker: Asker<'_>,
+    requester: RequestIdentity<'_>,
     request: &str,
-    wants: Operation,
-    with: Resource<'_>,
+    operation: Operation,
+    resource: Resource<'_>,
     rule: Rule,
 ) {
-    if shard.audit.waiting.borrow().len() >= WAITING_MAX {
+    if shard.audit.queued.borrow().len() >= QUEUED_MAX {
         return shard.metrics.audit_lines_dropped.add(1);
     }
     let verdict = if rule.allows() { "Allowed" } else { "Denied" };
     let line = format!(
         "Principal = {} is {verdict} operation = {} from host = {} on resource = {}:LITERAL:{} for request = \
          {request} with resourceRefCount = 1 based on rule {}",
-        asker.principal,
-        wants.name(),
-        asker.address,
-        type_name(with.kind),
-        with.name,
+        requester.principal,
+        operation.name(),
+        requester.address,
+        type_name(resource.kind),
+        resource.name,
         rule.describe(&shard.image.borrow().security.acls),
     );
     shard.audit.write(line);
@@ -59,7 +60,7 @@ pub(crate) fn record(
 
 impl Audit {
     fn write(self: &Rc<Self>, line: String) {
-        self.waiting.borrow_mut().push(line);
+        self.queued.borrow_mut().push(line);
         if !self.is_writing.replace(true) {
             host().spawn(Class::Background, Box::pin(self.clone().write_all()));
         }
@@ -67,7 +68,7 @@ impl Audit {
 
     async fn write_all(self: Rc<Self>) {
         loop {
-            let lines = self.waiting.take();
+            let lines = self.queued.take();
             if lines.is_empty() {
                 break;
             }

@@ -12,17 +12,17 @@ use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
 
-use crate::partition::append::{Appending, Outcome, Produced};
-use crate::patience::Timer;
-use crate::shard::verifying::TransactionalBatch;
+use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
+use crate::shard::txn_verifier::TransactionalBatch;
 use crate::shard::{PartitionId, Shard};
+use crate::timeout::Timer;
 
 /// The parameters that apply to all partitions of a request.
 #[derive(Clone)]
-pub(crate) struct Terms {
+pub(crate) struct ProduceParams {
     pub(crate) version: i16,
     /// Whether the request has acks=all.
-    pub(crate) by_all: bool,
+    pub(crate) acks_all: bool,
     pub(crate) transactional_id: Option<Arc<str>>,
     pub(crate) deadline_ns: u64,
 }
@@ -33,39 +33,39 @@ pub(super) struct Entry {
     pub(super) position: usize,
     pub(super) id: PartitionId,
     records: Bytes,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: ProduceOutcome,
 }
 
 impl Entry {
     /// The outcome starts as a timeout. Kafka: after a timeout the records stay in the log; they may still
     /// become durable, and a retry finds them there.
     pub(super) fn new(position: usize, id: PartitionId, records: Bytes) -> Self {
-        Self { position, id, records, outcome: Outcome::refused(ErrorCode::REQUEST_TIMED_OUT) }
+        Self { position, id, records, outcome: ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT) }
     }
 }
 
 pub(super) struct Batch {
     entries: Vec<Entry>,
     /// One pending append per entry.
-    waits: Vec<Appending>,
+    waits: Vec<AppendFuture>,
     /// The index of the first entry without an outcome.
     next: usize,
     deadline_ns: u64,
 }
 
 impl Batch {
-    pub(super) fn append(shard: &Rc<Shard>, mut entries: Vec<Entry>, terms: &Terms) -> Self {
-        let mut waits = shard.appends.spare_waits.take();
+    pub(super) fn append(shard: &Rc<Shard>, mut entries: Vec<Entry>, params: &ProduceParams) -> Self {
+        let mut waits = shard.appends.wait_pool.take();
         waits.extend(
-            entries.iter_mut().map(|it| append(shard, it.id, std::mem::take(&mut it.records), terms)),
+            entries.iter_mut().map(|it| append(shard, it.id, std::mem::take(&mut it.records), params)),
         );
-        Self { entries, waits, next: 0, deadline_ns: terms.deadline_ns }
+        Self { entries, waits, next: 0, deadline_ns: params.deadline_ns }
     }
 
     /// Waits for all outcomes, or until the deadline. Must be called only once.
     pub(super) async fn finish(&mut self, shard: &Shard, timer: &Timer) -> Vec<Entry> {
         poll_fn(|context| self.poll(timer, context)).await;
-        shard.appends.spare_waits.give(std::mem::take(&mut self.waits));
+        shard.appends.wait_pool.put(std::mem::take(&mut self.waits));
         std::mem::take(&mut self.entries)
     }
 
@@ -86,23 +86,23 @@ impl Batch {
     }
 }
 
-fn append(shard: &Rc<Shard>, id: PartitionId, records: Bytes, terms: &Terms) -> Appending {
+fn append(shard: &Rc<Shard>, id: PartitionId, records: Bytes, params: &ProduceParams) -> AppendFuture {
     let partition = match shard.partition(id) {
         Ok(partition) => partition,
-        Err(error) => return Appending::refused(Outcome::refused(error)),
+        Err(error) => return AppendFuture::rejected(ProduceOutcome::rejected(error)),
     };
     shard.metrics.produced_batches.add(1);
     shard.metrics.produced_bytes.add(records.len() as u64);
-    let produced = Produced { records, version: terms.version, by_all: terms.by_all };
-    match transactional_batch(&produced, terms) {
+    let produced = ProducedRecords { records, version: params.version, acks_all: params.acks_all };
+    match transactional_batch(&produced, params) {
         Some(batch) => shard.append_in_transaction(id, partition, batch),
         None => partition.append(produced),
     }
 }
 
 /// Returns `None` for records that are not part of a transaction.
-fn transactional_batch(produced: &Produced, terms: &Terms) -> Option<TransactionalBatch> {
-    let transactional_id = terms.transactional_id.as_ref()?;
+fn transactional_batch(produced: &ProducedRecords, params: &ProduceParams) -> Option<TransactionalBatch> {
+    let transactional_id = params.transactional_id.as_ref()?;
     let batch = BatchView::parse(&produced.records).ok()?;
     (batch.is_transactional() && batch.has_producer_id()).then(|| TransactionalBatch {
         produced: produced.clone(),
@@ -121,40 +121,40 @@ mod tests {
     use storage::disk::LocalFuture;
 
     use super::*;
-    use crate::patience::within;
+    use crate::timeout::with_timeout;
 
     const DONE: ErrorCode = ErrorCode::INVALID_RECORD;
     const TIMED_OUT: ErrorCode = ErrorCode::REQUEST_TIMED_OUT;
 
-    fn done() -> Appending {
-        Appending::refused(Outcome::refused(DONE))
+    fn done() -> AppendFuture {
+        AppendFuture::rejected(ProduceOutcome::rejected(DONE))
     }
 
-    fn hung() -> Appending {
-        Appending::deferred(pending())
+    fn hung() -> AppendFuture {
+        AppendFuture::deferred(pending())
     }
 
     /// An append that finishes after `time_ms` milliseconds.
     #[allow(clippy::async_yields_async, reason = "the wait for durability follows the append")]
-    fn slow(time_ms: u64) -> Appending {
-        Appending::deferred(async move {
+    fn slow(time_ms: u64) -> AppendFuture {
+        AppendFuture::deferred(async move {
             host().sleep(Duration::from_millis(time_ms)).await;
             done()
         })
     }
 
-    async fn errors(timer: &Timer, timeout_ms: u64, waits: Vec<Appending>) -> Vec<ErrorCode> {
+    async fn errors(timer: &Timer, timeout_ms: u64, waits: Vec<AppendFuture>) -> Vec<ErrorCode> {
         let id = PartitionId { topic: Uuid([1; 16]), index: 0 };
         let entries = (0..waits.len()).map(|position| Entry::new(position, id, Bytes::new())).collect();
         let deadline_ns = host().now_ns() + timeout_ms * 1_000_000;
         let mut batch = Batch { entries, waits, next: 0, deadline_ns };
         let finished = poll_fn(|context| batch.poll(timer, context));
-        within(Duration::from_secs(60), finished).await.unwrap();
+        with_timeout(Duration::from_secs(60), finished).await.unwrap();
         batch.entries.iter().map(|entry| entry.outcome.error).collect()
     }
 
     #[test]
-    fn only_unfinished_partitions_time_out_and_each_request_at_its_own_deadline() {
+    fn only_unfinished_partitions_time_out_at_their_requests_deadline() {
         let main = || -> LocalFuture<'static, ()> {
             Box::pin(async {
                 let timer = Timer::default();

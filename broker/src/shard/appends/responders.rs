@@ -9,10 +9,10 @@ use std::task::{Poll, Waker};
 use reactor::host;
 use storage::disk::Class;
 
-use super::batch::{Batch, Entry, Terms};
-use crate::patience::Timer;
+use super::batch::{Batch, Entry, ProduceParams};
 use crate::shard::timed::timed;
-use crate::shard::{Shard, here};
+use crate::shard::{Shard, current_shard};
+use crate::timeout::Timer;
 
 /// The maximum number of idle tasks. Any further task exits when its batch is done.
 const IDLE_MAX: usize = 256;
@@ -21,7 +21,7 @@ const IDLE_MAX: usize = 256;
 #[derive(Clone, Copy)]
 pub(super) struct Origin {
     pub(super) core: usize,
-    pub(super) number: u64,
+    pub(super) batch_id: u64,
     /// Whether the time spent on the batch counts towards a request quota.
     pub(super) is_timed: bool,
 }
@@ -44,10 +44,10 @@ struct Work {
 }
 
 /// Appends a batch from another core, and hands it to a responder.
-pub(super) fn serve(shard: &Rc<Shard>, origin: Origin, entries: Vec<Entry>, terms: &Terms) {
-    let began_ns = origin.is_timed.then(|| host().now_ns());
-    let batch = Batch::append(shard, entries, terms);
-    let spent_ns = began_ns.map_or(0, |began_ns| host().now_ns() - began_ns);
+pub(super) fn serve(shard: &Rc<Shard>, origin: Origin, entries: Vec<Entry>, params: &ProduceParams) {
+    let started_ns = origin.is_timed.then(|| host().now_ns());
+    let batch = Batch::append(shard, entries, params);
+    let spent_ns = started_ns.map_or(0, |started_ns| host().now_ns() - started_ns);
     let idle = shard.appends.responders.idle.borrow_mut().pop();
     let responder = idle.unwrap_or_else(|| {
         let responder = Rc::<Responder>::default();
@@ -65,14 +65,14 @@ impl Responder {
         let timer = Timer::default();
         loop {
             let Work { origin, mut batch, spent_ns } = self.next_work().await;
-            let (shard, spent_ns) = (here(), Cell::new(spent_ns));
+            let (shard, spent_ns) = (current_shard(), Cell::new(spent_ns));
             let finishing = batch.finish(&shard, &timer);
             let entries = if origin.is_timed {
                 timed(finishing, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
             } else {
                 finishing.await
             };
-            let deliver = move || here().appends.deliver(origin.number, entries, spent_ns.get());
+            let deliver = move || current_shard().appends.deliver(origin.batch_id, entries, spent_ns.get());
             host().send(origin.core, Box::new(deliver));
             let mut idle = shard.appends.responders.idle.borrow_mut();
             if idle.len() == IDLE_MAX {

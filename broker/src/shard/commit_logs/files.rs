@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use storage::Error;
-use storage::commit_log::{Frame, Left, parse_file_name};
+use storage::commit_log::{Frame, LeftoverCommitLog, parse_file_name};
 use storage::disk::Disk;
 
 use crate::shard::PartitionId;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Files {
+pub(crate) struct LeftoverFiles {
     /// The files' numbers and names, oldest first.
     pub(crate) names: Vec<(u64, String)>,
     /// A number higher than that of every existing file.
@@ -27,7 +27,7 @@ pub(crate) struct PartitionFrames {
     pub(crate) frames: Vec<Frame>,
 }
 
-impl Files {
+impl LeftoverFiles {
     pub(crate) async fn list(disk: &dyn Disk) -> Result<Self, Error> {
         let mut files = Self::default();
         for entry in disk.list("").await.map_err(|error| Error::io("", error))? {
@@ -64,7 +64,7 @@ impl PartitionFrames {
     pub(crate) async fn read(disk: &dyn Disk, dir: usize, file: &(u64, String)) -> Result<Vec<Self>, Error> {
         let (number, name) = (file.0, &file.1);
         let mut grouped: BTreeMap<PartitionId, Vec<Frame>> = BTreeMap::new();
-        for frame in Left::read(disk, name).await?.frames {
+        for frame in LeftoverCommitLog::read(disk, name).await?.frames {
             let id = PartitionId { topic: frame.topic_id, index: frame.partition };
             grouped.entry(id).or_default().push(frame);
         }
@@ -85,7 +85,7 @@ mod tests {
             disk.put(name, b"");
         }
         Executor::new(1).block_on(async move {
-            let files = Files::list(&disk).await.unwrap();
+            let files = LeftoverFiles::list(&disk).await.unwrap();
             assert_eq!(files.names.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [9, 9, 10]);
             assert_eq!(files.next_number, 11);
             disk.put("millstream-commit-1-11", b"");

@@ -5,26 +5,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::controller::{AlterConfigs, Altered, Refused, operation};
+use cluster::controller::{AlterConfigs, ApiError, ResourceChanges, operation};
 use cluster::live_settings::{self, split_listener};
 use cluster::metadata::{Image, Overrides, ResourceKind};
-use cluster::setting::Standing;
+use cluster::setting::SupportLevel;
 use protocol::error_code::ErrorCode;
 
 use crate::config::values::Values;
 use crate::config::{Config, HTTP, broker_settings};
-use crate::patience::within;
-use crate::promise::aside;
-use crate::shard::keys::{TRUST_STORES, settings_towards_clients, ssl_settings};
+use crate::promise::offload;
+use crate::shard::tls_keys::{TRUST_STORES, server_ssl_settings, ssl_settings};
+use crate::timeout::with_timeout;
 use crate::transport::certificate::Purpose;
-use crate::transport::key::Key;
+use crate::transport::key::TlsKey;
 use crate::transport::stores::{self, StoreError};
 
 /// A key or trust store may be on a file system that hangs.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A check that a change of listener configs must pass before it is stored.
-pub(super) struct Check {
+pub(super) struct ListenerCheck {
     /// The configs as they would be after the change.
     values: Values,
     /// The listeners whose key store or trust store changes, in upper case.
@@ -34,7 +34,7 @@ pub(super) struct Check {
 }
 
 /// Returns the checks that a command needs, each with the index of its resource, in ascending order.
-pub(super) fn checks(config: &Config, image: &Image, command: &AlterConfigs) -> Vec<(usize, Check)> {
+pub(super) fn checks(config: &Config, image: &Image, command: &AlterConfigs) -> Vec<(usize, ListenerCheck)> {
     let none = Overrides::default();
     let check = |(name, after): (String, Overrides)| {
         let before = image.configs.of(ResourceKind::Broker, &name).unwrap_or(&none);
@@ -47,14 +47,14 @@ pub(super) fn checks(config: &Config, image: &Image, command: &AlterConfigs) -> 
         let is_only_here = !name.is_empty() || config.membership.is_none();
         let mut set = changed.iter().filter(|key| is_only_here && after.get(key).is_some());
         let unenforced = set.find(|key| is_unenforced(config, key)).map(|key| (*key).to_owned());
-        (!listeners.is_empty() || unenforced.is_some()).then(|| Check {
+        (!listeners.is_empty() || unenforced.is_some()).then(|| ListenerCheck {
             values: config.values_after(image, Some((&name, &after))),
             listeners,
             unenforced,
         })
     };
     let resources = command.broker_settings_after(image, config.node_id).into_iter().enumerate();
-    resources.filter_map(|(at, it)| Some((at, check(it?)?))).collect()
+    resources.filter_map(|(index, it)| Some((index, check(it?)?))).collect()
 }
 
 fn is_unenforced(config: &Config, key: &str) -> bool {
@@ -79,21 +79,21 @@ fn reaches_controllers_by_tls(config: &Config, listener: &str) -> bool {
     controllers.is_some_and(|(name, protocol)| name == listener && protocol.is_encrypted())
 }
 
-impl Check {
-    pub(super) async fn run(self, config: Arc<Config>) -> Result<(), Refused> {
-        let refused = |message: String| Refused::new(ErrorCode::INVALID_REQUEST, message);
+impl ListenerCheck {
+    pub(super) async fn run(self, config: Arc<Config>) -> Result<(), ApiError> {
+        let invalid = |message: String| ApiError::new(ErrorCode::INVALID_REQUEST, message);
         if let Some(key) = &self.unenforced {
-            return Err(refused(format!("{key} would not be enforced: no such listener can apply it.")));
+            return Err(invalid(format!("{key} would not be enforced: no such listener can apply it.")));
         }
-        let loading = aside(move || {
+        let loading = offload(move || {
             self.listeners.iter().try_for_each(|listener| {
                 load(&config, &self.values, listener).map_err(|error| format!("listener {listener}: {error}"))
             })
         });
-        match within(LOAD_TIMEOUT, loading).await {
-            Some(loaded) => loaded.map_err(refused),
+        match with_timeout(LOAD_TIMEOUT, loading).await {
+            Some(loaded) => loaded.map_err(invalid),
             None => {
-                Err(Refused::new(ErrorCode::REQUEST_TIMED_OUT, "Timed out reading the key or trust store."))
+                Err(ApiError::new(ErrorCode::REQUEST_TIMED_OUT, "Timed out reading the key or trust store."))
             }
         }
     }
@@ -102,10 +102,10 @@ impl Check {
 /// Loads the key store and trust store that a listener would use. Blocks the thread.
 fn load(config: &Config, values: &Values, name: &str) -> Result<(), StoreError> {
     let settings = match config.listeners.iter().find(|it| it.name == name && it.protocol.is_encrypted()) {
-        Some(listener) => settings_towards_clients(values, listener)?,
+        Some(listener) => server_ssl_settings(values, listener)?,
         None if is_https(config, name) => ssl_settings(values, name)?,
         None if reaches_controllers_by_tls(config, name) => {
-            return Key::of_client(ssl_settings(values, name)?).map(drop);
+            return TlsKey::for_client(ssl_settings(values, name)?).map(drop);
         }
         None => return Ok(()),
     };
@@ -114,16 +114,16 @@ fn load(config: &Config, values: &Values, name: &str) -> Result<(), StoreError> 
     if values.is_given_for(name, TRUST_STORES[0]) || values.is_given_for(name, TRUST_STORES[1]) {
         stores::trusted(&settings, Purpose::Client)?;
     }
-    Key::of_server(settings).map(drop)
+    TlsKey::for_server(settings).map(drop)
 }
 
 /// Rejects configs that this broker cannot change at runtime. Kafka's controllers would store any
 /// cluster-wide broker config.
-pub(super) fn refuse_static(resource: &Altered) -> Result<(), Refused> {
+pub(super) fn reject_static(resource: &ResourceChanges) -> Result<(), ApiError> {
     let is_broker = resource.kind == ResourceKind::Broker.code();
     let mut set = resource.changes.iter().filter(|change| is_broker && change.operation != operation::DELETE);
     match set.find(|change| is_static(&change.name)) {
-        Some(change) => Err(Refused::new(
+        Some(change) => Err(ApiError::new(
             ErrorCode::INVALID_REQUEST,
             format!("{} cannot be changed while the broker runs; set it in the configuration.", change.name),
         )),
@@ -146,7 +146,7 @@ pub(super) fn log_ignored(image: &Image, node_id: i32, changed: &BTreeSet<(Strin
         }
         if let Some(inert) = live_settings::without_effect(setting) {
             let reason = match broker_settings::find(inert.name).map(|row| row.setting.standing) {
-                Some(Standing::Accepted(reason)) => reason,
+                Some(SupportLevel::Accepted(reason)) => reason,
                 _ => "the feature is not supported yet",
             };
             tracing::info!(setting, reason, "dynamic setting is stored, but has no effect on this broker");

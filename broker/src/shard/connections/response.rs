@@ -6,15 +6,15 @@ use bytes::Bytes;
 use protocol::primitives::{EncodeError, Writer};
 use reactor::BytesPool;
 
-use crate::shard::spares::Spares;
+use crate::shard::vec_pool::VecPool;
 
 /// Up to this size a response is copied into pooled memory, and its encoding buffer is reused.
 const POOLED_BYTES_MAX: usize = 16 << 10;
 
 thread_local! {
-    static ENCODING: Spares<u8> = Spares::default();
+    static ENCODING: VecPool<u8> = VecPool::default();
     static FRAMES: RefCell<BytesPool> = RefCell::default();
-    static PARTS: Spares<Bytes> = Spares::default();
+    static PARTS: VecPool<Bytes> = VecPool::default();
 }
 
 /// A response as a list of buffers for a vectored write. Record bytes are never copied into it.
@@ -24,14 +24,14 @@ pub(crate) struct Response {
 
 impl Response {
     pub(crate) fn empty() -> Self {
-        Self { parts: PARTS.with(Spares::take) }
+        Self { parts: PARTS.with(VecPool::take) }
     }
 
     /// Builds a length-prefixed frame from what `write` encodes.
     pub(crate) fn encode(
         write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Result<Self, EncodeError> {
-        let mut writer = Writer::append_to(ENCODING.with(Spares::take));
+        let mut writer = Writer::append_to(ENCODING.with(VecPool::take));
         writer.i32(0);
         write(&mut writer)?;
         let mut frame = writer.into_vec();
@@ -42,7 +42,7 @@ impl Response {
             response.parts.push(frame.into());
         } else {
             response.parts.push(FRAMES.with_borrow_mut(|pool| pool.copy(&frame)).freeze());
-            ENCODING.with(|spares| spares.give(frame));
+            ENCODING.with(|buffers| buffers.put(frame));
         }
         Ok(response)
     }
@@ -53,6 +53,6 @@ impl Response {
 
     /// Returns the list to the pool for another response.
     pub(crate) fn recycle(self) {
-        PARTS.with(|spares| spares.give(self.parts));
+        PARTS.with(|buffers| buffers.put(self.parts));
     }
 }

@@ -9,10 +9,10 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use reactor::host;
 
-use crate::patience::before;
-use crate::promise::begun;
+use crate::promise::spawn_task;
 use crate::shard::Shard;
-use crate::shard::brokers::Lane;
+use crate::shard::broker_connections::Lane;
+use crate::timeout::with_deadline;
 
 /// Topic, partition and high watermark.
 pub(crate) type EndOffset = (Box<str>, i32, i64);
@@ -20,16 +20,17 @@ pub(crate) type EndOffset = (Box<str>, i32, i64);
 /// How long a metrics scrape waits for other brokers.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const LATEST: i64 = -1;
-const CONSUMER: i32 = -1;
+const CONSUMER_REPLICA_ID: i32 = -1;
 
 impl Shard {
     /// Returns the end offsets of those partitions that this core owns and has an in-sync replica of.
-    pub(crate) fn ends_of(&self, partitions: &[(Box<str>, i32)]) -> Vec<EndOffset> {
+    pub(crate) fn local_end_offsets(&self, partitions: &[(Box<str>, i32)]) -> Vec<EndOffset> {
         let end = |(topic, index): &(Box<str>, i32)| {
             let id = self.partition_id(topic, *index).ok().filter(|id| self.owner(*id) == self.core)?;
             let partition = self.partition(id).ok()?;
-            let is_in_sync = || self.registered(id).is_some_and(|it| it.isr.contains(&self.config.node_id));
-            let is_current = partition.check_led().is_ok() || (partition.has_caught_up() && is_in_sync());
+            let is_in_sync =
+                || self.partition_state(id).is_some_and(|it| it.isr.contains(&self.config.node_id));
+            let is_current = partition.check_leader().is_ok() || (partition.has_caught_up() && is_in_sync());
             Some((topic.clone(), *index, partition.known_end_offset().filter(|_| is_current)?))
         };
         partitions.iter().filter_map(end).collect()
@@ -37,31 +38,35 @@ impl Shard {
 
     /// Returns the end offsets of those partitions that other brokers lead. All leaders are queried
     /// concurrently.
-    pub(crate) async fn ends_at_leaders(self: Rc<Self>, partitions: Vec<(Box<str>, i32)>) -> Vec<EndOffset> {
+    pub(crate) async fn remote_end_offsets(
+        self: Rc<Self>,
+        partitions: Vec<(Box<str>, i32)>,
+    ) -> Vec<EndOffset> {
         let mut by_leader: BTreeMap<i32, BTreeMap<Box<str>, Vec<ListOffsetsPartition>>> = BTreeMap::new();
         for (topic, partition_index) in partitions {
             let id = self.partition_id(&topic, partition_index).ok();
-            if let Some(leader) = id.and_then(|id| self.led_elsewhere(id)) {
-                let asked =
+            if let Some(leader) = id.and_then(|id| self.remote_leader(id)) {
+                let requests =
                     ListOffsetsPartition { partition_index, current_leader_epoch: -1, timestamp: LATEST };
-                by_leader.entry(leader).or_default().entry(topic).or_default().push(asked);
+                by_leader.entry(leader).or_default().entry(topic).or_default().push(requests);
             }
         }
         let deadline_ns = host().now_ns() + TIMEOUT.as_nanos() as u64;
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for (leader, topics) in by_leader {
             let topic =
                 |(name, partitions): (Box<str>, _)| ListOffsetsTopic { name: name.into(), partitions };
             let topics = topics.into_iter().map(topic).collect();
-            let request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
+            let request =
+                ListOffsetsRequest { replica_id: CONSUMER_REPLICA_ID, topics, ..Default::default() };
             let shard = self.clone();
-            asked.push(begun(async move {
-                shard.ask_broker::<_, ListOffsetsResponse>(leader, Lane::EndOffsets, &request).await
+            requests.push(spawn_task(async move {
+                shard.send_to_broker::<_, ListOffsetsResponse>(leader, Lane::EndOffsets, &request).await
             }));
         }
         let mut ends = Vec::new();
-        for response in asked {
-            let Some(Ok(response)) = before(deadline_ns, response).await else { continue };
+        for response in requests {
+            let Some(Ok(response)) = with_deadline(deadline_ns, response).await else { continue };
             for topic in response.topics {
                 let known = topic.partitions.iter().filter(|it| it.error_code == 0 && it.offset >= 0);
                 ends.extend(known.map(|it| (topic.name.as_str().into(), it.partition_index, it.offset)));

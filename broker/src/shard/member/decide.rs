@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster::controller::{AllocateProducerIds, Command, CreateTopics, Refused, Reply};
+use cluster::controller::{AllocateProducerIds, ApiError, Command, CreateTopics, Reply};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{
@@ -12,7 +12,7 @@ use protocol::messages::{
 };
 use reactor::host;
 
-use super::Member;
+use super::ClusterMember;
 use crate::controller::ControllerError;
 
 /// The timeout for requests whose callers retry.
@@ -21,7 +21,7 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// does.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl Member {
+impl ClusterMember {
     /// Executes a command on the remote controller, with the same reply as the local controller of a single
     /// node.
     pub(in crate::shard) async fn decide(&self, command: Command) -> Result<Reply, ControllerError> {
@@ -36,8 +36,8 @@ impl Member {
                 self.allocate_producer_ids(broker_id).await
             }
             Command::AssignReplicasToDirs(request) => self.assign_replicas_to_dirs(&request).await,
-            Command::TakeDirsOffline(lost) => {
-                self.lose_dirs(&lost.log_dirs);
+            Command::TakeDirsOffline(offline) => {
+                self.report_offline_dirs(&offline.log_dirs);
                 Ok(Reply::TakeDirsOffline(Ok(())))
             }
             // Kafka's controller starts a leader epoch when it elects a leader, never at a broker's request.
@@ -55,8 +55,8 @@ impl Member {
         Ok(Reply::AllocateProducerIds(match ErrorCode(response.error_code) {
             ErrorCode::NONE => Ok(first..first + count),
             code => {
-                self.asking.report(ApiKey::AllocateProducerIds, &code);
-                Err(Refused { code, message: None })
+                self.requests.report(ApiKey::AllocateProducerIds, &code);
+                Err(ApiError { code, message: None })
             }
         }))
     }
@@ -71,7 +71,7 @@ impl Member {
         let code = ErrorCode(response.error_code);
         // UNSUPPORTED_VERSION only means that the metadata version has no directory assignments.
         if code.is_err() && code != ErrorCode::UNSUPPORTED_VERSION {
-            self.asking.report(ApiKey::AssignReplicasToDirs, &code);
+            self.requests.report(ApiKey::AssignReplicasToDirs, &code);
         }
         Ok(Reply::AssignReplicasToDirs(response))
     }
@@ -81,10 +81,11 @@ impl Member {
         request: &Q,
         timeout: Duration,
         is_not_controller: impl Fn(&A) -> bool,
-    ) -> Result<A, Refused> {
+    ) -> Result<A, ApiError> {
         let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
         let api = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
-        let response = self.asking.send(api, request, deadline_ns, is_not_controller).await;
-        response.map_err(|code| Refused { code, message: Some("no controller responded in time".to_owned()) })
+        let response = self.requests.send(api, request, deadline_ns, is_not_controller).await;
+        response
+            .map_err(|code| ApiError { code, message: Some("no controller responded in time".to_owned()) })
     }
 }

@@ -12,7 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use cluster::controller::{AlterConfigs, Outcomes, Refused};
+use cluster::controller::{AlterConfigs, ApiError, Outcomes};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::frame::{LENGTH_BYTES, RequestHead, decode_response_head};
@@ -26,10 +26,10 @@ use storage::disk::LocalFuture;
 
 use super::requests::RequestQueue;
 use crate::controller::active::ControllerChannel;
-use crate::patience::within;
-use crate::promise::{Promise, begun, promise};
+use crate::promise::{Promise, promise, spawn_task};
 use crate::shard::Shard;
 use crate::shard::connections::{Caller, Identity};
+use crate::timeout::with_timeout;
 
 /// How long a client waits for a response with Kafka's defaults.
 pub(crate) const FORWARD_TIMEOUT_MAX: Duration = Duration::from_secs(30);
@@ -40,10 +40,10 @@ const FORWARD_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const CLIENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// APIs that only cluster members serve; a single node has no quorum to change.
-pub(crate) const OF_MEMBERS_ONLY: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
+pub(crate) const CLUSTER_ONLY_APIS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
 
 /// Whether a cluster member forwards this API to the controller.
-pub(crate) fn is_for_controller(key: ApiKey) -> bool {
+pub(crate) fn is_forwarded(key: ApiKey) -> bool {
     match key {
         ApiKey::CreateTopics
         | ApiKey::DeleteTopics
@@ -62,7 +62,7 @@ pub(crate) fn is_for_controller(key: ApiKey) -> bool {
         | ApiKey::UnregisterBroker
         | ApiKey::UnregisterController
         | ApiKey::DescribeQuorum => true,
-        other => OF_MEMBERS_ONLY.contains(&other),
+        other => CLUSTER_ONLY_APIS.contains(&other),
     }
 }
 
@@ -78,17 +78,17 @@ impl Shard {
     ) -> LocalFuture<'static, Result<Bytes, ErrorCode>> {
         let ticket = host().random();
         let mut response = self.enqueue(ticket, api, envelope(request, caller), timeout);
-        let (shard, connection) = (self.clone(), caller.left_waiting.clone());
+        let (shard, connection) = (self.clone(), caller.fetch_state.clone());
         // Spawn a separate task, because the connection polls only its oldest reply and drops all replies
         // when it closes.
-        Box::pin(begun(async move {
+        Box::pin(spawn_task(async move {
             let mut interval = FORWARD_TIMEOUT_MIN;
             loop {
-                if let Some(response) = within(interval, &mut response).await {
+                if let Some(response) = with_timeout(interval, &mut response).await {
                     return response;
                 }
-                if connection.client_has_gone() {
-                    shard.withdraw(ticket).await;
+                if connection.is_disconnected() {
+                    shard.cancel_forwarded(ticket).await;
                     return response.await;
                 }
                 interval = CLIENT_CHECK_INTERVAL;
@@ -106,12 +106,12 @@ impl Shard {
     ) -> LocalFuture<'static, Result<CreateTopicsResponse, ErrorCode>> {
         let (api, version) = (ApiKey::CreateTopics, CREATE_TOPICS_VERSION);
         // The controller's quotas depend on the client id.
-        let Some(frame) = framed(api, version, String::from_utf8_lossy(client_id), request) else {
+        let Some(frame) = encode_request(api, version, String::from_utf8_lossy(client_id), request) else {
             return Box::pin(ready(Err(ErrorCode::INVALID_REQUEST)));
         };
         let timeout = Duration::from_millis(request.timeout_ms.unsigned_abs().into());
         let response = self.enqueue(host().random(), api, envelope(frame, caller), timeout);
-        Box::pin(async move { decoded(api, version, &response.await?) })
+        Box::pin(async move { decode_response(api, version, &response.await?) })
     }
 
     /// Has the controller alter configs under the caller's principal. The resources must be distinct; the
@@ -121,32 +121,32 @@ impl Shard {
         command: AlterConfigs,
         caller: &Caller,
     ) -> LocalFuture<'static, Outcomes> {
-        let asked: Vec<(i8, String)> =
+        let resources: Vec<(i8, String)> =
             command.resources.iter().map(|it| (it.kind, it.name.clone())).collect();
         let (api, request) = match command.resources.first().map(|it| it.replaces_all) {
             None => return Box::pin(ready(Vec::new())),
             Some(true) => {
                 let (api, request) = (ApiKey::AlterConfigs, AlterConfigsRequest::from(command));
-                (api, framed(api, ALTER_CONFIGS_VERSION, Cow::from(""), &request))
+                (api, encode_request(api, ALTER_CONFIGS_VERSION, Cow::from(""), &request))
             }
             Some(false) => {
                 let (api, request) =
                     (ApiKey::IncrementalAlterConfigs, IncrementalAlterConfigsRequest::from(command));
-                (api, framed(api, INCREMENTAL_VERSION, Cow::from(""), &request))
+                (api, encode_request(api, INCREMENTAL_VERSION, Cow::from(""), &request))
             }
         };
-        let refused = |code| Err(Refused { code, message: None });
+        let rejected = |code| Err(ApiError { code, message: None });
         let Some(request) = request else {
-            return Box::pin(ready(vec![refused(ErrorCode::INVALID_REQUEST); asked.len()]));
+            return Box::pin(ready(vec![rejected(ErrorCode::INVALID_REQUEST); resources.len()]));
         };
         let response = self.forward(api, request, caller, FORWARD_TIMEOUT_MAX);
         Box::pin(async move {
-            let mut outcomes = match response.await.and_then(|response| outcomes_in(&response)) {
+            let mut outcomes = match response.await.and_then(|response| parse_config_outcomes(&response)) {
                 Ok(outcomes) => outcomes,
-                Err(code) => return vec![refused(code); asked.len()],
+                Err(code) => return vec![rejected(code); resources.len()],
             };
-            let missing = || refused(ErrorCode::UNKNOWN_SERVER_ERROR);
-            asked.iter().map(|resource| outcomes.remove(resource).unwrap_or_else(missing)).collect()
+            let missing = || rejected(ErrorCode::UNKNOWN_SERVER_ERROR);
+            resources.iter().map(|resource| outcomes.remove(resource).unwrap_or_else(missing)).collect()
         })
     }
 
@@ -163,15 +163,15 @@ impl Shard {
             let member = shard.member();
             Box::pin(async move {
                 let member = member.ok_or(ErrorCode::REQUEST_TIMED_OUT)?;
-                member.forwarding.send(ticket, api, &envelope, deadline_ns).await
+                member.forwarder.send(ticket, api, &envelope, deadline_ns).await
             })
         })
     }
 
-    fn withdraw(self: &Rc<Self>, ticket: u64) -> LocalFuture<'static, ()> {
+    fn cancel_forwarded(self: &Rc<Self>, ticket: u64) -> LocalFuture<'static, ()> {
         self.on(0, move |shard| {
             if let Some(member) = shard.member() {
-                member.forwarding.withdraw(ticket);
+                member.forwarder.cancel_forwarded(ticket);
             }
             Box::pin(ready(()))
         })
@@ -182,12 +182,12 @@ impl Shard {
 pub(super) struct Forwarder {
     queue: RequestQueue,
     /// Cancels a waiting request, by its ticket.
-    withdrawals: RefCell<BTreeMap<u64, Promise<()>>>,
+    cancellations: RefCell<BTreeMap<u64, Promise<()>>>,
 }
 
 impl Forwarder {
     pub(super) fn new(channel: ControllerChannel) -> Self {
-        Self { queue: RequestQueue::new(channel), withdrawals: RefCell::default() }
+        Self { queue: RequestQueue::new(channel), cancellations: RefCell::default() }
     }
 
     async fn send(
@@ -197,16 +197,16 @@ impl Forwarder {
         envelope: &EnvelopeRequest,
         deadline_ns: u64,
     ) -> Result<Bytes, ErrorCode> {
-        let (withdrawal, mut withdrawn) = promise();
-        self.withdrawals.borrow_mut().insert(ticket, withdrawal);
+        let (cancellation, mut canceled) = promise();
+        self.cancellations.borrow_mut().insert(ticket, cancellation);
         let is_not_controller = |it: &EnvelopeResponse| it.error_code == ErrorCode::NOT_CONTROLLER.0;
         let mut sending = pin!(self.queue.send(api, envelope, deadline_ns, is_not_controller));
-        let response = poll_fn(|context| match Pin::new(&mut withdrawn).poll(context) {
+        let response = poll_fn(|context| match Pin::new(&mut canceled).poll(context) {
             Poll::Ready(()) => Poll::Ready(Err(ErrorCode::REQUEST_TIMED_OUT)),
             Poll::Pending => sending.as_mut().poll(context),
         })
         .await;
-        self.withdrawals.borrow_mut().remove(&ticket);
+        self.cancellations.borrow_mut().remove(&ticket);
         self.unwrap_envelope(api, response?)
     }
 
@@ -223,10 +223,10 @@ impl Forwarder {
         Err(if code == ErrorCode::UNSUPPORTED_VERSION { code } else { ErrorCode::UNKNOWN_SERVER_ERROR })
     }
 
-    fn withdraw(&self, ticket: u64) {
-        let withdrawal = self.withdrawals.borrow_mut().remove(&ticket);
-        if let Some(withdrawal) = withdrawal {
-            withdrawal.fulfil(());
+    fn cancel_forwarded(&self, ticket: u64) {
+        let cancellation = self.cancellations.borrow_mut().remove(&ticket);
+        if let Some(cancellation) = cancellation {
+            cancellation.fulfil(());
         }
     }
 }
@@ -238,26 +238,32 @@ const ALTER_CONFIGS_VERSION: i16 = 2;
 const INCREMENTAL_VERSION: i16 = 1;
 
 /// Encodes a request as a client would send it, without the length prefix.
-fn framed(key: ApiKey, version: i16, client_id: Cow<'_, str>, request: &impl Message) -> Option<Bytes> {
+fn encode_request(
+    key: ApiKey,
+    version: i16,
+    client_id: Cow<'_, str>,
+    request: &impl Message,
+) -> Option<Bytes> {
     let head = RequestHead { key, version, correlation_id: 0, client_id: Some(client_id) };
     Some(head.frame(request).ok()?.slice(LENGTH_BYTES..))
 }
 
-fn decoded<A: Message>(key: ApiKey, version: i16, response: &[u8]) -> Result<A, ErrorCode> {
+fn decode_response<A: Message>(key: ApiKey, version: i16, response: &[u8]) -> Result<A, ErrorCode> {
     let mut reader = Reader::new(response);
     let body = decode_response_head(&mut reader, key, version).and_then(|_| A::decode(&mut reader, version));
     body.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)
 }
 
-type ByResource = BTreeMap<(i8, String), Result<(), Refused>>;
+type ByResource = BTreeMap<(i8, String), Result<(), ApiError>>;
 
-fn outcomes_in(answer: &[u8]) -> Result<ByResource, ErrorCode> {
-    let answer: AlterConfigsResponse = decoded(ApiKey::AlterConfigs, ALTER_CONFIGS_VERSION, answer)?;
-    let told = answer.responses.into_iter().map(|it| {
-        let refused = Refused { code: ErrorCode(it.error_code), message: it.error_message };
-        ((it.resource_type, it.resource_name), if it.error_code == 0 { Ok(()) } else { Err(refused) })
+fn parse_config_outcomes(response: &[u8]) -> Result<ByResource, ErrorCode> {
+    let response: AlterConfigsResponse =
+        decode_response(ApiKey::AlterConfigs, ALTER_CONFIGS_VERSION, response)?;
+    let outcomes = response.responses.into_iter().map(|it| {
+        let rejected = ApiError { code: ErrorCode(it.error_code), message: it.error_message };
+        ((it.resource_type, it.resource_name), if it.error_code == 0 { Ok(()) } else { Err(rejected) })
     });
-    Ok(told.collect())
+    Ok(outcomes.collect())
 }
 
 fn envelope(request_data: Bytes, caller: &Caller) -> EnvelopeRequest {

@@ -8,7 +8,7 @@ use crate::log_limit::{FailureStreak, LogLimit};
 use crate::metrics::membership::MembershipMetrics;
 
 #[derive(Default)]
-pub(super) struct Health {
+pub(super) struct HeartbeatHealth {
     failures: FailureStreak,
     /// Why the last heartbeat failed.
     failure: RefCell<Option<String>>,
@@ -16,14 +16,14 @@ pub(super) struct Health {
     /// How long the metadata has not advanced while heartbeats were accepted. Time without any controller
     /// does not count, or all brokers would fence themselves when one comes back.
     stalled_for: Cell<Duration>,
-    stall_lines: LogLimit,
+    stall_log_limit: LogLimit,
     /// The fencing state in the metadata; `None` until this run is first unfenced.
     is_fenced: Cell<Option<bool>>,
-    fence_lines: LogLimit,
+    fence_log_limit: LogLimit,
     has_logged_fence: Cell<bool>,
 }
 
-impl Health {
+impl HeartbeatHealth {
     /// Records a failed heartbeat. Returns whether the failures have lasted longer than an election.
     pub(super) fn failed(&self, cause: String, metrics: &MembershipMetrics, now_ns: u64) -> bool {
         metrics.heartbeat_failures.add(1);
@@ -54,17 +54,28 @@ impl Health {
 
     /// Whether to request fencing. A broker with stale metadata serves stale leaders and ACLs, so it must not
     /// count as live.
-    pub(super) fn wants_fence(&self, delay: Option<&str>, session_timeout: Duration, now_ns: u64) -> bool {
-        let Some(cause) = delay.filter(|_| self.stalled_for.get() >= session_timeout) else { return false };
-        if self.stall_lines.admit(now_ns).is_some() {
+    pub(super) fn wants_fence(
+        &self,
+        staleness: Option<&str>,
+        session_timeout: Duration,
+        now_ns: u64,
+    ) -> bool {
+        let Some(cause) = staleness.filter(|_| self.stalled_for.get() >= session_timeout) else {
+            return false;
+        };
+        if self.stall_log_limit.admit(now_ns).is_some() {
             let stalled_for = self.stalled_for.get();
-            tracing::warn!(cause, ?stalled_for, "cannot follow the cluster's metadata; requesting to be fenced");
+            tracing::warn!(
+                cause,
+                ?stalled_for,
+                "cannot follow the cluster's metadata; requesting to be fenced"
+            );
         }
         true
     }
 
     /// Records the fencing state that the metadata shows while this broker wants to serve.
-    pub(super) fn note_fenced(&self, is_fenced: bool, metrics: &MembershipMetrics, now_ns: u64) {
+    pub(super) fn record_fenced(&self, is_fenced: bool, metrics: &MembershipMetrics, now_ns: u64) {
         let before = self.is_fenced.get();
         if before == Some(is_fenced) || (before.is_none() && is_fenced) {
             return;
@@ -78,7 +89,7 @@ impl Health {
             return;
         }
         metrics.fencings.add(1);
-        if let Some(suppressed) = self.fence_lines.admit(now_ns) {
+        if let Some(suppressed) = self.fence_log_limit.admit(now_ns) {
             self.has_logged_fence.set(true);
             tracing::warn!(
                 suppressed,
@@ -96,9 +107,9 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn fencing_is_wanted_once_the_metadata_has_stood_still_for_a_session() {
-        let health = Health::default();
-        let wants_fence = |delay| health.wants_fence(delay, 3 * SECOND, 0);
+    fn fencing_is_requested_after_metadata_stalls_for_a_session_timeout() {
+        let health = HeartbeatHealth::default();
+        let wants_fence = |staleness| health.wants_fence(staleness, 3 * SECOND, 0);
         for offset in 1..10 {
             health.succeeded(offset, true, SECOND, 0);
         }

@@ -7,7 +7,7 @@
 
 use std::rc::Rc;
 
-use super::{Member, Wish};
+use super::{ClusterMember, TargetState};
 use crate::controller::ControllerError;
 use crate::shard::Shard;
 
@@ -15,19 +15,19 @@ impl Shard {
     /// Call at startup, once the metadata shows this run's registration and before anything is appended.
     pub(crate) async fn resign_inherited_leaderships(
         self: &Rc<Self>,
-        member: &Member,
+        member: &ClusterMember,
     ) -> Result<(), ControllerError> {
         let partitions = self.count_leaderships();
         if partitions == 0 {
             return Ok(());
         }
         tracing::info!(partitions, "resigning leaderships of the previous run, to get new leader epochs");
-        member.wish_until(Wish::Resigning, || !member.heard.borrow().is_fenced).await?;
+        member.request_state(TargetState::Resigning, || !member.last_response.borrow().is_fenced).await?;
         let has_resigned = || {
             let is_fenced = self.image.borrow().brokers.get(&member.node_id).is_none_or(|it| it.is_fenced);
-            member.heard.borrow().is_fenced && is_fenced && self.count_leaderships() == 0
+            member.last_response.borrow().is_fenced && is_fenced && self.count_leaderships() == 0
         };
-        member.wish_until(Wish::Fenced, has_resigned).await
+        member.request_state(TargetState::Fenced, has_resigned).await
     }
 
     fn count_leaderships(&self) -> usize {

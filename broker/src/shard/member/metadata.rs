@@ -6,9 +6,9 @@ use std::time::Duration;
 use cluster::data_dirs::reassigned::missed_removals;
 use cluster::metadata::MetadataRecord;
 
-use super::Member;
-use crate::controller::Decided;
-use crate::controller::observer::{CatchUpError, News, Observer};
+use super::ClusterMember;
+use crate::controller::CommittedRecords;
+use crate::controller::observer::{CatchUpError, MetadataUpdate, Observer};
 use crate::shard::Shard;
 
 impl Shard {
@@ -19,29 +19,29 @@ impl Shard {
         observer: &Observer,
         offset: i64,
         timeout: Duration,
-    ) -> Result<(Decided, i64), CatchUpError> {
+    ) -> Result<(CommittedRecords, i64), CatchUpError> {
         observer.catch_up(offset, timeout).await?;
         let mut all = Vec::new();
-        while let Some(news) = observer.try_next() {
-            all.extend(self.records_of(news).0);
+        while let Some(update) = observer.try_next() {
+            all.extend(self.records_of_update(update).0);
         }
-        let (decided, next_offset) = (
-            Decided { records: all.into(), kraft_version: observer.kraft_version() },
-            observer.taken_offset(),
+        let (committed, next_offset) = (
+            CommittedRecords { records: all.into(), kraft_version: observer.kraft_version() },
+            observer.delivered_offset(),
         );
-        self.publish_replayed(decided.clone()).await;
-        Ok((decided, next_offset))
+        self.publish_replayed(committed.clone()).await;
+        Ok((committed, next_offset))
     }
 
     /// Applies committed metadata for as long as the broker runs.
-    pub(crate) async fn follow_metadata(self: Rc<Self>, member: Rc<Member>) {
+    pub(crate) async fn apply_metadata_updates(self: Rc<Self>, member: Rc<ClusterMember>) {
         let (observer, node_id) = (&member.observer, self.config.node_id);
         let mut has_removed = false;
         while !self.is_closing() {
-            let (records, next_offset) = self.records_of(observer.next().await);
+            let (records, next_offset) = self.records_of_update(observer.next().await);
             // Order: a removed partition's directory is moved away before a later record creates another with
             // the same name.
-            for records in records.split_inclusive(|(_, record)| may_end_a_state(record, node_id)) {
+            for records in records.split_inclusive(|(_, record)| is_apply_barrier(record, node_id)) {
                 if has_removed
                     && records.iter().any(|(_, record)| keeps_replica(record, node_id) == Some(true))
                 {
@@ -50,20 +50,20 @@ impl Shard {
                     has_removed = false;
                 }
                 let kraft_version = observer.kraft_version();
-                self.publish(Decided { records: records.into(), kraft_version }).await;
+                self.publish(CommittedRecords { records: records.into(), kraft_version }).await;
                 has_removed |=
                     records.last().is_some_and(|(_, it)| keeps_replica(it, node_id) == Some(false));
-                member.note_fenced(self.image.borrow().brokers.get(&node_id).is_none_or(|it| it.is_fenced));
+                member.record_fenced(self.image.borrow().brokers.get(&node_id).is_none_or(|it| it.is_fenced));
             }
-            observer.note_applied(next_offset);
+            observer.set_applied(next_offset);
         }
     }
 
     /// Returns the records that bring this core's image up to the returned offset.
-    fn records_of(&self, news: News) -> (Vec<(i64, MetadataRecord)>, i64) {
-        let (to, next_offset) = match news {
-            News::Records(records, next_offset) => return (records, next_offset),
-            News::Everything(image, next_offset) => (image, next_offset),
+    fn records_of_update(&self, update: MetadataUpdate) -> (Vec<(i64, MetadataRecord)>, i64) {
+        let (to, next_offset) = match update {
+            MetadataUpdate::Records(records, next_offset) => return (records, next_offset),
+            MetadataUpdate::Snapshot(image, next_offset) => (image, next_offset),
         };
         let from = self.image.borrow();
         let records = match from.features.is_empty() {
@@ -75,7 +75,7 @@ impl Shard {
 }
 
 /// Whether something must happen before the next record is applied: removing a replica, or logging a fencing.
-fn may_end_a_state(record: &MetadataRecord, node_id: i32) -> bool {
+fn is_apply_barrier(record: &MetadataRecord, node_id: i32) -> bool {
     match record {
         MetadataRecord::RemoveTopic(_) => true,
         MetadataRecord::BrokerRegistrationChange(it) => it.broker_id == node_id,

@@ -13,9 +13,9 @@ use tokio::sync::{Mutex, Semaphore};
 
 use crate::controller::active::ControllerChannel;
 use crate::log_limit::LogLimit;
-use crate::patience::before;
 use crate::peer::{PeerError, api_versions_request};
-use crate::shard::here;
+use crate::shard::current_shard;
+use crate::timeout::with_deadline;
 
 /// The queue's capacity. Further requests fail at once.
 const QUEUED_MAX: usize = 2000;
@@ -56,8 +56,8 @@ impl RequestQueue {
             self.report(api, &format_args!("{QUEUED_MAX} requests are waiting for the controller already"));
             return Err(ErrorCode::REQUEST_TIMED_OUT);
         };
-        let sending = self.send_in_turn(request, deadline_ns, is_not_controller);
-        before(deadline_ns, sending).await.flatten().ok_or_else(|| {
+        let sending = self.send_with_retries(request, deadline_ns, is_not_controller);
+        with_deadline(deadline_ns, sending).await.flatten().ok_or_else(|| {
             let cause = self.last_failure.borrow().clone();
             self.report(api, &cause.as_deref().unwrap_or("no active controller responded in time"));
             ErrorCode::REQUEST_TIMED_OUT
@@ -66,13 +66,13 @@ impl RequestQueue {
 
     /// Counts a request that failed or was rejected, and logs the cause.
     pub(super) fn report(&self, api: ApiKey, cause: &dyn fmt::Display) {
-        here().metrics.controller_request_failures.add(1);
+        current_shard().metrics.controller_request_failures.add(1);
         if let Some(suppressed) = self.warnings.admit(host().now_ns()) {
             tracing::warn!(api = api.name(), %cause, suppressed, "a request to the controller failed");
         }
     }
 
-    async fn send_in_turn<Q: Message, A: Message>(
+    async fn send_with_retries<Q: Message, A: Message>(
         &self,
         request: &Q,
         deadline_ns: u64,
@@ -85,8 +85,8 @@ impl RequestQueue {
             let failure = match probe(&mut channel).await {
                 Err(error) => error.to_string(),
                 Ok(()) => {
-                    let left_ns = deadline_ns.checked_sub(host().now_ns())?;
-                    match channel.ask(request, Duration::from_nanos(left_ns)).await {
+                    let remaining_ns = deadline_ns.checked_sub(host().now_ns())?;
+                    match channel.send(request, Duration::from_nanos(remaining_ns)).await {
                         Ok(response) if is_not_controller(&response) => ErrorCode::NOT_CONTROLLER.to_string(),
                         Ok(response) => {
                             self.last_failure.take();
@@ -109,5 +109,5 @@ impl RequestQueue {
 /// Checks that the controller responds. A request written to a stalled controller cannot be canceled and is
 /// executed whenever the controller resumes, so requests go only to one that has just responded.
 async fn probe(channel: &mut ControllerChannel) -> Result<(), PeerError> {
-    channel.ask::<_, ApiVersionsResponse>(&api_versions_request(), PROBE_TIMEOUT).await.map(drop)
+    channel.send::<_, ApiVersionsResponse>(&api_versions_request(), PROBE_TIMEOUT).await.map(drop)
 }

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use cluster::transactions::Ended;
+use cluster::transactions::DecidedTransaction;
 use protocol::error_code::ErrorCode;
 use reactor::host;
 
@@ -11,30 +11,30 @@ use crate::log_limit::{FailureStreak, LogLimit};
 use crate::partition::transactions::Marker;
 use crate::peer::PeerError;
 use crate::shard::PartitionId;
-use crate::shard::brokers::BrokerError;
+use crate::shard::broker_connections::BrokerError;
 
 /// Why a transaction marker does not count as written.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum MarkerFailure {
     #[error("{}", .0.name())]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     #[error("{0}")]
-    Unanswered(BrokerError),
+    NoResponse(BrokerError),
 }
 
 /// One core's record of failing transaction markers.
 #[derive(Default)]
 pub(in crate::shard) struct MarkerHealth {
     /// Partitions whose last marker from this core's coordinators failed.
-    failing: RefCell<BTreeMap<PartitionId, Failing>>,
+    failing: RefCell<BTreeMap<PartitionId, FailingPartition>>,
     /// Rate limited because a broker that is down fails for many partitions at once.
     failure_log: LogLimit,
-    given_up_log: LogLimit,
-    refusal_log: LogLimit,
+    dropped_log: LogLimit,
+    rejection_log: LogLimit,
 }
 
 #[derive(Default)]
-struct Failing {
+struct FailingPartition {
     streak: FailureStreak,
     is_slow: bool,
     was_logged: bool,
@@ -51,8 +51,8 @@ impl MarkerHealth {
         let failing = failing.entry(id).or_default();
         failing.is_slow |= matches!(
             error,
-            MarkerFailure::Refused(ErrorCode::REQUEST_TIMED_OUT)
-                | MarkerFailure::Unanswered(BrokerError::Peer(PeerError::Silent { .. }))
+            MarkerFailure::Rejected(ErrorCode::REQUEST_TIMED_OUT)
+                | MarkerFailure::NoResponse(BrokerError::Peer(PeerError::TimedOut { .. }))
         );
         if let Some(lasted) = failing.streak.failed(now_ns)
             && let Some(suppressed) = self.failure_log.admit(now_ns)
@@ -71,9 +71,9 @@ impl MarkerHealth {
         }
     }
 
-    pub(super) fn gave_up(&self, id: PartitionId, topic: &str, ended: &Ended) {
+    pub(super) fn dropped(&self, id: PartitionId, topic: &str, ended: &DecidedTransaction) {
         self.failing.borrow_mut().remove(&id);
-        if let Some(suppressed) = self.given_up_log.admit(host().now_ns()) {
+        if let Some(suppressed) = self.dropped_log.admit(host().now_ns()) {
             tracing::warn!(
                 topic,
                 partition = id.index,
@@ -86,8 +86,8 @@ impl MarkerHealth {
     }
 
     /// Logs that a partition of this core rejected a marker, from any coordinator.
-    pub(super) fn refused(&self, topic: &str, partition: i32, marker: &Marker, error: ErrorCode) {
-        if let Some(suppressed) = self.refusal_log.admit(host().now_ns()) {
+    pub(super) fn rejected(&self, topic: &str, partition: i32, marker: &Marker, error: ErrorCode) {
+        if let Some(suppressed) = self.rejection_log.admit(host().now_ns()) {
             tracing::warn!(
                 topic,
                 partition,

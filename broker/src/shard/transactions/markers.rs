@@ -9,45 +9,45 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::transactions::{ClientVersion, Command, Ended, Markers, Reply, Transactions};
+use cluster::transactions::{ClientVersion, Command, DecidedTransaction, Markers, Reply, Transactions};
 use protocol::error_code::ErrorCode;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use reactor::host;
 use storage::disk::Class;
 
-use super::end_transaction;
 use super::health::MarkerFailure;
+use super::write_marker;
 use crate::coordinator::Coordinator;
 use crate::partition::transactions::Marker;
-use crate::shard::brokers::Lane;
+use crate::shard::broker_connections::Lane;
 use crate::shard::{PartitionId, Shard};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_millis(800);
 /// The maximum number of transactions reported to the coordinator at once; it writes them as one batch.
-const ENDED_MAX: usize = 500;
+const COMPLETED_PER_BATCH_MAX: usize = 500;
 /// The `transaction.version` in which each transaction has its own producer epoch.
-const RAISES_EPOCH: i8 = 2;
+const EPOCH_BUMP_VERSION: i8 = 2;
 
 /// Sends markers for one coordinator until the coordinator drops its state. After reloading, it finds the
 /// unfinished transactions in its log.
 #[derive(Clone)]
-struct Sender {
+struct MarkerSender {
     shard: Rc<Shard>,
     coordinator: Rc<Coordinator<Transactions>>,
     generation: u64,
 }
 
 /// A committed or aborted transaction whose markers are being written.
-struct Ending {
-    ended: Ended,
+struct EndingTransaction {
+    ended: DecidedTransaction,
     unwritten: Cell<usize>,
 }
 
 /// One marker for one partition.
 struct Delivery {
-    transaction: Rc<Ending>,
+    transaction: Rc<EndingTransaction>,
     topic: Rc<str>,
     id: PartitionId,
     marker: Marker,
@@ -58,12 +58,13 @@ type Outcome = Result<(), MarkerFailure>;
 /// Sends a coordinator's markers until the coordinator is closed.
 pub(super) async fn write_markers(shard: Rc<Shard>, coordinator: Rc<Coordinator<Transactions>>) {
     loop {
-        match coordinator.ask_without_deadline(Box::new(Command::NextMarkers)).await {
+        match coordinator.submit_without_deadline(Box::new(Command::NextMarkers)).await {
             // Markers sent now would carry the next leader's epoch, and no partition would fence them.
             _ if coordinator.is_closed() => return,
             Ok(Reply::NextMarkers(due)) => {
                 let generation = coordinator.generation();
-                Sender { shard: shard.clone(), coordinator: coordinator.clone(), generation }.begin(due);
+                MarkerSender { shard: shard.clone(), coordinator: coordinator.clone(), generation }
+                    .start(due);
             }
             Ok(other) => unreachable!("unexpected reply to NextMarkers: {other:?}"),
             // The coordinator is reloading its log.
@@ -72,13 +73,13 @@ pub(super) async fn write_markers(shard: Rc<Shard>, coordinator: Rc<Coordinator<
     }
 }
 
-impl Sender {
-    fn begin(&self, due: Vec<Markers>) {
+impl MarkerSender {
+    fn start(&self, due: Vec<Markers>) {
         let (mut deliveries, mut complete) = (Vec::new(), Vec::new());
         for Markers { ended, is_commit, client_version, partitions } in due {
             let raises_epoch = client_version == ClientVersion::RaisesEpoch;
             let marker = Marker { producer: ended.producer, is_commit, coordinator_epoch: 0, raises_epoch };
-            let transaction = Rc::new(Ending { ended, unwritten: Cell::new(0) });
+            let transaction = Rc::new(EndingTransaction { ended, unwritten: Cell::new(0) });
             for (topic, indexes) in partitions {
                 let topic = Rc::<str>::from(topic);
                 // Only a deleted topic needs no marker; the marker for a partition without a leader is
@@ -112,7 +113,7 @@ impl Sender {
         let mut by_destination: BTreeMap<(Option<i32>, Lane), Vec<Delivery>> = BTreeMap::new();
         for mut delivery in deliveries {
             delivery.marker.coordinator_epoch = coordinator_epoch;
-            let destination = (self.shard.led_elsewhere(delivery.id), self.lane_of(delivery.id));
+            let destination = (self.shard.remote_leader(delivery.id), self.lane_of(delivery.id));
             by_destination.entry(destination).or_default().push(delivery);
         }
         for ((broker, lane), deliveries) in by_destination {
@@ -124,7 +125,7 @@ impl Sender {
         let outcomes = match broker {
             // Boxed because the future takes several KiB, which local markers would otherwise carry too.
             Some(broker) => Box::pin(self.send(broker, lane, &deliveries)).await,
-            None => self.write_here(&deliveries).await,
+            None => self.write_locally(&deliveries).await,
         };
         let (mut failed, mut complete) = (Vec::new(), Vec::new());
         for (delivery, outcome) in deliveries.into_iter().zip(outcomes) {
@@ -132,7 +133,7 @@ impl Sender {
                 failed.push(delivery);
                 continue;
             }
-            let Ending { ended, unwritten } = &*delivery.transaction;
+            let EndingTransaction { ended, unwritten } = &*delivery.transaction;
             unwritten.set(unwritten.get() - 1);
             if unwritten.get() == 0 {
                 complete.push(ended.clone());
@@ -148,19 +149,19 @@ impl Sender {
         }
     }
 
-    async fn write_here(&self, deliveries: &[Delivery]) -> Vec<Option<Outcome>> {
+    async fn write_locally(&self, deliveries: &[Delivery]) -> Vec<Option<Outcome>> {
         let works = deliveries.iter().map(|it| (it.id, it.marker)).collect();
-        let written = self.shard.scatter(works, end_transaction).await;
-        written.into_iter().map(|written| Some(written.map_err(MarkerFailure::Refused))).collect()
+        let written = self.shard.scatter(works, write_marker).await;
+        written.into_iter().map(|written| Some(written.map_err(MarkerFailure::Rejected))).collect()
     }
 
     /// Sends markers to another broker with WriteTxnMarkers. The outcome is `None` for those that were not
     /// sent.
     async fn send(&self, broker: i32, lane: Lane, deliveries: &[Delivery]) -> Vec<Option<Outcome>> {
-        let unanswered = |error| Some(Err(MarkerFailure::Unanswered(error)));
-        let turn = match self.shard.turn_at(broker, lane).await {
-            Ok(turn) => turn,
-            Err(error) => return vec![unanswered(error); deliveries.len()],
+        let no_response = |error| Some(Err(MarkerFailure::NoResponse(error)));
+        let connection = match self.shard.acquire_connection(broker, lane).await {
+            Ok(connection) => connection,
+            Err(error) => return vec![no_response(error); deliveries.len()],
         };
         // A partition that turned out to be slow meanwhile must not occupy this lane's connection too.
         let is_sent: Vec<bool> =
@@ -169,14 +170,14 @@ impl Sender {
         if request.markers.is_empty() {
             return vec![None; deliveries.len()];
         }
-        let response = turn.ask::<_, WriteTxnMarkersResponse>(&request).await;
+        let response = connection.send::<_, WriteTxnMarkersResponse>(&request).await;
         let errors = response.as_ref().map(errors);
         let outcome = |it: &Delivery| match &errors {
-            Err(error) => unanswered((*error).clone()),
+            Err(error) => no_response((*error).clone()),
             Ok(errors) => match errors.get(&(it.marker.producer.producer_id, &*it.topic, it.id.index)) {
                 Some(&ErrorCode::NONE) => Some(Ok(())),
                 error => {
-                    Some(Err(MarkerFailure::Refused(*error.unwrap_or(&ErrorCode::UNKNOWN_SERVER_ERROR))))
+                    Some(Err(MarkerFailure::Rejected(*error.unwrap_or(&ErrorCode::UNKNOWN_SERVER_ERROR))))
                 }
             },
         };
@@ -195,8 +196,8 @@ impl Sender {
         // The partition knows a newer epoch of the producer and will never accept the marker. Any other error
         // is retried, even TRANSACTION_COORDINATOR_FENCED, because a coordinator that was really replaced
         // gets closed.
-        if matches!(failure, MarkerFailure::Refused(ErrorCode::INVALID_PRODUCER_EPOCH)) {
-            health.gave_up(*id, topic, &transaction.ended);
+        if matches!(failure, MarkerFailure::Rejected(ErrorCode::INVALID_PRODUCER_EPOCH)) {
+            health.dropped(*id, topic, &transaction.ended);
             return true;
         }
         health.failed(*id, topic, &transaction.ended.id, &failure);
@@ -206,19 +207,19 @@ impl Sender {
 
     /// Reports to the coordinator that all markers of these transactions are written. Retries while the
     /// coordinator rejects commands because its disk is full.
-    fn complete(&self, ended: Vec<Ended>) {
+    fn complete(&self, ended: Vec<DecidedTransaction>) {
         if ended.is_empty() {
             return;
         }
         let this = self.clone();
         let completing = async move {
-            for ended in ended.chunks(ENDED_MAX) {
+            for ended in ended.chunks(COMPLETED_PER_BATCH_MAX) {
                 while this.is_current() {
                     let ended = ended.to_vec();
                     // No deadline: if repeated after a timeout, the command could complete the next
                     // transaction of the same epoch.
-                    let question = Box::new(move |ticket| Command::MarkersWritten(ticket, ended));
-                    if this.coordinator.ask_without_deadline(question).await.is_ok() {
+                    let build_command = Box::new(move |ticket| Command::MarkersWritten(ticket, ended));
+                    if this.coordinator.submit_without_deadline(build_command).await.is_ok() {
                         break;
                     }
                     host().sleep(BACKOFF_MIN).await;
@@ -239,7 +240,7 @@ fn request<'a>(deliveries: impl Iterator<Item = &'a Delivery>) -> WriteTxnMarker
             transaction_result: marker.is_commit,
             topics: Vec::new(),
             coordinator_epoch: marker.coordinator_epoch,
-            transaction_version: if marker.raises_epoch { RAISES_EPOCH } else { 0 },
+            transaction_version: if marker.raises_epoch { EPOCH_BUMP_VERSION } else { 0 },
         });
         match entry.topics.last_mut().filter(|last| last.name == **topic) {
             Some(last) => last.partition_indexes.push(id.index),

@@ -38,15 +38,15 @@ pub(in crate::telemetry) fn gauge(name: &str, value: f64) -> Vec<u8> {
 }
 
 /// Decodes a push into `/metrics` lines and the number of dropped points.
-fn shown(bytes: &[u8]) -> (Vec<String>, usize) {
+fn exported(bytes: &[u8]) -> (Vec<String>, usize) {
     let pushed = read(bytes, &[("client_id", "me".to_owned())]).unwrap();
     let line = |it: Series| format!("{}{{{}}} {}", it.name, it.labels, it.value);
-    (pushed.series.into_iter().map(line).collect(), pushed.left_out)
+    (pushed.series.into_iter().map(line).collect(), pushed.dropped)
 }
 
 #[test]
 fn gauges_and_sums_become_series() {
-    let whole = [vec![6 << 3 | 1], (-3_i64).to_le_bytes().to_vec()].concat();
+    let integer = [vec![6 << 3 | 1], (-3_i64).to_le_bytes().to_vec()].concat();
     let sum = |temporality: u8, is_monotonic: u8| {
         [field(1, &double(4, 2.5)), vec![2 << 3, temporality, 3 << 3, is_monotonic]].concat()
     };
@@ -55,7 +55,7 @@ fn gauges_and_sums_become_series() {
         &[attribute(1, "group_id", "g \"1\""), attribute(1, "node.id", "2")].concat(),
         &[
             metric("org.apache.kafka.x.rate", GAUGE, &field(1, &own.concat())),
-            metric("org.apache.kafka.y", GAUGE, &field(1, &whole)),
+            metric("org.apache.kafka.y", GAUGE, &field(1, &integer)),
             metric("sent.total", SUM, &sum(2, 1)),
             metric("sent", SUM, &sum(2, 1)),
             metric("held", SUM, &sum(2, 0)),
@@ -71,40 +71,40 @@ fn gauges_and_sums_become_series() {
         format!("org_apache_kafka_y{{{group}\"2\"}} -3"),
         format!("sent_total{{{group}\"2\"}} 2.5"),
     ];
-    assert_eq!(shown(&all), (expected.to_vec(), 2));
+    assert_eq!(exported(&all), (expected.to_vec(), 2));
 }
 
 #[test]
-fn what_the_page_cannot_say_is_left_out_and_counted() {
+fn unexportable_points_are_dropped_and_counted() {
     for (name, value) in
         [("", 1.0), ("ü", 1.0), ("millstream.requests", 1.0), ("a.total", -1.0), ("a.total", f64::NAN)]
     {
-        assert_eq!(shown(&gauge(name, value)), (vec![], 1), "{name}");
+        assert_eq!(exported(&gauge(name, value)), (vec![], 1), "{name}");
     }
-    assert_eq!(shown(&gauge("a", f64::NAN)).0.len(), 1);
+    assert_eq!(exported(&gauge("a", f64::NAN)).0.len(), 1);
     let without_value = metrics(&[], &[metric("a", GAUGE, &field(1, &[]))]);
-    assert_eq!(shown(&without_value), (vec![], 1));
+    assert_eq!(exported(&without_value), (vec![], 1));
 }
 
 #[test]
-fn a_client_has_its_share_and_no_more() {
+fn per_client_limits_are_enforced() {
     let point = |at: usize| field(1, &[double(4, 1.0), attribute(7, "at", &at.to_string())].concat());
     let points: Vec<u8> = (0..SERIES_MAX + 5).flat_map(point).collect();
-    let (series, left_out) = shown(&metrics(&[], &[metric("a", GAUGE, &points)]));
-    assert_eq!((series.len(), left_out), (SERIES_MAX, 5));
+    let (series, dropped) = exported(&metrics(&[], &[metric("a", GAUGE, &points)]));
+    assert_eq!((series.len(), dropped), (SERIES_MAX, 5));
     let long = attribute(1, "long", &"l".repeat(SERIES_BYTES_MAX));
-    assert_eq!(shown(&metrics(&long, &[metric("a", GAUGE, &points)])).0.len(), 0);
+    assert_eq!(exported(&metrics(&long, &[metric("a", GAUGE, &points)])).0.len(), 0);
     let wide: Vec<u8> = (0..LABELS_MAX).flat_map(|at| attribute(1, &format!("l{at}"), "")).collect();
-    assert_eq!(shown(&metrics(&wide, &[metric("a", GAUGE, &points)])).0.len(), 0);
+    assert_eq!(exported(&metrics(&wide, &[metric("a", GAUGE, &points)])).0.len(), 0);
     let wordy = attribute(1, "long", &"l".repeat(SERIES_BYTES_MAX / 2));
-    let (series, _) = shown(&metrics(&wordy, &[metric("a", GAUGE, &points)]));
+    let (series, _) = exported(&metrics(&wordy, &[metric("a", GAUGE, &points)]));
     let bytes: usize = series.iter().map(String::len).sum();
     assert!((BYTES_MAX * 9 / 10..BYTES_MAX * 11 / 10).contains(&bytes), "{bytes}");
 }
 
 /// Truncated or mutated input is decoded or rejected, quickly and without a panic.
 #[test]
-fn any_bytes_are_read_or_refused() {
+fn arbitrary_bytes_are_decoded_or_rejected() {
     let good = metrics(
         &attribute(1, "group_id", "g"),
         &[metric("a", GAUGE, &field(1, &[double(4, 1.0), attribute(7, "b", "c")].concat()))],

@@ -10,7 +10,7 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
 use rustls::{ClientConfig, CommonState, Error, InvalidMessage, PeerMisbehaved, ServerConfig};
 
-use super::records::{Records, Schedule, record_bytes};
+use super::records::{KeySchedule, RecordLayer, record_bytes};
 
 /// The most bytes of records that one handshake message may span.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 10;
@@ -38,19 +38,19 @@ impl Handshake {
 
     /// Consumes handshake records from the front of `received`. Appends the bytes to send to `output`,
     /// including an alert on failure.
-    pub(super) fn hear(&mut self, heard: &mut BytesMut, said: &mut Vec<u8>) -> Result<(), Error> {
-        while !self.is_over() {
-            let rest = &heard[self.kept_bytes..];
-            let whole = record_bytes(rest).filter(|bytes| *bytes <= rest.len());
+    pub(super) fn process(&mut self, received: &mut BytesMut, output: &mut Vec<u8>) -> Result<(), Error> {
+        while !self.is_complete() {
+            let rest = &received[self.kept_bytes..];
+            let complete = record_bytes(rest).filter(|bytes| *bytes <= rest.len());
             // Feed a partial record too, since its start may already show that it is invalid.
-            let shown = self.kept_bytes + whole.unwrap_or(rest.len());
-            let taken = self.show(&mut heard[..shown], said)?;
-            heard.advance(taken);
-            self.kept_bytes = self.kept_bytes + whole.unwrap_or(0) - taken;
+            let fed = self.kept_bytes + complete.unwrap_or(rest.len());
+            let taken = self.feed(&mut received[..fed], output)?;
+            received.advance(taken);
+            self.kept_bytes = self.kept_bytes + complete.unwrap_or(0) - taken;
             if self.kept_bytes > MESSAGE_BYTES_MAX {
                 return Err(InvalidMessage::HandshakePayloadTooLarge.into());
             }
-            if whole.is_none() {
+            if complete.is_none() {
                 break;
             }
         }
@@ -58,27 +58,27 @@ impl Handshake {
     }
 
     /// Feeds records to rustls, and returns how many bytes it has consumed.
-    fn show(&mut self, records: &mut [u8], said: &mut Vec<u8>) -> Result<usize, Error> {
+    fn feed(&mut self, records: &mut [u8], output: &mut Vec<u8>) -> Result<usize, Error> {
         let mut taken = 0;
         loop {
-            let (discard, goes_on) = self.step(&mut records[taken..], said);
+            let (discard, can_continue) = self.step(&mut records[taken..], output);
             taken += discard;
-            match goes_on {
+            match can_continue {
                 Ok(true) => {}
                 Ok(false) => return Ok(taken),
                 Err(error) => {
                     // Collect the pending alert, which rustls emits before it reads any further record.
-                    while self.state().wants_write() && self.step(&mut [], said).1.is_ok() {}
+                    while self.state().wants_write() && self.step(&mut [], output).1.is_ok() {}
                     return Err(error);
                 }
             }
         }
     }
 
-    fn step(&mut self, records: &mut [u8], said: &mut Vec<u8>) -> (usize, Result<bool, Error>) {
+    fn step(&mut self, records: &mut [u8], output: &mut Vec<u8>) -> (usize, Result<bool, Error>) {
         match &mut self.side {
-            Side::Server(server) => obey(server.process_tls_records(records), said),
-            Side::Client(client) => obey(client.process_tls_records(records), said),
+            Side::Server(server) => handle_state(server.process_tls_records(records), output),
+            Side::Client(client) => handle_state(client.process_tls_records(records), output),
         }
     }
 
@@ -89,7 +89,7 @@ impl Handshake {
         }
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         !self.state().is_handshaking()
     }
 
@@ -99,30 +99,33 @@ impl Handshake {
     }
 
     /// Converts to the record layer. Call it once the handshake is complete and all output is sent.
-    pub(super) fn into_records(self) -> Result<Records, Error> {
+    pub(super) fn into_records(self) -> Result<RecordLayer, Error> {
         if self.kept_bytes > 0 {
             return Err(PeerMisbehaved::KeyEpochWithPendingFragment.into());
         }
         match self.side {
             Side::Server(server) => {
                 let (secrets, schedule) = server.dangerous_into_kernel_connection()?;
-                Records::new(Schedule::Server(schedule), secrets)
+                RecordLayer::new(KeySchedule::Server(schedule), secrets)
             }
             Side::Client(client) => {
                 let (secrets, schedule) = client.dangerous_into_kernel_connection()?;
-                Records::new(Schedule::Client(schedule), secrets)
+                RecordLayer::new(KeySchedule::Client(schedule), secrets)
             }
         }
     }
 }
 
 /// Handles one rustls state. Returns the bytes consumed, and whether rustls can progress without more input.
-fn obey<Data>(status: UnbufferedStatus<'_, '_, Data>, said: &mut Vec<u8>) -> (usize, Result<bool, Error>) {
-    let goes_on = status.state.and_then(|state| match state {
+fn handle_state<Data>(
+    status: UnbufferedStatus<'_, '_, Data>,
+    output: &mut Vec<u8>,
+) -> (usize, Result<bool, Error>) {
+    let can_continue = status.state.and_then(|state| match state {
         ConnectionState::EncodeTlsData(mut record) => {
-            let at = said.len();
-            while let Err(EncodeError::InsufficientSize(size)) = record.encode(&mut said[at..]) {
-                said.resize(at + size.required_size, 0);
+            let at = output.len();
+            while let Err(EncodeError::InsufficientSize(size)) = record.encode(&mut output[at..]) {
+                output.resize(at + size.required_size, 0);
             }
             Ok(true)
         }
@@ -133,5 +136,5 @@ fn obey<Data>(status: UnbufferedStatus<'_, '_, Data>, said: &mut Vec<u8>) -> (us
         ConnectionState::BlockedHandshake | ConnectionState::WriteTraffic(_) => Ok(false),
         _ => Err(Error::HandshakeNotComplete),
     });
-    (status.discard, goes_on)
+    (status.discard, can_continue)
 }

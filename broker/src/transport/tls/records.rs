@@ -19,30 +19,30 @@ use rustls::{
     ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, ProtocolVersion, SupportedCipherSuite,
 };
 
-use super::content::{Content, Contents, Fault, OWN_KEY_UPDATE, last_alert};
+use super::content::{Content, ContentParser, OWN_KEY_UPDATE, TlsError, closing_alert};
 
 /// A record header: type, version and length.
-const HEAD_BYTES: usize = 5;
+const HEADER_BYTES: usize = 5;
 const PLAIN_BYTES_MAX: usize = 16 << 10;
 /// The TLS 1.2 limit. TLS 1.3 allows less, which its cipher checks.
-pub(super) const RECORD_BYTES_MAX: usize = HEAD_BYTES + PLAIN_BYTES_MAX + 2048;
+pub(super) const RECORD_BYTES_MAX: usize = HEADER_BYTES + PLAIN_BYTES_MAX + 2048;
 /// The version in every record header since TLS 1.2.
 const VERSION: ProtocolVersion = ProtocolVersion::TLSv1_2;
 
 /// The length of the record at the start of `received`, including its header.
-pub(super) fn record_bytes(heard: &[u8]) -> Option<usize> {
-    let [.., high, low] = *heard.first_chunk::<HEAD_BYTES>()?;
-    Some(HEAD_BYTES + usize::from(u16::from_be_bytes([high, low])))
+pub(super) fn record_bytes(received: &[u8]) -> Option<usize> {
+    let [.., high, low] = *received.first_chunk::<HEADER_BYTES>()?;
+    Some(HEADER_BYTES + usize::from(u16::from_be_bytes([high, low])))
 }
 
 /// The key schedule, which derives new traffic keys.
-pub(super) enum Schedule {
+pub(super) enum KeySchedule {
     Server(KernelConnection<ServerConnectionData>),
     Client(KernelConnection<ClientConnectionData>),
 }
 
-pub(super) struct Records {
-    schedule: Schedule,
+pub(super) struct RecordLayer {
+    schedule: KeySchedule,
     suite: SupportedCipherSuite,
     decrypter: Box<dyn MessageDecrypter>,
     encrypter: Box<dyn MessageEncrypter>,
@@ -52,16 +52,16 @@ pub(super) struct Records {
     sealed: u64,
     /// The sending key is updated after this many records; 0 if the peer has requested an update.
     sealed_max: u64,
-    contents: Contents,
+    parser: ContentParser,
     /// Set by `close_notify` or an error, after which nothing more is read.
-    end: Option<Result<(), Fault>>,
+    end: Option<Result<(), TlsError>>,
 }
 
-impl Records {
-    pub(super) fn new(schedule: Schedule, secrets: ExtractedSecrets) -> Result<Self, Error> {
+impl RecordLayer {
+    pub(super) fn new(schedule: KeySchedule, secrets: ExtractedSecrets) -> Result<Self, Error> {
         let suite = match &schedule {
-            Schedule::Server(server) => server.negotiated_cipher_suite(),
-            Schedule::Client(client) => client.negotiated_cipher_suite(),
+            KeySchedule::Server(server) => server.negotiated_cipher_suite(),
+            KeySchedule::Client(client) => client.negotiated_cipher_suite(),
         };
         let ExtractedSecrets { rx: (opened, theirs), tx: (sealed, ours) } = secrets;
         Ok(Self {
@@ -70,7 +70,7 @@ impl Records {
             opened,
             sealed,
             sealed_max: records_per_key(suite),
-            contents: Contents::new(suite.tls13().is_some(), matches!(schedule, Schedule::Client(_))),
+            parser: ContentParser::new(suite.tls13().is_some(), matches!(schedule, KeySchedule::Client(_))),
             end: None,
             schedule,
             suite,
@@ -78,59 +78,59 @@ impl Records {
     }
 
     /// Whether the peer has sent `close_notify`. After an error, always returns that error.
-    pub(super) fn has_ended(&self) -> Result<bool, Fault> {
+    pub(super) fn has_ended(&self) -> Result<bool, TlsError> {
         self.end.transpose().map(|end| end.is_some())
     }
 
     /// Decrypts the first record in place, if it is complete. Returns its length and its application data.
-    pub(super) fn open<'a>(&mut self, heard: &'a mut [u8]) -> Option<(usize, &'a [u8])> {
-        let bytes = record_bytes(heard).filter(|_| self.end.is_none())?;
+    pub(super) fn open<'a>(&mut self, received: &'a mut [u8]) -> Option<(usize, &'a [u8])> {
+        let bytes = record_bytes(received).filter(|_| self.end.is_none())?;
         let plain = match bytes {
-            ..=RECORD_BYTES_MAX => self.decrypt(heard.get_mut(..bytes)?),
-            _ => Err(Fault::Oversized),
+            ..=RECORD_BYTES_MAX => self.decrypt(received.get_mut(..bytes)?),
+            _ => Err(TlsError::Oversized),
         };
         let plain = plain.inspect_err(|fault| self.end = Some(Err(*fault))).ok()?;
         Some((bytes, plain))
     }
 
-    fn decrypt<'a>(&mut self, record: &'a mut [u8]) -> Result<&'a [u8], Fault> {
-        let (head, body) = record.split_at_mut(HEAD_BYTES);
+    fn decrypt<'a>(&mut self, record: &'a mut [u8]) -> Result<&'a [u8], TlsError> {
+        let (head, body) = record.split_at_mut(HEADER_BYTES);
         let (kind, version) = (head[0].into(), u16::from_be_bytes([head[1], head[2]]).into());
         // The TLS 1.3 cipher assumes this type and version, and would not detect others.
         if self.suite.tls13().is_some() && (kind, version) != (ContentType::ApplicationData, VERSION) {
-            return Err(Fault::Unexpected);
+            return Err(TlsError::Unexpected);
         }
         let plain = self.decrypter.decrypt(InboundOpaqueMessage::new(kind, version, body), self.opened);
         let plain = plain.map_err(|error| match error {
-            Error::DecryptError => Fault::Forged,
-            Error::PeerSentOversizedRecord => Fault::Oversized,
-            _ => Fault::Unexpected,
+            Error::DecryptError => TlsError::DecryptFailed,
+            Error::PeerSentOversizedRecord => TlsError::Oversized,
+            _ => TlsError::Unexpected,
         })?;
         self.opened += 1;
-        match self.contents.of(plain.typ, plain.payload)? {
+        match self.parser.parse(plain.typ, plain.payload)? {
             Content::Data => return Ok(plain.payload),
             Content::Nothing => {}
             Content::End => self.end = Some(Ok(())),
-            Content::KeyUpdate { asks_for_ours } => {
-                self.renew_theirs().map_err(|_| Fault::Unexpected)?;
-                self.sealed_max = if asks_for_ours { 0 } else { self.sealed_max };
+            Content::KeyUpdate { is_update_requested } => {
+                self.update_receive_key().map_err(|_| TlsError::Unexpected)?;
+                self.sealed_max = if is_update_requested { 0 } else { self.sealed_max };
             }
-            Content::Tickets(tickets) => self.keep(&tickets).map_err(|_| Fault::Unexpected)?,
+            Content::Tickets(tickets) => self.store_tickets(&tickets).map_err(|_| TlsError::Unexpected)?,
         }
         Ok(&[])
     }
 
-    fn renew_theirs(&mut self) -> Result<(), Error> {
+    fn update_receive_key(&mut self) -> Result<(), Error> {
         let (opened, secrets) = match &mut self.schedule {
-            Schedule::Server(server) => server.update_rx_secret(),
-            Schedule::Client(client) => client.update_rx_secret(),
+            KeySchedule::Server(server) => server.update_rx_secret(),
+            KeySchedule::Client(client) => client.update_rx_secret(),
         }?;
         (self.decrypter, self.opened) = (decrypter(self.suite, secrets)?, opened);
         Ok(())
     }
 
-    fn keep(&mut self, tickets: &[Vec<u8>]) -> Result<(), Error> {
-        let Schedule::Client(client) = &mut self.schedule else { return Ok(()) };
+    fn store_tickets(&mut self, tickets: &[Vec<u8>]) -> Result<(), Error> {
+        let KeySchedule::Client(client) = &mut self.schedule else { return Ok(()) };
         tickets.iter().try_for_each(|ticket| client.handle_new_session_ticket(ticket))
     }
 
@@ -139,9 +139,9 @@ impl Records {
         &mut self,
         plain: &mut &mut [IoSlice<'_>],
         sealed: &mut Vec<Bytes>,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), TlsError> {
         if self.sealed >= self.sealed_max {
-            sealed.push(self.renew_ours().map_err(|_| Fault::Exhausted)?);
+            sealed.push(self.update_send_key().map_err(|_| TlsError::Exhausted)?);
         }
         let (mut parts, mut bytes) = (Vec::new(), 0);
         for part in plain.iter() {
@@ -152,17 +152,17 @@ impl Records {
                 break;
             }
         }
-        sealed.push(self.encrypt(ContentType::ApplicationData, &parts).map_err(|_| Fault::Exhausted)?);
+        sealed.push(self.encrypt(ContentType::ApplicationData, &parts).map_err(|_| TlsError::Exhausted)?);
         IoSlice::advance_slices(plain, bytes);
         Ok(())
     }
 
     /// Updates the sending key, and returns the KeyUpdate record, encrypted with the old key. Fails for TLS
     /// 1.2, which has no key updates.
-    fn renew_ours(&mut self) -> Result<Bytes, Error> {
+    fn update_send_key(&mut self) -> Result<Bytes, Error> {
         let (sealed, secrets) = match &mut self.schedule {
-            Schedule::Server(server) => server.update_tx_secret(),
-            Schedule::Client(client) => client.update_tx_secret(),
+            KeySchedule::Server(server) => server.update_tx_secret(),
+            KeySchedule::Client(client) => client.update_tx_secret(),
         }?;
         let update = self.encrypt(ContentType::Handshake, &[&OWN_KEY_UPDATE])?;
         (self.encrypter, self.sealed) = (encrypter(self.suite, secrets, sealed)?, sealed);
@@ -171,8 +171,8 @@ impl Records {
     }
 
     /// Returns the final record: `close_notify`, or the alert for the error that occurred.
-    pub(super) fn farewell(mut self) -> Option<Bytes> {
-        let alert = last_alert(self.has_ended().err());
+    pub(super) fn into_closing_alert(mut self) -> Option<Bytes> {
+        let alert = closing_alert(self.has_ended().err());
         self.encrypt(ContentType::Alert, &[&alert]).ok()
     }
 

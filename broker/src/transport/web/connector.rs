@@ -10,9 +10,9 @@ use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport, TransportAdapter,
 };
 
+use crate::transport::configs;
 use crate::transport::failure::explain_io;
 use crate::transport::settings::SslSettings;
-use crate::transport::sides;
 
 /// Stores are read for each connection, so a renewed one takes effect with the next request.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl<In: Transport> Connector<In> for TlsConnector {
         if !details.needs_tls() {
             return Ok(Some(Either::A(transport)));
         }
-        let config = sides::client(&self.0).map_err(io::Error::other)?;
+        let config = configs::client(&self.0).map_err(io::Error::other)?;
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;

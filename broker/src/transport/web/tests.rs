@@ -4,14 +4,14 @@ use std::net::TcpListener;
 use rustls::{ServerConnection, StreamOwned};
 
 use super::*;
-use crate::transport::sides;
+use crate::transport::configs;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const KEYS: &str = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nkeys";
 
 fn settings(files: &[(&str, &str)]) -> SslSettings {
     let path = |file| format!("{}/tests/fixtures/tls/{file}", env!("CARGO_MANIFEST_DIR"));
-    let settings = SslSettings::of(|name| match name {
+    let settings = SslSettings::from_settings(|name| match name {
         "ssl.client.auth" => Some("required".to_owned()),
         "ssl.endpoint.identification.algorithm" => Some("https".to_owned()),
         _ => files
@@ -25,7 +25,7 @@ fn settings(files: &[(&str, &str)]) -> SslSettings {
 /// Reads from a server that requires a client certificate and responds once. `PORT` in the response is its
 /// port.
 fn fetch(client: &[(&str, &str)], response: &'static str) -> Result<Vec<u8>, String> {
-    let config = sides::server(&settings(&[("keystore", "server.pem"), ("truststore", "ca.pem")])).unwrap();
+    let config = configs::server(&settings(&[("keystore", "server.pem"), ("truststore", "ca.pem")])).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
@@ -48,7 +48,7 @@ fn private_authority_and_client_certificate_are_used() {
 }
 
 #[test]
-fn redirect_to_plain_http_is_refused() {
+fn redirect_to_plain_http_is_rejected() {
     let redirect = "HTTP/1.1 302 Found\r\nLocation: http://localhost:PORT/keys\r\nContent-Length: 0\r\n\r\n";
     let error = fetch(&[("keystore", "alice.pem"), ("truststore", "ca.pem")], redirect).unwrap_err();
     assert!(error.contains("redirects to plain HTTP"), "{error}");

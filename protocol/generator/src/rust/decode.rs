@@ -62,7 +62,7 @@ fn tags(out: &mut String, message: &Message, s: &Struct) {
     line(out, depth + 1, "match r.tag()? {");
     for field in known {
         let tag = field.tag.unwrap_or_default();
-        let guard = condition(field.versions, s.versions.and(message.flexible));
+        let guard = condition(field.versions, s.versions.intersect(message.flexible));
         let guard = guard.map(|guard| format!(" if {guard}")).unwrap_or_default();
         let assign = format!("it.{} = {}", field_name(field), value(message, field));
         line(out, depth + 2, &format!("({tag}, _){guard} => {assign},"));
@@ -80,7 +80,7 @@ fn value(message: &Message, field: &Field) -> String {
     if !is_nullable(field) {
         return value_where(message, field, field.versions, false);
     }
-    let nullable = value_where(message, field, field.versions.and(field.nullable), true);
+    let nullable = value_where(message, field, field.versions.intersect(field.nullable), true);
     match condition(field.nullable, field.versions) {
         None => nullable,
         Some(condition) => {

@@ -72,8 +72,9 @@ fn tags(out: &mut String, message: &Message, s: &Struct) -> Result<(), String> {
         let name = field_name(field);
         let set = is_set(field, &format!("self.{name}"))?;
         let flag = format!("has_{}", name.trim_start_matches("r#"));
-        let there = condition(field.versions, s.versions.and(message.flexible)).map(|c| format!("{c} && "));
-        line(out, depth, &format!("let {flag} = {}{set};", there.unwrap_or_default()));
+        let guard =
+            condition(field.versions, s.versions.intersect(message.flexible)).map(|c| format!("{c} && "));
+        line(out, depth, &format!("let {flag} = {}{set};", guard.unwrap_or_default()));
         flags.push(flag);
     }
     let count: Vec<String> = flags.iter().map(|flag| format!("u32::from({flag})")).collect();

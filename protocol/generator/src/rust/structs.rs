@@ -5,7 +5,7 @@ use crate::schema::{Base, Field, Message, Struct, Versions};
 
 pub(super) fn print(out: &mut String, message: &Message, s: &Struct) -> Result<(), String> {
     let defaults: Vec<String> = s.fields.iter().map(default).collect::<Result<_, _>>()?;
-    let derived = s.fields.iter().zip(&defaults).all(|(field, default)| is_rusts_own(field, default));
+    let derived = s.fields.iter().zip(&defaults).all(|(field, default)| is_derived_default(field, default));
     let derives = if derived { "Clone, Debug, Default, PartialEq" } else { "Clone, Debug, PartialEq" };
     line(out, 0, &format!("#[derive({derives})]"));
     if s.fields.is_empty() {
@@ -46,7 +46,7 @@ fn doc(message: &Message, s: &Struct, field: &Field) -> Option<String> {
     if field.versions != s.versions {
         parts.push(shown(field.versions));
     }
-    let nullable = field.nullable.and(field.versions);
+    let nullable = field.nullable.intersect(field.versions);
     if !nullable.is_empty() && nullable != field.versions {
         parts.push(format!("nullable {}", shown(nullable)));
     }
@@ -65,7 +65,7 @@ fn doc(message: &Message, s: &Struct, field: &Field) -> Option<String> {
 }
 
 pub(super) fn is_nullable(field: &Field) -> bool {
-    !field.nullable.and(field.versions).is_empty()
+    !field.nullable.intersect(field.versions).is_empty()
 }
 
 fn field_type(field: &Field) -> String {
@@ -115,7 +115,7 @@ fn integer(text: &str) -> Option<String> {
     text.parse::<i64>().ok().map(|value| value.to_string())
 }
 
-fn is_rusts_own(field: &Field, default: &str) -> bool {
+fn is_derived_default(field: &Field, default: &str) -> bool {
     match default {
         "None" => true,
         "false" | "0" | "0.0" | "Uuid::ZERO" | "String::new()" | "Bytes::new()" | "Vec::new()" => true,

@@ -36,11 +36,11 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
         let size_at = out.len();
         let block_at = size_at + 4;
         out.resize(block_at + get_maximum_output_size(block.len()), 0);
-        let packed = compress_into_with_table(block, &mut out[block_at..], &mut table)
+        let compressed = compress_into_with_table(block, &mut out[block_at..], &mut table)
             .expect("the buffer has the worst-case size");
-        out.truncate(block_at + packed);
-        let mut size = packed as u32;
-        if packed >= block.len() {
+        out.truncate(block_at + compressed);
+        let mut size = compressed as u32;
+        if compressed >= block.len() {
             out.truncate(block_at);
             out.extend_from_slice(block);
             size = block.len() as u32 | NOT_COMPRESSED;
@@ -68,7 +68,7 @@ pub(super) fn decompress(input: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> R
             return Err(CORRUPT);
         }
         if size & NOT_COMPRESSED == 0 {
-            packed_block(block, header.block_bytes_max, cap_bytes, out)?;
+            decompress_block(block, header.block_bytes_max, cap_bytes, out)?;
         } else if block.len() > cap_bytes - out.len() {
             return Err(DecompressError::TooLarge { cap_bytes });
         } else {
@@ -108,7 +108,7 @@ fn header(input: &[u8]) -> Option<(Header, &[u8])> {
 }
 
 /// Overwrites a frame's header checksum with the correct value.
-pub(in crate::records) fn mend_header(frame: &mut [u8]) {
+pub(in crate::records) fn repair_header(frame: &mut [u8]) {
     let Some(flags) = frame.get(MAGIC.len()) else { return };
     let end = MAGIC.len() + if flags & CONTENT_SIZE != 0 { 10 } else { 2 };
     if end < frame.len() {
@@ -116,22 +116,22 @@ pub(in crate::records) fn mend_header(frame: &mut [u8]) {
     }
 }
 
-fn packed_block(
+fn decompress_block(
     block: &[u8],
     block_bytes_max: usize,
     cap_bytes: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), DecompressError> {
     let at = out.len();
-    let fills = block_bytes_max.min(block.len() * EXPANSION_MAX + EXPANSION_BASE);
-    let room = fills.min(cap_bytes - at);
-    out.resize(at + room, 0);
+    let output_max = block_bytes_max.min(block.len() * EXPANSION_MAX + EXPANSION_BASE);
+    let capacity = output_max.min(cap_bytes - at);
+    out.resize(at + capacity, 0);
     match decompress_into(block, &mut out[at..]) {
         Ok(len) => {
             out.truncate(at + len);
             Ok(())
         }
-        Err(BlockError::OutputTooSmall { .. }) if room < fills => {
+        Err(BlockError::OutputTooSmall { .. }) if capacity < output_max => {
             Err(DecompressError::TooLarge { cap_bytes })
         }
         Err(_) => Err(CORRUPT),
@@ -162,8 +162,11 @@ fn xxh32(bytes: &[u8]) -> u32 {
                 *lane = lane.wrapping_add(word(bytes).wrapping_mul(P[1])).rotate_left(13).wrapping_mul(P[0]);
             }
         }
-        let turns = [1, 7, 12, 18];
-        hash = lanes.iter().zip(turns).fold(0, |sum, (lane, turn)| sum.wrapping_add(lane.rotate_left(turn)));
+        let rotations = [1, 7, 12, 18];
+        hash = lanes
+            .iter()
+            .zip(rotations)
+            .fold(0, |sum, (lane, rotation)| sum.wrapping_add(lane.rotate_left(rotation)));
     }
     hash = hash.wrapping_add(bytes.len() as u32);
     let words = tail.chunks_exact(4);
@@ -187,12 +190,12 @@ mod tests {
     use super::super::tests::sample;
     use super::*;
 
-    fn unpack(input: &[u8]) -> Result<Vec<u8>, DecompressError> {
+    fn decode(input: &[u8]) -> Result<Vec<u8>, DecompressError> {
         super::super::decompress(Codec::Lz4, input, 8 << 20)
     }
 
     #[test]
-    fn frames_of_another_encoder_are_read_and_ours_by_another_decoder() {
+    fn frames_interoperate_with_another_implementation() {
         let input = sample(1_000_000);
         for size in [BlockSize::Max64KB, BlockSize::Max256KB, BlockSize::Max1MB, BlockSize::Max4MB] {
             for checksums in [false, true] {
@@ -202,10 +205,10 @@ mod tests {
                 let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
                 encoder.write_all(&input).unwrap();
                 let mut frame = encoder.finish().unwrap();
-                assert!(unpack(&frame).as_deref() == Ok(&input), "{size:?} {checksums}");
+                assert!(decode(&frame).as_deref() == Ok(&input), "{size:?} {checksums}");
                 if checksums {
                     frame[1_000] ^= 1;
-                    assert_eq!(unpack(&frame), Err(CORRUPT));
+                    assert_eq!(decode(&frame), Err(CORRUPT));
                 }
             }
         }
@@ -223,11 +226,11 @@ mod tests {
 
     // Kafka: its consumers cannot read blocks that depend on earlier ones, so its brokers reject them.
     #[test]
-    fn linked_blocks_are_refused() {
+    fn linked_blocks_are_rejected() {
         let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Linked);
         let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
         encoder.write_all(&sample(1_000)).unwrap();
-        assert_eq!(unpack(&encoder.finish().unwrap()), Err(CORRUPT));
+        assert_eq!(decode(&encoder.finish().unwrap()), Err(CORRUPT));
     }
 
     #[test]

@@ -64,26 +64,26 @@ fn block(bytes: &[u8], cap_bytes: usize, out: &mut Vec<u8>) -> Result<(), Decomp
 mod tests {
     use super::*;
 
-    fn unpack(input: &[u8]) -> Result<Vec<u8>, DecompressError> {
+    fn decode(input: &[u8]) -> Result<Vec<u8>, DecompressError> {
         super::super::decompress(Codec::Snappy, input, 1 << 20)
     }
 
     #[test]
     fn a_bare_block_and_joined_streams_are_read() {
         let bare = Encoder::new().compress_vec(b"hello hello hello hello").unwrap();
-        assert_eq!(unpack(&bare).unwrap(), b"hello hello hello hello");
+        assert_eq!(decode(&bare).unwrap(), b"hello hello hello hello");
         let mut stream = Vec::new();
         compress(b"one ", &mut stream);
         compress(b"two", &mut stream);
-        assert_eq!(unpack(&stream).unwrap(), b"one two");
-        assert_eq!(unpack(&HEADER).unwrap(), b"");
+        assert_eq!(decode(&stream).unwrap(), b"one two");
+        assert_eq!(decode(&HEADER).unwrap(), b"");
     }
 
     #[test]
-    fn a_length_that_the_input_cannot_fill_is_not_believed() {
+    fn impossible_declared_length_is_rejected() {
         // Declares 4294967295 bytes of output, with only one byte of input.
-        assert_eq!(unpack(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0]), Err(CORRUPT));
-        assert_eq!(unpack(&[]), Err(CORRUPT));
-        assert_eq!(unpack(&[&HEADER[..], &[0xff; 4]].concat()), Err(CORRUPT));
+        assert_eq!(decode(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0]), Err(CORRUPT));
+        assert_eq!(decode(&[]), Err(CORRUPT));
+        assert_eq!(decode(&[&HEADER[..], &[0xff; 4]].concat()), Err(CORRUPT));
     }
 }

@@ -31,9 +31,9 @@ pub(super) fn compress(level: Option<i32>, input: &[u8], out: &mut Vec<u8>) {
     let at = out.len();
     out.resize(at + zstd::compress_bound(input.len()), 0);
     let level = level.unwrap_or(DEFAULT_LEVEL);
-    let packed = zstd::bulk::compress_to_buffer(input, &mut out[at..], level)
+    let compressed = zstd::bulk::compress_to_buffer(input, &mut out[at..], level)
         .expect("the buffer has the worst-case size, and any level is accepted");
-    out.truncate(at + packed);
+    out.truncate(at + compressed);
 }
 
 pub(super) fn decompress(
@@ -44,17 +44,17 @@ pub(super) fn decompress(
 ) -> Result<(), DecompressError> {
     check_frames(input)?;
     let first_try = input.len().saturating_mul(FIRST_TRY_EXPANSION).max(FIRST_TRY_BYTES);
-    let mut room = first_try.max(out.capacity()).min(cap_bytes);
+    let mut capacity = first_try.max(out.capacity()).min(cap_bytes);
     loop {
         out.clear();
-        out.reserve(room);
+        out.reserve(capacity);
         match context.0.decompress(out, input) {
             // The buffer's capacity may have been larger than requested.
             Ok(_) if out.len() > cap_bytes => return Err(DecompressError::TooLarge { cap_bytes }),
             Ok(_) => return Ok(()),
             Err(code) if !is_too_small(code) => return Err(CORRUPT),
-            Err(_) if room >= cap_bytes => return Err(DecompressError::TooLarge { cap_bytes }),
-            Err(_) => room = room.saturating_mul(NEXT_TRY_EXPANSION).min(cap_bytes),
+            Err(_) if capacity >= cap_bytes => return Err(DecompressError::TooLarge { cap_bytes }),
+            Err(_) => capacity = capacity.saturating_mul(NEXT_TRY_EXPANSION).min(cap_bytes),
         }
     }
 }
@@ -96,7 +96,7 @@ mod tests {
     use super::super::tests::sample;
     use super::*;
 
-    fn unpack(input: &[u8]) -> Result<Vec<u8>, DecompressError> {
+    fn decode(input: &[u8]) -> Result<Vec<u8>, DecompressError> {
         super::super::decompress(Codec::Zstd, input, 8 << 20)
     }
 
@@ -113,16 +113,16 @@ mod tests {
     fn streams_without_a_size_and_joined_frames_are_read() {
         let input = sample(700_000);
         let frame = stream(3, None, &input);
-        assert!(unpack(&frame).as_deref() == Ok(&input));
+        assert!(decode(&frame).as_deref() == Ok(&input));
         let both = [frame, stream(1, None, b"tail")].concat();
-        assert!(unpack(&both).as_deref() == Ok(&[&input[..], b"tail"].concat()));
+        assert!(decode(&both).as_deref() == Ok(&[&input[..], b"tail"].concat()));
         let zeros = vec![0; 5_000_000];
-        assert!(unpack(&stream(3, None, &zeros)).as_deref() == Ok(&zeros), "needs several attempts");
+        assert!(decode(&stream(3, None, &zeros)).as_deref() == Ok(&zeros), "needs several attempts");
     }
 
     #[test]
-    fn a_window_beyond_that_of_readers_is_refused() {
-        assert!(unpack(&stream(1, Some(27), &sample(1_000))).is_ok());
-        assert_eq!(unpack(&stream(1, Some(28), &sample(1_000))), Err(DecompressError::WindowTooLarge));
+    fn oversized_window_is_rejected() {
+        assert!(decode(&stream(1, Some(27), &sample(1_000))).is_ok());
+        assert_eq!(decode(&stream(1, Some(28), &sample(1_000))), Err(DecompressError::WindowTooLarge));
     }
 }

@@ -62,7 +62,7 @@ impl Image {
 }
 
 #[derive(Clone)]
-enum What {
+enum ChangeKind {
     Write { position: u64, data: Bytes },
     Len(u64),
 }
@@ -70,14 +70,14 @@ enum What {
 #[derive(Clone)]
 struct Change {
     sequence: u64,
-    what: What,
+    kind: ChangeKind,
     /// An fsync that covered this change failed, so no later fsync makes it durable.
-    given_up: bool,
+    is_lost: bool,
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Content {
-    pub(super) seen: Image,
+    pub(super) visible: Image,
     pub(super) durable: Image,
     /// Oldest first. Invariant: `durable` plus `changes` equals `visible`, except for lost changes.
     changes: Vec<Change>,
@@ -90,31 +90,31 @@ impl Content {
     pub(super) fn stable(data: &[u8]) -> Self {
         let mut image = Image { len: data.len() as u64, ..Image::default() };
         image.store(0, data);
-        let mut content = Self { durable: image.clone(), seen: image, ..Self::default() };
+        let mut content = Self { durable: image.clone(), visible: image, ..Self::default() };
         content.occupy(0, data.len() as u64);
         content
     }
 
     /// Returns a mark for the changes that an fsync starting now covers.
-    pub(super) fn flush_mark(&self) -> u64 {
+    pub(super) fn sync_mark(&self) -> u64 {
         self.next_sequence
     }
 
     pub(super) fn write(&mut self, position: u64, data: &Bytes, is_durable: bool) {
         let end = position + data.len() as u64;
         self.occupy(position, data.len() as u64);
-        self.seen.store(position, data);
+        self.visible.store(position, data);
         if !is_durable {
-            self.push(What::Write { position, data: data.clone() });
+            self.push(ChangeKind::Write { position, data: data.clone() });
         }
-        if end > self.seen.len {
+        if end > self.visible.len {
             self.set_len(end);
         }
         if is_durable {
             // Order: persist length changes first, because a truncation among them clears everything beyond
             // it.
             if self.shortest_pending().min(self.durable.len) < end {
-                self.settle_lengths();
+                self.persist_lengths();
             }
             self.supersede(position..end);
             self.durable.store(position, data);
@@ -131,52 +131,52 @@ impl Content {
     }
 
     pub(super) fn set_len(&mut self, len: u64) {
-        self.seen.set_len(len);
+        self.visible.set_len(len);
         self.allocated.retain(|range| range.start < len.div_ceil(BLOCK));
         if let Some(last) = self.allocated.last_mut() {
             last.end = last.end.min(len.div_ceil(BLOCK));
         }
-        self.push(What::Len(len));
+        self.push(ChangeKind::Len(len));
     }
 
     pub(super) fn allocate(&mut self, position: u64, bytes: u64) {
         self.occupy(position, bytes);
-        if position + bytes > self.seen.len {
+        if position + bytes > self.visible.len {
             self.set_len(position + bytes);
         }
     }
 
     /// Completes an fsync: all changes before `mark` are on stable storage.
-    pub(super) fn flush(&mut self, mark: u64) {
+    pub(super) fn sync(&mut self, mark: u64) {
         let later = self.changes.iter().position(|change| change.sequence >= mark);
         let later = self.changes.split_off(later.unwrap_or(self.changes.len()));
         for change in std::mem::replace(&mut self.changes, later) {
-            if !change.given_up {
-                make(&mut self.durable, &change.what);
+            if !change.is_lost {
+                apply_change(&mut self.durable, &change.kind);
             }
         }
     }
 
     /// Fails an fsync: some of the changes it covered are permanently lost, although readers still see them.
-    pub(super) fn fail_flush(&mut self, mark: u64, random: &mut Random) {
+    pub(super) fn fail_sync(&mut self, mark: u64, random: &mut Random) {
         for change in self.changes.iter_mut().filter(|change| change.sequence < mark) {
-            change.given_up |= random.one_in(2);
+            change.is_lost |= random.one_in(2);
         }
     }
 
     /// The content after a power loss: a prefix of the length changes, and any subset of the written sectors.
-    pub(super) fn after_power_cut(&self, random: &mut Random) -> Self {
-        let lengths = self.changes.iter().filter(|change| matches!(change.what, What::Len(_))).count();
+    pub(super) fn after_power_loss(&self, random: &mut Random) -> Self {
+        let lengths = self.changes.iter().filter(|change| matches!(change.kind, ChangeKind::Len(_))).count();
         let mut lengths_left = random.below(lengths as u64 + 1);
         let mut image = self.durable.clone();
-        for change in self.changes.iter().filter(|change| !change.given_up) {
-            match &change.what {
-                What::Len(_) if lengths_left > 0 => {
+        for change in self.changes.iter().filter(|change| !change.is_lost) {
+            match &change.kind {
+                ChangeKind::Len(_) if lengths_left > 0 => {
                     lengths_left -= 1;
-                    make(&mut image, &change.what);
+                    apply_change(&mut image, &change.kind);
                 }
-                What::Len(_) => {}
-                What::Write { position, data } => keep_some(&mut image, *position, data, random),
+                ChangeKind::Len(_) => {}
+                ChangeKind::Write { position, data } => keep_some(&mut image, *position, data, random),
             }
         }
         Self::from_image(image)
@@ -189,7 +189,7 @@ impl Content {
 
     /// Adds the surviving parts of a write that was in flight during a power loss.
     pub(super) fn after_torn_write(&mut self, position: u64, data: &Bytes, random: &mut Random) {
-        let mut image = std::mem::take(&mut self.seen);
+        let mut image = std::mem::take(&mut self.visible);
         keep_some(&mut image, position, data, random);
         let end = position + data.len() as u64;
         if end > image.len && random.one_in(2) {
@@ -203,7 +203,7 @@ impl Content {
     }
 
     /// The number of new blocks that writing or preallocating this range needs.
-    pub(super) fn blocks_wanted(&self, position: u64, bytes: u64) -> u64 {
+    pub(super) fn blocks_needed(&self, position: u64, bytes: u64) -> u64 {
         let wanted = blocks(position, bytes);
         let held: u64 = self
             .allocated
@@ -219,8 +219,8 @@ impl Content {
 
     /// Whether the visible content would survive a power loss.
     pub(super) fn is_flushed(&self) -> bool {
-        let bytes = usize::try_from(self.seen.len).expect("the file fits in memory");
-        self.durable.len >= self.seen.len && self.durable.read(0, bytes) == self.seen.read(0, bytes)
+        let bytes = usize::try_from(self.visible.len).expect("the file fits in memory");
+        self.durable.len >= self.visible.len && self.durable.read(0, bytes) == self.visible.read(0, bytes)
     }
 
     fn from_image(mut image: Image) -> Self {
@@ -228,13 +228,13 @@ impl Content {
         let len = image.len;
         image.len = u64::MAX;
         image.set_len(len);
-        let mut content = Self { durable: image.clone(), seen: image, ..Self::default() };
+        let mut content = Self { durable: image.clone(), visible: image, ..Self::default() };
         content.occupy(0, len);
         content
     }
 
-    fn push(&mut self, what: What) {
-        self.changes.push(Change { sequence: self.next_sequence, what, given_up: false });
+    fn push(&mut self, kind: ChangeKind) {
+        self.changes.push(Change { sequence: self.next_sequence, kind, is_lost: false });
         self.next_sequence += 1;
     }
 
@@ -242,7 +242,7 @@ impl Content {
     fn supersede(&mut self, range: Range<u64>) {
         let mut kept = Vec::with_capacity(self.changes.len());
         for change in self.changes.drain(..) {
-            let What::Write { position, data } = &change.what else {
+            let ChangeKind::Write { position, data } = &change.kind else {
                 kept.push(change);
                 continue;
             };
@@ -255,11 +255,11 @@ impl Content {
             }
             for piece in [0..before, after..data.len()] {
                 if !piece.is_empty() {
-                    let what = What::Write {
+                    let kind = ChangeKind::Write {
                         position: position + piece.start as u64,
                         data: data.slice(piece.clone()),
                     };
-                    kept.push(Change { what, ..change });
+                    kept.push(Change { kind, ..change });
                 }
             }
         }
@@ -267,24 +267,24 @@ impl Content {
     }
 
     fn shortest_pending(&self) -> u64 {
-        let lengths = self.changes.iter().filter_map(|change| match change.what {
-            What::Len(len) => Some(len),
-            What::Write { .. } => None,
+        let lengths = self.changes.iter().filter_map(|change| match change.kind {
+            ChangeKind::Len(len) => Some(len),
+            ChangeKind::Write { .. } => None,
         });
         lengths.min().unwrap_or(u64::MAX)
     }
 
     /// Makes all pending length changes durable, but not the written data.
-    fn settle_lengths(&mut self) {
+    fn persist_lengths(&mut self) {
         let mut kept: Vec<Change> = Vec::with_capacity(self.changes.len());
         for change in self.changes.drain(..) {
-            let What::Len(len) = change.what else {
+            let ChangeKind::Len(len) = change.kind else {
                 kept.push(change);
                 continue;
             };
             // Data removed by a later truncation must not reappear.
             kept.retain_mut(|earlier| {
-                let What::Write { position, data } = &mut earlier.what else { return true };
+                let ChangeKind::Write { position, data } = &mut earlier.kind else { return true };
                 data.truncate(index(len.saturating_sub(*position)).min(data.len()));
                 !data.is_empty()
             });
@@ -310,10 +310,10 @@ impl Content {
     }
 }
 
-fn make(image: &mut Image, what: &What) {
-    match what {
-        What::Write { position, data } => image.store(*position, data),
-        What::Len(len) => image.set_len(*len),
+fn apply_change(image: &mut Image, kind: &ChangeKind) {
+    match kind {
+        ChangeKind::Write { position, data } => image.store(*position, data),
+        ChangeKind::Len(len) => image.set_len(*len),
     }
 }
 
@@ -338,8 +338,8 @@ fn sectors(position: u64, data: &Bytes) -> Vec<(u64, Bytes)> {
     let mut at = 0;
     while at < data.len() {
         let start = position + at as u64;
-        let room = SECTOR_BYTES - index(start % SECTOR_BYTES as u64);
-        let end = (at + room).min(data.len());
+        let left_in_sector = SECTOR_BYTES - index(start % SECTOR_BYTES as u64);
+        let end = (at + left_in_sector).min(data.len());
         parts.push((start, data.slice(at..end)));
         at = end;
     }
@@ -381,9 +381,9 @@ mod tests {
             let mut content = Content::default();
             content.write(0, &filled(1, 8192), false);
             content.write(4096, &filled(2, 4096), true);
-            let left = content.after_power_cut(&mut Random::new(seed));
-            assert_eq!(left.seen.len, 8192);
-            assert_eq!(left.seen.read(4096, 4096), vec![2; 4096], "seed {seed}");
+            let left = content.after_power_loss(&mut Random::new(seed));
+            assert_eq!(left.visible.len, 8192);
+            assert_eq!(left.visible.read(4096, 4096), vec![2; 4096], "seed {seed}");
         }
     }
 
@@ -393,9 +393,9 @@ mod tests {
         for seed in 0..300 {
             let mut content = Content::default();
             content.allocate(0, 4096);
-            content.flush(content.flush_mark());
+            content.sync(content.sync_mark());
             content.write(0, &filled(1, 4096), false);
-            let left = content.after_power_cut(&mut Random::new(seed)).seen.read(0, 4096);
+            let left = content.after_power_loss(&mut Random::new(seed)).visible.read(0, 4096);
             for sector in left.chunks(SECTOR_BYTES) {
                 assert!(sector.iter().all(|byte| *byte == sector[0]), "torn inside a sector");
             }
@@ -405,59 +405,59 @@ mod tests {
     }
 
     #[test]
-    fn flush_covers_what_was_written_before_it_began_and_no_more() {
+    fn fsync_covers_only_earlier_writes() {
         let mut content = Content::default();
         content.write(0, &filled(1, 512), false);
-        let mark = content.flush_mark();
+        let mark = content.sync_mark();
         content.write(512, &filled(2, 512), false);
-        content.flush(mark);
-        assert_eq!((content.durable.len, content.seen.len), (512, 1024));
+        content.sync(mark);
+        assert_eq!((content.durable.len, content.visible.len), (512, 1024));
         assert!(!content.is_durable());
     }
 
     #[test]
-    fn bytes_cut_off_read_as_zeros_when_the_file_grows_again() {
+    fn truncated_bytes_read_as_zeros_when_the_file_grows() {
         let mut content = Content::default();
         content.write(0, &filled(7, 6000), false);
         content.set_len(100);
         content.set_len(6000);
-        assert_eq!(content.seen.read(0, 100), vec![7; 100]);
-        assert_eq!(content.seen.read(100, 9000), vec![0; 5900]);
+        assert_eq!(content.visible.read(0, 100), vec![7; 100]);
+        assert_eq!(content.visible.read(100, 9000), vec![0; 5900]);
         content.write(0, &filled(3, 1), true);
         for seed in 0..50 {
-            let left = content.after_power_cut(&mut Random::new(seed)).seen;
+            let left = content.after_power_loss(&mut Random::new(seed)).visible;
             assert!(left.len >= 1 && left.read(0, 1) == [3], "seed {seed}");
         }
     }
 
     #[test]
-    fn durable_bytes_survive_a_cut_that_was_not_synced_before_them() {
+    fn durable_write_survives_an_earlier_unsynced_truncation() {
         for seed in 0..50 {
             let mut content = Content::stable(&[5; 8192]);
             content.set_len(0);
             content.write(0, &filled(6, 4096), true);
-            let left = content.after_power_cut(&mut Random::new(seed)).seen;
+            let left = content.after_power_loss(&mut Random::new(seed)).visible;
             assert_eq!(left.read(0, 8192), vec![6; 4096], "seed {seed}");
         }
     }
 
     #[test]
-    fn failed_flush_leaves_writes_that_no_later_flush_saves() {
+    fn writes_lost_by_a_failed_fsync_stay_lost() {
         let mut content = Content::default();
         for block in 0..32 {
             content.write(block * 4096, &filled(9, 4096), false);
         }
-        content.fail_flush(content.flush_mark(), &mut Random::new(5));
-        content.flush(content.flush_mark());
-        assert_ne!(content.durable.read(0, 32 * 4096), content.seen.read(0, 32 * 4096));
+        content.fail_sync(content.sync_mark(), &mut Random::new(5));
+        content.sync(content.sync_mark());
+        assert_ne!(content.durable.read(0, 32 * 4096), content.visible.read(0, 32 * 4096));
     }
 
     #[test]
     fn space_is_counted_once_per_block() {
         let mut content = Content::default();
         content.allocate(0, 10 * 4096);
-        assert_eq!((content.allocated_blocks(), content.blocks_wanted(4096, 4096)), (10, 0));
-        assert_eq!(content.blocks_wanted(9 * 4096, 3 * 4096), 2);
+        assert_eq!((content.allocated_blocks(), content.blocks_needed(4096, 4096)), (10, 0));
+        assert_eq!(content.blocks_needed(9 * 4096, 3 * 4096), 2);
         content.set_len(4097);
         assert_eq!(content.allocated_blocks(), 2);
     }

@@ -141,15 +141,15 @@ impl Wake for Wakeup {
 }
 
 /// Yields to other tasks `yields` times.
-pub async fn pause(turns: u64) {
-    for _ in 0..turns {
-        Once(false).await;
+pub async fn pause(yields: u64) {
+    for _ in 0..yields {
+        YieldOnce(false).await;
     }
 }
 
-struct Once(bool);
+struct YieldOnce(bool);
 
-impl Future for Once {
+impl Future for YieldOnce {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -180,14 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn same_seed_same_order_and_another_seed_another() {
+    fn seed_determines_task_order() {
         assert_eq!(order_of(1), order_of(1));
         assert_ne!(order_of(1), order_of(2));
     }
 
     #[test]
     #[should_panic(expected = "stalled")]
-    fn waiting_for_nothing_is_found_out() {
+    fn deadlock_panics() {
         Executor::new(1).block_on(std::future::pending::<()>());
     }
 
@@ -195,10 +195,10 @@ mod tests {
     fn a_result_that_depends_on_another_task_arrives() {
         let executor = Executor::new(3);
         let cell = Rc::new(Cell::new(0));
-        let theirs = Rc::clone(&cell);
+        let task_cell = Rc::clone(&cell);
         executor.spawn(async move {
             pause(5).await;
-            theirs.set(7);
+            task_cell.set(7);
         });
         let got = executor.block_on(async {
             while cell.get() == 0 {

@@ -91,7 +91,7 @@ impl Faults {
     }
 
     /// Counts an operation and returns the error to inject, if any.
-    pub(super) fn begin(&mut self, operation: Operation, path: &str) -> io::Result<()> {
+    pub(super) fn check(&mut self, operation: Operation, path: &str) -> io::Result<()> {
         *self.counters.operations.entry(operation).or_default() += 1;
         let mut failure = None;
         self.planned.retain_mut(|fault| {

@@ -27,7 +27,7 @@ fn durable_write_survives_power_loss_when_its_name_does() {
 }
 
 #[test]
-fn name_that_was_not_synced_may_be_gone_and_may_be_there() {
+fn unsynced_directory_entry_may_or_may_not_survive() {
     let survivors = (0..100)
         .filter(|seed| {
             let disk = MemoryDisk::new(*seed);
@@ -55,7 +55,7 @@ fn replaced_file_is_the_old_or_the_new_one() {
 }
 
 #[test]
-fn write_goes_on_when_its_future_is_dropped() {
+fn write_continues_when_its_future_is_dropped() {
     let disk = MemoryDisk::new(1);
     Executor::new(1).block_on(async {
         let file = create(&disk, "log").await;
@@ -68,7 +68,7 @@ fn write_goes_on_when_its_future_is_dropped() {
 }
 
 #[test]
-fn faults_strike_where_and_when_planned() {
+fn faults_are_injected_as_planned() {
     let disk = MemoryDisk::new(1).immediate();
     disk.fail(Fault::on(Operation::Write).path("log").after(1));
     disk.fail(Fault::on(Operation::Sync).sticky());
@@ -86,7 +86,7 @@ fn faults_strike_where_and_when_planned() {
 }
 
 #[test]
-fn full_disk_refuses_growth_and_takes_what_was_allocated() {
+fn full_disk_accepts_writes_only_to_preallocated_space() {
     let disk = MemoryDisk::new(1).immediate();
     disk.set_capacity(2 * BLOCK_BYTES as u64);
     Executor::new(1).block_on(async {
@@ -129,7 +129,7 @@ fn crash_in_the_middle_of_a_write_tears_only_that_write() {
     for seed in 0..200 {
         let disk = MemoryDisk::new(seed);
         let executor = Executor::new(seed);
-        let theirs = disk.clone();
+        let task_disk = disk.clone();
         let file = executor.block_on(async {
             let file = create(&disk, "log").await;
             file.write_at(0, block(1), Sync::Durable, DIRECT).await.unwrap();
@@ -138,7 +138,7 @@ fn crash_in_the_middle_of_a_write_tears_only_that_write() {
         });
         executor.spawn(async move {
             file.write_at(4096, block(2), Sync::Durable, DIRECT).await.unwrap();
-            drop(theirs);
+            drop(task_disk);
         });
         executor.run_for(seed % 5);
         let found = disk.crash(seed).contents("log").unwrap();
@@ -148,7 +148,7 @@ fn crash_in_the_middle_of_a_write_tears_only_that_write() {
 }
 
 #[test]
-fn folders_nest_rename_and_refuse_to_vanish_full() {
+fn directories_can_be_renamed_but_not_removed_unless_empty() {
     let disk = MemoryDisk::new(2).immediate();
     disk.put("a-0/1.log", b"x");
     Executor::new(2).block_on(async {

@@ -11,8 +11,8 @@ pub(super) type Node = u64;
 pub(super) const ROOT: Node = 0;
 
 #[derive(Clone, Default)]
-struct Folder {
-    seen: BTreeMap<String, Node>,
+struct Directory {
+    visible: BTreeMap<String, Node>,
     durable: BTreeMap<String, Node>,
 }
 
@@ -25,33 +25,41 @@ struct Move {
 }
 
 impl Move {
-    fn touches(&self, folder: Node) -> bool {
-        [&self.from, &self.to].into_iter().flatten().any(|(touched, _)| *touched == folder)
+    fn touches(&self, directory: Node) -> bool {
+        [&self.from, &self.to].into_iter().flatten().any(|(touched, _)| *touched == directory)
     }
 
-    fn make(&self, names: &mut BTreeMap<Node, Folder>, pick: fn(&mut Folder) -> &mut BTreeMap<String, Node>) {
-        if let Some((folder, name)) = &self.from {
-            let held = pick(names.entry(*folder).or_default());
+    fn apply(
+        &self,
+        names: &mut BTreeMap<Node, Directory>,
+        pick: fn(&mut Directory) -> &mut BTreeMap<String, Node>,
+    ) {
+        if let Some((directory, name)) = &self.from {
+            let held = pick(names.entry(*directory).or_default());
             if held.get(name) == Some(&self.node) {
                 held.remove(name);
             }
         }
-        if let Some((folder, name)) = &self.to {
-            pick(names.entry(*folder).or_default()).insert(name.clone(), self.node);
+        if let Some((directory, name)) = &self.to {
+            pick(names.entry(*directory).or_default()).insert(name.clone(), self.node);
         }
     }
 }
 
 #[derive(Clone)]
 pub(super) struct Tree {
-    folders: BTreeMap<Node, Folder>,
+    directories: BTreeMap<Node, Directory>,
     moves: Vec<Move>,
     next: Node,
 }
 
 impl Default for Tree {
     fn default() -> Self {
-        Self { folders: BTreeMap::from([(ROOT, Folder::default())]), moves: Vec::new(), next: ROOT + 1 }
+        Self {
+            directories: BTreeMap::from([(ROOT, Directory::default())]),
+            moves: Vec::new(),
+            next: ROOT + 1,
+        }
     }
 }
 
@@ -60,18 +68,18 @@ impl Tree {
         let mut node = ROOT;
         for name in path.split('/').filter(|_| !path.is_empty()) {
             check_name(name)?;
-            let folder = self.folders.get(&node).ok_or(io::ErrorKind::NotADirectory)?;
-            node = *folder.seen.get(name).ok_or(io::ErrorKind::NotFound)?;
+            let directory = self.directories.get(&node).ok_or(io::ErrorKind::NotADirectory)?;
+            node = *directory.visible.get(name).ok_or(io::ErrorKind::NotFound)?;
         }
         Ok(node)
     }
 
-    pub(super) fn is_folder(&self, node: Node) -> bool {
-        self.folders.contains_key(&node)
+    pub(super) fn is_directory(&self, node: Node) -> bool {
+        self.directories.contains_key(&node)
     }
 
-    pub(super) fn names(&self, folder: Node) -> impl Iterator<Item = (&String, &Node)> {
-        self.folders.get(&folder).into_iter().flat_map(|folder| &folder.seen)
+    pub(super) fn names(&self, directory: Node) -> impl Iterator<Item = (&String, &Node)> {
+        self.directories.get(&directory).into_iter().flat_map(|directory| &directory.visible)
     }
 
     pub(super) fn create_file(&mut self, path: &str) -> io::Result<Node> {
@@ -82,15 +90,15 @@ impl Tree {
         Ok(node)
     }
 
-    pub(super) fn create_folder(&mut self, path: &str) -> io::Result<()> {
+    pub(super) fn create_directory(&mut self, path: &str) -> io::Result<()> {
         match self.find(path) {
-            Ok(node) if self.is_folder(node) => return Ok(()),
+            Ok(node) if self.is_directory(node) => return Ok(()),
             Ok(_) => return Err(io::ErrorKind::AlreadyExists.into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
         let node = self.create_file(path)?;
-        self.folders.insert(node, Folder::default());
+        self.directories.insert(node, Directory::default());
         Ok(())
     }
 
@@ -102,7 +110,7 @@ impl Tree {
         if to.strip_prefix(from).is_some_and(|rest| rest.starts_with('/')) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        if self.find(to).is_ok_and(|target| self.is_folder(target) || self.is_folder(node)) {
+        if self.find(to).is_ok_and(|target| self.is_directory(target) || self.is_directory(node)) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         let (from, to) = (self.place(from)?, self.place(to)?);
@@ -112,7 +120,7 @@ impl Tree {
 
     pub(super) fn remove(&mut self, path: &str) -> io::Result<()> {
         let node = self.find(path)?;
-        if self.folders.get(&node).is_some_and(|folder| !folder.seen.is_empty()) {
+        if self.directories.get(&node).is_some_and(|directory| !directory.visible.is_empty()) {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
         let from = self.place(path)?;
@@ -121,11 +129,11 @@ impl Tree {
     }
 
     /// Fsyncs a directory. A rename between two directories becomes durable as soon as either is fsynced.
-    pub(super) fn sync(&mut self, folder: Node) {
+    pub(super) fn sync(&mut self, directory: Node) {
         let moves = std::mem::take(&mut self.moves);
         for change in moves {
-            if change.touches(folder) {
-                change.make(&mut self.folders, |folder| &mut folder.durable);
+            if change.touches(directory) {
+                change.apply(&mut self.directories, |directory| &mut directory.durable);
             } else {
                 self.moves.push(change);
             }
@@ -133,38 +141,40 @@ impl Tree {
     }
 
     /// The tree after a power loss: each directory keeps a prefix of its unsynced changes.
-    pub(super) fn after_power_cut(&self, random: &mut Random) -> Self {
-        let mut left = self.clone();
-        let folders: Vec<Node> = left.folders.keys().copied().collect();
-        for folder in folders {
-            let unsynced = left.moves.iter().filter(|change| change.touches(folder)).count();
+    pub(super) fn after_power_loss(&self, random: &mut Random) -> Self {
+        let mut surviving = self.clone();
+        let directories: Vec<Node> = surviving.directories.keys().copied().collect();
+        for directory in directories {
+            let unsynced = surviving.moves.iter().filter(|change| change.touches(directory)).count();
             let mut kept = random.below(unsynced as u64 + 1);
-            let moves = std::mem::take(&mut left.moves);
+            let moves = std::mem::take(&mut surviving.moves);
             for change in moves {
-                if !change.touches(folder) {
-                    left.moves.push(change);
+                if !change.touches(directory) {
+                    surviving.moves.push(change);
                 } else if kept > 0 {
                     kept -= 1;
-                    change.make(&mut left.folders, |folder| &mut folder.durable);
+                    change.apply(&mut surviving.directories, |directory| &mut directory.durable);
                 }
             }
         }
-        for folder in left.folders.values_mut() {
-            folder.seen = folder.durable.clone();
+        for directory in surviving.directories.values_mut() {
+            directory.visible = directory.durable.clone();
         }
-        left.forget_unreachable();
-        left
+        surviving.forget_unreachable();
+        surviving
     }
 
     /// Files that a visible or durable directory entry still refers to.
     pub(super) fn reachable(&self) -> BTreeSet<Node> {
-        let named =
-            self.folders.values().flat_map(|folder| folder.seen.values().chain(folder.durable.values()));
+        let named = self
+            .directories
+            .values()
+            .flat_map(|directory| directory.visible.values().chain(directory.durable.values()));
         named.copied().chain(self.moves.iter().map(|change| change.node)).collect()
     }
 
-    pub(super) fn seen_files(&self) -> BTreeSet<Node> {
-        self.folders.values().flat_map(|folder| folder.seen.values().copied()).collect()
+    pub(super) fn visible_files(&self) -> BTreeSet<Node> {
+        self.directories.values().flat_map(|directory| directory.visible.values().copied()).collect()
     }
 
     pub(super) fn is_durable(&self, path: &str) -> bool {
@@ -189,21 +199,21 @@ impl Tree {
     fn forget_unreachable(&mut self) {
         let mut live: BTreeSet<Node> = self.paths().into_iter().map(|(_, node)| node).collect();
         live.insert(ROOT);
-        self.folders.retain(|node, _| live.contains(node));
+        self.directories.retain(|node, _| live.contains(node));
     }
 
     fn place(&self, path: &str) -> io::Result<(Node, String)> {
         let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
         check_name(name)?;
         let parent = self.find(parent)?;
-        if !self.is_folder(parent) {
+        if !self.is_directory(parent) {
             return Err(io::ErrorKind::NotADirectory.into());
         }
         Ok((parent, name.to_owned()))
     }
 
     fn change(&mut self, change: Move) {
-        change.make(&mut self.folders, |folder| &mut folder.seen);
+        change.apply(&mut self.directories, |directory| &mut directory.visible);
         self.moves.push(change);
     }
 }

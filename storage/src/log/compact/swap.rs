@@ -8,29 +8,31 @@
 //! overlapped them are repeated.
 
 use crate::Error;
-use crate::checkpoint::{CompactedSegment, parse_compacted, print_compacted, read_whole, write_atomically};
-use crate::compaction::Source;
+use crate::checkpoint::{
+    CompactedSegment, parse_compacted, print_compacted, read_small_file, write_atomically,
+};
+use crate::compaction::SourceSegment;
 use crate::format::{CLEANED, COMPACTED, COMPACTED_BYTES_MAX, SWAP, SegmentFile};
 use crate::log::activity::Activity;
-use crate::log::remove::Aside;
+use crate::log::remove::RenamedSegment;
 use crate::log::{Log, State};
-use crate::segment::{Latest, Segment};
+use crate::segment::{MaxTimestamp, Segment};
 
 impl Log {
     /// Replaces `group` with the new segment. A failure before the swap can have been committed keeps the old
     /// segments. A later failure fences the log, and the next open completes the swap.
-    pub(super) async fn put_in_place(
+    pub(super) async fn install_segment(
         &self,
-        group: &[Source],
+        group: &[SourceSegment],
         bytes: u32,
-        latest: Latest,
+        latest: MaxTimestamp,
         now_ms: i64,
     ) -> Result<(), Error> {
-        let is_free = || !self.is_running(Activity::Upkeep) || self.may_compact().is_err();
-        self.waiting.until(is_free).await;
-        self.may_compact()?;
-        let _upkeep = self.begin(Activity::Upkeep).await?;
-        let replacing = self.begin(Activity::Replace).await?;
+        let is_free = || !self.is_running(Activity::Maintenance) || self.check_can_compact().is_err();
+        self.waiters.wait_until(is_free).await;
+        self.check_can_compact()?;
+        let _maintenance = self.start(Activity::Maintenance).await?;
+        let replacing = self.start(Activity::Replace).await?;
         self.state.borrow().check_present(group)?;
         let new = Segment::sealed(group[0].base_offset, bytes, latest);
         let lines = self.journal_with(group, &new).await?;
@@ -45,30 +47,32 @@ impl Log {
         let swapped = self.swap(group, new, now_ms).await;
         swapped.inspect_err(|error| self.fence(error))?;
         drop(replacing);
-        self.state.borrow_mut().doom_segments(now_ms);
-        let done: Vec<CompactedSegment> =
+        self.state.borrow_mut().evict_segments_below_start(now_ms);
+        let completed: Vec<CompactedSegment> =
             lines.iter().map(|line| CompactedSegment { is_pending: false, ..*line }).collect();
-        self.write_journal(&done).await
+        self.write_journal(&completed).await
     }
 
     /// Renames the files, then updates the in-memory state that readers see.
-    async fn swap(&self, group: &[Source], new: Segment, now_ms: i64) -> Result<(), Error> {
+    async fn swap(&self, group: &[SourceSegment], new: Segment, now_ms: i64) -> Result<(), Error> {
         let base_offset = group[0].base_offset;
-        let _swapping = self.begin(Activity::Swap).await?;
+        let _swapping = self.start(Activity::Swap).await?;
         self.rename_all(base_offset, CLEANED, SWAP).await?;
         for old in &group[1..] {
-            self.take_names_of(old.base_offset).await?;
+            self.rename_to_deleted(old.base_offset).await?;
         }
         self.rename_all(base_offset, SWAP, "").await?;
-        let folder = self.dir.folder();
-        self.disk.sync_dir(&folder).await.map_err(|error| Error::io(&folder, error))?;
+        let directory = self.dir.directory();
+        self.disk.sync_dir(&directory).await.map_err(|error| Error::io(&directory, error))?;
         let due_ms = now_ms.saturating_add(self.config().file_delete_delay_ms);
         let mut state = self.state.borrow_mut();
         state.replace(group, new);
-        state.aside.extend(group[1..].iter().map(|old| Aside { base_offset: old.base_offset, due_ms }));
+        state
+            .renamed
+            .extend(group[1..].iter().map(|old| RenamedSegment { base_offset: old.base_offset, due_ms }));
         let end = group[group.len() - 1].next_offset;
-        self.cache.forget_before(&self.tails, &self.windows, end);
-        self.forget_ahead();
+        self.cache.evict_before(&self.tails, &self.windows, end);
+        self.clear_read_ahead();
         Ok(())
     }
 
@@ -88,7 +92,11 @@ impl Log {
     }
 
     /// The journal lines of the remaining segments, plus a pending line for the new one.
-    async fn journal_with(&self, group: &[Source], new: &Segment) -> Result<Vec<CompactedSegment>, Error> {
+    async fn journal_with(
+        &self,
+        group: &[SourceSegment],
+        new: &Segment,
+    ) -> Result<Vec<CompactedSegment>, Error> {
         let (base_offset, next_offset) = (group[0].base_offset, group[group.len() - 1].next_offset);
         let mut lines = self.read_journal().await?;
         let state = self.state.borrow();
@@ -110,7 +118,7 @@ impl Log {
 
     /// Removes the journal lines of segments that extend beyond `offset`, because a truncation is about to
     /// change them.
-    pub(in crate::log) async fn disown_compacted(&self, offset: i64) -> Result<(), Error> {
+    pub(in crate::log) async fn truncate_journal(&self, offset: i64) -> Result<(), Error> {
         let mut lines = self.read_journal().await?;
         let count = lines.len();
         lines.retain(|line| line.next_offset <= offset);
@@ -118,22 +126,22 @@ impl Log {
     }
 
     pub(super) async fn read_journal(&self) -> Result<Vec<CompactedSegment>, Error> {
-        let path = format!("{}/{COMPACTED}", self.dir.folder());
-        let Some(bytes) = read_whole(&*self.disk, &path, COMPACTED_BYTES_MAX).await? else {
+        let path = format!("{}/{COMPACTED}", self.dir.directory());
+        let Some(bytes) = read_small_file(&*self.disk, &path, COMPACTED_BYTES_MAX).await? else {
             return Ok(Vec::new());
         };
-        parse_compacted(&bytes).map_err(|damage| damage.at(&path))
+        parse_compacted(&bytes).map_err(|corruption| corruption.at(&path))
     }
 
     pub(super) async fn write_journal(&self, lines: &[CompactedSegment]) -> Result<(), Error> {
-        let path = format!("{}/{COMPACTED}", self.dir.folder());
+        let path = format!("{}/{COMPACTED}", self.dir.directory());
         write_atomically(&*self.disk, &path, print_compacted(lines)).await
     }
 }
 
 impl State {
     /// Fails if one of these segments is no longer in the log.
-    fn check_present(&self, group: &[Source]) -> Result<(), Error> {
+    fn check_present(&self, group: &[SourceSegment]) -> Result<(), Error> {
         if let Some(gone) = group.iter().find(|source| self.segment(source.base_offset).is_none()) {
             let (start, end) = (self.start_offset, self.end_offset);
             return Err(Error::OutOfRange { offset: gone.base_offset, start, end });
@@ -141,7 +149,7 @@ impl State {
         Ok(())
     }
 
-    fn replace(&mut self, group: &[Source], new: Segment) {
+    fn replace(&mut self, group: &[SourceSegment], new: Segment) {
         let from = self.segments.partition_point(|segment| segment.base_offset < group[0].base_offset);
         let to = from + group.len();
         assert!(
@@ -152,7 +160,7 @@ impl State {
             "no segment may leave the log while it is being replaced"
         );
         for old in group {
-            self.readers.forget(old.base_offset);
+            self.readers.remove(old.base_offset);
         }
         self.segments.splice(from..to, [new]);
         self.first_open -= group.len() - 1;

@@ -4,16 +4,16 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use protocol::records::batch::{BatchError, BatchView, HEADER_BYTES, LENGTH_OVERHEAD_BYTES};
-use protocol::records::old::Entry;
+use protocol::records::legacy::Entry;
 
 use crate::Error;
-use crate::compaction::Source;
+use crate::compaction::SourceSegment;
 use crate::disk::{BLOCK_BYTES, Class, File, Mode};
-use crate::format::{Damage, SegmentFile};
+use crate::format::{Corruption, SegmentFile};
 use crate::log::Log;
 
 /// A sequential reader of one source segment.
-pub(super) struct Windows {
+pub(super) struct WindowReader {
     file: Rc<dyn File>,
     path: String,
     position: u32,
@@ -24,8 +24,8 @@ pub(super) struct Windows {
     read_bytes: usize,
 }
 
-impl Windows {
-    pub(super) async fn open(log: &Log, source: Source) -> Result<Self, Error> {
+impl WindowReader {
+    pub(super) async fn open(log: &Log, source: SourceSegment) -> Result<Self, Error> {
         let path = log.path(source.base_offset, SegmentFile::Log);
         let file = log.disk.open(&path, Mode::Direct).await.map_err(|error| Error::opening(&path, error))?;
         Ok(Self {
@@ -51,32 +51,34 @@ impl Windows {
         let read = read.map_err(|error| Error::io(&self.path, error))?;
         if read.len() < wanted {
             let found = format!("the file is shorter than the {} bytes that were flushed", self.end);
-            return Err(Damage::new(start as usize + read.len(), found).at(&self.path));
+            return Err(Corruption::new(start as usize + read.len(), found).at(&self.path));
         }
         Ok(Some(read.slice(head as usize..wanted)))
     }
 
-    pub(super) fn advance(&mut self, walked: &Walked) -> Result<(), Error> {
-        self.position += u32::try_from(walked.bytes).expect("a window's length fits in u32");
-        self.expected = walked.next_offset;
-        self.read_bytes = READ_BYTES.max(walked.wanted);
+    pub(super) fn advance(&mut self, progress: &ScanProgress) -> Result<(), Error> {
+        self.position += u32::try_from(progress.bytes).expect("a window's length fits in u32");
+        self.expected = progress.next_offset;
+        self.read_bytes = READ_BYTES.max(progress.wanted);
         let left = (self.end - self.position) as usize;
-        let found = match &walked.found {
+        let found = match &progress.found {
             Some(found) => Some(found.clone()),
-            None if walked.wanted > left => {
-                Some(format!("batch of {} bytes exceeds the {left} bytes left in the segment", walked.wanted))
-            }
-            None if walked.next_offset > self.next_offset => {
-                Some(format!("offsets extend to {}, beyond the next segment's base offset {}", walked.next_offset, self.next_offset))
-            }
+            None if progress.wanted > left => Some(format!(
+                "batch of {} bytes exceeds the {left} bytes left in the segment",
+                progress.wanted
+            )),
+            None if progress.next_offset > self.next_offset => Some(format!(
+                "offsets extend to {}, beyond the next segment's base offset {}",
+                progress.next_offset, self.next_offset
+            )),
             None => None,
         };
-        found.map_or(Ok(()), |found| Err(Damage::new(self.position as usize, found).at(&self.path)))
+        found.map_or(Ok(()), |found| Err(Corruption::new(self.position as usize, found).at(&self.path)))
     }
 }
 
 /// How much of a window was processed.
-pub(super) struct Walked {
+pub(super) struct ScanProgress {
     /// Total size of the complete batches.
     bytes: usize,
     /// The read size needed to get the next batch in full, or 0 if no batch was incomplete.
@@ -88,40 +90,41 @@ pub(super) struct Walked {
 }
 
 /// Passes each complete, valid batch to `each`, until it returns true.
-pub(super) fn walk(
+pub(super) fn scan_window(
     window: &[u8],
     expected: i64,
     mut each: impl FnMut(&BatchView<'_>) -> Result<bool, String>,
-) -> Walked {
-    let mut walked = Walked { bytes: 0, wanted: 0, next_offset: expected, is_stopped: false, found: None };
-    while walked.bytes < window.len() && !walked.is_stopped {
-        let rest = &window[walked.bytes..];
+) -> ScanProgress {
+    let mut progress =
+        ScanProgress { bytes: 0, wanted: 0, next_offset: expected, is_stopped: false, found: None };
+    while progress.bytes < window.len() && !progress.is_stopped {
+        let rest = &window[progress.bytes..];
         match Entry::parse(rest) {
             Ok(entry) => {
                 let batch = entry.batch();
-                match check(&batch, walked.next_offset).and_then(|()| each(&batch)) {
-                    Ok(is_enough) => {
-                        walked.is_stopped = is_enough;
-                        walked.bytes += entry.stored().len();
-                        walked.next_offset = batch.next_offset();
+                match check(&batch, progress.next_offset).and_then(|()| each(&batch)) {
+                    Ok(should_stop) => {
+                        progress.is_stopped = should_stop;
+                        progress.bytes += entry.stored().len();
+                        progress.next_offset = batch.next_offset();
                     }
                     Err(found) => {
-                        walked.found = Some(found);
+                        progress.found = Some(found);
                         break;
                     }
                 }
             }
             Err(BatchError::TooShort) => {
-                walked.wanted = whole_bytes(rest);
+                progress.wanted = declared_batch_bytes(rest);
                 break;
             }
             Err(error) => {
-                walked.found = Some(error.to_string());
+                progress.found = Some(error.to_string());
                 break;
             }
         }
     }
-    walked
+    progress
 }
 
 fn check(batch: &BatchView<'_>, expected: i64) -> Result<(), String> {
@@ -133,9 +136,10 @@ fn check(batch: &BatchView<'_>, expected: i64) -> Result<(), String> {
 }
 
 /// The size of the batch at the start of `rest` according to its length field, and at least one header.
-fn whole_bytes(rest: &[u8]) -> usize {
+fn declared_batch_bytes(rest: &[u8]) -> usize {
     let length = rest.get(LENGTH_OVERHEAD_BYTES - 4..LENGTH_OVERHEAD_BYTES);
-    let length = length.map_or(0, |length| i32::from_be_bytes(length.try_into().expect("the slice has four bytes")));
+    let length =
+        length.map_or(0, |length| i32::from_be_bytes(length.try_into().expect("the slice has four bytes")));
     (LENGTH_OVERHEAD_BYTES + usize::try_from(length).unwrap_or(0)).max(HEADER_BYTES)
 }
 

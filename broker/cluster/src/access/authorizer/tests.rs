@@ -27,15 +27,15 @@ fn acls(texts: &[&str]) -> Acls {
     texts.iter().enumerate().map(|(at, text)| acl(at as u64, text)).collect()
 }
 
-fn decide(acls: &Acls, who: &str, from: &str, wants: Operation, with: Resource<'_>) -> Rule {
+fn decide(acls: &Acls, user: &str, from: &str, wants: Operation, with: Resource<'_>) -> Rule {
     let authorizer =
         Authorizer { super_users: Authorizer::super_users("User:root").unwrap(), ..Authorizer::default() };
-    let asker = Asker { principal: &who.parse().unwrap(), address: from.parse().unwrap() };
-    authorizer.decide(acls, asker, wants, with)
+    let caller = RequestIdentity { principal: &user.parse().unwrap(), address: from.parse().unwrap() };
+    authorizer.decide(acls, caller, wants, with)
 }
 
 #[test]
-fn rules_hold_for_what_kafka_says_they_hold_for() {
+fn acls_match_as_in_kafka() {
     use Operation::*;
     let acls = acls(&[
         "ALLOW User:alice READ TOPIC:LITERAL:orders *",
@@ -47,7 +47,7 @@ fn rules_hold_for_what_kafka_says_they_hold_for() {
         "ALLOW User:dan READ TOPIC:LITERAL:orders fe80::/10",
         "ALLOW User:alice ALTER_CONFIGS CLUSTER:LITERAL:kafka-cluster *",
     ]);
-    let may = |who, from, wants, name| decide(&acls, who, from, wants, Resource::topic(name)).allows();
+    let may = |user, from, wants, name| decide(&acls, user, from, wants, Resource::topic(name)).allows();
     assert!(may("User:alice", "1.2.3.4", Read, "orders"));
     assert!(may("User:alice", "1.2.3.4", Describe, "orders"), "implied");
     assert!(!may("User:alice", "1.2.3.4", Write, "orders"));
@@ -76,11 +76,11 @@ fn rules_hold_for_what_kafka_says_they_hold_for() {
 }
 
 #[test]
-fn any_acl_on_a_resource_shuts_the_others_out() {
+fn any_acl_on_a_resource_disables_default_allow() {
     let open = Authorizer { allow_everyone_if_no_acl_found: true, ..Authorizer::default() };
     let acls = acls(&["DENY User:x READ TOPIC:PREFIXED:a *", "ALLOW User:x READ GROUP:LITERAL:g nowhere"]);
-    let asker = Asker { principal: &Principal::anonymous(), address: "1.2.3.4".parse().unwrap() };
-    let decide = |with| open.decide(&acls, asker, Operation::Read, with);
+    let caller = RequestIdentity { principal: &Principal::anonymous(), address: "1.2.3.4".parse().unwrap() };
+    let decide = |with| open.decide(&acls, caller, Operation::Read, with);
     assert_eq!(decide(Resource::topic("b")), Rule::DefaultAllow);
     assert_eq!(decide(Resource::topic("ab")), Rule::DefaultDeny);
     assert_eq!(decide(Resource::group("g")), Rule::DefaultDeny);
@@ -88,10 +88,11 @@ fn any_acl_on_a_resource_shuts_the_others_out() {
 }
 
 #[test]
-fn some_resource_is_enough_unless_it_is_denied() {
+fn allows_any_needs_one_resource_that_is_not_denied() {
     let any = |texts: &[&str]| {
-        let asker = Asker { principal: &Principal::user("a"), address: "1.2.3.4".parse().unwrap() };
-        Authorizer::default().allows_any(&acls(texts), asker, Operation::Write, ResourceType::Topic)
+        let caller =
+            RequestIdentity { principal: &Principal::user("a"), address: "1.2.3.4".parse().unwrap() };
+        Authorizer::default().allows_any(&acls(texts), caller, Operation::Write, ResourceType::Topic)
     };
     assert!(!any(&[]));
     assert!(any(&["ALLOW User:a WRITE TOPIC:LITERAL:t *"]));
@@ -105,7 +106,7 @@ fn some_resource_is_enough_unless_it_is_denied() {
 }
 
 #[test]
-fn networks_are_read_and_refused_in_kafkas_words() {
+fn cidr_parsing_gives_kafkas_errors() {
     for good in ["10.0.0.0/8", "010.0.0.0/08", "10.1.2.3/8", "0.0.0.0/0", "::/0", "fe80::/10"] {
         assert!(Network::parse(good).is_ok(), "{good}");
     }
@@ -143,9 +144,9 @@ impl Random {
 
 /// Reference implementation of Kafka's rules over a plain list. Returns whether the operation is allowed and
 /// whether the topic has an ACL.
-fn by_list(
+fn decide_by_list(
     list: &[AccessControlEntryRecord],
-    who: &str,
+    user: &str,
     from: &str,
     wants: Operation,
     name: &str,
@@ -158,12 +159,12 @@ fn by_list(
             }
     };
     let holds = |it: &&AccessControlEntryRecord| {
-        let is_near = match &*it.host {
+        let host_matches = match &*it.host {
             "10.0.0.0/8" => from.starts_with("10."),
             "10.0.0.0/31" => ["10.0.0.0", "10.0.0.1"].contains(&from),
             host => host == "*" || host == from,
         };
-        is_near && (it.principal == who || it.principal == "User:*")
+        host_matches && (it.principal == user || it.principal == "User:*")
     };
     use Operation::{All, Alter, Delete, Describe, Read, Write};
     let has = |permission: PermissionType, wanted: &[Operation]| {
@@ -180,7 +181,7 @@ fn by_list(
 }
 
 #[test]
-fn index_and_list_agree_whatever_comes_and_goes() {
+fn index_agrees_with_list_under_inserts_and_removals() {
     let names = ["a", "ab", "abc", "abd", "b", "ba", "ä", "ö", "*", "a*", "abcdef", "abcdxy"];
     let hosts = ["*", "10.0.0.1", "10.0.0.2", "10.0.0.0/8", "10.0.0.0/31", "1.1.1.1", "nowhere"];
     let users = ["User:a", "User:b", "User:*", "Group:a"];
@@ -203,27 +204,27 @@ fn index_and_list_agree_whatever_comes_and_goes() {
                     format!("{} {pattern}:{} {}", words.join(" "), random.one(&names), random.one(&hosts));
                 let acl = acl(round * 1000 + step, &text);
                 assert_eq!(
-                    acls.says(&acl),
+                    acls.contains_equivalent(&acl),
                     list.iter().any(|it| AccessControlEntryRecord { id: acl.id, ..it.clone() } == acl)
                 );
                 acls.insert(acl.clone());
                 list.push(acl);
             }
-            let (who, from) = (random.one(&users[..2]), random.one(&hosts[1..3]));
+            let (user, from) = (random.one(&users[..2]), random.one(&hosts[1..3]));
             let (wants, name) = (random.one(&operations[..3]), random.one(&names));
-            let (allowed, is_known) = by_list(&list, who, from, wants, name);
-            let rule = decide(&acls, who, from, wants, Resource::topic(name));
-            assert_eq!(rule.allows(), allowed, "{who} {from} {wants:?} {name}: {rule:?} of {list:?}");
-            assert_eq!(acls.know(Resource::topic(name)), is_known, "{name} of {list:?}");
+            let (allowed, is_known) = decide_by_list(&list, user, from, wants, name);
+            let rule = decide(&acls, user, from, wants, Resource::topic(name));
+            assert_eq!(rule.allows(), allowed, "{user} {from} {wants:?} {name}: {rule:?} of {list:?}");
+            assert_eq!(acls.has_acl_for(Resource::topic(name)), is_known, "{name} of {list:?}");
         }
         list.iter().for_each(|it| assert!(acls.remove(it.id)));
         assert_eq!(format!("{:?}", Acls::default()), format!("{acls:?}"));
-        assert!(!acls.know(Resource::topic("a")), "all ACLs were removed");
+        assert!(!acls.has_acl_for(Resource::topic("a")), "all ACLs were removed");
     }
 }
 
 #[test]
-fn filters_take_what_kafkas_take() {
+fn filters_match_as_in_kafka() {
     use protocol::messages::delete_acls_request::DeleteAclsFilter;
     let acls = acls(&[
         "ALLOW User:a READ TOPIC:LITERAL:ab *",
@@ -240,25 +241,25 @@ fn filters_take_what_kafkas_take() {
         operation: 1,
         permission_type: 1,
     };
-    let taken = |filter: &DeleteAclsFilter| {
+    let matched = |filter: &DeleteAclsFilter| {
         let filter = AclFilter::from(filter.clone());
-        (0..4).filter(|id| filter.takes(acls.get(Uuid::from_u64_pair(0, *id)).unwrap())).collect::<Vec<_>>()
+        (0..4).filter(|id| filter.matches(acls.get(Uuid::from_u64_pair(0, *id)).unwrap())).collect::<Vec<_>>()
     };
     let named = |pattern_type_filter, name: &str| DeleteAclsFilter {
         pattern_type_filter,
         resource_name_filter: Some(name.to_owned()),
         ..all.clone()
     };
-    assert_eq!(taken(&all), [0, 1, 2, 3]);
-    assert_eq!(taken(&named(1, "ab")), [0, 3]);
-    assert_eq!(taken(&named(2, "ab")), [0, 1, 2, 3]);
-    assert_eq!(taken(&named(2, "a")), [1, 2]);
-    assert_eq!(taken(&named(3, "ab")), [0]);
-    assert_eq!(taken(&named(4, "ab")), [3]);
-    assert_eq!(taken(&DeleteAclsFilter { resource_type_filter: 3, ..all.clone() }), [3]);
+    assert_eq!(matched(&all), [0, 1, 2, 3]);
+    assert_eq!(matched(&named(1, "ab")), [0, 3]);
+    assert_eq!(matched(&named(2, "ab")), [0, 1, 2, 3]);
+    assert_eq!(matched(&named(2, "a")), [1, 2]);
+    assert_eq!(matched(&named(3, "ab")), [0]);
+    assert_eq!(matched(&named(4, "ab")), [3]);
+    assert_eq!(matched(&DeleteAclsFilter { resource_type_filter: 3, ..all.clone() }), [3]);
     assert_eq!(
-        taken(&DeleteAclsFilter { principal_filter: Some("User:a".to_owned()), ..all.clone() }),
+        matched(&DeleteAclsFilter { principal_filter: Some("User:a".to_owned()), ..all.clone() }),
         [0, 1]
     );
-    assert_eq!(taken(&DeleteAclsFilter { permission_type: 2, ..all.clone() }), [3]);
+    assert_eq!(matched(&DeleteAclsFilter { permission_type: 2, ..all.clone() }), [3]);
 }

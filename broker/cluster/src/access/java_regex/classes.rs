@@ -230,7 +230,7 @@ fn parse(members: &str) -> Option<ClassUnicode> {
 }
 
 /// Renders the set in the syntax of the target engine.
-pub(super) fn written(set: &ClassUnicode) -> String {
+pub(super) fn render(set: &ClassUnicode) -> String {
     let escaped = |char: char| format!(r"\x{{{:X}}}", u32::from(char));
     match set.ranges() {
         [] => NOTHING.to_owned(),

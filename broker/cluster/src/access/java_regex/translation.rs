@@ -67,7 +67,7 @@ impl Translator {
         let flags = self.reader.flags;
         Ok(Some(match first {
             '(' => return self.group(depth),
-            '[' => Fragment::consuming(classes::written(&classes::bracketed(&mut self.reader, depth)?)),
+            '[' => Fragment::consuming(classes::render(&classes::bracketed(&mut self.reader, depth)?)),
             '\\' => self.escape()?,
             '.' if flags.dot_all => Fragment::consuming("(?s:.)"),
             '.' if flags.unix_lines => Fragment::consuming(r"[^\n]"),
@@ -85,7 +85,7 @@ impl Translator {
     }
 
     fn literal(&self, char: char) -> Fragment {
-        Fragment::consuming(classes::written(&classes::single(char, self.reader.flags)))
+        Fragment::consuming(classes::render(&classes::single(char, self.reader.flags)))
     }
 
     fn repetition(&mut self, atom: Fragment) -> Result<Fragment, String> {
@@ -205,7 +205,7 @@ impl Translator {
     fn escape(&mut self) -> Result<Fragment, String> {
         let letter = self.reader.take_raw().ok_or("trailing backslash")?;
         if let Some(set) = classes::predefined(&mut self.reader, letter)? {
-            return Ok(Fragment::consuming(classes::written(&set)));
+            return Ok(Fragment::consuming(classes::render(&set)));
         }
         Ok(match letter {
             'A' => Fragment::possibly_empty(r"\A"),
@@ -213,7 +213,7 @@ impl Translator {
             'Z' => Fragment::possibly_empty(if self.reader.flags.unix_lines { UNIX_END } else { END }),
             'b' if self.reader.peek_raw(0) == Some('{') => return Err(unsupported(r"`\b{g}`")),
             'b' | 'B' => {
-                let word = classes::written(&classes::word(self.reader.flags));
+                let word = classes::render(&classes::word(self.reader.flags));
                 let (after_word, after_other) = if letter == 'b' { ('!', '=') } else { ('=', '!') };
                 let text = format!("(?:(?<={word})(?{after_word}{word})|(?<!{word})(?{after_other}{word}))");
                 Fragment::possibly_empty(text)

@@ -1,8 +1,8 @@
 use protocol::messages::{PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
 use super::*;
-use crate::data_dirs::Folder;
-use crate::data_dirs::reassigned::{missed_removals, void_replicas};
+use crate::data_dirs::PartitionDir;
+use crate::data_dirs::reassigned::{missed_removals, stale_replicas};
 use crate::metadata::MetadataRecord;
 use crate::metadata::topics::directory::{UNASSIGNED, in_repair};
 
@@ -49,14 +49,14 @@ fn only(image: &Image) -> &Partition {
 }
 
 fn dir(id: Uuid, has_partition: bool) -> DataDir {
-    let folder = Folder { topic: "t".to_owned(), partition: 0, owner: Owner::Topic(TOPIC) };
-    let folders = has_partition.then_some(folder).into_iter().collect();
-    DataDir { path: id.to_string(), id: Some(id), was_used: true, folders, ..DataDir::default() }
+    let directory = PartitionDir { topic: "t".to_owned(), partition: 0, owner: Owner::Topic(TOPIC) };
+    let directories = has_partition.then_some(directory).into_iter().collect();
+    DataDir { path: id.to_string(), id: Some(id), was_used: true, folders: directories, ..DataDir::default() }
 }
 
 #[test]
 fn a_full_disk_gives_up_only_what_another_replica_can_take() {
-    let (spare, full, refusing) = ((false, false), (true, false), (true, true));
+    let (spare, full, rejecting) = ((false, false), (true, false), (true, true));
     #[rustfmt::skip]
     let cases = [
         // what, leader, ISR, directories, disk, next assignment
@@ -65,14 +65,14 @@ fn a_full_disk_gives_up_only_what_another_replica_can_take() {
         ("alone in the ISR", 1, &[1], [A, OTHER], full, None),
         ("the other is full too", 1, &[1, 2], [A, suspended(OTHER)], full, None),
         ("an idle follower", 2, &[1, 2], [A, OTHER], full, None),
-        ("a follower that delays acks", 2, &[1, 2], [A, OTHER], refusing, Some(suspended(A))),
-        ("it has rejoined", 2, &[1, 2], [suspended(A), OTHER], refusing, Some(suspended(A))),
-        ("it has left", 2, &[2], [suspended(A), OTHER], refusing, None),
+        ("a follower that delays acks", 2, &[1, 2], [A, OTHER], rejecting, Some(suspended(A))),
+        ("it has rejoined", 2, &[1, 2], [suspended(A), OTHER], rejecting, Some(suspended(A))),
+        ("it has left", 2, &[2], [suspended(A), OTHER], rejecting, None),
         ("there is space again", 2, &[2], [suspended(A), OTHER], spare, Some(A)),
         ("the other leader is gone", -1, &[1], [suspended(A), OTHER], full, Some(A)),
         ("and nobody was elected", -1, &[1], [A, OTHER], full, Some(A)),
         ("it could not be", -1, &[2], [A, OTHER], full, None),
-        ("incomplete and full", 2, &[1, 2], [in_repair(A), OTHER], refusing, Some(in_repair(A))),
+        ("incomplete and full", 2, &[1, 2], [in_repair(A), OTHER], rejecting, Some(in_repair(A))),
         ("incomplete, no leader", -1, &[1], [in_repair(A), OTHER], spare, None),
         ("incomplete, recorded elsewhere", 2, &[2], [in_repair(B), OTHER], spare, Some(in_repair(A))),
         ("a repair has begun", -1, &[1], [OLD, OTHER], spare, None),
@@ -80,7 +80,7 @@ fn a_full_disk_gives_up_only_what_another_replica_can_take() {
     ];
     for (what, leader, isr, directories, (is_full, refuses_records), expected) in cases {
         let image = image(&history(partition(leader, isr, directories)));
-        let stored = Stored { directory: A, is_full, refuses_records };
+        let stored = ReplicaLocation { directory: A, is_full, refuses_records };
         assert_eq!(next_assignment(&image, only(&image), NODE, stored), expected, "{what}");
     }
 }
@@ -101,11 +101,11 @@ fn a_disk_that_returns_does_not_bring_back_a_replica_that_was_recreated() {
     let image = image(&history(partition(-1, &[1], [A, OTHER])));
     for dirs in [&[dir(OLD, true), dir(A, true)][..], &[dir(OLD, true)]] {
         assert_eq!(superseded(dirs, &image, NODE), [(0, 0)]);
-        assert_eq!(judge(dirs, &image, NODE).unwrap().assignments, []);
+        assert_eq!(validate(dirs, &image, NODE).unwrap().assignments, []);
     }
     for moved_by_hand in [dir(B, true), DataDir { was_used: false, ..dir(OLD, true) }] {
-        let judged = judge(std::slice::from_ref(&moved_by_hand), &image, NODE).unwrap();
-        assert_eq!(Some(judged.assignments[0].directory), moved_by_hand.id);
+        let layout = validate(std::slice::from_ref(&moved_by_hand), &image, NODE).unwrap();
+        assert_eq!(Some(layout.assignments[0].directory), moved_by_hand.id);
     }
 }
 
@@ -114,21 +114,21 @@ fn an_in_sync_replica_that_is_moved_by_hand_with_the_checkpoint_files_is_kept() 
     let dirs = [dir(A, false), dir(OLD, true)];
     let in_sync = image(&history(partition(-1, &[1], [A, OTHER])));
     assert_eq!(superseded(&dirs, &in_sync, NODE), []);
-    assert_eq!(judge(&dirs, &in_sync, NODE).unwrap().assignments[0].directory, OLD);
+    assert_eq!(validate(&dirs, &in_sync, NODE).unwrap().assignments[0].directory, OLD);
     assert_eq!(superseded(&dirs, &image(&history(partition(2, &[2], [A, OTHER]))), NODE), [(1, 0)]);
 }
 
 #[test]
 fn controllers_that_lost_their_metadata_are_named_as_the_cause() {
-    let why = judge(&[dir(A, true)], &image(&[]), NODE).unwrap_err();
+    let why = validate(&[dir(A, true)], &image(&[]), NODE).unwrap_err();
     assert!(why.starts_with("the controllers know no broker"), "{why}");
 }
 
 #[test]
 fn an_incomplete_replica_stays_so_when_it_is_moved_by_hand() {
     let image = image(&history(partition(2, &[1, 2], [in_repair(A), OTHER])));
-    let judged = judge(&[dir(A, false), dir(B, true)], &image, NODE).unwrap();
-    assert_eq!(judged.assignments[0].directory, in_repair(B));
+    let layout = validate(&[dir(A, false), dir(B, true)], &image, NODE).unwrap();
+    assert_eq!(layout.assignments[0].directory, in_repair(B));
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_missing_metadata_log_is_fetched_unless_its_disk_may_be_unmounted() {
 }
 
 #[test]
-fn a_replica_is_void_from_its_removal_until_it_is_in_sync_again() {
+fn a_replica_is_stale_from_its_removal_until_it_rejoins_the_isr() {
     let change = |replicas: &[i32], isr: &[i32]| {
         MetadataRecord::PartitionChange(PartitionChangeRecord {
             topic_id: TOPIC,
@@ -152,7 +152,7 @@ fn a_replica_is_void_from_its_removal_until_it_is_in_sync_again() {
         })
     };
     let mut history = history(partition(2, &[1, 2], [A, OTHER]));
-    for (replicas, isr, is_void) in [
+    for (replicas, isr, is_stale) in [
         (&[1, 2][..], &[2][..], false),
         (&[2], &[2], true),
         (&[1, 2], &[2], true),
@@ -160,18 +160,22 @@ fn a_replica_is_void_from_its_removal_until_it_is_in_sync_again() {
         (&[1, 2], &[2], false),
     ] {
         history.push(change(replicas, isr));
-        let void = void_replicas(history.iter(), false, &image(&history), NODE);
-        assert_eq!(void.contains(&(TOPIC, 0)), is_void, "after {} records", history.len());
+        let stale = stale_replicas(history.iter(), false, &image(&history), NODE);
+        assert_eq!(stale.contains(&(TOPIC, 0)), is_stale, "after {} records", history.len());
     }
 }
 
 #[test]
-fn a_replica_that_was_added_behind_a_snapshot_is_void() {
+fn a_replica_added_in_a_snapshot_gap_is_stale() {
     let before = image(&history(partition(2, &[1, 2], [A, OTHER])));
     let added = history(PartitionRecord { adding_replicas: vec![NODE], ..partition(2, &[2], [A, OTHER]) });
     let after = image(&added);
-    assert_eq!(void_replicas(added.iter(), true, &after, NODE).len(), 1);
-    assert_eq!(void_replicas(added.iter(), false, &after, NODE).len(), 0, "replication in progress continues");
+    assert_eq!(stale_replicas(added.iter(), true, &after, NODE).len(), 1);
+    assert_eq!(
+        stale_replicas(added.iter(), false, &after, NODE).len(),
+        0,
+        "replication in progress continues"
+    );
     let mut between = before.clone();
     missed_removals(&before, &after, NODE).iter().for_each(|record| between.apply(record, 9).unwrap());
     assert_eq!(*only(&between).replicas, [2]);
@@ -189,9 +193,9 @@ fn a_new_replica_goes_where_the_fewest_are_unless_that_disk_is_full() {
 }
 
 #[test]
-fn a_replaced_disk_is_not_told_to_take_the_old_directory_id() {
+fn a_replaced_disk_is_not_advised_to_reuse_the_old_directory_id() {
     let image = image(&history(partition(2, &[2], [B, OTHER])));
     let empty = DataDir { path: "new".to_owned(), ..DataDir::default() };
-    let why = judge(&[dir(A, false), empty], &image, NODE).unwrap_err();
+    let why = validate(&[dir(A, false), empty], &image, NODE).unwrap_err();
     assert!(why.ends_with("millstream format new --cluster-id cluster --node-id 1"), "{why}");
 }

@@ -29,11 +29,11 @@ struct Member {
 struct World {
     topics: BTreeMap<Uuid, i32>,
     members: Vec<Member>,
-    born: u64,
+    members_created: u64,
 }
 
 impl World {
-    fn change(&mut self, random: &mut Random, alike: bool) {
+    fn change(&mut self, random: &mut Random, homogeneous: bool) {
         let topic = Uuid::from_u64_pair(7, random.below(8));
         match random.below(6) {
             0 => drop(self.topics.insert(topic, 1 + random.below(20) as i32)),
@@ -49,15 +49,15 @@ impl World {
                 self.members[at].topics = self.some_topics(random);
             }
             _ => {
-                self.born += 1;
-                let id = format!("{:02}-{}", random.below(100), self.born);
-                let instance = (random.below(3) == 0).then(|| format!("i{}", self.born));
+                self.members_created += 1;
+                let id = format!("{:02}-{}", random.below(100), self.members_created);
+                let instance = (random.below(3) == 0).then(|| format!("i{}", self.members_created));
                 let topics = self.some_topics(random);
                 self.members.push(Member { id, instance, topics, has: Assignment::default() });
                 self.members.sort_by(|a, b| a.id.cmp(&b.id));
             }
         }
-        if alike {
+        if homogeneous {
             let all: Vec<Uuid> = self.topics.keys().copied().collect();
             self.members.iter_mut().for_each(|member| member.topics.clone_from(&all));
         }
@@ -132,21 +132,21 @@ impl World {
     }
 }
 
-fn worlds(alike: bool, mut check: impl FnMut(&mut World, u64)) {
+fn worlds(homogeneous: bool, mut check: impl FnMut(&mut World, u64)) {
     for seed in 0..150 {
         let mut random = Random(seed);
         let mut world = World::default();
         for _ in 0..60 {
-            world.change(&mut random, alike);
+            world.change(&mut random, homogeneous);
             check(&mut world, seed);
         }
     }
 }
 
 #[test]
-fn uniform_gives_every_partition_to_one_and_evenly() {
-    for alike in [true, false] {
-        worlds(alike, |world, seed| {
+fn uniform_assigns_each_partition_once_and_evenly() {
+    for homogeneous in [true, false] {
+        worlds(homogeneous, |world, seed| {
             world.assign(Assignor::Uniform);
             world.check_owners(seed);
             world.check_balance(seed);
@@ -158,9 +158,9 @@ fn uniform_gives_every_partition_to_one_and_evenly() {
 }
 
 #[test]
-fn range_gives_every_partition_to_one_and_each_topic_evenly() {
-    for alike in [true, false] {
-        worlds(alike, |world, seed| {
+fn range_assigns_each_partition_once_and_each_topic_evenly() {
+    for homogeneous in [true, false] {
+        worlds(homogeneous, |world, seed| {
             world.assign(Assignor::Range);
             world.check_owners(seed);
             world.check_ranges(seed);
@@ -196,7 +196,7 @@ fn uniform_moves_no_more_than_it_must() {
 
 /// Does not measure time, because a timed test fails on a busy host.
 #[test]
-fn a_large_group_is_shared_out() {
+fn large_group_is_fully_assigned() {
     let topics: Vec<TopicSize> = (0..100).map(|at| (Uuid::from_u64_pair(1, at), 100)).collect();
     let ids: Vec<Uuid> = topics.iter().map(|(id, _)| *id).collect();
     let names: Vec<String> = (0..100).map(|at| format!("m{at:03}")).collect();

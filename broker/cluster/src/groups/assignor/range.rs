@@ -2,49 +2,49 @@
 //! on ids, and a static member's instance id survives a restart.
 
 use super::super::assignment::Assignment;
-use super::{Subscriber, TopicSize, places};
+use super::{Subscriber, TopicSize, topic_indexes};
 
 /// The progress of assigning one topic.
 #[derive(Clone, Copy, Default)]
 struct Share {
     subscribers: i32,
     /// How many of the remaining subscribers get one extra partition.
-    longer: i32,
+    extra: i32,
     next: i32,
 }
 
 pub(super) fn assign(topics: &[TopicSize], subscribers: &[Subscriber<'_>]) -> Vec<Assignment> {
     let mut shares = vec![Share::default(); topics.len()];
     for subscriber in subscribers {
-        places(topics, subscriber.topics).for_each(|at| shares[at].subscribers += 1);
+        topic_indexes(topics, subscriber.topics).for_each(|at| shares[at].subscribers += 1);
     }
     for (share, (_, partitions)) in shares.iter_mut().zip(topics) {
         if share.subscribers > 0 {
-            share.longer = partitions % share.subscribers;
+            share.extra = partitions % share.subscribers;
         }
     }
     let mut assigned = vec![Assignment::default(); subscribers.len()];
-    for at in in_turn(subscribers) {
-        let range = |place: usize| {
-            let ((topic, partitions), share) = (topics[place], &mut shares[place]);
+    for at in member_order(subscribers) {
+        let range = |topic_index: usize| {
+            let ((topic, partitions), share) = (topics[topic_index], &mut shares[topic_index]);
             let from = share.next;
-            share.next += partitions / share.subscribers + i32::from(share.longer > 0);
-            share.longer -= i32::from(share.longer > 0);
+            share.next += partitions / share.subscribers + i32::from(share.extra > 0);
+            share.extra -= i32::from(share.extra > 0);
             (topic, (from..share.next).collect())
         };
-        assigned[at] = places(topics, subscribers[at].topics).map(range).collect();
+        assigned[at] = topic_indexes(topics, subscribers[at].topics).map(range).collect();
     }
     assigned
 }
 
 /// Static members first, by instance id, then the others by member id.
-fn in_turn(subscribers: &[Subscriber<'_>]) -> Vec<usize> {
-    let mut turn: Vec<usize> = (0..subscribers.len()).collect();
-    turn.sort_unstable_by_key(|&at| {
+fn member_order(subscribers: &[Subscriber<'_>]) -> Vec<usize> {
+    let mut order: Vec<usize> = (0..subscribers.len()).collect();
+    order.sort_unstable_by_key(|&at| {
         let Subscriber { member_id, instance_id, .. } = subscribers[at];
         (instance_id.is_none(), instance_id.unwrap_or(member_id))
     });
-    turn
+    order
 }
 
 #[cfg(test)]
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn static_members_come_first_and_topics_of_one_size_are_cut_alike() {
+    fn static_members_come_first_and_equal_topics_get_equal_ranges() {
         let (t, u) = (Uuid::from_u64_pair(0, 1), Uuid::from_u64_pair(0, 2));
         let (all, has) = ([t, u], Assignment::default());
         let one = |member_id, instance_id| Subscriber { member_id, instance_id, topics: &all, has: &has };

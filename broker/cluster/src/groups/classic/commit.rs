@@ -4,13 +4,13 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
 
 use super::{ClassicGroup, State};
-use crate::groups::turn::Turn;
+use crate::groups::context::DecisionContext;
 
 impl ClassicGroup {
-    pub(in crate::groups) fn admit_commit(
+    pub(in crate::groups) fn validate_commit(
         &mut self,
         request: &OffsetCommitRequest,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
         let instance = request.group_instance_id.as_deref();
@@ -21,7 +21,7 @@ impl ClassicGroup {
         if generation < 0 && request.member_id.is_empty() && instance.is_none() {
             return Err(ErrorCode::UNKNOWN_MEMBER_ID);
         }
-        self.known(&request.member_id, instance)?;
+        self.validate_member(&request.member_id, instance)?;
         if generation != self.generation {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
@@ -29,12 +29,12 @@ impl ClassicGroup {
         if self.state == State::CompletingRebalance {
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
-        self.heard_of(&request.member_id, turn);
+        self.renew_session(&request.member_id, ctx);
         Ok(())
     }
 
     /// Checks that the member exists and, if it is static, that it is the current member of its instance id.
-    pub(super) fn known(&self, member: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
+    pub(super) fn validate_member(&self, member: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance) = instance {
             match self.instances.get(instance) {
                 None => return Err(ErrorCode::UNKNOWN_MEMBER_ID),

@@ -6,10 +6,10 @@ use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::member::{Member, Parked, Protocols};
 use super::{ClassicGroup, State};
-use crate::groups::limits::{EXPECTED_MAX, GROUP_BYTES_MAX};
+use crate::groups::context::DecisionContext;
+use crate::groups::limits::{GROUP_BYTES_MAX, PENDING_MEMBERS_MAX};
 use crate::groups::name::Name;
-use crate::groups::turn::Turn;
-use crate::groups::{Asked, Reply};
+use crate::groups::{IncomingRequest, Reply};
 
 /// How long a new member waits for the others. It cannot send heartbeats before it gets a response, so its
 /// failure would otherwise go unnoticed.
@@ -22,46 +22,52 @@ const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 impl ClassicGroup {
-    pub(in crate::groups) fn join(&mut self, asked: &Asked<JoinGroupRequest>, turn: &mut Turn<'_>) {
-        let request = &asked.request;
+    pub(in crate::groups) fn join(
+        &mut self,
+        incoming: &IncomingRequest<JoinGroupRequest>,
+        ctx: &mut DecisionContext<'_>,
+    ) {
+        let request = &incoming.request;
         let is_new = request.member_id.is_empty();
-        let refusal =
-            if !self.has_room_for(&request.member_id, turn.settings.max_size) || !self.can_keep(request) {
-                self.expel(&request.member_id, turn);
-                Some(("", ErrorCode::GROUP_MAX_SIZE_REACHED))
-            } else if !self.supports(request) {
-                Some((&*request.member_id, ErrorCode::INCONSISTENT_GROUP_PROTOCOL))
-            } else {
-                None
-            };
-        match refusal {
-            Some((member_id, error)) => refuse(asked, member_id, error, turn),
-            None if is_new => self.join_anew(asked, turn),
-            None => self.join_again(asked, turn),
+        let rejection = if !self.has_capacity_for(&request.member_id, ctx.settings.max_size)
+            || !self.is_within_limits(request)
+        {
+            self.remove_member(&request.member_id, ctx);
+            Some(("", ErrorCode::GROUP_MAX_SIZE_REACHED))
+        } else if !self.supports(request) {
+            Some((&*request.member_id, ErrorCode::INCONSISTENT_GROUP_PROTOCOL))
+        } else {
+            None
+        };
+        match rejection {
+            Some((member_id, error)) => reject(incoming, member_id, error, ctx),
+            None if is_new => self.join_new_member(incoming, ctx),
+            None => self.rejoin(incoming, ctx),
         }
     }
 
-    fn has_room_for(&self, member: &str, max: i32) -> bool {
-        let has_room = |count: usize| i32::try_from(count).is_ok_and(|count| count < max);
+    fn has_capacity_for(&self, member: &str, max: i32) -> bool {
+        let has_capacity = |count: usize| i32::try_from(count).is_ok_and(|count| count < max);
         let known = self.members.get(member);
         match self.state {
             State::Empty => true,
             State::PreparingRebalance => {
                 known.is_some_and(|member| member.joining.is_some())
-                    || has_room(self.members.values().filter(|member| member.joining.is_some()).count())
+                    || has_capacity(self.members.values().filter(|member| member.joining.is_some()).count())
             }
-            State::CompletingRebalance | State::Stable => known.is_some() || has_room(self.members.len()),
+            State::CompletingRebalance | State::Stable => known.is_some() || has_capacity(self.members.len()),
         }
     }
 
     /// Whether the members' metadata would still fit in a record, and the pending members stay within their
     /// limit.
-    fn can_keep(&self, request: &JoinGroupRequest) -> bool {
+    fn is_within_limits(&self, request: &JoinGroupRequest) -> bool {
         let others = self.members.values().filter(|member| *member.id != *request.member_id);
         let known: usize = others.map(|member| member.protocols.bytes()).sum();
-        let asked: usize = request.protocols.iter().map(|it| it.name.len() + it.metadata.len()).sum();
-        let is_waited_for = !request.member_id.is_empty() || self.expected.len() < EXPECTED_MAX;
-        known.saturating_add(asked) <= GROUP_BYTES_MAX && is_waited_for
+        let requested_bytes: usize =
+            request.protocols.iter().map(|it| it.name.len() + it.metadata.len()).sum();
+        let is_waited_for = !request.member_id.is_empty() || self.pending_members.len() < PENDING_MEMBERS_MAX;
+        known.saturating_add(requested_bytes) <= GROUP_BYTES_MAX && is_waited_for
     }
 
     /// Whether all members would still have a protocol in common.
@@ -74,88 +80,99 @@ impl ClassicGroup {
             && request.protocols.iter().any(|protocol| by_all(&protocol.name))
     }
 
-    fn join_anew(&mut self, asked: &Asked<JoinGroupRequest>, turn: &mut Turn<'_>) {
-        let request = &asked.request;
+    fn join_new_member(
+        &mut self,
+        incoming: &IncomingRequest<JoinGroupRequest>,
+        ctx: &mut DecisionContext<'_>,
+    ) {
+        let request = &incoming.request;
         let instance = request.group_instance_id.as_deref();
-        let id = fresh_member_id(asked);
+        let id = fresh_member_id(incoming);
         match instance.map(|instance| self.instances.get(instance).cloned()) {
-            Some(Some(current)) => self.replace_static(&current, id, asked, turn),
-            None if asked.version >= MEMBER_ID_REQUIRED_FROM => {
-                let alarm = self.expected.entry(id.clone()).or_default();
-                let due = turn.after(request.session_timeout_ms);
-                Self::watch(&self.id, &id, alarm, due, turn.timers);
-                refuse(asked, &id, ErrorCode::MEMBER_ID_REQUIRED, turn);
+            Some(Some(current)) => self.replace_static(&current, id, incoming, ctx),
+            None if incoming.version >= MEMBER_ID_REQUIRED_FROM => {
+                let alarm = self.pending_members.entry(id.clone()).or_default();
+                let due = ctx.after(request.session_timeout_ms);
+                Self::set_session_alarm(&self.id, &id, alarm, due, ctx.timers);
+                reject(incoming, &id, ErrorCode::MEMBER_ID_REQUIRED, ctx);
             }
-            _ => self.join_as(id, asked, turn),
+            _ => self.join_as(id, incoming, ctx),
         }
     }
 
-    fn join_again(&mut self, asked: &Asked<JoinGroupRequest>, turn: &mut Turn<'_>) {
-        let request = &asked.request;
-        if let Some((id, _)) = self.expected.get_key_value(&*request.member_id) {
+    fn rejoin(&mut self, incoming: &IncomingRequest<JoinGroupRequest>, ctx: &mut DecisionContext<'_>) {
+        let request = &incoming.request;
+        if let Some((id, _)) = self.pending_members.get_key_value(&*request.member_id) {
             // Kafka: a static member is never issued a pending member id.
             match request.group_instance_id {
-                Some(_) => refuse(asked, &request.member_id, ErrorCode::UNKNOWN_SERVER_ERROR, turn),
-                None => self.join_as(id.clone(), asked, turn),
+                Some(_) => reject(incoming, &request.member_id, ErrorCode::UNKNOWN_SERVER_ERROR, ctx),
+                None => self.join_as(id.clone(), incoming, ctx),
             }
             return;
         }
-        if let Err(error) = self.known(&request.member_id, request.group_instance_id.as_deref()) {
-            return refuse(asked, &request.member_id, error, turn);
+        if let Err(error) = self.validate_member(&request.member_id, request.group_instance_id.as_deref()) {
+            return reject(incoming, &request.member_id, error, ctx);
         }
         let is_leader = self.is_leader(&request.member_id);
         let is_unchanged = self.members[&*request.member_id].protocols == Protocols::new(&request.protocols);
         match self.state {
             // The member missed the response, or is a follower that is only confirming.
             State::CompletingRebalance if is_unchanged => {
-                let members = if is_leader { self.told_members() } else { Vec::new() };
-                self.tell(asked, members, turn);
+                let members = if is_leader { self.members_for_leader() } else { Vec::new() };
+                self.respond_with_current_generation(incoming, members, ctx);
             }
-            State::Stable if is_unchanged && !is_leader => self.tell(asked, Vec::new(), turn),
+            State::Stable if is_unchanged && !is_leader => {
+                self.respond_with_current_generation(incoming, Vec::new(), ctx)
+            }
             _ => {
-                self.update(asked, turn);
-                self.rebalance(turn);
+                self.update(incoming, ctx);
+                self.rebalance(ctx);
             }
         }
     }
 
     /// Responds with the current generation, without a rebalance.
-    fn tell(
+    fn respond_with_current_generation(
         &self,
-        asked: &Asked<JoinGroupRequest>,
+        incoming: &IncomingRequest<JoinGroupRequest>,
         members: Vec<JoinGroupResponseMember>,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) {
-        let response = JoinGroupResponse { members, ..self.joined(&asked.request.member_id) };
-        turn.answer(asked.ticket, Reply::JoinGroup(response));
+        let response = JoinGroupResponse { members, ..self.join_response(&incoming.request.member_id) };
+        ctx.respond(incoming.ticket, Reply::JoinGroup(response));
     }
 
-    fn join_as(&mut self, id: Name, asked: &Asked<JoinGroupRequest>, turn: &mut Turn<'_>) {
+    fn join_as(
+        &mut self,
+        id: Name,
+        incoming: &IncomingRequest<JoinGroupRequest>,
+        ctx: &mut DecisionContext<'_>,
+    ) {
         if self.members.is_empty() {
-            self.protocol_type = Some(asked.request.protocol_type.as_str().into());
+            self.protocol_type = Some(incoming.request.protocol_type.as_str().into());
         }
-        if let Some(forming) = &mut self.forming {
-            forming.has_newcomer = true;
+        if let Some(forming) = &mut self.initial_delay {
+            forming.has_new_member = true;
         }
-        self.add(new_member(id.clone(), asked));
+        self.add(new_member(id.clone(), incoming));
         let member = self.members.get_mut(&id).expect("the member was just added");
-        let due = turn.after(NEW_MEMBER_JOIN_TIMEOUT_MS);
-        Self::watch(&self.id, &id, &mut member.session, due, turn.timers);
-        self.rebalance(turn);
+        let due = ctx.after(NEW_MEMBER_JOIN_TIMEOUT_MS);
+        Self::set_session_alarm(&self.id, &id, &mut member.session, due, ctx.timers);
+        self.rebalance(ctx);
     }
 
-    fn update(&mut self, asked: &Asked<JoinGroupRequest>, turn: &mut Turn<'_>) {
-        let request = &asked.request;
+    fn update(&mut self, incoming: &IncomingRequest<JoinGroupRequest>, ctx: &mut DecisionContext<'_>) {
+        let request = &incoming.request;
         let Some(member) = self.members.get_mut(&*request.member_id) else { return };
         member.protocols = Protocols::new(&request.protocols);
-        member.rebalance_timeout_ms = rebalance_timeout_ms(asked);
+        member.rebalance_timeout_ms = rebalance_timeout_ms(incoming);
         member.session_timeout_ms = request.session_timeout_ms;
-        let parked = Parked { ticket: asked.ticket, version: asked.version };
+        let parked = Parked { ticket: incoming.ticket, version: incoming.version };
         // A repeated JoinGroup: the client no longer waits for the first response, but every request must get
         // one.
         if let Some(first) = member.joining.replace(parked) {
-            let response = refusal(&request.member_id, ErrorCode::REBALANCE_IN_PROGRESS);
-            turn.answer(first.ticket, Reply::JoinGroup(response));
+            let response = error_response(&request.member_id, ErrorCode::REBALANCE_IN_PROGRESS);
+            ctx.respond(first.ticket, Reply::JoinGroup(response));
         }
     }
 
@@ -165,45 +182,45 @@ impl ClassicGroup {
         &mut self,
         current: &Name,
         id: Name,
-        asked: &Asked<JoinGroupRequest>,
-        turn: &mut Turn<'_>,
+        incoming: &IncomingRequest<JoinGroupRequest>,
+        ctx: &mut DecisionContext<'_>,
     ) {
         let leader_before = self.leader.clone();
         let mut former = self.members.remove(current).expect("an instance id maps to a member");
-        fence(&mut former, turn);
+        fence(&mut former, ctx);
         if self.is_leader(current) {
             self.leader = Some(id.clone());
         }
-        let mut member = new_member(id.clone(), asked);
+        let mut member = new_member(id.clone(), incoming);
         member.client = former.client;
         member.assignment = former.assignment;
         member.owes_sync = former.owes_sync;
         member.is_new = false;
         self.add(member);
-        self.heard_of(&id, turn);
+        self.renew_session(&id, ctx);
         match self.state {
-            State::Stable if self.selected() == self.protocol => {
+            State::Stable if self.select_protocol() == self.protocol => {
                 self.subscribed = self.subscriptions();
-                turn.record(self.settled());
+                ctx.record(self.metadata_record());
                 let member = self.members.get_mut(&id).expect("the member was just added");
                 member.joining = None;
                 let is_leader = self.is_leader(&id);
-                let mut response = self.joined(&id);
-                if asked.version >= SKIP_ASSIGNMENT_FROM {
+                let mut response = self.join_response(&id);
+                if incoming.version >= SKIP_ASSIGNMENT_FROM {
                     response.skip_assignment = is_leader;
-                    response.members = if is_leader { self.told_members() } else { Vec::new() };
+                    response.members = if is_leader { self.members_for_leader() } else { Vec::new() };
                 } else {
                     // A leader would compute an assignment that a stable group ignores, so report the
                     // previous leader id.
                     response.leader = leader_before.as_deref().unwrap_or_default().to_owned();
                 }
-                turn.answer(asked.ticket, Reply::JoinGroup(response));
+                ctx.respond(incoming.ticket, Reply::JoinGroup(response));
             }
-            _ => self.rebalance(turn),
+            _ => self.rebalance(ctx),
         }
     }
 
-    pub(super) fn joined(&self, member: &str) -> JoinGroupResponse {
+    pub(super) fn join_response(&self, member: &str) -> JoinGroupResponse {
         JoinGroupResponse {
             generation_id: self.generation,
             protocol_type: self.protocol_type.as_deref().map(str::to_owned),
@@ -215,7 +232,7 @@ impl ClassicGroup {
     }
 
     /// The member list for the leader's JoinGroup response.
-    pub(super) fn told_members(&self) -> Vec<JoinGroupResponseMember> {
+    pub(super) fn members_for_leader(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let member = |member: &Member| JoinGroupResponseMember {
             member_id: member.id.as_ref().to_owned(),
@@ -227,52 +244,52 @@ impl ClassicGroup {
 }
 
 /// A member id in Kafka's format: the instance id or client id, followed by a random UUID.
-fn fresh_member_id(asked: &Asked<JoinGroupRequest>) -> Name {
-    let prefix = asked.request.group_instance_id.as_deref().unwrap_or(&asked.client.id);
+fn fresh_member_id(incoming: &IncomingRequest<JoinGroupRequest>) -> Name {
+    let prefix = incoming.request.group_instance_id.as_deref().unwrap_or(&incoming.client.id);
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let id = &asked.fresh_id.0;
+    let id = &incoming.fresh_id.0;
     let parts = [hex(&id[..4]), hex(&id[4..6]), hex(&id[6..8]), hex(&id[8..10]), hex(&id[10..])];
     format!("{prefix}-{}", parts.join("-")).into()
 }
 
-fn new_member(id: Name, asked: &Asked<JoinGroupRequest>) -> Member {
-    let request = &asked.request;
+fn new_member(id: Name, incoming: &IncomingRequest<JoinGroupRequest>) -> Member {
+    let request = &incoming.request;
     Member {
         instance: request.group_instance_id.as_deref().map(Into::into),
-        client: asked.client.clone(),
-        rebalance_timeout_ms: rebalance_timeout_ms(asked),
+        client: incoming.client.clone(),
+        rebalance_timeout_ms: rebalance_timeout_ms(incoming),
         session_timeout_ms: request.session_timeout_ms,
-        joining: Some(Parked { ticket: asked.ticket, version: asked.version }),
+        joining: Some(Parked { ticket: incoming.ticket, version: incoming.version }),
         is_new: true,
         ..Member::new(id, Protocols::new(&request.protocols))
     }
 }
 
 // Kafka: version 0 has only the session timeout.
-pub(in crate::groups) fn rebalance_timeout_ms(asked: &Asked<JoinGroupRequest>) -> i32 {
-    match asked.version {
-        0 => asked.request.session_timeout_ms,
-        _ => asked.request.rebalance_timeout_ms,
+pub(in crate::groups) fn rebalance_timeout_ms(incoming: &IncomingRequest<JoinGroupRequest>) -> i32 {
+    match incoming.version {
+        0 => incoming.request.session_timeout_ms,
+        _ => incoming.request.rebalance_timeout_ms,
     }
 }
 
-fn fence(member: &mut Member, turn: &mut Turn<'_>) {
+fn fence(member: &mut Member, ctx: &mut DecisionContext<'_>) {
     if let Some(parked) = member.joining.take() {
-        let response = refusal(&member.id, ErrorCode::FENCED_INSTANCE_ID);
-        turn.answer(parked.ticket, Reply::JoinGroup(response));
+        let response = error_response(&member.id, ErrorCode::FENCED_INSTANCE_ID);
+        ctx.respond(parked.ticket, Reply::JoinGroup(response));
     }
-    super::sync::refuse_parked(member, ErrorCode::FENCED_INSTANCE_ID, turn);
+    super::sync::fail_parked_sync(member, ErrorCode::FENCED_INSTANCE_ID, ctx);
 }
 
-pub(in crate::groups) fn refuse(
-    asked: &Asked<JoinGroupRequest>,
+pub(in crate::groups) fn reject(
+    incoming: &IncomingRequest<JoinGroupRequest>,
     member_id: &str,
     error: ErrorCode,
-    turn: &mut Turn<'_>,
+    ctx: &mut DecisionContext<'_>,
 ) {
-    turn.answer(asked.ticket, Reply::JoinGroup(refusal(member_id, error)));
+    ctx.respond(incoming.ticket, Reply::JoinGroup(error_response(member_id, error)));
 }
 
-pub(in crate::groups) fn refusal(member_id: &str, error: ErrorCode) -> JoinGroupResponse {
+pub(in crate::groups) fn error_response(member_id: &str, error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse { member_id: member_id.to_owned(), error_code: error.0, ..Default::default() }
 }

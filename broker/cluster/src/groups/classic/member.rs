@@ -43,9 +43,9 @@ pub(in crate::groups) struct Protocols(Box<[(Box<str>, Bytes)]>);
 
 impl Protocols {
     /// If a protocol is repeated, the first entry wins.
-    pub(super) fn new(asked: &[JoinGroupRequestProtocol]) -> Self {
-        let mut protocols: Vec<(Box<str>, Bytes)> = Vec::with_capacity(asked.len());
-        for protocol in asked {
+    pub(super) fn new(requested: &[JoinGroupRequestProtocol]) -> Self {
+        let mut protocols: Vec<(Box<str>, Bytes)> = Vec::with_capacity(requested.len());
+        for protocol in requested {
             if !protocols.iter().any(|(name, _)| **name == *protocol.name) {
                 protocols.push((protocol.name.as_str().into(), protocol.metadata.clone()));
             }

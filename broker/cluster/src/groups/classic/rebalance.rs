@@ -3,108 +3,114 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::JoinGroupResponse;
 
-use super::join::refusal;
-use super::{ClassicGroup, Forming, State, sync};
+use super::join::error_response;
+use super::{ClassicGroup, InitialDelay, State, sync};
 use crate::groups::Reply;
+use crate::groups::context::DecisionContext;
 use crate::groups::name::Name;
 use crate::groups::timers::Timer;
-use crate::groups::turn::Turn;
 use crate::machine::Uptime;
 
 impl ClassicGroup {
     /// Starts or continues a rebalance after a member joined, left or changed its protocols.
-    pub(super) fn rebalance(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn rebalance(&mut self, ctx: &mut DecisionContext<'_>) {
         match self.state {
-            State::PreparingRebalance => self.go_on_if_all_joined(turn),
-            _ => self.prepare(turn),
+            State::PreparingRebalance => self.complete_join_if_all_joined(ctx),
+            _ => self.prepare_rebalance(ctx),
         }
     }
 
-    pub(super) fn prepare(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn prepare_rebalance(&mut self, ctx: &mut DecisionContext<'_>) {
         if self.state == State::CompletingRebalance {
-            self.refuse_syncs(ErrorCode::REBALANCE_IN_PROGRESS, turn);
+            self.fail_syncs(ErrorCode::REBALANCE_IN_PROGRESS, ctx);
         }
-        self.syncing.stop();
+        self.sync_alarm.stop();
         let is_first = self.state == State::Empty;
-        self.transition(State::PreparingRebalance, turn);
+        self.transition(State::PreparingRebalance, ctx);
         if is_first {
-            let waited_ms = turn.settings.initial_rebalance_delay_ms;
+            let waited_ms = ctx.settings.initial_rebalance_delay_ms;
             let remaining_ms = self.rebalance_timeout_ms().saturating_sub(waited_ms).max(0);
-            self.forming = Some(Forming { waited_ms, remaining_ms, has_newcomer: false });
-            self.wait_for_joins(waited_ms, turn);
+            self.initial_delay = Some(InitialDelay { waited_ms, remaining_ms, has_new_member: false });
+            self.wait_for_joins(waited_ms, ctx);
         } else if self.have_all_joined() {
-            self.end_joining(turn);
+            self.complete_join(ctx);
         } else {
-            self.wait_for_joins(self.rebalance_timeout_ms(), turn);
+            self.wait_for_joins(self.rebalance_timeout_ms(), ctx);
         }
     }
 
-    pub(super) fn go_on_if_all_joined(&mut self, turn: &mut Turn<'_>) {
-        if self.state == State::PreparingRebalance && self.forming.is_none() && self.have_all_joined() {
-            self.end_joining(turn);
+    pub(super) fn complete_join_if_all_joined(&mut self, ctx: &mut DecisionContext<'_>) {
+        if self.state == State::PreparingRebalance && self.initial_delay.is_none() && self.have_all_joined() {
+            self.complete_join(ctx);
         }
     }
 
     /// Handles the timer of the join phase.
-    pub(in crate::groups) fn joining_rings(&mut self, at: Uptime, turn: &mut Turn<'_>) {
+    pub(in crate::groups) fn on_join_timer(&mut self, at: Uptime, ctx: &mut DecisionContext<'_>) {
         let timer = Timer::Join(self.id.clone());
-        if !self.joining.rings(at, turn.now, turn.timers, timer) || self.state != State::PreparingRebalance {
+        if !self.join_alarm.fire(at, ctx.now, ctx.timers, timer) || self.state != State::PreparingRebalance {
             return;
         }
-        match self.forming {
-            Some(Forming { has_newcomer: true, waited_ms, remaining_ms }) if remaining_ms > 0 => {
-                let wait_ms = turn.settings.initial_rebalance_delay_ms.min(remaining_ms);
+        match self.initial_delay {
+            Some(InitialDelay { has_new_member: true, waited_ms, remaining_ms }) if remaining_ms > 0 => {
+                let wait_ms = ctx.settings.initial_rebalance_delay_ms.min(remaining_ms);
                 let remaining_ms = (remaining_ms - waited_ms).max(0);
-                self.forming = Some(Forming { waited_ms: wait_ms, remaining_ms, has_newcomer: false });
-                self.wait_for_joins(wait_ms, turn);
+                self.initial_delay =
+                    Some(InitialDelay { waited_ms: wait_ms, remaining_ms, has_new_member: false });
+                self.wait_for_joins(wait_ms, ctx);
             }
-            _ => self.end_joining(turn),
+            _ => self.complete_join(ctx),
         }
     }
 
     /// Handles the timer of the sync phase: removes the members that sent no SyncGroup.
-    pub(in crate::groups) fn syncing_rings(&mut self, at: Uptime, turn: &mut Turn<'_>) {
+    pub(in crate::groups) fn on_sync_timer(&mut self, at: Uptime, ctx: &mut DecisionContext<'_>) {
         let timer = Timer::Sync(self.id.clone());
-        let rings = self.syncing.rings(at, turn.now, turn.timers, timer);
-        if !rings || !matches!(self.state, State::CompletingRebalance | State::Stable) {
+        let is_expired = self.sync_alarm.fire(at, ctx.now, ctx.timers, timer);
+        if !is_expired || !matches!(self.state, State::CompletingRebalance | State::Stable) {
             return;
         }
         let owing = self.members.values().filter(|member| member.owes_sync);
         let owing: Vec<Name> = owing.map(|member| member.id.clone()).collect();
         if !owing.is_empty() {
             for id in &owing {
-                self.expel(id, turn);
+                self.remove_member(id, ctx);
             }
-            self.prepare(turn);
+            self.prepare_rebalance(ctx);
         }
     }
 
     /// Handles the session timer of a member or pending member.
-    pub(in crate::groups) fn session_rings(&mut self, id: &Name, at: Uptime, turn: &mut Turn<'_>) {
+    pub(in crate::groups) fn on_session_timer(
+        &mut self,
+        id: &Name,
+        at: Uptime,
+        ctx: &mut DecisionContext<'_>,
+    ) {
         let timer = || Timer::Session { group: self.id.clone(), member: id.clone() };
-        if let Some(alarm) = self.expected.get_mut(id) {
-            if alarm.rings(at, turn.now, turn.timers, timer()) {
-                self.expected.remove(id);
-                self.go_on_if_all_joined(turn);
+        if let Some(alarm) = self.pending_members.get_mut(id) {
+            if alarm.fire(at, ctx.now, ctx.timers, timer()) {
+                self.pending_members.remove(id);
+                self.complete_join_if_all_joined(ctx);
             }
         } else if let Some(member) = self.members.get_mut(id)
-            && member.session.rings(at, turn.now, turn.timers, timer())
+            && member.session.fire(at, ctx.now, ctx.timers, timer())
             && (member.is_new || member.joining.is_none() && member.syncing.is_none())
         {
-            self.expel(id, turn);
-            self.rebalance(turn);
+            self.remove_member(id, ctx);
+            self.rebalance(ctx);
         }
     }
 
     /// Removes a member and fails its parked requests.
-    pub(super) fn expel(&mut self, id: &str, turn: &mut Turn<'_>) {
-        self.expected.remove(id);
+    pub(super) fn remove_member(&mut self, id: &str, ctx: &mut DecisionContext<'_>) {
+        self.pending_members.remove(id);
         let Some(mut member) = self.members.remove(id) else { return };
         if let Some(parked) = member.joining.take() {
-            let response = refusal("", ErrorCode::UNKNOWN_MEMBER_ID);
-            turn.answer(parked.ticket, Reply::JoinGroup(response));
+            let response = error_response("", ErrorCode::UNKNOWN_MEMBER_ID);
+            ctx.respond(parked.ticket, Reply::JoinGroup(response));
         }
-        sync::refuse_parked(&mut member, ErrorCode::UNKNOWN_MEMBER_ID, turn);
+        sync::fail_parked_sync(&mut member, ErrorCode::UNKNOWN_MEMBER_ID, ctx);
         if let Some(instance) = &member.instance {
             self.instances.remove(instance);
         }
@@ -121,53 +127,53 @@ impl ClassicGroup {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0)
     }
 
-    fn wait_for_joins(&mut self, ms: i32, turn: &mut Turn<'_>) {
-        let due = turn.after(ms);
-        self.joining.set(due, turn.timers, || Timer::Join(self.id.clone()));
+    fn wait_for_joins(&mut self, ms: i32, ctx: &mut DecisionContext<'_>) {
+        let due = ctx.after(ms);
+        self.join_alarm.set(due, ctx.timers, || Timer::Join(self.id.clone()));
     }
 
     fn have_all_joined(&self) -> bool {
-        self.expected.is_empty() && self.members.values().all(|member| member.joining.is_some())
+        self.pending_members.is_empty() && self.members.values().all(|member| member.joining.is_some())
     }
 
     /// Starts the next generation with the members that have joined and all static members, which may be
     /// absent for a while.
-    fn end_joining(&mut self, turn: &mut Turn<'_>) {
-        self.joining.stop();
-        self.forming = None;
+    fn complete_join(&mut self, ctx: &mut DecisionContext<'_>) {
+        self.join_alarm.stop();
+        self.initial_delay = None;
         let missing = self.members.values().filter(|it| it.joining.is_none() && it.instance.is_none());
         for id in missing.map(|member| member.id.clone()).collect::<Vec<_>>() {
-            self.expel(&id, turn);
+            self.remove_member(&id, ctx);
         }
         if !self.members.is_empty() && !self.elect_among_joined() {
-            return self.wait_for_joins(self.rebalance_timeout_ms(), turn);
+            return self.wait_for_joins(self.rebalance_timeout_ms(), ctx);
         }
         self.generation = self.generation.wrapping_add(1);
-        self.protocol = self.selected();
+        self.protocol = self.select_protocol();
         self.subscribed = self.subscriptions();
         if self.members.is_empty() {
-            self.transition(State::Empty, turn);
-            turn.record(self.settled());
+            self.transition(State::Empty, ctx);
+            ctx.record(self.metadata_record());
         } else {
-            self.transition(State::CompletingRebalance, turn);
-            self.begin_generation(turn);
+            self.transition(State::CompletingRebalance, ctx);
+            self.start_generation(ctx);
         }
     }
 
-    fn begin_generation(&mut self, turn: &mut Turn<'_>) {
+    fn start_generation(&mut self, ctx: &mut DecisionContext<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
-            let members = if self.is_leader(&id) { self.told_members() } else { Vec::new() };
-            let response = JoinGroupResponse { members, ..self.joined(&id) };
+            let members = if self.is_leader(&id) { self.members_for_leader() } else { Vec::new() };
+            let response = JoinGroupResponse { members, ..self.join_response(&id) };
             let member = self.members.get_mut(&id).expect("the id was taken from the members");
             member.is_new = false;
             member.owes_sync = true;
             if let Some(parked) = member.joining.take() {
-                turn.answer(parked.ticket, Reply::JoinGroup(response));
+                ctx.respond(parked.ticket, Reply::JoinGroup(response));
             }
-            self.heard_of(&id, turn);
+            self.renew_session(&id, ctx);
         }
-        let due = turn.after(self.rebalance_timeout_ms());
-        self.syncing.set(due, turn.timers, || Timer::Sync(self.id.clone()));
+        let due = ctx.after(self.rebalance_timeout_ms());
+        self.sync_alarm.set(due, ctx.timers, || Timer::Sync(self.id.clone()));
     }
 
     /// Keeps the leader if it has joined, and otherwise elects a member that has. Returns false if none has
@@ -186,7 +192,7 @@ impl ClassicGroup {
 
     /// Selects the common protocol that most members prefer. The first member's order breaks ties. `None`
     /// without members.
-    pub(super) fn selected(&self) -> Option<Box<str>> {
+    pub(super) fn select_protocol(&self) -> Option<Box<str>> {
         let first = self.members.values().next()?;
         let by_all = |name: &str| self.members.values().all(|member| member.protocols.contains(name));
         let candidates: Vec<&str> =

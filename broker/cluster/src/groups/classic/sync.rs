@@ -8,45 +8,49 @@ use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::member::Member;
 use super::{ClassicGroup, State};
+use crate::groups::context::DecisionContext;
 use crate::groups::limits::GROUP_BYTES_MAX;
 use crate::groups::name::Name;
-use crate::groups::turn::Turn;
-use crate::groups::{Asked, Reply};
+use crate::groups::{IncomingRequest, Reply};
 
 impl ClassicGroup {
-    pub(in crate::groups) fn sync(&mut self, asked: &Asked<SyncGroupRequest>, turn: &mut Turn<'_>) {
-        let request = &asked.request;
-        if let Err(error) = self.admit_sync(request) {
-            return refuse(asked, error, turn);
+    pub(in crate::groups) fn sync(
+        &mut self,
+        incoming: &IncomingRequest<SyncGroupRequest>,
+        ctx: &mut DecisionContext<'_>,
+    ) {
+        let request = &incoming.request;
+        if let Err(error) = self.validate_sync(request) {
+            return reject(incoming, error, ctx);
         }
-        let response = self.assigned(&request.member_id);
+        let response = self.sync_response(&request.member_id);
         let is_leader = self.is_leader(&request.member_id);
         let member = self.members.get_mut(&*request.member_id).expect("only members are admitted");
         member.owes_sync = false;
         if self.state == State::Stable {
-            return turn.answer(asked.ticket, Reply::SyncGroup(response));
+            return ctx.respond(incoming.ticket, Reply::SyncGroup(response));
         }
         // A repeated SyncGroup: the client no longer waits for the first response, but every request must get
         // one.
-        refuse_parked(member, ErrorCode::REBALANCE_IN_PROGRESS, turn);
-        member.syncing = Some(asked.ticket);
+        fail_parked_sync(member, ErrorCode::REBALANCE_IN_PROGRESS, ctx);
+        member.syncing = Some(incoming.ticket);
         if is_leader {
             let assigned: usize = request.assignments.iter().map(|it| it.assignment.len()).sum();
             if assigned <= GROUP_BYTES_MAX {
-                self.settle(request, turn);
+                self.complete_sync(request, ctx);
             } else {
                 // Kafka: an assignment that cannot be written triggers another rebalance.
-                self.refuse_syncs(ErrorCode::UNKNOWN_SERVER_ERROR, turn);
-                self.prepare(turn);
+                self.fail_syncs(ErrorCode::UNKNOWN_SERVER_ERROR, ctx);
+                self.prepare_rebalance(ctx);
             }
         }
     }
 
-    fn admit_sync(&self, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
-        let differs = |asked: &Option<String>, ours: &Option<Box<str>>| {
-            asked.is_some() && asked.as_deref() != ours.as_deref()
+    fn validate_sync(&self, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
+        let differs = |requested: &Option<String>, ours: &Option<Box<str>>| {
+            requested.is_some() && requested.as_deref() != ours.as_deref()
         };
-        self.known(&request.member_id, request.group_instance_id.as_deref())?;
+        self.validate_member(&request.member_id, request.group_instance_id.as_deref())?;
         if request.generation_id != self.generation {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
@@ -64,7 +68,7 @@ impl ClassicGroup {
 
     /// Stores the leader's assignment and makes the group stable. Members that it omits get an empty
     /// assignment.
-    fn settle(&mut self, request: &SyncGroupRequest, turn: &mut Turn<'_>) {
+    fn complete_sync(&mut self, request: &SyncGroupRequest, ctx: &mut DecisionContext<'_>) {
         let given: BTreeMap<&str, &Bytes> =
             request.assignments.iter().map(|it| (&*it.member_id, &it.assignment)).collect();
         for member in self.members.values_mut() {
@@ -72,19 +76,19 @@ impl ClassicGroup {
         }
         // Kafka: the record's timestamp remains the start of the generation.
         self.state = State::Stable;
-        turn.record(self.settled());
-        turn.tally.classic_rebalances += 1;
+        ctx.record(self.metadata_record());
+        ctx.tally.classic_rebalances += 1;
         for id in self.members.keys().cloned().collect::<Vec<Name>>() {
-            let response = self.assigned(&id);
+            let response = self.sync_response(&id);
             let member = self.members.get_mut(&id).expect("the id was taken from the members");
             if let Some(ticket) = member.syncing.take() {
-                turn.answer(ticket, Reply::SyncGroup(response));
-                self.heard_of(&id, turn);
+                ctx.respond(ticket, Reply::SyncGroup(response));
+                self.renew_session(&id, ctx);
             }
         }
     }
 
-    fn assigned(&self, member: &str) -> SyncGroupResponse {
+    fn sync_response(&self, member: &str) -> SyncGroupResponse {
         SyncGroupResponse {
             protocol_type: self.protocol_type.as_deref().map(str::to_owned),
             protocol_name: self.protocol.as_deref().map(str::to_owned),
@@ -94,28 +98,32 @@ impl ClassicGroup {
     }
 
     /// Abandons the generation: clears the assignments and fails the parked SyncGroup requests.
-    pub(super) fn refuse_syncs(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
+    pub(super) fn fail_syncs(&mut self, error: ErrorCode, ctx: &mut DecisionContext<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<Name>>() {
             let member = self.members.get_mut(&id).expect("the id was taken from the members");
             member.assignment = Bytes::new();
-            if refuse_parked(member, error, turn) {
-                self.heard_of(&id, turn);
+            if fail_parked_sync(member, error, ctx) {
+                self.renew_session(&id, ctx);
             }
         }
     }
 }
 
 /// Fails the member's parked SyncGroup. Returns whether there was one.
-pub(super) fn refuse_parked(member: &mut Member, error: ErrorCode, turn: &mut Turn<'_>) -> bool {
+pub(super) fn fail_parked_sync(member: &mut Member, error: ErrorCode, ctx: &mut DecisionContext<'_>) -> bool {
     let Some(ticket) = member.syncing.take() else { return false };
-    turn.answer(ticket, Reply::SyncGroup(refusal(error)));
+    ctx.respond(ticket, Reply::SyncGroup(error_response(error)));
     true
 }
 
-pub(in crate::groups) fn refuse(asked: &Asked<SyncGroupRequest>, error: ErrorCode, turn: &mut Turn<'_>) {
-    turn.answer(asked.ticket, Reply::SyncGroup(refusal(error)));
+pub(in crate::groups) fn reject(
+    incoming: &IncomingRequest<SyncGroupRequest>,
+    error: ErrorCode,
+    ctx: &mut DecisionContext<'_>,
+) {
+    ctx.respond(incoming.ticket, Reply::SyncGroup(error_response(error)));
 }
 
-fn refusal(error: ErrorCode) -> SyncGroupResponse {
+fn error_response(error: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code: error.0, ..Default::default() }
 }

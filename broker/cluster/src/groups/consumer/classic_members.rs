@@ -10,68 +10,68 @@ use protocol::messages::{
     JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
-use super::conversion::embedded;
-use super::heartbeat::Way;
+use super::conversion::encode_classic_assignment;
+use super::heartbeat::Goal;
 use super::member::{Member, State};
 use super::patterns::Change;
-use super::{ConsumerGroup, Refusal};
-use crate::groups::Asked;
+use super::{ConsumerGroup, MemberError};
+use crate::groups::IncomingRequest;
 use crate::groups::classic::join::rebalance_timeout_ms;
 use crate::groups::consumer_protocol::{PROTOCOL_TYPE, parse_subscription, version_of};
+use crate::groups::context::DecisionContext;
 use crate::groups::settings::MigrationPolicy;
 use crate::groups::timers::Wait;
-use crate::groups::turn::Turn;
 use crate::metadata::Topics;
 
 impl ConsumerGroup {
     pub(in crate::groups) fn join(
         &self,
-        asked: &Asked<JoinGroupRequest>,
-        turn: &mut Turn<'_>,
+        incoming: &IncomingRequest<JoinGroupRequest>,
+        ctx: &mut DecisionContext<'_>,
     ) -> JoinGroupResponse {
-        let before = turn.records.len();
-        self.joined(asked, turn).unwrap_or_else(|refusal| {
-            turn.records.truncate(before);
-            JoinGroupResponse { error_code: refusal.error.0, ..Default::default() }
+        let before = ctx.records.len();
+        self.try_join(incoming, ctx).unwrap_or_else(|rejection| {
+            ctx.records.truncate(before);
+            JoinGroupResponse { error_code: rejection.error.0, ..Default::default() }
         })
     }
 
-    fn joined(
+    fn try_join(
         &self,
-        asked: &Asked<JoinGroupRequest>,
-        turn: &mut Turn<'_>,
-    ) -> Result<JoinGroupResponse, Refusal> {
-        let request = &asked.request;
-        if turn.settings.consumer_migration_policy == MigrationPolicy::Disabled {
-            return Err(Refusal::new(
+        incoming: &IncomingRequest<JoinGroupRequest>,
+        ctx: &mut DecisionContext<'_>,
+    ) -> Result<JoinGroupResponse, MemberError> {
+        let request = &incoming.request;
+        if ctx.settings.consumer_migration_policy == MigrationPolicy::Disabled {
+            return Err(MemberError::new(
                 ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
                 "the group migration is disabled",
             ));
         }
         let is_unknown = request.member_id.is_empty();
-        let id = if is_unknown { asked.fresh_id.to_string() } else { request.member_id.clone() };
-        self.check_room(&id, turn)?;
+        let id = if is_unknown { incoming.fresh_id.to_string() } else { request.member_id.clone() };
+        self.check_capacity(&id, ctx)?;
         self.check_protocols(request)?;
         let instance = request.group_instance_id.as_deref();
-        if is_unknown && instance.is_none() && asked.version >= FIRST_VERSION_WITH_KNOWN_IDS {
+        if is_unknown && instance.is_none() && incoming.version >= FIRST_VERSION_WITH_KNOWN_IDS {
             let error_code = ErrorCode::MEMBER_ID_REQUIRED.0;
             return Ok(JoinGroupResponse { error_code, member_id: id, ..Default::default() });
         }
         let subscription = subscription(request)?;
         let old = match instance {
             None => self.dynamic_member(&id, true)?,
-            Some(instance) => self.static_member(&id, instance, is_unknown, true, turn)?,
+            Some(instance) => self.static_member(&id, instance, is_unknown, true, ctx)?,
         };
         let replaced = instance.and_then(|instance| self.instance(instance));
-        let downgrades = replaced.is_some_and(|it| self.can_downgrade_replacing(it, turn.settings));
-        let metadata = said(asked, &subscription, &old);
+        let downgrades = replaced.is_some_and(|it| self.can_downgrade_replacing(it, ctx.settings));
+        let metadata = member_metadata(incoming, &subscription, &old);
         let mut member = Member { metadata: metadata.into(), ..old.clone().into_owned() };
-        let has_other_topics = self.record_metadata(&old, &member, turn);
+        let has_other_topics = self.record_metadata(&old, &member, ctx);
         let is_new =
-            has_other_topics | (self.change_pattern((&old, &member), &asked.client, turn)? != Change::None);
-        let epoch = self.next_epoch(is_new, (&old, &member), turn);
-        let owns = owned(&subscription, &turn.image.topics);
-        let way = |target_epoch, target| Way {
+            has_other_topics | (self.change_pattern((&old, &member), &incoming.client, ctx)? != Change::None);
+        let epoch = self.next_epoch(is_new, (&old, &member), ctx);
+        let owns = owned(&subscription, &ctx.image.topics);
+        let goal = |target_epoch, target| Goal {
             target_epoch,
             target,
             has_subscription_changed: is_new,
@@ -82,13 +82,13 @@ impl ConsumerGroup {
             if !rebalance {
                 let nothing = Default::default();
                 let target = self.target_of(&member).unwrap_or(&nothing);
-                member = self.reconcile(member, &way(self.target.epoch, target), turn)?;
+                member = self.reconcile(member, &goal(self.target.epoch, target), ctx)?;
             }
-            self.downgrade(&[], Some(&member), rebalance, turn);
+            self.downgrade(&[], Some(&member), rebalance, ctx);
         } else {
-            let (target_epoch, target) = self.next_target(epoch, &member, turn);
-            member = self.reconcile(member, &way(target_epoch, &target), turn)?;
-            self.watch_joined(&member, request.session_timeout_ms, turn);
+            let (target_epoch, target) = self.next_target(epoch, &member, ctx);
+            member = self.reconcile(member, &goal(target_epoch, &target), ctx)?;
+            self.start_join_timers(&member, request.session_timeout_ms, ctx);
         }
         Ok(JoinGroupResponse {
             generation_id: member.epoch,
@@ -99,17 +99,17 @@ impl ConsumerGroup {
         })
     }
 
-    fn watch_joined(&self, member: &Member, session_timeout_ms: i32, turn: &mut Turn<'_>) {
-        turn.watch.stop(&self.id, &member.id, Wait::Join);
+    fn start_join_timers(&self, member: &Member, session_timeout_ms: i32, ctx: &mut DecisionContext<'_>) {
+        ctx.transient.stop(&self.id, &member.id, Wait::Join);
         let waits = [(Wait::Session, session_timeout_ms), (Wait::Sync, member.metadata.rebalance_timeout_ms)];
         for (wait, timeout_ms) in waits {
-            let due = turn.after(timeout_ms);
-            turn.watch.set((&self.id, &member.id), wait, due, turn.timers);
+            let due = ctx.after(timeout_ms);
+            ctx.transient.set((&self.id, &member.id), wait, due, ctx.timers);
         }
     }
 
     /// The joining member must have a protocol in common with all other classic members.
-    fn check_protocols(&self, request: &JoinGroupRequest) -> Result<(), Refusal> {
+    fn check_protocols(&self, request: &JoinGroupRequest) -> Result<(), MemberError> {
         let mut others = self.members.values().filter(|member| member.is_classic());
         let is_common =
             |name: &str| others.clone().all(|other| other.protocols().iter().any(|it| it.name == name));
@@ -119,45 +119,50 @@ impl ConsumerGroup {
             return Ok(());
         }
         let text = format!("Member {}'s protocols are not supported.", request.member_id);
-        Err(Refusal::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, text))
+        Err(MemberError::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, text))
     }
 
     pub(in crate::groups) fn sync(
         &self,
         request: &SyncGroupRequest,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) -> SyncGroupResponse {
-        self.synced(request, turn)
+        self.try_sync(request, ctx)
             .unwrap_or_else(|error| SyncGroupResponse { error_code: error.0, ..Default::default() })
     }
 
-    fn synced(
+    fn try_sync(
         &self,
         request: &SyncGroupRequest,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) -> Result<SyncGroupResponse, ErrorCode> {
         let member = self.classic_member(&request.member_id, request.group_instance_id.as_deref())?;
         if member.epoch != request.generation_id {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
-        let is_other =
-            |asked: &Option<String>, known: &str| asked.as_deref().is_some_and(|asked| asked != known);
+        let is_other = |requested: &Option<String>, known: &str| {
+            requested.as_deref().is_some_and(|requested| requested != known)
+        };
         if is_other(&request.protocol_type, PROTOCOL_TYPE)
             || is_other(&request.protocol_name, first_protocol(member))
         {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
         if self.target.epoch > member.epoch && member.state != State::UnrevokedPartitions {
-            self.expect_join(member, turn);
+            self.expect_join(member, ctx);
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
-        turn.watch.stop(&self.id, &member.id, Wait::Sync);
-        self.heard_of(member, turn);
+        ctx.transient.stop(&self.id, &member.id, Wait::Sync);
+        self.renew_session(member, ctx);
         let version = member.protocols().first().and_then(|it| version_of(&it.metadata).ok());
         Ok(SyncGroupResponse {
             protocol_type: request.protocol_type.clone(),
             protocol_name: request.protocol_name.clone(),
-            assignment: embedded(member.assigned.topics(), version.unwrap_or_default(), &turn.image.topics),
+            assignment: encode_classic_assignment(
+                member.assigned.topics(),
+                version.unwrap_or_default(),
+                &ctx.image.topics,
+            ),
             ..Default::default()
         })
     }
@@ -165,15 +170,15 @@ impl ConsumerGroup {
     pub(in crate::groups) fn heartbeat(
         &self,
         request: &HeartbeatRequest,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) -> Result<(), ErrorCode> {
         let member = self.classic_member(&request.member_id, request.group_instance_id.as_deref())?;
         if member.epoch != request.generation_id {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
-        self.heard_of(member, turn);
+        self.renew_session(member, ctx);
         if self.must_rejoin(member) {
-            self.expect_join(member, turn);
+            self.expect_join(member, ctx);
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
         Ok(())
@@ -183,13 +188,13 @@ impl ConsumerGroup {
         member.epoch < self.target.epoch
             || match member.state {
                 State::UnrevokedPartitions => true,
-                State::UnreleasedPartitions => !self.waits_for_others(member),
+                State::UnreleasedPartitions => !self.has_unreleased_partitions(member),
                 State::Stable | State::Unknown => false,
             }
     }
 
     /// Whether a partition of the member's target is still owned by another member.
-    fn waits_for_others(&self, member: &Member) -> bool {
+    fn has_unreleased_partitions(&self, member: &Member) -> bool {
         let target = self.target.members.get(&member.id).into_iter().flat_map(|target| target.iter());
         target.into_iter().any(|(topic, partitions)| {
             partitions.iter().any(|&it| !member.assigned.contains(topic, it) && self.is_owned(topic, it))
@@ -200,29 +205,29 @@ impl ConsumerGroup {
     pub(in crate::groups) fn leave(
         &self,
         leaving: &[MemberIdentity],
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) -> Vec<Result<(), ErrorCode>> {
-        let mut gone: Vec<&Member> = Vec::new();
+        let mut removed: Vec<&Member> = Vec::new();
         let mut left = Vec::with_capacity(leaving.len());
         for identity in leaving {
             let found = match identity.group_instance_id.as_deref() {
                 None => self.known_member(&identity.member_id),
                 // An admin client knows only the instance id.
                 Some(instance) if identity.member_id.is_empty() => {
-                    self.instance(instance).ok_or_else(|| Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, ""))
+                    self.instance(instance).ok_or_else(|| MemberError::new(ErrorCode::UNKNOWN_MEMBER_ID, ""))
                 }
                 Some(instance) => self.current_member(&identity.member_id, instance),
             };
-            gone.extend(
+            removed.extend(
                 found
                     .iter()
-                    .filter(|member| gone.iter().all(|it| it.id != member.id))
+                    .filter(|member| removed.iter().all(|it| it.id != member.id))
                     .copied()
                     .collect::<Vec<_>>(),
             );
-            left.push(found.map(|_| ()).map_err(|refusal| refusal.error));
+            left.push(found.map(|_| ()).map_err(|rejection| rejection.error));
         }
-        self.fence(&gone, turn);
+        self.fence(&removed, ctx);
         left
     }
 
@@ -231,18 +236,18 @@ impl ConsumerGroup {
             None => self.known_member(id),
             Some(instance) => self.current_member(id, instance),
         };
-        let member = member.map_err(|refusal| refusal.error)?;
+        let member = member.map_err(|rejection| rejection.error)?;
         if member.is_classic() { Ok(member) } else { Err(ErrorCode::UNKNOWN_MEMBER_ID) }
     }
 
-    fn heard_of(&self, member: &Member, turn: &mut Turn<'_>) {
-        let due = turn.after(member.session_timeout_ms().unwrap_or_default());
-        turn.watch.set((&self.id, &member.id), Wait::Session, due, turn.timers);
+    fn renew_session(&self, member: &Member, ctx: &mut DecisionContext<'_>) {
+        let due = ctx.after(member.session_timeout_ms().unwrap_or_default());
+        ctx.transient.set((&self.id, &member.id), Wait::Session, due, ctx.timers);
     }
 
-    fn expect_join(&self, member: &Member, turn: &mut Turn<'_>) {
-        let due = turn.after(member.metadata.rebalance_timeout_ms);
-        turn.watch.set_if_absent((&self.id, &member.id), Wait::Join, due, turn.timers);
+    fn expect_join(&self, member: &Member, ctx: &mut DecisionContext<'_>) {
+        let due = ctx.after(member.metadata.rebalance_timeout_ms);
+        ctx.transient.set_if_absent((&self.id, &member.id), Wait::Join, due, ctx.timers);
     }
 }
 
@@ -252,20 +257,23 @@ fn first_protocol(member: &Member) -> &str {
     member.protocols().first().map_or("", |protocol| &protocol.name)
 }
 
-fn subscription(request: &JoinGroupRequest) -> Result<ConsumerProtocolSubscription, Refusal> {
+fn subscription(request: &JoinGroupRequest) -> Result<ConsumerProtocolSubscription, MemberError> {
     let first = request.protocols.first().map(|protocol| parse_subscription(&protocol.metadata));
     // Kafka sends no response at all in this case.
     first.and_then(Result::ok).ok_or_else(|| {
-        Refusal::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, "the embedded consumer protocol is malformed")
+        MemberError::new(
+            ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
+            "the embedded consumer protocol is malformed",
+        )
     })
 }
 
-fn said(
-    asked: &Asked<JoinGroupRequest>,
+fn member_metadata(
+    incoming: &IncomingRequest<JoinGroupRequest>,
     subscription: &ConsumerProtocolSubscription,
     old: &Member,
 ) -> ConsumerGroupMemberMetadataValue {
-    let (request, client) = (&asked.request, &asked.client);
+    let (request, client) = (&incoming.request, &incoming.client);
     let was = &*old.metadata;
     let mut names = subscription.topics.clone();
     names.sort_unstable();
@@ -281,7 +289,7 @@ fn said(
         client_host: client.host.clone(),
         subscribed_topic_names: names,
         subscribed_topic_regex: Some(String::new()),
-        rebalance_timeout_ms: match rebalance_timeout_ms(asked) {
+        rebalance_timeout_ms: match rebalance_timeout_ms(incoming) {
             -1 => was.rebalance_timeout_ms,
             timeout_ms => timeout_ms,
         },

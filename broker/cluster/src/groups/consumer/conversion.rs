@@ -12,84 +12,89 @@ use protocol::messages::{
 };
 use protocol::primitives::DecodeError;
 
-use super::member::{Member, Owned, State};
-use super::{ConsumerGroup, Refusal, records};
+use super::member::{Member, OwnedPartitions, State};
+use super::{ConsumerGroup, MemberError, records};
 use crate::groups::assignment::Assignment;
 use crate::groups::classic::{self, ClassicGroup};
 use crate::groups::consumer_protocol::{
     PROTOCOL_TYPE, assignment_bytes, parse_assignment, parse_subscription, version_of,
 };
+use crate::groups::context::DecisionContext;
 use crate::groups::name::Name;
-use crate::groups::record::Said;
+use crate::groups::record::KeyedRecord;
 use crate::groups::settings::GroupSettings;
 use crate::groups::timers::Timer;
 use crate::groups::timers::Wait;
-use crate::groups::turn::Turn;
 use crate::metadata::Topics;
 
 /// Writes the records that upgrade a classic group, and returns the consumer group that they will produce.
-pub(super) fn upgraded(
+pub(super) fn upgrade(
     classic: &mut ClassicGroup,
     id: &Name,
-    turn: &mut Turn<'_>,
-) -> Result<ConsumerGroup, Refusal> {
+    ctx: &mut DecisionContext<'_>,
+) -> Result<ConsumerGroup, MemberError> {
     let cannot = |why: &str| {
         let text = format!("Cannot upgrade classic group {id} to consumer group because {why}.");
-        Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, text)
+        MemberError::new(ErrorCode::GROUP_ID_NOT_FOUND, text)
     };
-    if !turn.settings.consumer_migration_policy.allows_upgrade() {
+    if !ctx.settings.consumer_migration_policy.allows_upgrade() {
         return Err(cannot("online upgrade is disabled"));
     }
-    if !classic.is_of_consumers() {
+    if !classic.uses_consumer_protocol() {
         return Err(cannot("the group does not use the consumer embedded protocol"));
     }
-    let max = usize::try_from(turn.settings.consumer_max_size).unwrap_or(0);
+    let max = usize::try_from(ctx.settings.consumer_max_size).unwrap_or(0);
     if classic.members().len() > max {
         return Err(cannot("the group size exceeds the consumer group maximum size"));
     }
-    let members = classic.members().map(|member| member_of(classic, member, &turn.image.topics));
-    let members = members.collect::<Result<Vec<_>, _>>().map_err(|obstacle| match obstacle {
-        Obstacle::Malformed => cannot("the embedded consumer protocol is malformed"),
-        Obstacle::CustomAssignor => cannot(
+    let members = classic.members().map(|member| member_of(classic, member, &ctx.image.topics));
+    let members = members.collect::<Result<Vec<_>, _>>().map_err(|error| match error {
+        UpgradeError::Malformed => cannot("the embedded consumer protocol is malformed"),
+        UpgradeError::CustomAssignor => cannot(
             "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor \
              before re-attempting the upgrade",
         ),
     })?;
     // Parked requests would otherwise never complete.
-    classic.answer_all(ErrorCode::REBALANCE_IN_PROGRESS, turn);
-    turn.record(classic.gone());
-    let from = turn.records.len();
-    write(id, classic.generation(), &members, turn);
+    classic.fail_parked_requests(ErrorCode::REBALANCE_IN_PROGRESS, ctx);
+    ctx.record(classic.tombstone());
+    let from = ctx.records.len();
+    write_records(id, classic.generation(), &members, ctx);
     let mut group = ConsumerGroup::new(id);
-    turn.records[from..].iter().for_each(|record| group.apply(record));
+    ctx.records[from..].iter().for_each(|record| group.apply(record));
     for (member, _) in &members {
-        let due = turn.after(member.session_timeout_ms().unwrap_or_default());
-        turn.watch.set((id, &member.id), Wait::Session, due, turn.timers);
+        let due = ctx.after(member.session_timeout_ms().unwrap_or_default());
+        ctx.transient.set((id, &member.id), Wait::Session, due, ctx.timers);
     }
     Ok(group)
 }
 
-fn write(id: &Name, generation: i32, members: &[(Member, Assignment)], turn: &mut Turn<'_>) {
+fn write_records(
+    id: &Name,
+    generation: i32,
+    members: &[(Member, Assignment)],
+    ctx: &mut DecisionContext<'_>,
+) {
     let mut topics: Vec<&str> =
         members.iter().flat_map(|(member, _)| member.topics().iter().map(String::as_str)).collect();
     topics.sort_unstable();
     topics.dedup();
-    let hash = turn.watch.metadata_hash(topics.into_iter(), turn.image);
-    turn.records.extend(members.iter().map(|(member, _)| records::member(id, member)));
-    turn.record(records::epoch(id, generation, hash));
-    turn.records.extend(members.iter().map(|(member, target)| records::target(id, &member.id, target)));
+    let hash = ctx.transient.metadata_hash(topics.into_iter(), ctx.image);
+    ctx.records.extend(members.iter().map(|(member, _)| records::member(id, member)));
+    ctx.record(records::epoch(id, generation, hash));
+    ctx.records.extend(members.iter().map(|(member, target)| records::target(id, &member.id, target)));
     // Timestamp 0, so that the first new target is not delayed by the assignment interval.
-    turn.record(records::target_epoch(id, generation, 0));
-    turn.records.extend(members.iter().map(|(member, _)| records::assigned(id, member)));
+    ctx.record(records::target_epoch(id, generation, 0));
+    ctx.records.extend(members.iter().map(|(member, _)| records::assigned(id, member)));
 }
 
-enum Obstacle {
+enum UpgradeError {
     Malformed,
     /// The assignor's user data would be lost.
     CustomAssignor,
 }
 
-impl From<DecodeError> for Obstacle {
+impl From<DecodeError> for UpgradeError {
     fn from(_: DecodeError) -> Self {
         Self::Malformed
     }
@@ -99,7 +104,7 @@ fn member_of(
     group: &ClassicGroup,
     classic: &classic::Member,
     topics: &Topics,
-) -> Result<(Member, Assignment), Obstacle> {
+) -> Result<(Member, Assignment), UpgradeError> {
     let target = assignment_of(&classic.assignment, topics)?;
     // Without a selected protocol, use the member's preferred one.
     let first = || classic.protocols.iter().next().map_or(Default::default(), |(_, it)| it.clone());
@@ -133,19 +138,19 @@ fn member_of(
         epoch,
         previous_epoch: epoch,
         state: State::Stable,
-        assigned: has.collect::<Owned>().into(),
+        assigned: has.collect::<OwnedPartitions>().into(),
         ..Member::new(classic.id.clone())
     };
     Ok((member, target))
 }
 
-fn assignment_of(bytes: &[u8], topics: &Topics) -> Result<Assignment, Obstacle> {
+fn assignment_of(bytes: &[u8], topics: &Topics) -> Result<Assignment, UpgradeError> {
     if bytes.is_empty() {
         return Ok(Assignment::default());
     }
     let assignment = parse_assignment(bytes)?;
     if assignment.user_data.is_some_and(|data| !data.is_empty()) {
-        return Err(Obstacle::CustomAssignor);
+        return Err(UpgradeError::CustomAssignor);
     }
     let known = assignment.assigned_partitions.into_iter().filter_map(|it| {
         let topic = topics.by_name(&it.topic)?;
@@ -155,7 +160,7 @@ fn assignment_of(bytes: &[u8], topics: &Topics) -> Result<Assignment, Obstacle> 
 }
 
 /// Encodes an assignment in the classic consumer protocol, without deleted topics.
-pub(super) fn embedded<'a>(
+pub(super) fn encode_classic_assignment<'a>(
     parts: impl Iterator<Item = (protocol::ids::Uuid, Vec<i32>)> + 'a,
     version: i16,
     topics: &Topics,
@@ -168,9 +173,9 @@ pub(super) fn embedded<'a>(
 }
 
 impl ConsumerGroup {
-    pub(super) fn can_downgrade_without(&self, gone: &[&Member], settings: &GroupSettings) -> bool {
-        let left = self.members.len() - gone.len();
-        let classic = self.classic_members - gone.iter().filter(|member| member.is_classic()).count();
+    pub(super) fn can_downgrade_without(&self, removed: &[&Member], settings: &GroupSettings) -> bool {
+        let left = self.members.len() - removed.len();
+        let classic = self.classic_members - removed.iter().filter(|member| member.is_classic()).count();
         left > 0 && classic == left && allows_downgrade(left, settings)
     }
 
@@ -184,27 +189,28 @@ impl ConsumerGroup {
     /// instance id.
     pub(super) fn downgrade(
         &self,
-        gone: &[&Member],
+        removed: &[&Member],
         joining: Option<&Member>,
         rebalance: bool,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) {
         let replaced = joining.and_then(|it| self.instances.get(it.instance()?));
         // The replaced member's tombstones have already been written.
         let now = |id| if Some(id) == replaced { joining.map_or(id, |joining| &joining.id) } else { id };
         let ending: Vec<&Name> = self.members.keys().map(now).collect();
-        self.gone_with(&ending, &mut turn.records);
-        let stays =
-            |member: &&Member| Some(&member.id) != replaced && !gone.iter().any(|gone| gone.id == member.id);
+        self.push_tombstones_for(&ending, &mut ctx.records);
+        let stays = |member: &&Member| {
+            Some(&member.id) != replaced && !removed.iter().any(|removed| removed.id == member.id)
+        };
         let members: Vec<&Member> = self.members.values().filter(stays).chain(joining).collect();
         let key = GroupMetadataKey { group: self.id.as_ref().to_owned() };
-        let value = self.classic_value(&members, turn);
-        turn.record(Said::now(key, value));
-        turn.watch.forget_group(&self.id);
-        turn.timers.push(turn.now, Timer::Downgraded { group: self.id.clone(), rebalance });
+        let value = self.classic_value(&members, ctx);
+        ctx.record(KeyedRecord::put(key, value));
+        ctx.transient.forget_group(&self.id);
+        ctx.timers.push(ctx.now, Timer::Downgraded { group: self.id.clone(), rebalance });
     }
 
-    fn classic_value(&self, members: &[&Member], turn: &Turn<'_>) -> GroupMetadataValue {
+    fn classic_value(&self, members: &[&Member], ctx: &DecisionContext<'_>) -> GroupMetadataValue {
         let protocol = common_protocol(members);
         let member = |member: &&Member| {
             let offered = member.protocols().iter().find(|it| it.name == protocol);
@@ -219,7 +225,7 @@ impl ConsumerGroup {
                 client_host: member.metadata.client_host.clone(),
                 rebalance_timeout: member.metadata.rebalance_timeout_ms,
                 session_timeout: member.session_timeout_ms().unwrap_or_default(),
-                assignment: embedded(target, version, &turn.image.topics),
+                assignment: encode_classic_assignment(target, version, &ctx.image.topics),
                 subscription,
             }
         };
@@ -227,7 +233,7 @@ impl ConsumerGroup {
             protocol_type: PROTOCOL_TYPE.to_owned(),
             generation: self.epoch,
             leader: members.first().map(|member| member.id.as_ref().to_owned()),
-            current_state_timestamp: turn.wall.0,
+            current_state_timestamp: ctx.wall.0,
             members: members.iter().map(member).collect(),
             protocol: Some(protocol),
         }
@@ -235,8 +241,8 @@ impl ConsumerGroup {
 }
 
 fn allows_downgrade(members: usize, settings: &GroupSettings) -> bool {
-    let has_room = i32::try_from(members).is_ok_and(|members| members <= settings.max_size);
-    settings.consumer_migration_policy.allows_downgrade() && has_room
+    let has_capacity = i32::try_from(members).is_ok_and(|members| members <= settings.max_size);
+    settings.consumer_migration_policy.allows_downgrade() && has_capacity
 }
 
 /// The common protocol that most members prefer.

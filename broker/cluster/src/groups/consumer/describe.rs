@@ -14,7 +14,7 @@ use crate::groups::settings::GroupSettings;
 use crate::metadata::{Image, Topics};
 
 /// Kafka's member type codes: classic, then consumer.
-const TYPES: [i8; 2] = [0, 1];
+const MEMBER_TYPES: [i8; 2] = [0, 1];
 
 impl ConsumerGroup {
     pub(in crate::groups) fn described(&self, image: &Image, settings: &GroupSettings) -> DescribedGroup {
@@ -49,7 +49,7 @@ impl ConsumerGroup {
             subscribed_topic_regex: metadata.subscribed_topic_regex.clone(),
             assignment: described(has.into_iter(), topics),
             target_assignment: described(target, topics),
-            member_type: TYPES[usize::from(!member.is_classic())],
+            member_type: MEMBER_TYPES[usize::from(!member.is_classic())],
         }
     }
 }

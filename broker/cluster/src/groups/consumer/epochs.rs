@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::member::Member;
 use super::{ConsumerGroup, records};
-use crate::groups::turn::Turn;
+use crate::groups::context::DecisionContext;
 
 impl ConsumerGroup {
     /// The group epoch after a member changes from `old` to `new`. Topic metadata is checked once per image.
@@ -13,24 +13,24 @@ impl ConsumerGroup {
         &self,
         is_new_epoch: bool,
         (old, new): (&Member, &Member),
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) -> i32 {
-        let (offset, epoch) = self.looked_at.get();
+        let (offset, epoch) = self.hash_checked_at.get();
         // A cached epoch above the group's means that the request that bumped it was rejected after all.
-        if !is_new_epoch && offset == turn.image.offset && epoch <= self.epoch {
+        if !is_new_epoch && offset == ctx.image.offset && epoch <= self.epoch {
             return self.epoch;
         }
         let topics = self.topics_after(old, new);
-        let hash = turn.watch.metadata_hash(topics.into_iter(), turn.image);
+        let hash = ctx.transient.metadata_hash(topics.into_iter(), ctx.image);
         let mut epoch = self.epoch;
         if is_new_epoch || hash != self.metadata_hash {
             epoch += 1;
-            turn.record(records::epoch(&self.id, epoch, hash));
-            turn.tally.consumer_rebalances += 1;
+            ctx.record(records::epoch(&self.id, epoch, hash));
+            ctx.tally.consumer_rebalances += 1;
         }
-        self.looked_at.set((turn.image.offset, epoch));
+        self.hash_checked_at.set((ctx.image.offset, epoch));
         if self.has_partition_metadata {
-            turn.record(records::no_partition_metadata(&self.id));
+            ctx.record(records::partition_metadata_tombstone(&self.id));
         }
         epoch
     }
@@ -44,7 +44,7 @@ impl ConsumerGroup {
         if let Some(pattern) = old.pattern().filter(|pattern| new.pattern() != Some(*pattern))
             && self.patterns.get(pattern) == Some(&1)
         {
-            lost.extend(self.stood_for(pattern));
+            lost.extend(self.resolved_topics(pattern));
         }
         let mut topics = self.topics_without(&lost);
         // A new member's topics are not counted until its record is applied.
@@ -53,15 +53,15 @@ impl ConsumerGroup {
     }
 
     /// All subscribed topics after removing these members and the patterns that only they use.
-    pub(super) fn topics_without_members(&self, gone: &[&Member], patterns: &[&str]) -> BTreeSet<&str> {
-        let names = gone.iter().flat_map(|member| member.topics().iter().map(String::as_str));
+    pub(super) fn topics_without_members(&self, removed: &[&Member], patterns: &[&str]) -> BTreeSet<&str> {
+        let names = removed.iter().flat_map(|member| member.topics().iter().map(String::as_str));
         let lost: Vec<&str> =
-            names.chain(patterns.iter().flat_map(|pattern| self.stood_for(pattern))).collect();
+            names.chain(patterns.iter().flat_map(|pattern| self.resolved_topics(pattern))).collect();
         self.topics_without(&lost)
     }
 
     /// The topics that a pattern matched when it was last resolved.
-    pub(super) fn stood_for<'a>(&'a self, pattern: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    pub(super) fn resolved_topics<'a>(&'a self, pattern: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         let resolved = self.resolved.get(pattern);
         resolved.into_iter().flat_map(|resolved| resolved.topics.iter().map(String::as_str))
     }

@@ -14,104 +14,104 @@ use protocol::messages::{
 
 use super::member::{Member, State, epoch};
 use super::patterns::Change;
-use super::reconcile::{Lost, Step};
-use super::{ConsumerGroup, Refusal, conversion, leave, records, request};
+use super::reconcile::{Step, UnknownState};
+use super::{ConsumerGroup, MemberError, conversion, leave, records, request};
+use crate::groups::context::DecisionContext;
 use crate::groups::group::{Group, Kind};
 use crate::groups::name::Name;
 use crate::groups::timers::Wait;
-use crate::groups::turn::Turn;
-use crate::groups::{Asked, Client};
+use crate::groups::{Client, IncomingRequest};
 use crate::machine::Timestamp;
 
 pub(in crate::groups) fn decide(
     groups: &mut BTreeMap<Name, Group>,
-    asked: &Asked<ConsumerGroupHeartbeatRequest>,
-    turn: &mut Turn<'_>,
+    incoming: &IncomingRequest<ConsumerGroupHeartbeatRequest>,
+    ctx: &mut DecisionContext<'_>,
 ) -> ConsumerGroupHeartbeatResponse {
-    let before = turn.records.len();
-    let request = &asked.request;
+    let before = ctx.records.len();
+    let request = &incoming.request;
     let decided =
-        request::check(request, asked.version, turn.settings).and_then(|()| match request.member_epoch {
-            epoch::LEAVE | epoch::LEAVE_STATIC => leave::leave(groups, request, turn),
-            epoch => beat_in_group(groups, asked, epoch == epoch::JOIN, turn),
+        request::check(request, incoming.version, ctx.settings).and_then(|()| match request.member_epoch {
+            epoch::LEAVE | epoch::LEAVE_STATIC => leave::leave(groups, request, ctx),
+            epoch => heartbeat_or_create_group(groups, incoming, epoch == epoch::JOIN, ctx),
         });
-    decided.unwrap_or_else(|refusal| {
-        turn.records.truncate(before);
+    decided.unwrap_or_else(|rejection| {
+        ctx.records.truncate(before);
         ConsumerGroupHeartbeatResponse {
-            error_code: refusal.error.0,
-            error_message: Some(refusal.text),
+            error_code: rejection.error.0,
+            error_message: Some(rejection.text),
             ..Default::default()
         }
     })
 }
 
-fn beat_in_group(
+fn heartbeat_or_create_group(
     groups: &mut BTreeMap<Name, Group>,
-    asked: &Asked<ConsumerGroupHeartbeatRequest>,
+    incoming: &IncomingRequest<ConsumerGroupHeartbeatRequest>,
     joins: bool,
-    turn: &mut Turn<'_>,
-) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
-    let id = &*asked.request.group_id;
-    let not_found = |text: String| Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, text));
-    let founded = match groups.get_mut(id) {
-        Some(Group { kind: Kind::Consumer(group), .. }) => return beat(group, asked, turn),
+    ctx: &mut DecisionContext<'_>,
+) -> Result<ConsumerGroupHeartbeatResponse, MemberError> {
+    let id = &*incoming.request.group_id;
+    let not_found = |text: String| Err(MemberError::new(ErrorCode::GROUP_ID_NOT_FOUND, text));
+    let new_group = match groups.get_mut(id) {
+        Some(Group { kind: Kind::Consumer(group), .. }) => return handle_heartbeat(group, incoming, ctx),
         None if !joins => return not_found(format!("Consumer group {id} not found.")),
         Some(_) if !joins => return not_found(format!("Group {id} is not a consumer group.")),
         None => ConsumerGroup::new(&id.into()),
         Some(Group { kind: Kind::Classic(group), .. }) => {
             if group.is_empty() {
-                turn.record(group.gone());
+                ctx.record(group.tombstone());
                 ConsumerGroup::new(&id.into())
             } else {
-                conversion::upgraded(group, &id.into(), turn)?
+                conversion::upgrade(group, &id.into(), ctx)?
             }
         }
     };
-    beat(&founded, asked, turn)
+    handle_heartbeat(&new_group, incoming, ctx)
 }
 
-fn beat(
+fn handle_heartbeat(
     group: &ConsumerGroup,
-    asked: &Asked<ConsumerGroupHeartbeatRequest>,
-    turn: &mut Turn<'_>,
-) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
-    let request = &asked.request;
-    group.check_room(&request.member_id, turn)?;
+    incoming: &IncomingRequest<ConsumerGroupHeartbeatRequest>,
+    ctx: &mut DecisionContext<'_>,
+) -> Result<ConsumerGroupHeartbeatResponse, MemberError> {
+    let request = &incoming.request;
+    group.check_capacity(&request.member_id, ctx)?;
     let id = match &*request.member_id {
-        "" => asked.fresh_id.to_string(),
+        "" => incoming.fresh_id.to_string(),
         id => id.to_owned(),
     };
     let owns = request.topic_partitions.as_deref();
     let joins = request.member_epoch == epoch::JOIN;
     let old = match request.instance_id.as_deref() {
         None => group.dynamic_member(&id, joins)?,
-        Some(instance) => group.static_member(&id, instance, joins, false, turn)?,
+        Some(instance) => group.static_member(&id, instance, joins, false, ctx)?,
     };
     check_epoch(&old, request.member_epoch, owns)?;
-    let metadata = said(request, &asked.client, &old);
+    let metadata = updated_metadata(request, &incoming.client, &old);
     let mut member = Member { metadata, ..old.clone().into_owned() };
-    let has_other_topics = group.record_metadata(&old, &member, turn);
-    let pattern = group.change_pattern((&old, &member), &asked.client, turn)?;
+    let has_other_topics = group.record_metadata(&old, &member, ctx);
+    let pattern = group.change_pattern((&old, &member), &incoming.client, ctx)?;
     let has_subscription_changed = has_other_topics || pattern != Change::None;
     let has_other_assignor = old.metadata.server_assignor != member.metadata.server_assignor;
     let is_new_epoch = has_other_topics || has_other_assignor || pattern == Change::Resolved;
-    let group_epoch = group.next_epoch(is_new_epoch, (&old, &member), turn);
-    let (target_epoch, target) = group.next_target(group_epoch, &member, turn);
-    let way = Way { target_epoch, target: &target, has_subscription_changed, owns };
-    member = group.reconcile(member, &way, turn)?;
-    let times = turn.settings.consumer_times(&group.id, turn.image);
-    let due = turn.after(times.session_timeout_ms);
-    turn.watch.set((&group.id, &member.id), Wait::Session, due, turn.timers);
-    let heard = turn.watch.heard(&group.id, &member.id, turn.wall);
-    let shows_assignment = joins
+    let group_epoch = group.next_epoch(is_new_epoch, (&old, &member), ctx);
+    let (target_epoch, target) = group.next_target(group_epoch, &member, ctx);
+    let goal = Goal { target_epoch, target: &target, has_subscription_changed, owns };
+    member = group.reconcile(member, &goal, ctx)?;
+    let times = ctx.settings.consumer_times(&group.id, ctx.image);
+    let due = ctx.after(times.session_timeout_ms);
+    ctx.transient.set((&group.id, &member.id), Wait::Session, due, ctx.timers);
+    let last_heartbeat = ctx.transient.record_heartbeat(&group.id, &member.id, ctx.wall);
+    let includes_assignment = joins
         || is_full(request)
         || old.assigned != member.assigned
-        || may_have_missed(heard, times.heartbeat_interval_ms, turn.wall);
+        || may_have_missed(last_heartbeat, times.heartbeat_interval_ms, ctx.wall);
     Ok(ConsumerGroupHeartbeatResponse {
         member_id: Some(member.id.as_ref().to_owned()),
         member_epoch: member.epoch,
         heartbeat_interval_ms: times.heartbeat_interval_ms,
-        assignment: shows_assignment.then(|| assignment(&member)),
+        assignment: includes_assignment.then(|| assignment(&member)),
         ..Default::default()
     })
 }
@@ -126,9 +126,10 @@ fn is_full(request: &ConsumerGroupHeartbeatRequest) -> bool {
 /// then send a full request as they should. Without the assignment from that response they would never revoke
 /// or receive partitions. Uses wall-clock time, because the members' clock is paused while responses are
 /// delayed.
-fn may_have_missed(heard: Option<Timestamp>, heartbeat_interval_ms: i32, now: Timestamp) -> bool {
+fn may_have_missed(last_heartbeat: Option<Timestamp>, heartbeat_interval_ms: i32, now: Timestamp) -> bool {
     let waits_ms = i64::from(heartbeat_interval_ms) * 3 / 2;
-    heard.is_none_or(|heard| !(0..=waits_ms).contains(&now.0.saturating_sub(heard.0)))
+    last_heartbeat
+        .is_none_or(|last_heartbeat| !(0..=waits_ms).contains(&now.0.saturating_sub(last_heartbeat.0)))
 }
 
 fn assignment(member: &Member) -> Assignment {
@@ -138,7 +139,7 @@ fn assignment(member: &Member) -> Assignment {
 
 /// Merges the request into the member's metadata; omitted fields keep their values. Returns the same `Rc` if
 /// nothing changed.
-fn said(
+fn updated_metadata(
     request: &ConsumerGroupHeartbeatRequest,
     client: &Client,
     old: &Member,
@@ -179,14 +180,14 @@ fn said(
     })
 }
 
-fn check_epoch(member: &Member, received: i32, owns: Option<&[TopicPartitions]>) -> Result<(), Refusal> {
+fn check_epoch(member: &Member, received: i32, owns: Option<&[TopicPartitions]>) -> Result<(), MemberError> {
     let known = member.epoch;
     let fenced = |compared: &str| {
         let text = format!(
             "The consumer group member has a {compared} member epoch ({received}) than the one known by the group \
              coordinator ({known}). The member must abandon all its partitions and rejoin."
         );
-        Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, text))
+        Err(MemberError::new(ErrorCode::FENCED_MEMBER_EPOCH, text))
     };
     // The member may have missed the response with its new epoch. It then owns only partitions that are still
     // assigned to it.
@@ -208,7 +209,7 @@ fn check_epoch(member: &Member, received: i32, owns: Option<&[TopicPartitions]>)
 }
 
 /// The inputs for reconciling a member with its target assignment.
-pub(super) struct Way<'a> {
+pub(super) struct Goal<'a> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a crate::groups::assignment::Assignment,
     pub(super) has_subscription_changed: bool,
@@ -216,23 +217,23 @@ pub(super) struct Way<'a> {
 }
 
 impl ConsumerGroup {
-    pub(super) fn check_room(&self, member: &str, turn: &Turn<'_>) -> Result<(), Refusal> {
-        let max = turn.settings.consumer_max_size;
+    pub(super) fn check_capacity(&self, member: &str, ctx: &DecisionContext<'_>) -> Result<(), MemberError> {
+        let max = ctx.settings.consumer_max_size;
         let is_full = i32::try_from(self.members.len()).is_ok_and(|members| members >= max);
         if is_full && !self.members.contains_key(member) {
             let text = format!("The consumer group has reached its maximum capacity of {max} members.");
-            return Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, text));
+            return Err(MemberError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, text));
         }
         Ok(())
     }
 
-    pub(super) fn dynamic_member(&self, id: &str, joins: bool) -> Result<Cow<'_, Member>, Refusal> {
+    pub(super) fn dynamic_member(&self, id: &str, joins: bool) -> Result<Cow<'_, Member>, MemberError> {
         match self.members.get(id) {
             Some(member) => Ok(Cow::Borrowed(member)),
             None if joins => Ok(Cow::Owned(Member::new(id.into()))),
             None => {
                 let text = format!("Member {id} is not a member of group {}.", self.id);
-                Err(Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, text))
+                Err(MemberError::new(ErrorCode::UNKNOWN_MEMBER_ID, text))
             }
         }
     }
@@ -244,8 +245,8 @@ impl ConsumerGroup {
         instance: &str,
         joins: bool,
         is_classic: bool,
-        turn: &mut Turn<'_>,
-    ) -> Result<Cow<'_, Member>, Refusal> {
+        ctx: &mut DecisionContext<'_>,
+    ) -> Result<Cow<'_, Member>, MemberError> {
         let current = self.instance(instance);
         if !joins {
             return self.current_member(id, instance).map(Cow::Borrowed);
@@ -259,39 +260,39 @@ impl ConsumerGroup {
                  {} member.",
                 current.id
             );
-            return Err(Refusal::new(ErrorCode::UNRELEASED_INSTANCE_ID, text));
+            return Err(MemberError::new(ErrorCode::UNRELEASED_INSTANCE_ID, text));
         }
         let member =
             Member { id: id.into(), epoch: epoch::JOIN, previous_epoch: epoch::JOIN, ..current.clone() };
-        turn.records.extend(records::no_such_member(&self.id, &current.id));
-        turn.record(records::member(&self.id, &member));
+        ctx.records.extend(records::member_removal(&self.id, &current.id));
+        ctx.record(records::member(&self.id, &member));
         let target = self.target.members.get(&current.id).cloned().unwrap_or_default();
-        turn.record(records::target(&self.id, &member.id, &target));
-        turn.record(records::assigned(&self.id, &member));
+        ctx.record(records::target(&self.id, &member.id, &target));
+        ctx.record(records::assigned(&self.id, &member));
         Ok(Cow::Owned(member))
     }
 
     /// Returns the member for an instance id, if it has this member id.
-    pub(super) fn current_member(&self, id: &str, instance: &str) -> Result<&Member, Refusal> {
+    pub(super) fn current_member(&self, id: &str, instance: &str) -> Result<&Member, MemberError> {
         let Some(current) = self.instance(instance) else {
             let text = format!("Instance id {instance} is unknown.");
-            return Err(Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, text));
+            return Err(MemberError::new(ErrorCode::UNKNOWN_MEMBER_ID, text));
         };
         if *current.id != *id {
             let text = format!(
                 "Static member {id} with instance id {instance} was fenced by member {}.",
                 current.id
             );
-            return Err(Refusal::new(ErrorCode::FENCED_INSTANCE_ID, text));
+            return Err(MemberError::new(ErrorCode::FENCED_INSTANCE_ID, text));
         }
         Ok(current)
     }
 
     /// Writes the member's record if its metadata changed. Returns true if its subscribed topic names
     /// changed.
-    pub(super) fn record_metadata(&self, old: &Member, new: &Member, turn: &mut Turn<'_>) -> bool {
+    pub(super) fn record_metadata(&self, old: &Member, new: &Member, ctx: &mut DecisionContext<'_>) -> bool {
         if old.metadata != new.metadata {
-            turn.record(records::member(&self.id, new));
+            ctx.record(records::member(&self.id, new));
         }
         old.topics() != new.topics()
     }
@@ -300,44 +301,44 @@ impl ConsumerGroup {
     pub(super) fn reconcile(
         &self,
         member: Member,
-        way: &Way<'_>,
-        turn: &mut Turn<'_>,
-    ) -> Result<Member, Refusal> {
-        if !way.has_subscription_changed && member.is_reconciled_to(way.target_epoch) {
+        goal: &Goal<'_>,
+        ctx: &mut DecisionContext<'_>,
+    ) -> Result<Member, MemberError> {
+        if !goal.has_subscription_changed && member.is_reconciled_to(goal.target_epoch) {
             return Ok(member);
         }
-        let subscribed = self.subscribed_topics(&member, &turn.image.topics);
+        let subscribed = self.subscribed_topics(&member, &ctx.image.topics);
         let step = Step {
-            target_epoch: way.target_epoch,
-            target: way.target,
+            target_epoch: goal.target_epoch,
+            target: goal.target,
             subscribed: &subscribed,
-            has_subscription_changed: way.has_subscription_changed,
-            owns: way.owns,
+            has_subscription_changed: goal.has_subscription_changed,
+            owns: goal.owns,
             is_owned: &|topic, partition| self.is_owned(topic, partition),
         };
-        let moved = step.of(&member).map_err(|Lost| {
+        let moved = step.of(&member).map_err(|UnknownState| {
             let text = "The consumer group member is in a unknown state. The member must abandon all its partitions and \
                         rejoin.";
-            Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, text)
+            MemberError::new(ErrorCode::FENCED_MEMBER_EPOCH, text)
         })?;
         if moved == member {
             return Ok(member);
         }
-        turn.record(records::assigned(&self.id, &moved));
+        ctx.record(records::assigned(&self.id, &moved));
         if moved.is_classic() {
             return Ok(moved);
         }
         if moved.state == State::UnrevokedPartitions {
-            self.watch_revoking(&moved, turn);
+            self.start_revocation_timer(&moved, ctx);
         } else {
-            turn.watch.stop(&self.id, &moved.id, Wait::Revoke);
+            ctx.transient.stop(&self.id, &moved.id, Wait::Revoke);
         }
         Ok(moved)
     }
 
-    pub(super) fn watch_revoking(&self, member: &Member, turn: &mut Turn<'_>) {
-        let due = turn.after(member.metadata.rebalance_timeout_ms);
-        turn.watch.set_revoke_epoch(&self.id, &member.id, member.epoch);
-        turn.watch.set((&self.id, &member.id), Wait::Revoke, due, turn.timers);
+    pub(super) fn start_revocation_timer(&self, member: &Member, ctx: &mut DecisionContext<'_>) {
+        let due = ctx.after(member.metadata.rebalance_timeout_ms);
+        ctx.transient.set_revoke_epoch(&self.id, &member.id, member.epoch);
+        ctx.transient.set((&self.id, &member.id), Wait::Revoke, due, ctx.timers);
     }
 }

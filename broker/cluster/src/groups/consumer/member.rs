@@ -42,14 +42,14 @@ pub(in crate::groups) struct Member {
     /// Kept because the member may have missed the last response.
     pub(super) previous_epoch: i32,
     pub(super) state: State,
-    pub(super) assigned: Rc<Owned>,
-    pub(super) revoking: Rc<Owned>,
+    pub(super) assigned: Rc<OwnedPartitions>,
+    pub(super) revoking: Rc<OwnedPartitions>,
 }
 
 /// Partitions, each with the epoch at which it was assigned to the member. Sorted by topic and partition,
 /// with no empty topics. Every member has such lists, and most are short.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::groups) struct Owned(Vec<(Uuid, Vec<(i32, i32)>)>);
+pub(in crate::groups) struct OwnedPartitions(Vec<(Uuid, Vec<(i32, i32)>)>);
 
 impl Member {
     pub(super) fn new(id: Name) -> Self {
@@ -110,8 +110,9 @@ impl Member {
         self.epoch = value.member_epoch;
         self.previous_epoch = value.previous_member_epoch;
         self.state = State::from_code(value.state);
-        self.assigned = Rc::new(Owned::from_record(&value.assigned_partitions, value.member_epoch));
-        self.revoking = Rc::new(Owned::from_record(&value.partitions_pending_revocation, value.member_epoch));
+        self.assigned = Rc::new(OwnedPartitions::from_record(&value.assigned_partitions, value.member_epoch));
+        self.revoking =
+            Rc::new(OwnedPartitions::from_record(&value.partitions_pending_revocation, value.member_epoch));
     }
 
     pub(super) fn assignment_value(&self) -> ConsumerGroupCurrentMemberAssignmentValue {
@@ -145,19 +146,19 @@ impl State {
     }
 }
 
-impl Owned {
+impl OwnedPartitions {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     pub(super) fn epoch_of(&self, topic: Uuid, partition: i32) -> Option<i32> {
-        let of = &self.0[self.place_of(topic).ok()?].1;
+        let of = &self.0[self.index_of(topic).ok()?].1;
         let at = of.binary_search_by_key(&partition, |(partition, _)| *partition).ok()?;
         Some(of[at].1)
     }
 
     pub(super) fn has_topic(&self, topic: Uuid) -> bool {
-        self.place_of(topic).is_ok()
+        self.index_of(topic).is_ok()
     }
 
     pub(super) fn contains(&self, topic: Uuid, partition: i32) -> bool {
@@ -165,7 +166,7 @@ impl Owned {
     }
 
     pub(super) fn insert(&mut self, topic: Uuid, partition: i32, since: i32) {
-        let at = self.place_of(topic).unwrap_or_else(|at| {
+        let at = self.index_of(topic).unwrap_or_else(|at| {
             self.0.insert(at, (topic, Vec::with_capacity(1)));
             at
         });
@@ -199,12 +200,12 @@ impl Owned {
         other.iter().for_each(|(topic, partition, since)| self.insert(topic, partition, since));
     }
 
-    fn place_of(&self, topic: Uuid) -> Result<usize, usize> {
+    fn index_of(&self, topic: Uuid) -> Result<usize, usize> {
         self.0.binary_search_by_key(&topic, |(topic, _)| *topic)
     }
 
     /// The same partitions with all assignment epochs reset to 0.
-    pub(super) fn since_ever(&self) -> Self {
+    pub(super) fn with_epochs_reset(&self) -> Self {
         self.iter().map(|(topic, partition, _)| (topic, partition, 0)).collect()
     }
 
@@ -231,7 +232,7 @@ impl Owned {
     }
 }
 
-impl FromIterator<(Uuid, i32, i32)> for Owned {
+impl FromIterator<(Uuid, i32, i32)> for OwnedPartitions {
     fn from_iter<I: IntoIterator<Item = (Uuid, i32, i32)>>(parts: I) -> Self {
         let mut owned = Self::default();
         parts.into_iter().for_each(|(topic, partition, since)| owned.insert(topic, partition, since));

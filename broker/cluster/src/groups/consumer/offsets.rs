@@ -14,7 +14,7 @@ const FIRST_VERSION_WITH_EPOCHS: i16 = 9;
 impl ConsumerGroup {
     /// `will_be_kept` returns whether a partition's metadata is short enough. Partitions that fail it are not
     /// validated here.
-    pub(in crate::groups) fn admit_commit(
+    pub(in crate::groups) fn validate_commit(
         &self,
         request: &OffsetCommitRequest,
         version: i16,
@@ -54,7 +54,11 @@ impl ConsumerGroup {
     }
 
     /// A fetch without a member id is always allowed.
-    pub(in crate::groups) fn admit_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
+    pub(in crate::groups) fn validate_fetch(
+        &self,
+        member: Option<&str>,
+        epoch: i32,
+    ) -> Result<(), ErrorCode> {
         if member.is_none() && epoch < 0 {
             return Ok(());
         }

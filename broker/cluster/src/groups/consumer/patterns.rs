@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use protocol::error_code::ErrorCode;
 
 use super::member::Member;
-use super::{ConsumerGroup, Refusal, records};
+use super::{ConsumerGroup, MemberError, records};
 use crate::groups::Client;
+use crate::groups::context::DecisionContext;
 use crate::groups::subscription::TopicPattern;
 use crate::groups::timers::Timer;
-use crate::groups::turn::Turn;
 
 /// How a member's regex changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(super) enum Change {
 }
 
 /// The minimum time between two resolutions, however often topics are created or members join.
-const LOOKUP_EVERY_MS: i64 = 10_000;
+const RESOLVE_INTERVAL_MIN_MS: i64 = 10_000;
 
 impl ConsumerGroup {
     /// Handles the regex of a member that changes from `old` to `new`.
@@ -31,14 +31,14 @@ impl ConsumerGroup {
         &self,
         (old, new): (&Member, &Member),
         client: &Client,
-        turn: &mut Turn<'_>,
-    ) -> Result<Change, Refusal> {
+        ctx: &mut DecisionContext<'_>,
+    ) -> Result<Change, MemberError> {
         let mut change = Change::None;
         let mut is_unknown = false;
         if old.metadata.subscribed_topic_regex != new.metadata.subscribed_topic_regex {
             change = Change::Updated;
             if let Some(old) = old.pattern().filter(|old| self.patterns.get(*old) == Some(&1)) {
-                turn.record(records::no_pattern(&self.id, old));
+                ctx.record(records::pattern_tombstone(&self.id, old));
             }
             match (old.pattern(), new.pattern()) {
                 (_, Some(new)) if !self.patterns.contains_key(new) => {
@@ -51,35 +51,35 @@ impl ConsumerGroup {
             }
         }
         if is_unknown || !self.patterns.is_empty() {
-            self.plan_lookup(is_unknown, (old, new), client, turn);
+            self.schedule_resolution(is_unknown, (old, new), client, ctx);
         }
         Ok(change)
     }
 
-    fn plan_lookup(
+    fn schedule_resolution(
         &self,
         is_unknown: bool,
         (old, new): (&Member, &Member),
         client: &Client,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) {
-        if turn.watch.is_resolving(&self.id) {
+        if ctx.transient.is_resolving(&self.id) {
             return;
         }
         let (version, timestamp) =
             self.resolved.values().next().map_or((0, None), |it| (it.version, Some(it.timestamp)));
-        let since_ms = timestamp.map_or(i64::MAX, |timestamp| turn.wall.0.saturating_sub(timestamp));
+        let since_ms = timestamp.map_or(i64::MAX, |timestamp| ctx.wall.0.saturating_sub(timestamp));
         // Negative if the clock was set back. The elapsed time is then unknown.
-        if (0..=LOOKUP_EVERY_MS).contains(&since_ms) {
+        if (0..=RESOLVE_INTERVAL_MIN_MS).contains(&since_ms) {
             return;
         }
         let patterns = self.patterns_after(old, new);
         let is_due = is_unknown
             || patterns.len() != self.resolved.len()
-            || version < turn.watch.topics_changed(turn.image)
-            || !(0..=i64::from(turn.settings.consumer_regex_refresh_interval_ms)).contains(&since_ms);
-        if is_due && !patterns.is_empty() && turn.watch.plan_resolving(&self.id, client) {
-            turn.timers.push(turn.now, Timer::Resolve(self.id.clone()));
+            || version < ctx.transient.topics_changed(ctx.image)
+            || !(0..=i64::from(ctx.settings.consumer_regex_refresh_interval_ms)).contains(&since_ms);
+        if is_due && !patterns.is_empty() && ctx.transient.schedule_resolution(&self.id, client) {
+            ctx.timers.push(ctx.now, Timer::Resolve(self.id.clone()));
         }
     }
 
@@ -94,45 +94,45 @@ impl ConsumerGroup {
 
     /// Resolves the members' regexes. Kafka: all are authorized as the client whose heartbeat triggered the
     /// resolution.
-    pub(in crate::groups) fn resolve_patterns(&self, turn: &mut Turn<'_>) {
-        let client = turn.watch.resolves(&self.id).unwrap_or_default();
-        let (version, timestamp) = (turn.image.offset, turn.wall.0);
+    pub(in crate::groups) fn resolve_patterns(&self, ctx: &mut DecisionContext<'_>) {
+        let client = ctx.transient.take_resolution(&self.id).unwrap_or_default();
+        let (version, timestamp) = (ctx.image.offset, ctx.wall.0);
         let mut lost = Vec::new();
         let mut gained: Vec<String> = Vec::new();
         let mut is_new = false;
         for pattern in self.patterns.keys() {
             // It was valid when it arrived, but may have been written to the log by another version.
             let parsed = TopicPattern::parse(pattern);
-            let may_see = |topic: &&str| turn.settings.may_see(&client, topic, turn.image);
+            let may_see = |topic: &&str| ctx.settings.may_describe(&client, topic, ctx.image);
             let topics: Vec<String> = parsed.map_or(Vec::new(), |parsed| {
-                parsed.topics(&turn.image.topics).filter(may_see).map(str::to_owned).collect()
+                parsed.topics(&ctx.image.topics).filter(may_see).map(str::to_owned).collect()
             });
             let known = self.resolved.get(pattern).map_or(&[][..], |resolved| &resolved.topics);
             if known != topics {
                 is_new = true;
-                lost.extend(self.stood_for(pattern));
+                lost.extend(self.resolved_topics(pattern));
                 gained.extend(topics.iter().cloned());
             }
-            turn.record(records::pattern(&self.id, pattern, topics, version, timestamp));
+            ctx.record(records::pattern(&self.id, pattern, topics, version, timestamp));
         }
         let mut topics = self.topics_without(&lost);
         topics.extend(gained.iter().map(String::as_str));
-        let hash = turn.watch.metadata_hash(topics.into_iter(), turn.image);
+        let hash = ctx.transient.metadata_hash(topics.into_iter(), ctx.image);
         if is_new || hash != self.metadata_hash {
-            turn.record(records::epoch(&self.id, self.epoch + 1, hash));
-            turn.tally.consumer_rebalances += 1;
-            self.looked_at.set((turn.image.offset, self.epoch + 1));
+            ctx.record(records::epoch(&self.id, self.epoch + 1, hash));
+            ctx.tally.consumer_rebalances += 1;
+            self.hash_checked_at.set((ctx.image.offset, self.epoch + 1));
         }
     }
 }
 
-fn check(pattern: &str) -> Result<(), Refusal> {
+fn check(pattern: &str) -> Result<(), MemberError> {
     match TopicPattern::parse(pattern) {
         Ok(_) => Ok(()),
         Err(reason) => {
             let text =
                 format!("SubscribedTopicRegex `{pattern}` is not a valid regular expression: {reason}.");
-            Err(Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, text))
+            Err(MemberError::new(ErrorCode::INVALID_REGULAR_EXPRESSION, text))
         }
     }
 }

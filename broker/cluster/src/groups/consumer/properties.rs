@@ -14,7 +14,7 @@ use protocol::primitives::Writer;
 
 use crate::groups::consumer_protocol::parse_assignment;
 use crate::groups::group::Kind;
-use crate::groups::{Asked, Client, Command, GroupRecord, GroupSettings, Groups, Reply};
+use crate::groups::{Client, Command, GroupRecord, GroupSettings, Groups, IncomingRequest, Reply};
 use crate::machine::{Machine, Moment, Ticket, Timestamp, Uptime};
 use crate::metadata::{Image, MetadataRecord};
 
@@ -44,9 +44,9 @@ struct Consumer {
     topics: Vec<String>,
     pattern: Option<String>,
     /// The consumer has sent a full heartbeat.
-    has_said: bool,
+    sent_full_request: bool,
     owns: Parts,
-    shall_have: Parts,
+    assigned: Parts,
     /// Classic protocol: the consumer must rejoin.
     must_join: bool,
 }
@@ -96,16 +96,16 @@ impl World {
             1 => self.grow_topic(),
             2 if self.topics.len() > 1 => self.remove_topic(),
             3 | 4 if self.consumers.len() < 6 => self.add_consumer(),
-            5 => self.change_mind(),
-            6 => self.say_goodbye(),
-            7 if self.random.one_in(3) => drop(self.vanish()),
+            5 => self.change_subscription(),
+            6 => self.leave(),
+            7 if self.random.one_in(3) => drop(self.crash_consumer()),
             8 | 11 => {
                 let ms = self.random_ms();
-                self.pass(ms);
+                self.advance(ms);
             }
-            9 => self.say_nonsense(),
+            9 => self.send_invalid_heartbeat(),
             10 if self.random.one_in(4) => self.fail_over(),
-            _ => self.beat_someone(),
+            _ => self.heartbeat_random(),
         }
         self.check_owners();
     }
@@ -119,11 +119,11 @@ impl World {
     fn add_topic(&mut self) {
         let name = format!("t{}", self.image.offset + 1);
         let topic_id = Uuid::from_u64_pair(7, (self.image.offset + 2) as u64);
-        self.see(MetadataRecord::Topic(TopicRecord { name: name.clone(), topic_id }));
+        self.apply_metadata(MetadataRecord::Topic(TopicRecord { name: name.clone(), topic_id }));
         let partitions = 1 + self.random.below(5) as i32;
         for partition_id in 0..partitions {
             let record = PartitionRecord { partition_id, topic_id, replicas: vec![1], ..Default::default() };
-            self.see(MetadataRecord::Partition(record));
+            self.apply_metadata(MetadataRecord::Partition(record));
         }
         self.topics.push(name);
     }
@@ -133,16 +133,16 @@ impl World {
         let topic = self.image.topics.by_name(&self.topics[at]).unwrap();
         let (topic_id, partition_id) = (topic.id, topic.partitions().len() as i32);
         let record = PartitionRecord { partition_id, topic_id, replicas: vec![1], ..Default::default() };
-        self.see(MetadataRecord::Partition(record));
+        self.apply_metadata(MetadataRecord::Partition(record));
     }
 
     fn remove_topic(&mut self) {
         let at = self.random.below(self.topics.len() as u64) as usize;
         let topic_id = self.image.topics.by_name(&self.topics.remove(at)).unwrap().id;
-        self.see(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
+        self.apply_metadata(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
     }
 
-    fn see(&mut self, record: MetadataRecord) {
+    fn apply_metadata(&mut self, record: MetadataRecord) {
         self.image.apply(&record, self.image.offset + 1).unwrap();
     }
 
@@ -150,11 +150,11 @@ impl World {
         Moment { wall: Timestamp(self.now), uptime: Uptime(self.now) }
     }
 
-    fn pass(&mut self, ms: i64) {
+    fn advance(&mut self, ms: i64) {
         let until = self.now + ms;
         while let Some(Uptime(at)) = self.groups.deadline().filter(|at| at.0 <= until) {
             self.now = self.now.max(at);
-            self.ask(Command::Tick);
+            self.send(Command::Tick);
         }
         self.now = until;
     }
@@ -162,7 +162,7 @@ impl World {
     fn fail_over(&mut self) {
         self.groups = self.replayed();
         let loaded = self.groups.loaded(&self.image, self.moment());
-        self.take(&loaded.records);
+        self.apply_records(&loaded.records);
     }
 
     fn replayed(&self) -> Groups {
@@ -175,7 +175,7 @@ impl World {
 
     fn add_consumer(&mut self) {
         self.tickets += 1;
-        let (topics, pattern) = self.wishes();
+        let (topics, pattern) = self.random_subscription();
         let is_classic = pattern.is_none() && self.random.one_in(3);
         let instance = self.random.one_in(4).then(|| format!("i{}", self.random.below(3)));
         if instance.is_some() && self.consumers.iter().any(|it| it.instance == instance) {
@@ -189,51 +189,51 @@ impl World {
             epoch: 0,
             topics,
             pattern,
-            has_said: false,
+            sent_full_request: false,
             owns: Parts::new(),
-            shall_have: Parts::new(),
+            assigned: Parts::new(),
             must_join: true,
         });
-        self.beat(self.consumers.len() - 1);
+        self.heartbeat(self.consumers.len() - 1);
     }
 
-    fn wishes(&mut self) -> (Vec<String>, Option<String>) {
+    fn random_subscription(&mut self) -> (Vec<String>, Option<String>) {
         let mut topics = self.topics.clone();
         topics.retain(|_| !self.random.one_in(3));
         let pattern = ["t.*", ".*[0-4]", "t1.*"][self.random.below(3) as usize];
         (topics, self.random.one_in(4).then(|| pattern.to_owned()))
     }
 
-    fn change_mind(&mut self) {
-        let Some(at) = self.someone() else { return };
-        let (topics, pattern) = self.wishes();
+    fn change_subscription(&mut self) {
+        let Some(at) = self.random_consumer() else { return };
+        let (topics, pattern) = self.random_subscription();
         let consumer = &mut self.consumers[at];
         consumer.topics = topics;
         if !consumer.is_classic {
             // An omitted regex stays unchanged, so clear it with an empty one.
             consumer.pattern = pattern.or(consumer.pattern.take().map(|_| String::new()));
         }
-        (consumer.has_said, consumer.must_join) = (false, true);
+        (consumer.sent_full_request, consumer.must_join) = (false, true);
     }
 
-    fn someone(&mut self) -> Option<usize> {
+    fn random_consumer(&mut self) -> Option<usize> {
         let count = self.consumers.len() as u64;
         (count > 0).then(|| self.random.below(count) as usize)
     }
 
     /// Removes a consumer without notifying the coordinator.
-    fn vanish(&mut self) -> Option<Consumer> {
-        self.someone().map(|at| self.consumers.remove(at))
+    fn crash_consumer(&mut self) -> Option<Consumer> {
+        self.random_consumer().map(|at| self.consumers.remove(at))
     }
 
-    fn say_goodbye(&mut self) {
-        let Some(consumer) = self.vanish() else { return };
+    fn leave(&mut self) {
+        let Some(consumer) = self.crash_consumer() else { return };
         let (group_id, member_id) = (GROUP.to_owned(), consumer.id);
         if consumer.is_classic {
             let member = MemberIdentity { member_id, group_instance_id: consumer.instance, reason: None };
             let request = LeaveGroupRequest { group_id, members: vec![member], ..Default::default() };
-            let asked = self.asked(request, 5);
-            self.ask(Command::LeaveGroup(asked));
+            let incoming = self.incoming(request, 5);
+            self.send(Command::LeaveGroup(incoming));
         } else {
             let member_epoch = if consumer.instance.is_some() && self.random.one_in(2) { -2 } else { -1 };
             let instance_id = consumer.instance;
@@ -244,13 +244,13 @@ impl World {
                 instance_id,
                 ..Default::default()
             };
-            let asked = self.asked(request, 1);
-            self.ask(Command::ConsumerGroupHeartbeat(asked));
+            let incoming = self.incoming(request, 1);
+            self.send(Command::ConsumerGroupHeartbeat(incoming));
         }
     }
 
-    fn say_nonsense(&mut self) {
-        let id = self.someone().map_or_else(String::new, |at| self.consumers[at].id.clone());
+    fn send_invalid_heartbeat(&mut self) {
+        let id = self.random_consumer().map_or_else(String::new, |at| self.consumers[at].id.clone());
         let topic_id = Uuid::from_u64_pair(7, self.random.below(9));
         let request = ConsumerGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
@@ -264,68 +264,69 @@ impl World {
         let is_true =
             self.consumers.iter().any(|it| it.id == request.member_id && it.epoch == request.member_epoch);
         if !is_true {
-            let asked = self.asked(request, 1);
-            self.ask(Command::ConsumerGroupHeartbeat(asked));
+            let incoming = self.incoming(request, 1);
+            self.send(Command::ConsumerGroupHeartbeat(incoming));
         }
     }
 
-    fn beat_someone(&mut self) {
-        if let Some(at) = self.someone() {
-            self.beat(at);
+    fn heartbeat_random(&mut self) {
+        if let Some(at) = self.random_consumer() {
+            self.heartbeat(at);
         }
     }
 
-    fn beat(&mut self, at: usize) {
-        if self.consumers[at].is_classic { self.beat_classic(at) } else { self.beat_consumer(at) }
+    fn heartbeat(&mut self, at: usize) {
+        if self.consumers[at].is_classic { self.heartbeat_classic(at) } else { self.heartbeat_consumer(at) }
     }
 
-    fn beat_consumer(&mut self, at: usize) {
-        let loses_answer = self.random.one_in(10);
+    fn heartbeat_consumer(&mut self, at: usize) {
+        let loses_response = self.random.one_in(10);
         let consumer = &mut self.consumers[at];
         // Revoke before acquiring.
-        consumer.owns.retain(|part| consumer.shall_have.contains(part));
-        let says_all = consumer.epoch == 0 || !consumer.has_said;
+        consumer.owns.retain(|part| consumer.assigned.contains(part));
+        let is_full = consumer.epoch == 0 || !consumer.sent_full_request;
         let request = ConsumerGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
             member_id: consumer.id.clone(),
             member_epoch: consumer.epoch,
             instance_id: consumer.instance.clone(),
-            rebalance_timeout_ms: if says_all { 30_000 } else { -1 },
-            subscribed_topic_names: says_all.then(|| consumer.topics.clone()),
-            subscribed_topic_regex: if says_all { consumer.pattern.clone() } else { None },
+            rebalance_timeout_ms: if is_full { 30_000 } else { -1 },
+            subscribed_topic_names: is_full.then(|| consumer.topics.clone()),
+            subscribed_topic_regex: if is_full { consumer.pattern.clone() } else { None },
             topic_partitions: Some(by_topic(&consumer.owns)),
             ..Default::default()
         };
-        let asked = self.asked(request, 1);
-        let Some(Reply::ConsumerGroupHeartbeat(answer)) = self.ask(Command::ConsumerGroupHeartbeat(asked))
+        let incoming = self.incoming(request, 1);
+        let Some(Reply::ConsumerGroupHeartbeat(response)) =
+            self.send(Command::ConsumerGroupHeartbeat(incoming))
         else {
             panic!("a heartbeat gets an immediate response");
         };
         let consumer = &mut self.consumers[at];
-        if loses_answer {
-            consumer.has_said = false;
+        if loses_response {
+            consumer.sent_full_request = false;
             return;
         }
-        if answer.error_code != 0 {
+        if response.error_code != 0 {
             // Fenced: drop all partitions and rejoin.
             consumer.epoch = 0;
-            (consumer.owns, consumer.shall_have) = Default::default();
-            consumer.has_said = false;
+            (consumer.owns, consumer.assigned) = Default::default();
+            consumer.sent_full_request = false;
             return;
         }
-        consumer.has_said = true;
-        consumer.epoch = answer.member_epoch;
-        if let Some(assignment) = answer.assignment {
+        consumer.sent_full_request = true;
+        consumer.epoch = response.member_epoch;
+        if let Some(assignment) = response.assignment {
             let parts = assignment.topic_partitions.into_iter();
-            consumer.shall_have =
+            consumer.assigned =
                 parts.flat_map(|it| it.partitions.into_iter().map(move |part| (it.topic_id, part))).collect();
         }
-        if consumer.owns.is_subset(&consumer.shall_have) {
-            consumer.owns.clone_from(&consumer.shall_have);
+        if consumer.owns.is_subset(&consumer.assigned) {
+            consumer.owns.clone_from(&consumer.assigned);
         }
     }
 
-    fn beat_classic(&mut self, at: usize) {
+    fn heartbeat_classic(&mut self, at: usize) {
         let consumer = &self.consumers[at];
         if consumer.must_join {
             return self.join_classic(at);
@@ -336,14 +337,14 @@ impl World {
             member_id: consumer.id.clone(),
             group_instance_id: consumer.instance.clone(),
         };
-        let asked = self.asked(request, 4);
-        let Some(Reply::Heartbeat(answer)) = self.ask(Command::Heartbeat(asked)) else {
+        let incoming = self.incoming(request, 4);
+        let Some(Reply::Heartbeat(response)) = self.send(Command::Heartbeat(incoming)) else {
             panic!("a heartbeat gets an immediate response");
         };
-        self.heed(at, answer.error_code);
+        self.handle_error(at, response.error_code);
     }
 
-    fn heed(&mut self, at: usize, error: i16) {
+    fn handle_error(&mut self, at: usize, error: i16) {
         use protocol::error_code::ErrorCode as E;
         let consumer = &mut self.consumers[at];
         match protocol::error_code::ErrorCode(error) {
@@ -351,7 +352,7 @@ impl World {
             E::REBALANCE_IN_PROGRESS => consumer.must_join = true,
             _ => {
                 consumer.must_join = true;
-                (consumer.owns, consumer.shall_have) = Default::default();
+                (consumer.owns, consumer.assigned) = Default::default();
                 consumer.id.clear();
             }
         }
@@ -383,15 +384,15 @@ impl World {
             protocols: vec![protocol],
             reason: None,
         };
-        let asked = self.asked(request, 3);
-        match self.ask(Command::JoinGroup(asked)) {
-            Some(Reply::JoinGroup(answer)) if answer.error_code == 0 => {
+        let incoming = self.incoming(request, 3);
+        match self.send(Command::JoinGroup(incoming)) {
+            Some(Reply::JoinGroup(response)) if response.error_code == 0 => {
                 let consumer = &mut self.consumers[at];
-                (consumer.id, consumer.epoch) = (answer.member_id, answer.generation_id);
+                (consumer.id, consumer.epoch) = (response.member_id, response.generation_id);
                 consumer.must_join = false;
                 self.sync_classic(at);
             }
-            Some(Reply::JoinGroup(answer)) => self.heed(at, answer.error_code),
+            Some(Reply::JoinGroup(response)) => self.handle_error(at, response.error_code),
             // The join is parked in a classic group. The test treats the consumer as dead.
             _ => drop(self.consumers.remove(at)),
         }
@@ -408,10 +409,10 @@ impl World {
             protocol_name: Some("range".to_owned()),
             assignments: Vec::new(),
         };
-        let asked = self.asked(request, 5);
-        match self.ask(Command::SyncGroup(asked)) {
-            Some(Reply::SyncGroup(answer)) if answer.error_code == 0 => {
-                let assignment = parse_assignment(&answer.assignment).unwrap_or_default();
+        let incoming = self.incoming(request, 5);
+        match self.send(Command::SyncGroup(incoming)) {
+            Some(Reply::SyncGroup(response)) if response.error_code == 0 => {
+                let assignment = parse_assignment(&response.assignment).unwrap_or_default();
                 let parts = assignment.assigned_partitions.iter().flat_map(|it| {
                     let topic = self.image.topics.by_name(&it.topic).map(|topic| topic.id);
                     it.partitions.iter().filter_map(move |part| Some((topic?, *part)))
@@ -419,28 +420,34 @@ impl World {
                 let parts: Parts = parts.collect();
                 let consumer = &mut self.consumers[at];
                 consumer.owns.clone_from(&parts);
-                consumer.shall_have = parts;
+                consumer.assigned = parts;
             }
-            Some(Reply::SyncGroup(answer)) => self.heed(at, answer.error_code),
+            Some(Reply::SyncGroup(response)) => self.handle_error(at, response.error_code),
             _ => drop(self.consumers.remove(at)),
         }
     }
 
-    fn asked<Request>(&mut self, request: Request, version: i16) -> Asked<Request> {
+    fn incoming<Request>(&mut self, request: Request, version: i16) -> IncomingRequest<Request> {
         self.tickets += 1;
         let fresh_id = Uuid::from_u64_pair(9, self.tickets);
-        Asked { ticket: Ticket(self.tickets), version, client: Client::default(), fresh_id, request }
+        IncomingRequest {
+            ticket: Ticket(self.tickets),
+            version,
+            client: Client::default(),
+            fresh_id,
+            request,
+        }
     }
 
     /// Runs a command and returns the reply to the latest request, if it is immediate.
-    fn ask(&mut self, command: Command) -> Option<Reply> {
+    fn send(&mut self, command: Command) -> Option<Reply> {
         let decision = self.groups.decide(command, &self.image, self.moment());
-        self.take(&decision.records);
-        let mut answers = decision.reply.into_iter().filter(|answer| answer.ticket.0 == self.tickets);
-        answers.next().map(|answer| answer.reply)
+        self.apply_records(&decision.records);
+        let mut replies = decision.reply.into_iter().filter(|response| response.ticket.0 == self.tickets);
+        replies.next().map(|response| response.reply)
     }
 
-    fn take(&mut self, records: &[GroupRecord]) {
+    fn apply_records(&mut self, records: &[GroupRecord]) {
         for record in records {
             self.groups.apply(record);
             self.history.push(record.clone());
@@ -481,11 +488,11 @@ impl World {
     }
 
     /// Lets the group converge without further changes, and checks the result.
-    fn come_to_rest(&mut self) {
+    fn converge(&mut self) {
         for _ in 0..60 {
-            self.pass(5_000);
+            self.advance(5_000);
             for at in (0..self.consumers.len()).rev() {
-                self.beat(at);
+                self.heartbeat(at);
                 self.check_owners();
             }
         }
@@ -525,7 +532,7 @@ impl super::ConsumerGroup {
 }
 
 #[test]
-fn nothing_is_had_twice_and_everything_comes_to_rest() {
+fn partitions_have_one_owner_and_the_group_converges() {
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
         for step in 0..200 {
@@ -535,7 +542,7 @@ fn nothing_is_had_twice_and_everything_comes_to_rest() {
             }
         }
         world.check_replay();
-        world.come_to_rest();
+        world.converge();
         world.check_replay();
     }
 }

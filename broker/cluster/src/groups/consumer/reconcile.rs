@@ -7,7 +7,7 @@ use std::rc::Rc;
 use protocol::ids::Uuid;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 
-use super::member::{Member, Owned, State};
+use super::member::{Member, OwnedPartitions, State};
 use crate::groups::assignment::Assignment;
 
 /// The inputs of one reconciliation step.
@@ -25,10 +25,10 @@ pub(super) struct Step<'a> {
 
 /// The member's state is unknown, so it must rejoin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Lost;
+pub(super) struct UnknownState;
 
 impl Step<'_> {
-    pub(super) fn of(&self, member: &Member) -> Result<Member, Lost> {
+    pub(super) fn of(&self, member: &Member) -> Result<Member, UnknownState> {
         Ok(match member.state {
             State::Stable if member.epoch != self.target_epoch => self.next(member, member.epoch),
             State::UnrevokedPartitions if !self.still_owns(&member.revoking) => {
@@ -39,13 +39,13 @@ impl Step<'_> {
                 self.without_unsubscribed(member)
             }
             State::Stable | State::UnrevokedPartitions => member.clone(),
-            State::Unknown if self.owns.is_none_or(|owns| !owns.is_empty()) => return Err(Lost),
+            State::Unknown if self.owns.is_none_or(|owns| !owns.is_empty()) => return Err(UnknownState),
             State::Unknown => self.next(member, self.target_epoch),
         })
     }
 
     /// Whether the member reports owning any of these partitions, or did not report at all.
-    fn still_owns(&self, some: &Owned) -> bool {
+    fn still_owns(&self, some: &OwnedPartitions) -> bool {
         let Some(owns) = self.owns else { return true };
         let has_any = |topic: &TopicPartitions| {
             topic.partitions.iter().any(|partition| some.contains(topic.topic_id, *partition))
@@ -67,20 +67,20 @@ impl Step<'_> {
         } else {
             Member {
                 revoking: member.revoking.clone(),
-                ..moved(member, member.state, member.epoch, assigned, Owned::default())
+                ..moved(member, member.state, member.epoch, assigned, OwnedPartitions::default())
             }
         }
     }
 
-    fn next(&self, member: &Member, epoch_until_then: i32) -> Member {
-        let shall_have = |topic: Uuid, partition: i32| {
+    fn next(&self, member: &Member, epoch_while_revoking: i32) -> Member {
+        let is_target = |topic: Uuid, partition: i32| {
             self.subscribed.contains(&topic) && self.target.contains(topic, partition)
         };
         let has = || member.assigned.iter();
-        let mut assigned: Owned = has().filter(|(topic, it, _)| shall_have(*topic, *it)).collect();
-        let revoking: Owned = has().filter(|(topic, it, _)| !shall_have(*topic, *it)).collect();
+        let mut assigned: OwnedPartitions = has().filter(|(topic, it, _)| is_target(*topic, *it)).collect();
+        let revoking: OwnedPartitions = has().filter(|(topic, it, _)| !is_target(*topic, *it)).collect();
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            return moved(member, State::UnrevokedPartitions, epoch_until_then, assigned, revoking);
+            return moved(member, State::UnrevokedPartitions, epoch_while_revoking, assigned, revoking);
         }
         let mut waits = false;
         for (topic, partitions) in self.target.iter().filter(|(topic, _)| self.subscribed.contains(topic)) {
@@ -94,11 +94,17 @@ impl Step<'_> {
             }
         }
         let state = if waits { State::UnreleasedPartitions } else { State::Stable };
-        moved(member, state, self.target_epoch, assigned, Owned::default())
+        moved(member, state, self.target_epoch, assigned, OwnedPartitions::default())
     }
 }
 
-fn moved(member: &Member, state: State, epoch: i32, assigned: Owned, revoking: Owned) -> Member {
+fn moved(
+    member: &Member,
+    state: State,
+    epoch: i32,
+    assigned: OwnedPartitions,
+    revoking: OwnedPartitions,
+) -> Member {
     Member {
         id: member.id.clone(),
         metadata: member.metadata.clone(),

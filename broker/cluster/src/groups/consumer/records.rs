@@ -5,30 +5,30 @@ use protocol::messages::*;
 
 use super::member::Member;
 use crate::groups::assignment::Assignment;
-use crate::groups::record::{GroupRecord, Said};
+use crate::groups::record::{GroupRecord, KeyedRecord};
 
 pub(super) fn epoch(group: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
     let value = ConsumerGroupMetadataValue { epoch, metadata_hash };
-    Said::now(ConsumerGroupMetadataKey { group_id: group.to_owned() }, value).into()
+    KeyedRecord::put(ConsumerGroupMetadataKey { group_id: group.to_owned() }, value).into()
 }
 
-pub(super) fn no_epoch(group: &str) -> GroupRecord {
+pub(super) fn epoch_tombstone(group: &str) -> GroupRecord {
     let key = ConsumerGroupMetadataKey { group_id: group.to_owned() };
-    Said::<_, ConsumerGroupMetadataValue>::gone(key).into()
+    KeyedRecord::<_, ConsumerGroupMetadataValue>::tombstone(key).into()
 }
 
 /// Deletes the partition metadata record that older Kafka versions wrote.
-pub(super) fn no_partition_metadata(group: &str) -> GroupRecord {
+pub(super) fn partition_metadata_tombstone(group: &str) -> GroupRecord {
     let key = ConsumerGroupPartitionMetadataKey { group_id: group.to_owned() };
-    Said::<_, ConsumerGroupPartitionMetadataValue>::gone(key).into()
+    KeyedRecord::<_, ConsumerGroupPartitionMetadataValue>::tombstone(key).into()
 }
 
 pub(super) fn member(group: &str, member: &Member) -> GroupRecord {
-    Said::now(member_key(group, &member.id), (*member.metadata).clone()).into()
+    KeyedRecord::put(member_key(group, &member.id), (*member.metadata).clone()).into()
 }
 
-pub(super) fn no_member(group: &str, member: &str) -> GroupRecord {
-    Said::<_, ConsumerGroupMemberMetadataValue>::gone(member_key(group, member)).into()
+pub(super) fn member_tombstone(group: &str, member: &str) -> GroupRecord {
+    KeyedRecord::<_, ConsumerGroupMemberMetadataValue>::tombstone(member_key(group, member)).into()
 }
 
 fn member_key(group: &str, member: &str) -> ConsumerGroupMemberMetadataKey {
@@ -38,12 +38,12 @@ fn member_key(group: &str, member: &str) -> ConsumerGroupMemberMetadataKey {
 pub(super) fn target_epoch(group: &str, assignment_epoch: i32, assignment_timestamp: i64) -> GroupRecord {
     let key = ConsumerGroupTargetAssignmentMetadataKey { group_id: group.to_owned() };
     let value = ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp };
-    Said::now(key, value).into()
+    KeyedRecord::put(key, value).into()
 }
 
-pub(super) fn no_target_epoch(group: &str) -> GroupRecord {
+pub(super) fn target_epoch_tombstone(group: &str) -> GroupRecord {
     let key = ConsumerGroupTargetAssignmentMetadataKey { group_id: group.to_owned() };
-    Said::<_, ConsumerGroupTargetAssignmentMetadataValue>::gone(key).into()
+    KeyedRecord::<_, ConsumerGroupTargetAssignmentMetadataValue>::tombstone(key).into()
 }
 
 pub(super) fn target(group: &str, member: &str, assignment: &Assignment) -> GroupRecord {
@@ -51,11 +51,11 @@ pub(super) fn target(group: &str, member: &str, assignment: &Assignment) -> Grou
         .iter()
         .map(|(topic_id, partitions)| TopicPartition { topic_id, partitions: partitions.to_vec() });
     let value = ConsumerGroupTargetAssignmentMemberValue { topic_partitions: topics.collect() };
-    Said::now(target_key(group, member), value).into()
+    KeyedRecord::put(target_key(group, member), value).into()
 }
 
-pub(super) fn no_target(group: &str, member: &str) -> GroupRecord {
-    Said::<_, ConsumerGroupTargetAssignmentMemberValue>::gone(target_key(group, member)).into()
+pub(super) fn target_tombstone(group: &str, member: &str) -> GroupRecord {
+    KeyedRecord::<_, ConsumerGroupTargetAssignmentMemberValue>::tombstone(target_key(group, member)).into()
 }
 
 fn target_key(group: &str, member: &str) -> ConsumerGroupTargetAssignmentMemberKey {
@@ -63,11 +63,11 @@ fn target_key(group: &str, member: &str) -> ConsumerGroupTargetAssignmentMemberK
 }
 
 pub(super) fn assigned(group: &str, member: &Member) -> GroupRecord {
-    Said::now(assigned_key(group, &member.id), member.assignment_value()).into()
+    KeyedRecord::put(assigned_key(group, &member.id), member.assignment_value()).into()
 }
 
-pub(super) fn nothing_assigned(group: &str, member: &str) -> GroupRecord {
-    Said::<_, ConsumerGroupCurrentMemberAssignmentValue>::gone(assigned_key(group, member)).into()
+pub(super) fn assignment_tombstone(group: &str, member: &str) -> GroupRecord {
+    KeyedRecord::<_, ConsumerGroupCurrentMemberAssignmentValue>::tombstone(assigned_key(group, member)).into()
 }
 
 fn assigned_key(group: &str, member: &str) -> ConsumerGroupCurrentMemberAssignmentKey {
@@ -82,11 +82,11 @@ pub(super) fn pattern(
     timestamp: i64,
 ) -> GroupRecord {
     let value = ConsumerGroupRegularExpressionValue { topics, version, timestamp };
-    Said::now(pattern_key(group, pattern), value).into()
+    KeyedRecord::put(pattern_key(group, pattern), value).into()
 }
 
-pub(super) fn no_pattern(group: &str, pattern: &str) -> GroupRecord {
-    Said::<_, ConsumerGroupRegularExpressionValue>::gone(pattern_key(group, pattern)).into()
+pub(super) fn pattern_tombstone(group: &str, pattern: &str) -> GroupRecord {
+    KeyedRecord::<_, ConsumerGroupRegularExpressionValue>::tombstone(pattern_key(group, pattern)).into()
 }
 
 fn pattern_key(group: &str, pattern: &str) -> ConsumerGroupRegularExpressionKey {
@@ -94,6 +94,6 @@ fn pattern_key(group: &str, pattern: &str) -> ConsumerGroupRegularExpressionKey 
 }
 
 /// The tombstones that remove a member, in the order that replay requires.
-pub(super) fn no_such_member(group: &str, member: &str) -> [GroupRecord; 3] {
-    [nothing_assigned(group, member), no_target(group, member), no_member(group, member)]
+pub(super) fn member_removal(group: &str, member: &str) -> [GroupRecord; 3] {
+    [assignment_tombstone(group, member), target_tombstone(group, member), member_tombstone(group, member)]
 }

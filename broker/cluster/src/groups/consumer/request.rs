@@ -3,7 +3,7 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::ConsumerGroupHeartbeatRequest;
 
-use super::Refusal;
+use super::MemberError;
 use super::member::epoch;
 use crate::groups::settings::GroupSettings;
 
@@ -11,7 +11,7 @@ pub(super) fn check(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
     settings: &GroupSettings,
-) -> Result<(), Refusal> {
+) -> Result<(), MemberError> {
     if version >= 1 || request.member_epoch > 0 || request.member_epoch == epoch::LEAVE {
         not_blank(Some(&request.member_id), "MemberId can't be empty.")?;
     }
@@ -32,13 +32,13 @@ pub(super) fn check(
             let supported = supported.join(", ");
             let text =
                 format!("ServerAssignor {assignor} is not supported. Supported assignors: {supported}.");
-            Err(Refusal::new(ErrorCode::UNSUPPORTED_ASSIGNOR, text))
+            Err(MemberError::new(ErrorCode::UNSUPPORTED_ASSIGNOR, text))
         }
         _ => Ok(()),
     }
 }
 
-fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
+fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), MemberError> {
     if request.rebalance_timeout_ms == -1 {
         return Err(invalid("RebalanceTimeoutMs must be provided in first request."));
     }
@@ -52,14 +52,14 @@ fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn invalid(text: &str) -> Refusal {
-    Refusal::new(ErrorCode::INVALID_REQUEST, text)
+fn invalid(text: &str) -> MemberError {
+    MemberError::new(ErrorCode::INVALID_REQUEST, text)
 }
 
 // Kafka: a string is blank if all its characters are at most U+0020.
-fn not_blank(value: Option<&str>, refusal: &str) -> Result<(), Refusal> {
+fn not_blank(value: Option<&str>, message: &str) -> Result<(), MemberError> {
     match value {
-        Some(value) if value.chars().all(|char| char <= ' ') => Err(invalid(refusal)),
+        Some(value) if value.chars().all(|char| char <= ' ') => Err(invalid(message)),
         _ => Ok(()),
     }
 }

@@ -10,8 +10,8 @@ use super::member::Member;
 use super::{ConsumerGroup, records};
 use crate::groups::assignment::Assignment;
 use crate::groups::assignor::{Assignor, Subscriber, TopicSize};
+use crate::groups::context::DecisionContext;
 use crate::groups::settings::GroupSettings;
-use crate::groups::turn::Turn;
 use crate::metadata::{Image, Topics};
 
 impl ConsumerGroup {
@@ -22,28 +22,29 @@ impl ConsumerGroup {
         &self,
         epoch: i32,
         member: &Member,
-        turn: &mut Turn<'_>,
+        ctx: &mut DecisionContext<'_>,
     ) -> (i32, Cow<'_, Assignment>) {
-        let made = self.target.timestamp;
+        let computed_at = self.target.timestamp;
         // A range check, so that a clock set back does not delay the assignment.
-        let is_soon = |interval_ms| (made..made.saturating_add(interval_ms)).contains(&turn.wall.0);
-        let interval_ms = || turn.settings.assignment_interval_ms(&self.id, turn.image).into();
-        if self.target.epoch >= epoch || (made != 0 && is_soon(interval_ms())) {
+        let is_soon =
+            |interval_ms| (computed_at..computed_at.saturating_add(interval_ms)).contains(&ctx.wall.0);
+        let interval_ms = || ctx.settings.assignment_interval_ms(&self.id, ctx.image).into();
+        if self.target.epoch >= epoch || (computed_at != 0 && is_soon(interval_ms())) {
             return (self.target.epoch, self.target_of(member).map_or_else(Cow::default, Cow::Borrowed));
         }
         let members = self.members_with(member);
-        let assignor = preferred_assignor(&members, turn.settings);
-        let assignments = self.assign(assignor, &members, turn.image);
+        let assignor = preferred_assignor(&members, ctx.settings);
+        let assignments = self.assign(assignor, &members, ctx.image);
         let mut of_member = Assignment::default();
         for (other, assignment) in members.iter().zip(assignments) {
             if self.target.members.get(&other.id) != Some(&assignment) {
-                turn.record(records::target(&self.id, &other.id, &assignment));
+                ctx.record(records::target(&self.id, &other.id, &assignment));
             }
             if other.id == member.id {
                 of_member = assignment;
             }
         }
-        turn.record(records::target_epoch(&self.id, epoch, turn.wall.0));
+        ctx.record(records::target_epoch(&self.id, epoch, ctx.wall.0));
         (epoch, Cow::Owned(of_member))
     }
 
@@ -84,19 +85,19 @@ impl ConsumerGroup {
     /// The topics that a member is subscribed to and that exist.
     pub(super) fn subscribed_topics(&self, member: &Member, topics: &Topics) -> BTreeSet<Uuid> {
         let names = member.topics().iter().map(String::as_str);
-        let matched = member.pattern().into_iter().flat_map(|pattern| self.stood_for(pattern));
+        let matched = member.pattern().into_iter().flat_map(|pattern| self.resolved_topics(pattern));
         names.chain(matched).filter_map(|name| topics.by_name(name)).map(|topic| topic.id).collect()
     }
 }
 
 /// Topic names and a regex.
-type Wish<'a> = (&'a [String], Option<&'a str>);
+type SubscriptionKey<'a> = (&'a [String], Option<&'a str>);
 
 /// Caches topic ids per subscription, which most members share.
 struct Subscriptions<'a> {
     group: &'a ConsumerGroup,
     topics: &'a Topics,
-    known: BTreeMap<Wish<'a>, Rc<[Uuid]>>,
+    known: BTreeMap<SubscriptionKey<'a>, Rc<[Uuid]>>,
 }
 
 impl<'a> Subscriptions<'a> {
@@ -108,12 +109,12 @@ impl<'a> Subscriptions<'a> {
 
 /// The assignor that most members request, or else the broker's first.
 pub(super) fn preferred_assignor(members: &[&Member], settings: &GroupSettings) -> Assignor {
-    let asked = |assignor: &Assignor| {
+    let votes = |assignor: &Assignor| {
         let name = Some(assignor.name());
         members.iter().filter(|member| member.metadata.server_assignor.as_deref() == name).count()
     };
     let preferred =
-        [Assignor::Range, Assignor::Uniform].into_iter().filter(|it| asked(it) > 0).max_by_key(asked);
+        [Assignor::Range, Assignor::Uniform].into_iter().filter(|it| votes(it) > 0).max_by_key(votes);
     let broker = || settings.consumer_assignors.iter().find_map(|name| Assignor::from_name(name));
     preferred.or_else(broker).unwrap_or(Assignor::Uniform)
 }

@@ -5,27 +5,30 @@ use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, Of
 use protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use protocol::messages::{OffsetCommitKey, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitValue};
 
+use crate::groups::context::DecisionContext;
 use crate::groups::limits;
-use crate::groups::record::Said;
+use crate::groups::record::KeyedRecord;
 use crate::groups::settings::GroupSettings;
-use crate::groups::turn::Turn;
 
 /// Rejects every partition of the request with the same error.
-pub(in crate::groups) fn refused(request: &OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
+pub(in crate::groups) fn error_response(
+    request: &OffsetCommitRequest,
+    error: ErrorCode,
+) -> OffsetCommitResponse {
     respond(request, |_, _| error)
 }
 
 /// Writes the offsets of a commit that the group has accepted. Individual partitions can still fail.
-pub(in crate::groups) fn committed(
+pub(in crate::groups) fn write_offsets(
     request: &OffsetCommitRequest,
-    turn: &mut Turn<'_>,
+    ctx: &mut DecisionContext<'_>,
 ) -> OffsetCommitResponse {
     let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let longest = request.topics.iter().map(|topic| topic.name.len() + longest_metadata(topic)).max();
-    if !limits::is_one_batch(partitions, request.group_id.len() + longest.unwrap_or(0)) {
-        return refused(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
+    if !limits::fits_in_one_batch(partitions, request.group_id.len() + longest.unwrap_or(0)) {
+        return error_response(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
     }
-    let commit_timestamp = turn.wall.0;
+    let commit_timestamp = ctx.wall.0;
     // Requests up to version 4 can set a retention time.
     let expire_timestamp = match request.retention_time_ms {
         -1 => -1,
@@ -33,7 +36,7 @@ pub(in crate::groups) fn committed(
     };
     respond(request, |topic, partition| {
         let metadata = partition.committed_metadata.as_deref();
-        if !is_kept(metadata, turn.settings) {
+        if !is_metadata_within_limit(metadata, ctx.settings) {
             return ErrorCode::OFFSET_METADATA_TOO_LARGE;
         }
         let key = OffsetCommitKey {
@@ -49,13 +52,13 @@ pub(in crate::groups) fn committed(
             expire_timestamp,
             topic_id: topic.topic_id,
         };
-        turn.record(Said::now(key, value));
+        ctx.record(KeyedRecord::put(key, value));
         ErrorCode::NONE
     })
 }
 
 // Kafka: the limit is named in bytes but counts UTF-16 units.
-pub(in crate::groups) fn is_kept(metadata: Option<&str>, settings: &GroupSettings) -> bool {
+pub(in crate::groups) fn is_metadata_within_limit(metadata: Option<&str>, settings: &GroupSettings) -> bool {
     let max = usize::try_from(settings.offset_metadata_max).unwrap_or(0);
     metadata.is_none_or(|metadata| metadata.len() <= max || metadata.encode_utf16().count() <= max)
 }

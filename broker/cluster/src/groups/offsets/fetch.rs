@@ -13,13 +13,15 @@ use crate::metadata::Image;
 
 /// Builds the response from the group's offsets. `None` means an unknown group, which has no offsets and is
 /// not an error.
-pub(in crate::groups) fn fetched(
+pub(in crate::groups) fn response(
     offsets: Option<&Offsets>,
-    asked: &FetchOffsets,
+    request: &FetchOffsets,
     image: &Image,
 ) -> OffsetFetchResponseGroup {
-    let topics = match (&asked.group.topics, offsets) {
-        (Some(topics), _) => topics.iter().map(|topic| named(offsets, topic, asked.require_stable)).collect(),
+    let topics = match (&request.group.topics, offsets) {
+        (Some(topics), _) => {
+            topics.iter().map(|topic| named(offsets, topic, request.require_stable)).collect()
+        }
         (None, Some(offsets)) => offsets
             .topics()
             .map(|topic| OffsetFetchResponseTopics {
@@ -27,18 +29,21 @@ pub(in crate::groups) fn fetched(
                 topic_id: image.topics.by_name(topic).map_or(Uuid::ZERO, |topic| topic.id),
                 partitions: offsets
                     .of(topic)
-                    .map(|it| partition(offsets, topic, it.partition(), Some(it), asked.require_stable))
+                    .map(|it| partition(offsets, topic, it.partition(), Some(it), request.require_stable))
                     .collect(),
             })
             .collect(),
         (None, None) => Vec::new(),
     };
-    OffsetFetchResponseGroup { group_id: asked.group.group_id.clone(), topics, ..Default::default() }
+    OffsetFetchResponseGroup { group_id: request.group.group_id.clone(), topics, ..Default::default() }
 }
 
 /// A group-level error.
-pub(in crate::groups) fn refused(asked: &FetchOffsets, error: ErrorCode) -> OffsetFetchResponseGroup {
-    let group_id = asked.group.group_id.clone();
+pub(in crate::groups) fn error_response(
+    request: &FetchOffsets,
+    error: ErrorCode,
+) -> OffsetFetchResponseGroup {
+    let group_id = request.group.group_id.clone();
     OffsetFetchResponseGroup { group_id, error_code: error.0, ..Default::default() }
 }
 

@@ -8,13 +8,13 @@ use protocol::messages::OffsetCommitValue;
 use super::Offsets;
 
 /// Pending offsets by producer id, then by topic and partition.
-pub(super) type Pending = BTreeMap<i64, BTreeMap<(Box<str>, i32), Waiting>>;
+pub(super) type Pending = BTreeMap<i64, BTreeMap<(Box<str>, i32), PendingOffset>>;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Waiting {
+pub(super) struct PendingOffset {
     value: OffsetCommitValue,
     /// A newer offset has been committed since.
-    is_overtaken: bool,
+    is_superseded: bool,
 }
 
 impl Offsets {
@@ -26,7 +26,7 @@ impl Offsets {
         value: OffsetCommitValue,
     ) {
         let pending = self.pending.get_or_insert_default().entry(producer_id).or_default();
-        pending.insert((topic.into(), partition), Waiting { value, is_overtaken: false });
+        pending.insert((topic.into(), partition), PendingOffset { value, is_superseded: false });
     }
 
     /// Ends a producer's transaction. Its offsets take effect if it committed.
@@ -37,7 +37,7 @@ impl Offsets {
             self.pending = None;
         }
         for ((topic, partition), waiting) in ended {
-            if is_committed && !waiting.is_overtaken {
+            if is_committed && !waiting.is_superseded {
                 self.set(&topic, partition, &waiting.value);
             }
         }
@@ -57,10 +57,10 @@ impl Offsets {
         self.pending.is_some()
     }
 
-    pub(super) fn overtake(&mut self, topic: &str, partition: i32) {
+    pub(super) fn supersede_pending(&mut self, topic: &str, partition: i32) {
         for pending in self.pending.iter_mut().flat_map(|pending| pending.values_mut()) {
             for (_, waiting) in pending.iter_mut().filter(|(key, _)| &*key.0 == topic && key.1 == partition) {
-                waiting.is_overtaken = true;
+                waiting.is_superseded = true;
             }
         }
     }
@@ -76,7 +76,7 @@ impl Offsets {
         }
     }
 
-    fn waiting(&self) -> impl Iterator<Item = (&(Box<str>, i32), &Waiting)> {
+    fn waiting(&self) -> impl Iterator<Item = (&(Box<str>, i32), &PendingOffset)> {
         self.pending.iter().flat_map(|pending| pending.values().flatten())
     }
 }

@@ -94,14 +94,14 @@ fn code<T: Copy>(all: &[T], name: fn(T) -> &'static str, code: fn(T) -> i8, word
 
 /// `principal=User:a name=t type=3 pattern=2`. Omitted fields match anything.
 fn acl_filter(text: &str) -> DeleteAclsFilter {
-    let said = |key: &str| text.split(' ').find_map(|word| word.strip_prefix(key)).map(str::to_owned);
-    let code = |key| said(key).map_or(1, |code| code.parse().unwrap());
+    let field = |key: &str| text.split(' ').find_map(|word| word.strip_prefix(key)).map(str::to_owned);
+    let code = |key| field(key).map_or(1, |code| code.parse().unwrap());
     DeleteAclsFilter {
         resource_type_filter: code("type="),
-        resource_name_filter: said("name="),
+        resource_name_filter: field("name="),
         pattern_type_filter: code("pattern="),
-        principal_filter: said("principal="),
-        host_filter: said("host="),
+        principal_filter: field("principal="),
+        host_filter: field("host="),
         operation: code("operation="),
         permission_type: code("permission="),
     }
@@ -190,18 +190,18 @@ fn renew_token(words: &[&str]) -> Command {
 }
 
 /// One line for each part of a reply, or `None` if it is not an administrative reply.
-pub(super) fn answers(reply: &Reply) -> Option<Vec<String>> {
+pub(super) fn format_reply(reply: &Reply) -> Option<Vec<String>> {
     let line = super::line;
     Some(match reply {
         Reply::ElectLeaders(it) => {
-            let refused = (it.error_code != 0).then(|| line("refused", it.error_code, None));
+            let rejected = (it.error_code != 0).then(|| line("refused", it.error_code, None));
             let partitions = it.replica_election_results.iter().flat_map(|topic| {
                 topic.partition_result.iter().map(|it| {
                     let about = format!("{}-{}", topic.topic, it.partition_id);
                     line(&about, it.error_code, it.error_message.as_deref())
                 })
             });
-            refused.into_iter().chain(partitions).collect()
+            rejected.into_iter().chain(partitions).collect()
         }
         Reply::UpdateFeatures(it) if it.error_code != 0 => {
             vec![line("refused", it.error_code, it.error_message.as_deref())]
@@ -240,8 +240,8 @@ pub(super) fn answers(reply: &Reply) -> Option<Vec<String>> {
         }
         Reply::CreateDelegationToken(Ok(it)) => vec![format!("made {}", it.token_id)],
         Reply::RenewDelegationToken(Ok(until_ms)) => vec![format!("until {until_ms}")],
-        Reply::CreateDelegationToken(Err(refused)) | Reply::RenewDelegationToken(Err(refused)) => {
-            vec![line("refused", refused.code.0, refused.message.as_deref())]
+        Reply::CreateDelegationToken(Err(rejected)) | Reply::RenewDelegationToken(Err(rejected)) => {
+            vec![line("refused", rejected.code.0, rejected.message.as_deref())]
         }
         Reply::RemoveExpiredTokens => Vec::new(),
         _ => return None,

@@ -19,7 +19,7 @@ use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::*;
 use protocol::primitives::Writer;
 
-use super::shown::whole_id;
+use super::shown::full_id;
 
 /// The words of a command. Options contain `=`, and the first other word is the group.
 pub(super) struct Line<'a> {
@@ -72,12 +72,12 @@ impl<'a> Line<'a> {
     }
 
     fn member(&self) -> String {
-        self.option("as").map_or(String::new(), |id| self.whole_id(id))
+        self.option("as").map_or(String::new(), |id| self.full_id(id))
     }
 
-    fn whole_id(&self, short: &str) -> String {
+    fn full_id(&self, short: &str) -> String {
         let known = self.ids.iter().find(|(_, known)| *known == short);
-        known.map_or_else(|| whole_id(&text(short)), |(whole, _)| whole.clone())
+        known.map_or_else(|| full_id(&text(short)), |(full, _)| full.clone())
     }
 
     fn pairs(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
@@ -103,7 +103,7 @@ impl<'a> Line<'a> {
 
     pub(super) fn sync(&self) -> SyncGroupRequest {
         let assignments = self.pairs().map(|(member, assignment)| SyncGroupRequestAssignment {
-            member_id: self.whole_id(member),
+            member_id: self.full_id(member),
             assignment: assignment_of(assignment),
         });
         SyncGroupRequest {
@@ -130,7 +130,7 @@ impl<'a> Line<'a> {
         let member = |word: &&str| {
             let (id, instance) = word.split_once('@').map_or((*word, None), |(id, it)| (id, Some(it)));
             let group_instance_id = instance.map(str::to_owned);
-            MemberIdentity { member_id: self.whole_id(id), group_instance_id, reason: None }
+            MemberIdentity { member_id: self.full_id(id), group_instance_id, reason: None }
         };
         let members: Vec<MemberIdentity> = self.plain[1..].iter().map(member).collect();
         match version {
@@ -144,7 +144,7 @@ impl<'a> Line<'a> {
 
     pub(super) fn consumer_heartbeat(
         &self,
-        who: &str,
+        client_id: &str,
         member_epoch: i32,
         enters: bool,
         image: &Image,
@@ -158,7 +158,7 @@ impl<'a> Line<'a> {
         let timeout = self.option("timeout").or(enters.then_some("60"));
         ConsumerGroupHeartbeatRequest {
             group_id: self.group(),
-            member_id: self.option("as").map_or(who.to_owned(), |id| self.whole_id(id)),
+            member_id: self.option("as").map_or(client_id.to_owned(), |id| self.full_id(id)),
             member_epoch,
             instance_id: self.text("instance"),
             rack_id: self.text("rack"),
@@ -195,7 +195,7 @@ impl<'a> Line<'a> {
         let topics = if topics.is_empty() { None } else { Some(topics) };
         let group = OffsetFetchRequestGroup {
             group_id: self.group(),
-            member_id: self.option("as").map(|id| self.whole_id(id)),
+            member_id: self.option("as").map(|id| self.full_id(id)),
             member_epoch: self.number("gen", -1),
             topics,
         };
@@ -225,7 +225,8 @@ pub(super) fn topic(word: &str) -> (String, Uuid) {
 pub(super) fn offsets(words: &[&str]) -> Vec<OffsetCommitRequestTopic> {
     let topic = |word: &&str| {
         let (at, offset) = word.split_once('=').unwrap();
-        let (offset, metadata) = offset.split_once('/').map_or((offset, None), |(it, said)| (it, Some(said)));
+        let (offset, metadata) =
+            offset.split_once('/').map_or((offset, None), |(it, content)| (it, Some(content)));
         let (name, partition_index) = partition(at);
         let (name, topic_id) = topic(name);
         let partition = OffsetCommitRequestPartition {
@@ -240,10 +241,11 @@ pub(super) fn offsets(words: &[&str]) -> Vec<OffsetCommitRequestTopic> {
 }
 
 fn subscription(word: &str) -> Bytes {
-    let Some(said) = word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) else {
+    let Some(content) = word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) else {
         return Bytes::copy_from_slice(word.as_bytes());
     };
-    let (topics, owned) = said.split_once('|').map_or((said, None), |(topics, owned)| (topics, Some(owned)));
+    let (topics, owned) =
+        content.split_once('|').map_or((content, None), |(topics, owned)| (topics, Some(owned)));
     let version = i16::from(owned.is_some());
     let owned = parts(owned.unwrap_or_default());
     let subscription = ConsumerProtocolSubscription {
@@ -260,11 +262,11 @@ fn subscription(word: &str) -> Bytes {
 }
 
 fn assignment_of(word: &str) -> Bytes {
-    let Some(said) = word.strip_prefix('(').and_then(|word| word.strip_suffix(')')) else {
+    let Some(content) = word.strip_prefix('(').and_then(|word| word.strip_suffix(')')) else {
         return Bytes::copy_from_slice(word.as_bytes());
     };
     let topic = |(topic, partitions): (&str, _)| Assigned { topic: topic.to_owned(), partitions };
-    let assigned_partitions = parts(said).map(topic).collect();
+    let assigned_partitions = parts(content).map(topic).collect();
     assignment_bytes(&ConsumerProtocolAssignment { assigned_partitions, user_data: None }, 1)
 }
 

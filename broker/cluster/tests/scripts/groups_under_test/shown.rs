@@ -21,20 +21,20 @@ const UUID_CHARS: usize = 36;
 /// Shortens a generated member id to the form `a-1`. `full_id` is the inverse.
 fn short(id: &str) -> String {
     let number = |uuid: &str| u64::from_str_radix(uuid.rsplit_once('-')?.1, 16).ok();
-    let cut = id.len().checked_sub(UUID_CHARS).filter(|cut| *cut > 0 && id.is_char_boundary(*cut));
-    let parts = cut.map(|cut| id.split_at(cut));
+    let split = id.len().checked_sub(UUID_CHARS).filter(|split| *split > 0 && id.is_char_boundary(*split));
+    let parts = split.map(|split| id.split_at(split));
     match parts.and_then(|(prefix, uuid)| Some((prefix.strip_suffix('-')?, number(uuid)?))) {
         Some((prefix, number)) => format!("{prefix}-{number}"),
         None => id.to_owned(),
     }
 }
 
-pub(super) fn whole_id(short: &str) -> String {
+pub(super) fn full_id(short: &str) -> String {
     match short.rsplit_once('-').and_then(|(prefix, number)| Some((prefix, number.parse::<u64>().ok()?))) {
         Some((prefix, number)) => {
             let hex: String = fresh_id(prefix, number).0.iter().map(|byte| format!("{byte:02x}")).collect();
-            let cuts = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
-            format!("{prefix}-{}", cuts.join("-"))
+            let pieces = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
+            format!("{prefix}-{}", pieces.join("-"))
         }
         None => short.to_owned(),
     }
@@ -78,8 +78,8 @@ fn topic_name(id: Uuid, image: &Image) -> String {
 }
 
 fn parts<'a>(parts: impl Iterator<Item = (Uuid, &'a [i32])>, image: &Image) -> String {
-    let told = named_parts(parts.map(|(id, list)| (topic_name(id, image), list)));
-    if told.is_empty() { "-".to_owned() } else { told }
+    let text = named_parts(parts.map(|(id, list)| (topic_name(id, image), list)));
+    if text.is_empty() { "-".to_owned() } else { text }
 }
 
 fn instance(instance: Option<&str>) -> String {
@@ -95,13 +95,13 @@ pub(super) fn at(ms: i64) -> String {
     seconds(if ms > 0 { ms - START } else { -1 })
 }
 
-fn gone_or<Value>(
+fn format_keyed<Value>(
     kind: &str,
     key: &[&str],
     value: Option<&Value>,
-    tell: impl Fn(&Value) -> String,
+    describe: impl Fn(&Value) -> String,
 ) -> String {
-    format!("{kind} {} {}", key.join("/"), value.map_or_else(|| "gone".to_owned(), tell))
+    format!("{kind} {} {}", key.join("/"), value.map_or_else(|| "gone".to_owned(), describe))
         .trim_end()
         .to_owned()
 }
@@ -109,9 +109,9 @@ fn gone_or<Value>(
 pub(super) fn record(record: &GroupRecord, image: &Image) -> String {
     use GroupRecord as R;
     match record {
-        GroupRecord::OffsetCommit(said) => {
-            let of = format!("{} {}-{}", said.key.group, said.key.topic, said.key.partition);
-            let Some(value) = &said.value else { return format!("offset {of} gone") };
+        GroupRecord::OffsetCommit(entry) => {
+            let of = format!("{} {}-{}", entry.key.group, entry.key.topic, entry.key.partition);
+            let Some(value) = &entry.value else { return format!("offset {of} gone") };
             let mut line = format!("offset {of} = {} at {}", value.offset, at(value.commit_timestamp));
             if !value.metadata.is_empty() {
                 line += &format!(" '{}'", value.metadata);
@@ -124,12 +124,12 @@ pub(super) fn record(record: &GroupRecord, image: &Image) -> String {
             }
             line
         }
-        GroupRecord::GroupMetadata(said) => {
-            let Some(value) = &said.value else { return format!("group {} gone", said.key.group) };
+        GroupRecord::GroupMetadata(entry) => {
+            let Some(value) = &entry.value else { return format!("group {} gone", entry.key.group) };
             let members: Vec<String> = value.members.iter().map(member).collect();
             format!(
                 "group {} gen={} type={} protocol={} leader={} since={} [{}]",
-                said.key.group,
+                entry.key.group,
                 value.generation,
                 value.protocol_type,
                 value.protocol.as_deref().unwrap_or("-"),
@@ -138,36 +138,39 @@ pub(super) fn record(record: &GroupRecord, image: &Image) -> String {
                 members.join(", ")
             )
         }
-        R::ConsumerGroupMetadata(it) => gone_or("epoch", &[&it.key.group_id], it.value.as_ref(), |it| {
+        R::ConsumerGroupMetadata(it) => format_keyed("epoch", &[&it.key.group_id], it.value.as_ref(), |it| {
             format!("{} hash={}", it.epoch, if it.metadata_hash == 0 { "none" } else { "some" })
         }),
         R::ConsumerGroupPartitionMetadata(it) => {
-            gone_or("partition-metadata", &[&it.key.group_id], it.value.as_ref(), |_| String::new())
+            format_keyed("partition-metadata", &[&it.key.group_id], it.value.as_ref(), |_| String::new())
         }
-        R::ConsumerGroupMember(it) => gone_or(
+        R::ConsumerGroupMember(it) => format_keyed(
             "member",
             &[&it.key.group_id, &short(&it.key.member_id)],
             it.value.as_ref(),
             consumer_member,
         ),
-        R::TargetAssignmentEpoch(it) => gone_or("target", &[&it.key.group_id], it.value.as_ref(), |it| {
-            format!("epoch={} at {}", it.assignment_epoch, at(it.assignment_timestamp))
-        }),
+        R::TargetAssignmentEpoch(it) => {
+            format_keyed("target", &[&it.key.group_id], it.value.as_ref(), |it| {
+                format!("epoch={} at {}", it.assignment_epoch, at(it.assignment_timestamp))
+            })
+        }
         R::TargetAssignment(it) => {
-            gone_or("target", &[&it.key.group_id, &short(&it.key.member_id)], it.value.as_ref(), |it| {
+            format_keyed("target", &[&it.key.group_id, &short(&it.key.member_id)], it.value.as_ref(), |it| {
                 parts(it.topic_partitions.iter().map(|it| (it.topic_id, &it.partitions[..])), image)
             })
         }
         R::CurrentAssignment(it) => {
-            gone_or("has", &[&it.key.group_id, &short(&it.key.member_id)], it.value.as_ref(), |it| {
-                had(it, image)
+            format_keyed("has", &[&it.key.group_id, &short(&it.key.member_id)], it.value.as_ref(), |it| {
+                current_assignment(it, image)
             })
         }
-        R::RegularExpression(it) => {
-            gone_or("pattern", &[&it.key.group_id, &it.key.regular_expression], it.value.as_ref(), |it| {
-                format!("topics={} image={} at {}", it.topics.join(","), it.version, at(it.timestamp))
-            })
-        }
+        R::RegularExpression(it) => format_keyed(
+            "pattern",
+            &[&it.key.group_id, &it.key.regular_expression],
+            it.value.as_ref(),
+            |it| format!("topics={} image={} at {}", it.topics.join(","), it.version, at(it.timestamp)),
+        ),
     }
 }
 
@@ -196,7 +199,7 @@ fn consumer_member(it: &ConsumerGroupMemberMetadataValue) -> String {
     text
 }
 
-fn had(it: &ConsumerGroupCurrentMemberAssignmentValue, image: &Image) -> String {
+fn current_assignment(it: &ConsumerGroupCurrentMemberAssignmentValue, image: &Image) -> String {
     let topic = |it: &Had| {
         let epochs = it.assignment_epochs.iter().flatten();
         let list = it.partitions.iter().zip(epochs).map(|(it, since)| format!("{it}@{since}"));
@@ -232,7 +235,7 @@ fn check(message: &impl Message, version: i16) {
     message.encode(&mut Writer::new(), version).unwrap();
 }
 
-pub(super) fn reply(reply: &Reply, version: i16, who: &str, image: &Image) -> Vec<String> {
+pub(super) fn reply(reply: &Reply, version: i16, client_id: &str, image: &Image) -> Vec<String> {
     match reply {
         Reply::JoinGroup(it) => {
             check(it, version);
@@ -291,18 +294,18 @@ pub(super) fn reply(reply: &Reply, version: i16, who: &str, image: &Image) -> Ve
         Reply::DeleteGroup(error) => vec![format!("deleted: {}", error.name())],
         Reply::ConsumerGroupHeartbeat(it) => {
             check(it, version);
-            vec![stays(it, who, image)]
+            vec![heartbeat_response(it, client_id, image)]
         }
         Reply::DescribeConsumerGroup(it) => described_consumer(it, image),
     }
 }
 
-fn stays(it: &ConsumerGroupHeartbeatResponse, who: &str, image: &Image) -> String {
+fn heartbeat_response(it: &ConsumerGroupHeartbeatResponse, client_id: &str, image: &Image) -> String {
     if it.error_code != 0 {
         let message = it.error_message.as_deref().unwrap_or("-");
         return format!("refused: {} {message}", error_name(it.error_code));
     }
-    let id = it.member_id.as_deref().filter(|id| *id != who).map(short);
+    let id = it.member_id.as_deref().filter(|id| *id != client_id).map(short);
     let id = id.map_or_else(String::new, |id| format!(" as {id}"));
     let interval = match it.heartbeat_interval_ms {
         5_000 => String::new(),
@@ -341,9 +344,9 @@ fn fetched(it: &offset_fetch_response::OffsetFetchResponseGroup) -> String {
         let partition = |p: &offset_fetch_response::OffsetFetchResponsePartitions| {
             let error =
                 if p.error_code == 0 { String::new() } else { format!(" {}", error_name(p.error_code)) };
-            let said = p.metadata.as_deref().filter(|it| !it.is_empty());
-            let said = said.map_or(String::new(), |said| format!(" '{said}'"));
-            format!("{}-{} = {}{said}{error}", topic.name, p.partition_index, p.committed_offset)
+            let metadata = p.metadata.as_deref().filter(|it| !it.is_empty());
+            let metadata = metadata.map_or(String::new(), |metadata| format!(" '{metadata}'"));
+            format!("{}-{} = {}{metadata}{error}", topic.name, p.partition_index, p.committed_offset)
         };
         topic.partitions.iter().map(partition).collect::<Vec<_>>()
     });

@@ -25,7 +25,7 @@ impl Run {
     /// Creates a topic through the first broker, which thereby connects to the controller.
     fn create_by_client(&self, name: &str) {
         let request = CreateTopicsRequest { topics: vec![topic(name, 1, 1, &[])], ..Default::default() };
-        assert_eq!(self.ask::<_, CreateTopicsResponse>(0, 7, request).topics[0].error_code, 0);
+        assert_eq!(self.call::<_, CreateTopicsResponse>(0, 7, request).topics[0].error_code, 0);
     }
 
     /// The topic's partition count and the replica count of its first partition.
@@ -36,8 +36,8 @@ impl Run {
     }
 
     fn timed<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
-        let began_ns = self.world.now_ns();
-        (work(), Duration::from_nanos(self.world.now_ns() - began_ns))
+        let started_ns = self.world.now_ns();
+        (work(), Duration::from_nanos(self.world.now_ns() - started_ns))
     }
 
     /// Sends all requests before it reads a response.
@@ -66,7 +66,7 @@ fn deletion(name: &str, timeout_ms: i32) -> DeleteTopicsRequest {
     DeleteTopicsRequest { topic_names: vec![name.to_owned()], timeout_ms, ..Default::default() }
 }
 
-fn first_use(name: &str) -> MetadataRequest {
+fn auto_create_request(name: &str) -> MetadataRequest {
     let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
     MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: true, ..Default::default() }
 }
@@ -125,7 +125,7 @@ fn requests_beyond_the_queues_limit_fail_at_once() {
     let mut run = Run::started_with(1, &[]);
     run.stop_controller();
     let address = run.nodes[0].address;
-    let refused = run.clients.wait_for("a full queue", async move {
+    let rejected = run.clients.wait_for("a full queue", async move {
         let mut clients = Vec::new();
         for _ in 0..20 {
             let mut client = Client::connect(address, "test").await.unwrap();
@@ -136,47 +136,47 @@ fn requests_beyond_the_queues_limit_fail_at_once() {
         }
         host().sleep(Duration::from_millis(500)).await;
         let mut client = Client::connect(address, "test").await.unwrap();
-        client.ask::<_, DeleteTopicsResponse>(5, &deletion("any", 30_000)).await.unwrap()
+        client.call::<_, DeleteTopicsResponse>(5, &deletion("any", 30_000)).await.unwrap()
     });
-    assert_eq!(ErrorCode(refused.responses[0].error_code), ErrorCode::REQUEST_TIMED_OUT);
+    assert_eq!(ErrorCode(rejected.responses[0].error_code), ErrorCode::REQUEST_TIMED_OUT);
 }
 
 #[test]
 fn a_member_on_which_deletion_is_disabled_does_not_forward_it() {
     let run = Run::started_with(1, &["delete.topic.enable=false"]);
     run.create_by_client("kept");
-    let response: DeleteTopicsResponse = run.ask(0, 5, deletion("kept", 3000));
+    let response: DeleteTopicsResponse = run.call(0, 5, deletion("kept", 3000));
     assert_eq!(ErrorCode(response.responses[0].error_code), ErrorCode::TOPIC_DELETION_DISABLED);
     assert!(run.shape_of("kept").is_some());
 }
 
 #[test]
-fn a_topic_created_on_first_use_gets_what_the_broker_sets_and_the_controllers_default_for_the_rest() {
+fn an_auto_created_topic_uses_broker_settings_then_controller_defaults() {
     for (setting, shape) in [("num.partitions=4", (4, 3)), ("default.replication.factor=1", (1, 1))] {
         let run = Run::started_with(1, &[setting]);
-        let _: MetadataResponse = run.ask(0, 9, first_use("new"));
+        let _: MetadataResponse = run.call(0, 9, auto_create_request("new"));
         run.world.run_for(Duration::from_secs(1));
         assert_eq!(run.shape_of("new"), Some(shape), "{setting}");
     }
 }
 
 #[test]
-fn a_topic_in_first_use_is_requested_once_in_the_clients_name() {
+fn auto_creation_is_forwarded_once() {
     let mut run = Run::started_with(1, &[]);
     run.silence_controller();
-    let _: Vec<MetadataResponse> = run.pipeline(9, vec![first_use("new"); 20]);
+    let _: Vec<MetadataResponse> = run.pipeline(9, vec![auto_create_request("new"); 20]);
     run.recover();
     assert!(run.shape_of("new").is_some());
     assert_eq!(run.controller.borrow().envelopes, 1);
 }
 
 #[test]
-fn creation_on_first_use_ends_without_a_controller() {
+fn auto_creation_times_out_without_a_controller() {
     let mut run = Run::started_with(1, &[]);
     run.stop_controller();
-    let _: MetadataResponse = run.ask(0, 9, first_use("new"));
+    let _: MetadataResponse = run.call(0, 9, auto_create_request("new"));
     let request = FindCoordinatorRequest { key: "group".to_owned(), ..Default::default() };
-    let (response, took): (FindCoordinatorResponse, _) = run.timed(|| run.ask(0, 3, request));
+    let (response, took): (FindCoordinatorResponse, _) = run.timed(|| run.call(0, 3, request));
     assert_eq!((ErrorCode(response.error_code), took.as_secs()), (ErrorCode::COORDINATOR_NOT_AVAILABLE, 5));
     run.world.run_for(Duration::from_secs(1));
     run.recover();
@@ -192,7 +192,7 @@ fn producers_get_ids_from_stock_without_a_controller_and_then_a_quick_error() {
         (0..10).flat_map(|_| run.pipeline::<_, InitProducerIdResponse>(4, vec![request.clone(); 100]));
     let ids: BTreeSet<i64> = batches.filter(|it| it.error_code == 0).map(|it| it.producer_id).collect();
     assert_eq!(ids.len(), 1000);
-    let (response, took): (InitProducerIdResponse, _) = run.timed(|| run.ask(0, 4, request.clone()));
+    let (response, took): (InitProducerIdResponse, _) = run.timed(|| run.call(0, 4, request.clone()));
     assert_eq!(
         (ErrorCode(response.error_code), took.as_secs()),
         (ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, 0)
@@ -200,7 +200,7 @@ fn producers_get_ids_from_stock_without_a_controller_and_then_a_quick_error() {
     // The stock of producer ids is refilled even without a request.
     run.recover();
     run.stop_controller();
-    let response: InitProducerIdResponse = run.ask(0, 4, request);
+    let response: InitProducerIdResponse = run.call(0, 4, request);
     assert!(response.error_code == 0 && !ids.contains(&response.producer_id), "{response:?}");
 }
 
@@ -214,7 +214,7 @@ fn a_new_replica_has_its_directory_before_the_first_append_and_until_its_deletio
         };
         let delete = |run: &Run, name| {
             assert_eq!(
-                run.ask::<_, DeleteTopicsResponse>(0, 5, deletion(name, 3000)).responses[0].error_code,
+                run.call::<_, DeleteTopicsResponse>(0, 5, deletion(name, 3000)).responses[0].error_code,
                 0
             );
         };
@@ -224,7 +224,7 @@ fn a_new_replica_has_its_directory_before_the_first_append_and_until_its_deletio
         delete(&run, "brief");
         run.world.run_for(Duration::from_secs(2));
         assert_eq!(["empty", "brief"].map(|name| with_directory(&run, name)), [1, 0], "seed {seed}");
-        run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerCut));
+        run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerLoss));
         run.wait_for_all();
         assert_eq!(with_directory(&run, "empty"), 1, "seed {seed}");
         delete(&run, "empty");

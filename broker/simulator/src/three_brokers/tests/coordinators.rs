@@ -34,7 +34,7 @@ impl Deref for Cluster {
 impl Cluster {
     /// Places the topic `stalled` on the first two brokers. The second has nothing else; the third leads
     /// `__transaction_state`.
-    fn with_troubled(troubled: &str) -> Self {
+    fn with_stalled_topic(stalled: &str) -> Self {
         let settings = [
             "replica.lag.time.max.ms=600000",
             "offsets.topic.num.partitions=1",
@@ -48,7 +48,7 @@ impl Cluster {
         run.clients.create_topics(controller::ADDRESS, 3, &[("min.insync.replicas", "2")]);
         for key_type in [0, 1] {
             let request = FindCoordinatorRequest { key: "any".to_owned(), key_type, ..Default::default() };
-            let _: FindCoordinatorResponse = run.ask(LEADER, 3, request);
+            let _: FindCoordinatorResponse = run.call(LEADER, 3, request);
         }
         let min_isr = MetadataRecord::Config(ConfigRecord {
             resource_type: ResourceKind::Topic as i8,
@@ -61,7 +61,7 @@ impl Cluster {
         run.operate("replicas are placed", |it| {
             it.change_some(|_, topic, partition| {
                 let replicas = match &*topic.name {
-                    name if name == troubled => vec![1, 2],
+                    name if name == stalled => vec![1, 2],
                     TRANSACTIONS => vec![3, 1],
                     _ => vec![1, 3],
                 };
@@ -78,33 +78,33 @@ impl Cluster {
         Self(run)
     }
 
-    fn pass(&self, seconds: u64) {
+    fn run_seconds(&self, seconds: u64) {
         self.world.run_for(Duration::from_secs(seconds));
     }
 
     /// The follower stays in the ISR but cannot fetch.
     fn stall_follower(&self) {
-        self.world.cut(self.nodes[FOLLOWER].address.ip(), self.nodes[LEADER].address.ip());
+        self.world.partition(self.nodes[FOLLOWER].address.ip(), self.nodes[LEADER].address.ip());
     }
 
     /// The follower leaves the ISR.
     fn kill_follower(&mut self) {
         self.0.nodes[FOLLOWER].crash(Crash::Killed);
-        self.pass(20);
+        self.run_seconds(20);
     }
 
     fn recover(&mut self) {
         self.0.heal();
         self.0.start_all();
-        self.wait_until_whole();
-        self.pass(20);
+        self.wait_for_full_isr();
+        self.run_seconds(20);
     }
 
     fn init(&self, at: usize, id: &str) -> Result<Producer, ErrorCode> {
         let transactional_id = Some(id.to_owned());
         let request =
             InitProducerIdRequest { transactional_id, transaction_timeout_ms: 600_000, ..Default::default() };
-        let response: InitProducerIdResponse = self.ask(at, 4, request);
+        let response: InitProducerIdResponse = self.call(at, 4, request);
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => Ok((id.to_owned(), response.producer_id, response.producer_epoch)),
             error => Err(error),
@@ -112,7 +112,7 @@ impl Cluster {
     }
 
     /// Starts a new producer's transaction with one record in partition 0.
-    fn begin(&self, id: &str, topic: &str) -> Producer {
+    fn start_transaction(&self, id: &str, topic: &str) -> Producer {
         let (id, producer_id, producer_epoch) = self.init(THIRD, id).unwrap();
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: id.clone(),
@@ -124,7 +124,7 @@ impl Cluster {
             }],
             ..Default::default()
         };
-        let _: AddPartitionsToTxnResponse = self.ask(THIRD, 3, request);
+        let _: AddPartitionsToTxnResponse = self.call(THIRD, 3, request);
         let header = BatchHeader {
             transactional: true,
             producer_id,
@@ -136,7 +136,7 @@ impl Cluster {
         batch.append(-1, None, Some(b"paid"), &[]).unwrap();
         let request = produce_request((topic, 0), batch.build().unwrap().into());
         let response: ProduceResponse =
-            self.ask(LEADER, 9, ProduceRequest { transactional_id: Some(id.clone()), ..request });
+            self.call(LEADER, 9, ProduceRequest { transactional_id: Some(id.clone()), ..request });
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         (id, producer_id, producer_epoch)
     }
@@ -144,12 +144,12 @@ impl Cluster {
     fn commit(&self, producer: &Producer) {
         let (transactional_id, producer_id, producer_epoch) = producer.clone();
         let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true };
-        assert_eq!(self.ask::<_, EndTxnResponse>(THIRD, 3, request).error_code, 0);
+        assert_eq!(self.call::<_, EndTxnResponse>(THIRD, 3, request).error_code, 0);
     }
 
     fn state(&self, at: usize, producer: &Producer) -> String {
         let request = DescribeTransactionsRequest { transactional_ids: vec![producer.0.clone()] };
-        self.ask::<_, DescribeTransactionsResponse>(at, 0, request)
+        self.call::<_, DescribeTransactionsResponse>(at, 0, request)
             .transaction_states
             .remove(0)
             .transaction_state
@@ -166,17 +166,17 @@ impl Cluster {
             ..Default::default()
         };
         let response: WriteTxnMarkersResponse =
-            self.ask(LEADER, 1, WriteTxnMarkersRequest { markers: vec![marker] });
+            self.call(LEADER, 1, WriteTxnMarkersRequest { markers: vec![marker] });
         ErrorCode(response.markers[0].topics[0].partitions[0].error_code)
     }
 
     fn commit_offset(&self, group: &str, committed_offset: i64) -> ErrorCode {
         let request = offset_commit(group, committed_offset);
-        ErrorCode(self.ask::<_, OffsetCommitResponse>(LEADER, 8, request).topics[0].partitions[0].error_code)
+        ErrorCode(self.call::<_, OffsetCommitResponse>(LEADER, 8, request).topics[0].partitions[0].error_code)
     }
 
     fn committed_offset(&self, group: &str) -> i64 {
-        let response: OffsetFetchResponse = self.ask(LEADER, 7, offset_fetch(group));
+        let response: OffsetFetchResponse = self.call(LEADER, 7, offset_fetch(group));
         assert_eq!(ErrorCode(response.error_code), ErrorCode::NONE);
         response.topics[0].partitions[0].committed_offset
     }
@@ -199,7 +199,7 @@ fn offset_fetch(group: &str) -> OffsetFetchRequest {
 
 #[test]
 fn an_offset_fetch_sees_the_commit_that_precedes_it_on_its_connection() {
-    let run = Cluster::with_troubled(OFFSETS);
+    let run = Cluster::with_stalled_topic(OFFSETS);
     assert_eq!(run.commit_offset("billing", 5), ErrorCode::NONE);
     let address = run.nodes[LEADER].address;
     let (committed, fetched) = run.clients.wait_for("a commit and a fetch", async move {
@@ -217,19 +217,20 @@ fn an_offset_fetch_sees_the_commit_that_precedes_it_on_its_connection() {
 #[test]
 fn markers_that_wait_for_replicas_delay_no_other_transaction_and_are_written_once() {
     for is_in_isr in [true, false] {
-        let mut run = Cluster::with_troubled(TOPIC);
-        let waiting: Vec<_> = (0..30).map(|number| run.begin(&format!("job-{number}"), TOPIC)).collect();
+        let mut run = Cluster::with_stalled_topic(TOPIC);
+        let waiting: Vec<_> =
+            (0..30).map(|number| run.start_transaction(&format!("job-{number}"), TOPIC)).collect();
         if is_in_isr {
             run.stall_follower()
         } else {
             run.kill_follower()
         }
         waiting.iter().for_each(|producer| run.commit(producer));
-        run.pass(5);
+        run.run_seconds(5);
         for number in 0..20 {
-            let healthy = run.begin(&format!("healthy-{number}"), LEDGER);
+            let healthy = run.start_transaction(&format!("healthy-{number}"), LEDGER);
             run.commit(&healthy);
-            run.pass(1);
+            run.run_seconds(1);
             assert_eq!(run.state(THIRD, &healthy), "CompleteCommit");
         }
         assert!(waiting.iter().all(|producer| run.state(THIRD, producer) == "PrepareCommit"));
@@ -240,9 +241,9 @@ fn markers_that_wait_for_replicas_delay_no_other_transaction_and_are_written_onc
 }
 
 #[test]
-fn a_marker_times_out_and_is_refused_below_the_minimum_isr() {
-    let mut run = Cluster::with_troubled(TOPIC);
-    let (first, second) = (run.begin("first", TOPIC), run.begin("second", TOPIC));
+fn a_marker_times_out_and_is_rejected_below_the_minimum_isr() {
+    let mut run = Cluster::with_stalled_topic(TOPIC);
+    let (first, second) = (run.start_transaction("first", TOPIC), run.start_transaction("second", TOPIC));
     run.stall_follower();
     assert_eq!(run.write_marker(&first, 0), ErrorCode::REQUEST_TIMED_OUT);
     run.kill_follower();
@@ -252,25 +253,25 @@ fn a_marker_times_out_and_is_refused_below_the_minimum_isr() {
 }
 
 #[test]
-fn a_transaction_whose_marker_is_refused_is_not_complete() {
-    let run = Cluster::with_troubled(TOPIC);
-    let producer = run.begin("job", TOPIC);
+fn a_transaction_whose_marker_is_rejected_is_not_complete() {
+    let run = Cluster::with_stalled_topic(TOPIC);
+    let producer = run.start_transaction("job", TOPIC);
     assert_eq!(run.write_marker(&producer, 1_000), ErrorCode::NONE);
     run.commit(&producer);
-    run.pass(10);
+    run.run_seconds(10);
     assert_eq!(run.state(THIRD, &producer), "PrepareCommit");
 }
 
 #[test]
 fn offsets_are_read_from_below_the_high_watermark_while_a_commit_waits() {
-    let mut run = Cluster::with_troubled(OFFSETS);
+    let mut run = Cluster::with_stalled_topic(OFFSETS);
     let offsets = |run: &Cluster| ["billing", "audit"].map(|group| run.committed_offset(group));
     assert_eq!(["billing", "audit"].map(|group| run.commit_offset(group, 5)), [ErrorCode::NONE; 2]);
     run.stall_follower();
     assert_eq!(run.commit_offset("billing", 9), ErrorCode::COORDINATOR_NOT_AVAILABLE);
     assert_eq!(offsets(&run), [5, 5]);
     let heartbeat = HeartbeatRequest { group_id: "audit".to_owned(), ..Default::default() };
-    let response: HeartbeatResponse = run.ask(LEADER, 4, heartbeat);
+    let response: HeartbeatResponse = run.call(LEADER, 4, heartbeat);
     assert_eq!(ErrorCode(response.error_code), ErrorCode::UNKNOWN_MEMBER_ID);
     run.kill_follower();
     assert_eq!(run.commit_offset("audit", 11), ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -281,7 +282,7 @@ fn offsets_are_read_from_below_the_high_watermark_while_a_commit_waits() {
 
 #[test]
 fn a_write_of_the_transaction_coordinator_has_a_deadline_and_delays_no_other_id() {
-    let mut run = Cluster::with_troubled(TRANSACTIONS);
+    let mut run = Cluster::with_stalled_topic(TRANSACTIONS);
     let other = run.init(LEADER, "other").unwrap();
     run.stall_follower();
     assert_eq!(run.init(LEADER, "late"), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
@@ -289,12 +290,16 @@ fn a_write_of_the_transaction_coordinator_has_a_deadline_and_delays_no_other_id(
     run.kill_follower();
     assert_eq!(run.init(LEADER, "other"), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     run.recover();
-    assert_eq!(run.init(LEADER, "other").unwrap().2, other.2 + 1, "the rejected request must not take effect");
+    assert_eq!(
+        run.init(LEADER, "other").unwrap().2,
+        other.2 + 1,
+        "the rejected request must not take effect"
+    );
 }
 
 #[test]
 fn the_end_of_a_partition_without_a_local_replica_comes_from_its_leader_or_is_unknown() {
-    let run = Cluster::with_troubled(TOPIC);
+    let run = Cluster::with_stalled_topic(TOPIC);
     (0..3).for_each(|_| assert_eq!(run.produce(100, -1), ErrorCode::NONE));
     let end = || {
         let found = Rc::new(RefCell::new(None));
@@ -303,10 +308,10 @@ fn the_end_of_a_partition_without_a_local_replica_comes_from_its_leader_or_is_un
             let end = millstream::simulated::end_at_leader(TOPIC, 0).await;
             *result.borrow_mut() = Some(end);
         });
-        run.pass(3);
+        run.run_seconds(3);
         found.take().expect("a scrape has a deadline")
     };
     assert_eq!(end(), Some(3));
-    run.world.cut(run.nodes[LEADER].address.ip(), run.nodes[THIRD].address.ip());
+    run.world.partition(run.nodes[LEADER].address.ip(), run.nodes[THIRD].address.ip());
     assert_eq!(end(), None);
 }

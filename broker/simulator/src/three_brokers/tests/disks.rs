@@ -13,19 +13,19 @@ use crate::stored_log::StoredLog;
 const METADATA_SEGMENT: &str = "__cluster_metadata-0/00000000000000000000.log";
 /// The capacity of a full disk. Not 0, which means that the size is unknown.
 const NO_SPACE: u64 = 4096;
-const FOR_EVER: &[(&str, &str)] = &[("retention.ms", "-1")];
+const INFINITE_RETENTION: &[(&str, &str)] = &[("retention.ms", "-1")];
 /// A marker file that shows whether the partition's directory has been recreated.
-const WITNESS: &str = "orders-0/witness";
+const MARKER_FILE: &str = "orders-0/witness";
 
 impl Run {
     /// A healthy cluster with one fully replicated record.
-    fn written(seed: u64) -> Self {
-        let run = Self::whole(seed, FOR_EVER);
+    fn with_one_record(seed: u64) -> Self {
+        let run = Self::healthy(seed, INFINITE_RETENTION);
         assert_eq!(run.produce(100, -1), ErrorCode::NONE);
         run
     }
 
-    fn pass(&self, seconds: u64) {
+    fn run_seconds(&self, seconds: u64) {
         self.world.run_for(Duration::from_secs(seconds));
     }
 
@@ -36,12 +36,12 @@ impl Run {
     /// Kills a broker and waits until it is fenced.
     fn take_down(&mut self, at: usize) {
         self.nodes[at].crash(Crash::Killed);
-        self.pass(5);
+        self.run_seconds(5);
     }
 
     fn assert_restored(&mut self, at: usize) {
         self.wait_for_all();
-        self.wait_until_whole();
+        self.wait_for_full_isr();
         self.elect(at as i32 + 1);
         assert!(self.fetch(at).unwrap() > 100);
     }
@@ -56,7 +56,7 @@ fn a_replaced_disk_gets_topics_that_are_newer_than_the_snapshot() {
     let mut run = Run::new(World::new(1, false));
     run.wait_for_all();
     run.operate("a snapshot", Controller::take_snapshot);
-    run.clients.create_topics(controller::ADDRESS, 3, FOR_EVER);
+    run.clients.create_topics(controller::ADDRESS, 3, INFINITE_RETENTION);
     run.elect(1);
     assert_eq!(run.produce(100, -1), ErrorCode::NONE);
     run.take_down(1);
@@ -66,13 +66,13 @@ fn a_replaced_disk_gets_topics_that_are_newer_than_the_snapshot() {
 
 #[test]
 fn a_replaced_disk_never_leads_empty_and_is_filled_when_a_leader_appears() {
-    let mut run = Run::written(2);
+    let mut run = Run::with_one_record(2);
     [1, 2, 0].into_iter().for_each(|at| run.take_down(at));
     run.nodes[1].replace_disk();
     for _ in 0..2 {
         run.nodes[1].crash(Crash::Killed);
         run.start(1);
-        run.pass(10);
+        run.run_seconds(10);
         run.operate("an unclean election", |it| it.elect_uncleanly(&[TOPIC]));
         assert!(run.nodes[1].is_open() && run.first_partition().leader == -1);
     }
@@ -80,9 +80,9 @@ fn a_replaced_disk_never_leads_empty_and_is_filled_when_a_leader_appears() {
 }
 
 #[test]
-fn a_missing_damaged_or_diverged_metadata_log_is_fetched_again() {
+fn a_missing_corrupt_or_diverged_metadata_log_is_fetched_again() {
     for (seed, harm) in (0..).zip(["missing", "damaged", "diverged"]) {
-        let mut run = Run::written(seed);
+        let mut run = Run::with_one_record(seed);
         assert!(run.nodes[1].stop(TIMEOUT));
         let segment = run.nodes[1].disk.contents(METADATA_SEGMENT).unwrap();
         let last_batch = segment.len() - batches(&segment).last().unwrap().unwrap().batch_len();
@@ -96,37 +96,37 @@ fn a_missing_damaged_or_diverged_metadata_log_is_fetched_again() {
                 run.nodes[1].disk.flip_bit(METADATA_SEGMENT, (last_batch + 14) as _, 1);
             }
         }
-        run.nodes[1].disk.put(WITNESS, b"");
+        run.nodes[1].disk.put(MARKER_FILE, b"");
         run.assert_restored(1);
-        assert!(run.nodes[1].disk.contents(WITNESS).is_some(), "{harm}: the partitions are kept");
+        assert!(run.nodes[1].disk.contents(MARKER_FILE).is_some(), "{harm}: the partitions are kept");
     }
 }
 
 #[test]
 fn nothing_is_left_of_a_replica_that_was_moved_away_while_its_broker_was_down() {
     for (seed, how) in (0..).zip(["away", "away behind a snapshot", "away and back"]) {
-        let mut run = Run::written(seed);
+        let mut run = Run::with_one_record(seed);
         run.take_down(2);
-        run.nodes[2].disk.put(WITNESS, b"");
-        run.operate("replicas are removed", |it| it.take_replicas(3));
+        run.nodes[2].disk.put(MARKER_FILE, b"");
+        run.operate("replicas are removed", |it| it.remove_replicas(3));
         match how {
             "away behind a snapshot" => run.operate("a snapshot", Controller::take_snapshot),
-            "away and back" => run.operate("replicas are given back", Controller::give_replicas),
+            "away and back" => run.operate("replicas are given back", Controller::restore_replicas),
             _ => {}
         }
         run.wait_for_all();
-        assert_eq!(run.nodes[2].disk.contents(WITNESS), None, "{how}");
-        run.operate("replicas are restored", Controller::give_replicas);
+        assert_eq!(run.nodes[2].disk.contents(MARKER_FILE), None, "{how}");
+        run.operate("replicas are restored", Controller::restore_replicas);
         run.assert_restored(2);
     }
 }
 
 #[test]
 fn a_replica_that_was_never_opened_is_removed_when_it_is_moved_away() {
-    let mut run = Run::written(1);
+    let mut run = Run::with_one_record(1);
     assert!(run.nodes.iter_mut().rev().all(|node| node.stop(TIMEOUT)));
     run.start(0);
-    run.pass(5);
+    run.run_seconds(5);
     assert_eq!(run.first_partition().leader, 1);
     let (replicas, isr) = (Some(vec![2]), Some(vec![2]));
     run.operate("replicas are removed", |it| {
@@ -136,15 +136,15 @@ fn a_replica_that_was_never_opened_is_removed_when_it_is_moved_away() {
             Some(PartitionChangeRecord { leader: -1, replicas, isr, directories, ..Default::default() })
         });
     });
-    run.pass(2);
+    run.run_seconds(2);
     assert_eq!(run.nodes[0].disk.contents(FIRST_SEGMENT), None);
 }
 
 #[test]
 fn a_leader_with_a_full_disk_hands_over_and_returns_when_there_is_space() {
-    let mut run = Run::written(1);
+    let mut run = Run::with_one_record(1);
     run.nodes[0].disk.set_capacity(NO_SPACE);
-    run.pass(5);
+    run.run_seconds(5);
     assert!([2, 3].contains(&run.first_partition().leader));
     run.heal();
     run.assert_restored(0);
@@ -154,7 +154,7 @@ fn a_leader_with_a_full_disk_hands_over_and_returns_when_there_is_space() {
 fn a_follower_with_a_full_disk_leaves_the_isr_long_before_its_lag_counts() {
     let mut run = Run::with_settings(World::new(1, false), &["replica.lag.time.max.ms=300000"]);
     run.wait_for_all();
-    run.clients.create_topics(controller::ADDRESS, 3, FOR_EVER);
+    run.clients.create_topics(controller::ADDRESS, 3, INFINITE_RETENTION);
     run.elect(1);
     run.nodes[1].disk.set_capacity(NO_SPACE);
     assert_eq!(run.produce(500_000, -1), ErrorCode::NONE);
@@ -164,12 +164,12 @@ fn a_follower_with_a_full_disk_leaves_the_isr_long_before_its_lag_counts() {
 
 #[test]
 fn partitions_stay_readable_when_every_disk_is_full() {
-    let mut run = Run::written(1);
+    let mut run = Run::with_one_record(1);
     run.nodes.iter().for_each(|node| node.disk.set_capacity(NO_SPACE));
     for _ in 0..3 {
-        run.pass(15);
+        run.run_seconds(15);
         let before = run.first_partition();
-        run.pass(15);
+        run.run_seconds(15);
         assert_eq!(run.first_partition().leader_epoch, before.leader_epoch, "leadership has settled");
         let at = usize::try_from(before.leader - 1).unwrap();
         assert!(run.fetch(at).unwrap() > 100);
@@ -178,8 +178,8 @@ fn partitions_stay_readable_when_every_disk_is_full() {
 }
 
 #[test]
-fn a_member_with_a_full_disk_follows_the_metadata_and_writes_it_later() {
-    let mut run = Run::written(1);
+fn a_broker_with_a_full_disk_applies_metadata_and_writes_it_later() {
+    let mut run = Run::with_one_record(1);
     run.nodes[2].disk.set_capacity(NO_SPACE);
     // Append more than the log has preallocated.
     let setting = MetadataRecord::Config(ConfigRecord {
@@ -189,25 +189,25 @@ fn a_member_with_a_full_disk_follows_the_metadata_and_writes_it_later() {
         value: Some(["0:9"; 5000].join(",")),
     });
     (0..100).for_each(|_| run.operate("a setting", |it| it.append(vec![setting.clone()])));
-    run.operate("replicas are removed", |it| it.take_replicas(3));
-    run.pass(15);
+    run.operate("replicas are removed", |it| it.remove_replicas(3));
+    run.run_seconds(15);
     assert!(!run.is_fenced(3));
     assert_eq!(run.nodes[2].disk.contents(FIRST_SEGMENT), None, "the removal has freed space");
     run.heal();
-    run.pass(5);
+    run.run_seconds(5);
     let end_offset = |at: usize| StoredLog::read(&run.nodes[at].disk, METADATA_LOG).end_offset;
     assert_eq!(end_offset(2), end_offset(0));
 }
 
 #[test]
-fn a_member_that_cannot_follow_the_metadata_is_fenced_until_it_can() {
-    let mut run = Run::written(1);
+fn a_broker_that_cannot_apply_metadata_is_fenced_until_it_can() {
+    let mut run = Run::with_one_record(1);
     run.nodes[2].disk.set_capacity(NO_SPACE);
     run.operate("a snapshot that does not fit", |it| {
-        it.elect_anybody();
+        it.elect_random_leaders();
         it.take_snapshot();
     });
-    run.pass(20);
+    run.run_seconds(20);
     assert!(run.is_fenced(3) && !run.is_fenced(2));
     run.heal();
     run.assert_restored(2);
@@ -219,20 +219,20 @@ fn a_start_without_controllers_ends_after_the_registration_timeout() {
     run.stop_controller();
     run.start(0);
     for is_running in [true, false] {
-        run.pass(7);
-        run.look_after_all();
+        run.run_seconds(7);
+        run.reap_all();
         assert_eq!(run.nodes[0].is_running(), is_running);
     }
 }
 
 #[test]
 fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
-    let mut run = Run::written(1);
+    let mut run = Run::with_one_record(1);
     let lines = logged(|| {
-        run.world.cut(run.nodes[2].address.ip(), controller::ADDRESS.ip());
-        run.pass(50);
+        run.world.partition(run.nodes[2].address.ip(), controller::ADDRESS.ip());
+        run.run_seconds(50);
         run.heal();
-        run.pass(20);
+        run.run_seconds(20);
     });
     for (parts, expected) in [
         (&["WARN", "failed to fetch metadata", "10.0.2.1:9093"][..], 2),
@@ -250,14 +250,14 @@ fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
 /// image.
 #[test]
 fn a_snapshot_is_applied_although_the_disk_fills_up_as_it_replaces_the_log() {
-    let mut run = Run::written(1);
+    let mut run = Run::with_one_record(1);
     run.take_down(1);
-    run.operate("an election", Controller::elect_anybody);
+    run.operate("an election", Controller::elect_random_leaders);
     run.operate("a snapshot", Controller::take_snapshot);
     let epochs = format!("{METADATA_LOG}/leader-epoch-checkpoint");
     run.nodes[1].disk.fail(Fault::on(Operation::Write).path(&epochs).errno(ENOSPC).sticky());
     run.start(1);
-    run.pass(5);
+    run.run_seconds(5);
     run.nodes[1].disk.heal();
     run.assert_restored(1);
 }

@@ -21,7 +21,7 @@ const FOLLOWER: i32 = 2;
 const WAIT_MS: i32 = 20_000;
 
 /// A topic number and a partition index.
-type Place = (usize, i32);
+type TopicPartition = (usize, i32);
 
 /// Broker 1 has two cores and leads all partitions. The other brokers are dead, which it never learns.
 fn leader(seed: u64, topics: usize, partitions: i32, replicas: &[i32]) -> Run {
@@ -37,7 +37,7 @@ fn leader(seed: u64, topics: usize, partitions: i32, replicas: &[i32]) -> Run {
         let topics = vec![CreatableTopic { assignments, ..topic(&format!("t{number}"), -1, -1, &[]) }];
         let request = CreateTopicsRequest { topics, timeout_ms: 3000, ..Default::default() };
         let response: CreateTopicsResponse = run.clients.wait_for("a topic", async move {
-            Client::connect(controller::ADDRESS, "admin").await.unwrap().ask(7, &request).await.unwrap()
+            Client::connect(controller::ADDRESS, "admin").await.unwrap().call(7, &request).await.unwrap()
         });
         assert_eq!(response.topics[0].error_code, 0);
     }
@@ -82,7 +82,7 @@ impl Connection {
         response
     }
 
-    fn produce(&mut self, run: &Run, (topic, partition): Place) {
+    fn produce(&mut self, run: &Run, (topic, partition): TopicPartition) {
         let mut batch = BatchBuilder::new(BatchHeader::default());
         batch.append(-1, None, Some(b"x"), &[]).unwrap();
         let request = produce_request((&format!("t{topic}"), partition), batch.build().unwrap().into());
@@ -102,15 +102,20 @@ struct Session {
     connection: Connection,
     request: FetchRequest,
     /// The partitions that the next request lists.
-    changed: Vec<Place>,
-    offsets: BTreeMap<Place, i64>,
-    high_watermarks: BTreeMap<Place, i64>,
+    changed: Vec<TopicPartition>,
+    offsets: BTreeMap<TopicPartition, i64>,
+    high_watermarks: BTreeMap<TopicPartition, i64>,
 }
 
 impl Session {
     /// Without `has_session` every request names every partition.
-    fn new(run: &Run, replica_id: i32, has_session: bool, places: impl Iterator<Item = Place>) -> Self {
-        let offsets: BTreeMap<_, _> = places.map(|place| (place, 0)).collect();
+    fn new(
+        run: &Run,
+        replica_id: i32,
+        has_session: bool,
+        topic_partitions: impl Iterator<Item = TopicPartition>,
+    ) -> Self {
+        let offsets: BTreeMap<_, _> = topic_partitions.map(|topic_partition| (topic_partition, 0)).collect();
         let session_epoch = if has_session { 0 } else { -1 };
         let request = FetchRequest { replica_id, session_epoch, min_bytes: 1, ..Default::default() };
         let changed = offsets.keys().copied().collect();
@@ -121,13 +126,13 @@ impl Session {
         if self.request.session_epoch < 0 {
             self.changed = self.offsets.keys().copied().collect();
         }
-        let partition = |place: &Place| FetchPartition {
-            partition: place.1,
-            fetch_offset: self.offsets[place],
+        let partition = |topic_partition: &TopicPartition| FetchPartition {
+            partition: topic_partition.1,
+            fetch_offset: self.offsets[topic_partition],
             partition_max_bytes: 1 << 20,
             ..Default::default()
         };
-        let topic = |of: &[Place]| FetchTopic {
+        let topic = |of: &[TopicPartition]| FetchTopic {
             topic: format!("t{}", of[0].0),
             partitions: of.iter().map(partition).collect(),
             ..Default::default()
@@ -139,48 +144,49 @@ impl Session {
     }
 
     /// Receives a response and returns the partitions that had records.
-    fn receive(&mut self, run: &Run) -> Vec<Place> {
+    fn receive(&mut self, run: &Run) -> Vec<TopicPartition> {
         let response: FetchResponse = self.connection.receive(run);
         assert_eq!((response.error_code, response.session_id != 0), (0, self.request.session_epoch >= 0));
         self.request.session_id = response.session_id;
         self.request.session_epoch += i32::from(response.session_id != 0);
         for topic in response.responses {
             let number = topic.topic[1..].parse().unwrap();
-            topic.partitions.into_iter().for_each(|partition| self.take(number, partition));
+            topic.partitions.into_iter().for_each(|partition| self.consume(number, partition));
         }
         self.changed.clone()
     }
 
-    fn take(&mut self, topic: usize, partition: PartitionData) {
+    fn consume(&mut self, topic: usize, partition: PartitionData) {
         assert_eq!(partition.error_code, 0);
-        let (place, records) = ((topic, partition.partition_index), partition.records.unwrap_or_default());
-        self.high_watermarks.insert(place, partition.high_watermark);
-        let offset = self.offsets.get_mut(&place).expect("the partition is in the session");
+        let (topic_partition, records) =
+            ((topic, partition.partition_index), partition.records.unwrap_or_default());
+        self.high_watermarks.insert(topic_partition, partition.high_watermark);
+        let offset = self.offsets.get_mut(&topic_partition).expect("the partition is in the session");
         for batch in batches(&records) {
             assert_eq!(batch.unwrap().base_offset(), *offset);
             *offset += 1;
         }
-        self.changed.extend((!records.is_empty()).then_some(place));
+        self.changed.extend((!records.is_empty()).then_some(topic_partition));
     }
 
-    fn fetch(&mut self, run: &Run, max_wait_ms: i32) -> Vec<Place> {
+    fn fetch(&mut self, run: &Run, max_wait_ms: i32) -> Vec<TopicPartition> {
         self.send(run, max_wait_ms);
         self.receive(run)
     }
 
     /// Removes a partition, or adds it again from its start.
-    fn toggle(&mut self, place: Place) {
-        self.changed.retain(|other| *other != place);
-        if self.offsets.remove(&place).is_some() {
+    fn toggle(&mut self, topic_partition: TopicPartition) {
+        self.changed.retain(|other| *other != topic_partition);
+        if self.offsets.remove(&topic_partition).is_some() {
             let forgotten = ForgottenTopic {
-                topic: format!("t{}", place.0),
-                partitions: vec![place.1],
+                topic: format!("t{}", topic_partition.0),
+                partitions: vec![topic_partition.1],
                 ..Default::default()
             };
             self.request.forgotten_topics_data.push(forgotten);
         } else {
-            self.offsets.insert(place, 0);
-            self.changed.push(place);
+            self.offsets.insert(topic_partition, 0);
+            self.changed.push(topic_partition);
         }
     }
 }
@@ -190,8 +196,10 @@ impl Session {
 fn costs(partitions_per_topic: i32) -> [[u64; 2]; 2] {
     const TOPICS: usize = 10;
     let run = leader(1, TOPICS, partitions_per_topic, &[1, FOLLOWER]);
-    let places = || (0..TOPICS).flat_map(|topic| (0..partitions_per_topic).map(move |index| (topic, index)));
-    let mut sessions = [FOLLOWER, CONSUMER].map(|replica_id| Session::new(&run, replica_id, true, places()));
+    let topic_partitions =
+        || (0..TOPICS).flat_map(|topic| (0..partitions_per_topic).map(move |index| (topic, index)));
+    let mut sessions =
+        [FOLLOWER, CONSUMER].map(|replica_id| Session::new(&run, replica_id, true, topic_partitions()));
     for session in &mut sessions {
         (0..3).for_each(|_| assert_eq!(session.fetch(&run, 0), []));
     }
@@ -228,30 +236,31 @@ fn a_consumer_misses_nothing_while_partitions_limits_and_connections_change() {
         let mut session =
             Session::new(&run, CONSUMER, seed % 4 != 0, (0..PARTITIONS).map(|index| (0, index)));
         let (mut producer, mut ends) = (Connection::new(&run), [0; PARTITIONS as usize]);
-        let random_place = |first: u64| (0, (first + run.world.below(PARTITIONS as u64 - first)) as i32);
+        let random_partition = |first: u64| (0, (first + run.world.below(PARTITIONS as u64 - first)) as i32);
         for _ in 0..60 {
             match run.world.below(6) {
-                0 => session.toggle(random_place(1)),
+                0 => session.toggle(random_partition(1)),
                 1 => session.connection = Connection::new(&run),
                 2 => session.request.max_bytes = [1, 150, 1 << 20][run.world.below(3) as usize],
                 _ => {}
             }
             // The fetch may be waiting by the time that the last of these is appended.
-            let before = (0..run.world.below(3)).map(|_| random_place(0));
-            let mut produced: Vec<Place> = before.collect();
-            produced.iter().for_each(|place| producer.produce(&run, *place));
+            let before = (0..run.world.below(3)).map(|_| random_partition(0));
+            let mut produced: Vec<TopicPartition> = before.collect();
+            produced.iter().for_each(|topic_partition| producer.produce(&run, *topic_partition));
             session.send(&run, WAIT_MS);
-            produced
-                .push(Some(random_place(0)).filter(|it| session.offsets.contains_key(it)).unwrap_or((0, 0)));
+            produced.push(
+                Some(random_partition(0)).filter(|it| session.offsets.contains_key(it)).unwrap_or((0, 0)),
+            );
             producer.produce(&run, produced[produced.len() - 1]);
             produced.iter().for_each(|(_, index)| ends[*index as usize] += 1);
             assert_ne!(session.receive(&run), [], "seed {seed}");
             if run.world.below(2) == 0 {
                 while !session.fetch(&run, run.world.below(2) as i32).is_empty() {}
-                for (place, offset) in &session.offsets {
+                for (topic_partition, offset) in &session.offsets {
                     assert_eq!(
-                        [*offset, session.high_watermarks[place]],
-                        [ends[place.1 as usize]; 2],
+                        [*offset, session.high_watermarks[topic_partition]],
+                        [ends[topic_partition.1 as usize]; 2],
                         "seed {seed}"
                     );
                 }
@@ -261,39 +270,44 @@ fn a_consumer_misses_nothing_while_partitions_limits_and_connections_change() {
 }
 
 #[test]
-fn partitions_of_both_cores_take_turns_in_a_small_response() {
+fn small_responses_rotate_through_the_partitions_of_both_cores() {
     let run = leader(1, 1, 4, &[1]);
-    let (places, mut producer) = ([(0, 0), (0, 1), (0, 2), (0, 3)], Connection::new(&run));
-    let mut session = Session::new(&run, CONSUMER, true, places.into_iter());
+    let (topic_partitions, mut producer) = ([(0, 0), (0, 1), (0, 2), (0, 3)], Connection::new(&run));
+    let mut session = Session::new(&run, CONSUMER, true, topic_partitions.into_iter());
     session.request.max_bytes = 1;
     assert_eq!(session.fetch(&run, 0), []);
-    places.iter().rev().cycle().take(12).for_each(|place| producer.produce(&run, *place));
+    topic_partitions
+        .iter()
+        .rev()
+        .cycle()
+        .take(12)
+        .for_each(|topic_partition| producer.produce(&run, *topic_partition));
     run.world.run_for(Duration::from_millis(10));
-    for place in places.iter().cycle().take(12) {
-        assert_eq!(session.fetch(&run, WAIT_MS), [*place]);
+    for topic_partition in topic_partitions.iter().cycle().take(12) {
+        assert_eq!(session.fetch(&run, WAIT_MS), [*topic_partition]);
     }
 }
 
 #[test]
 fn a_fetch_waits_until_all_cores_together_have_its_minimum() {
     let run = leader(1, 1, 4, &[1]);
-    let (places, mut producer) = ([(0, 0), (0, 1), (0, 2), (0, 3)], Connection::new(&run));
-    let mut session = Session::new(&run, CONSUMER, true, places.into_iter());
+    let (topic_partitions, mut producer) = ([(0, 0), (0, 1), (0, 2), (0, 3)], Connection::new(&run));
+    let mut session = Session::new(&run, CONSUMER, true, topic_partitions.into_iter());
     // More than three batches of 69 bytes.
     session.request.min_bytes = 250;
     for _ in 0..2 {
         session.send(&run, WAIT_MS);
-        places.iter().for_each(|place| producer.produce(&run, *place));
-        assert_eq!(session.receive(&run), places);
+        topic_partitions.iter().for_each(|topic_partition| producer.produce(&run, *topic_partition));
+        assert_eq!(session.receive(&run), topic_partitions);
     }
 }
 
 #[test]
 fn subscriptions_end_with_their_session_or_connection() {
     let run = leader(1, 1, 4, &[1]);
-    let places = || (0..4).map(|index| (0, index));
+    let topic_partitions = || (0..4).map(|index| (0, index));
     let [mut with, mut without] =
-        [true, false].map(|has_session| Session::new(&run, CONSUMER, has_session, places()));
+        [true, false].map(|has_session| Session::new(&run, CONSUMER, has_session, topic_partitions()));
     with.fetch(&run, 0);
     without.fetch(&run, 0);
     assert_eq!(counts(&run).1, 8);
@@ -308,14 +322,14 @@ fn subscriptions_end_with_their_session_or_connection() {
 }
 
 #[test]
-fn a_follower_of_an_idle_partition_has_the_whole_lag_time_after_the_next_append() {
+fn a_follower_of_an_idle_partition_gets_the_full_lag_time_after_an_append() {
     for seed in 0..4 {
         let mut run = Run::with_settings(World::new(seed, false), &["replica.lag.time.max.ms=6000"]);
         run.wait_for_all();
         run.clients.create_topics(controller::ADDRESS, 3, &[]);
         run.elect(1);
         run.world.run_for(Duration::from_secs(20));
-        run.world.cut(run.nodes[1].address.ip(), run.nodes[0].address.ip());
+        run.world.partition(run.nodes[1].address.ip(), run.nodes[0].address.ip());
         run.world.run_for(Duration::from_secs(1));
         assert_eq!(run.produce(1, 1), ErrorCode::NONE);
         run.world.run_for(Duration::from_secs(3));

@@ -43,7 +43,7 @@ fn write(run: &Run, at: usize, key: &str, count: usize, acks: i16) {
     let mut batch = BatchBuilder::new(BatchHeader::default());
     (0..count).for_each(|_| _ = batch.append(now_ms, Some(key.as_bytes()), Some(b"value"), &[]).unwrap());
     let request = produce_request((TOPIC, 0), batch.build().unwrap().into());
-    let response: ProduceResponse = run.ask(at, 9, ProduceRequest { acks, timeout_ms: 40_000, ..request });
+    let response: ProduceResponse = run.call(at, 9, ProduceRequest { acks, timeout_ms: 40_000, ..request });
     assert_eq!(ErrorCode(response.responses[0].partition_responses[0].error_code), ErrorCode::NONE);
     run.world.run_for(Duration::from_millis(200));
 }
@@ -51,7 +51,7 @@ fn write(run: &Run, at: usize, key: &str, count: usize, acks: i16) {
 fn delete_before(run: &Run, offset: i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions }];
-    let response: DeleteRecordsResponse = run.ask(0, 2, DeleteRecordsRequest { topics, timeout_ms: 20_000 });
+    let response: DeleteRecordsResponse = run.call(0, 2, DeleteRecordsRequest { topics, timeout_ms: 20_000 });
     assert_eq!(ErrorCode(response.topics[0].partitions[0].error_code), ErrorCode::NONE);
 }
 
@@ -63,7 +63,7 @@ fn bounds(run: &Run, at: usize) -> [i64; 2] {
             vec![ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp }];
         let topics = vec![ListOffsetsTopic { name: TOPIC.to_owned(), partitions }];
         let request = ListOffsetsRequest { replica_id: ANY_REPLICA, topics, ..ListOffsetsRequest::default() };
-        run.ask::<_, ListOffsetsResponse>(at, 6, request).topics[0].partitions[0].offset
+        run.call::<_, ListOffsetsResponse>(at, 6, request).topics[0].partitions[0].offset
     })
 }
 
@@ -99,7 +99,7 @@ fn elect_third_uncleanly(run: &mut Run) {
 
 fn recover(run: &mut Run) {
     run.wait_for_all();
-    run.wait_until_whole();
+    run.wait_for_full_isr();
     run.world.run_for(Duration::from_secs(2));
 }
 
@@ -107,7 +107,7 @@ fn recover(run: &mut Run) {
 fn a_replica_starts_inside_a_batch_where_its_leader_does() {
     for seed in 0..12 {
         let policy = ["delete", "compact,delete"][seed as usize % 2];
-        let mut run = Run::whole(seed, &[("cleanup.policy", policy)]);
+        let mut run = Run::healthy(seed, &[("cleanup.policy", policy)]);
         kill(&mut run, &[2]);
         (0..3).for_each(|_| write(&run, 0, "key", 10, -1));
         delete_before(&run, 15);
@@ -116,7 +116,7 @@ fn a_replica_starts_inside_a_batch_where_its_leader_does() {
             let is_starting_over = || !segment_files(&run, 2).is_empty();
             assert!(run.world.run_until(TIMEOUT, is_starting_over));
             run.world.run_steps(run.random.below(600));
-            run.nodes[2].crash(Crash::PowerCut);
+            run.nodes[2].crash(Crash::PowerLoss);
         }
         recover(&mut run);
         assert_eq!(bounds(&run, 2), [15, 30], "seed {seed}");
@@ -126,7 +126,7 @@ fn a_replica_starts_inside_a_batch_where_its_leader_does() {
 #[test]
 fn an_emptied_replica_fetches_what_an_unclean_leader_has_below_its_start() {
     for written in [2, 20] {
-        let mut run = Run::whole(1, &[]);
+        let mut run = Run::healthy(1, &[]);
         write(&run, 0, "key", 5, -1);
         kill(&mut run, &[2]);
         write(&run, 0, "key", 10, -1);
@@ -141,22 +141,22 @@ fn an_emptied_replica_fetches_what_an_unclean_leader_has_below_its_start() {
 }
 
 #[test]
-fn an_acknowledged_delete_records_survives_a_power_cut_on_every_replica() {
+fn an_acknowledged_delete_records_survives_a_power_loss_on_every_replica() {
     for seed in 0..6 {
-        let mut run = Run::whole(seed, &[]);
+        let mut run = Run::healthy(seed, &[]);
         (0..3).for_each(|_| write(&run, 0, "key", 10, -1));
-        let misses_it = seed % 2 == 1;
-        if misses_it {
+        let misses_deletion = seed % 2 == 1;
+        if misses_deletion {
             kill(&mut run, &[2]);
         }
         delete_before(&run, 15);
-        if misses_it {
+        if misses_deletion {
             run.start(2);
-            let is_whole = || run.controller.borrow().replica_out_of_sync().is_none();
-            assert!(run.world.run_until(TIMEOUT, is_whole));
+            let is_isr_full = || run.controller.borrow().replica_out_of_sync().is_none();
+            assert!(run.world.run_until(TIMEOUT, is_isr_full));
         }
-        run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerCut));
-        let at = if misses_it { 2 } else { seed as usize / 2 };
+        run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerLoss));
+        let at = if misses_deletion { 2 } else { seed as usize / 2 };
         run.world.run_for(SETTLE);
         run.start(at);
         run.world.run_for(SETTLE);
@@ -177,14 +177,14 @@ fn tombstones_stay_until_every_replica_has_them() {
         write(&run, 0, "ann", 1, -1);
         if is_metadata_stale {
             // The second broker keeps fetching, with stale metadata in which all replicas are in the ISR.
-            run.world.cut(controller::ADDRESS.ip(), run.nodes[1].address.ip());
+            run.world.partition(controller::ADDRESS.ip(), run.nodes[1].address.ip());
         }
         kill(&mut run, &[2]);
         let mut tombstone = BatchBuilder::new(BatchHeader::default());
         let now_ms = run.clients.wait_for("the time", async { reactor::host().wall_ms() });
         tombstone.append(now_ms, Some(b"ann"), None, &[]).unwrap();
         let _: ProduceResponse =
-            run.ask(0, 9, produce_request((TOPIC, 0), tombstone.build().unwrap().into()));
+            run.call(0, 9, produce_request((TOPIC, 0), tombstone.build().unwrap().into()));
         keep_cleaning(&run);
         assert_eq!([has_key(&run, 0), has_key(&run, 1)], [true; 2], "the tombstone is gone");
         run.heal();
@@ -197,7 +197,7 @@ fn tombstones_stay_until_every_replica_has_them() {
 #[test]
 fn missing_segment_files_are_fetched_again() {
     for (seed, removed) in (0..8).zip([0..3, 0..1, 1..2, 2..3].into_iter().cycle()) {
-        let mut run = Run::whole(seed, &[("segment.ms", "100")]);
+        let mut run = Run::healthy(seed, &[("segment.ms", "100")]);
         (0..3).for_each(|_| write(&run, 0, "key", 2, -1));
         run.world.run_for(SETTLE);
         if seed < 4 {
@@ -228,7 +228,7 @@ fn a_segment_file_removed_under_a_running_follower_is_fetched_again() {
 }
 
 #[test]
-fn checkpoints_fall_with_a_truncated_log_before_it_grows_again() {
+fn checkpoints_are_lowered_before_a_truncated_log_grows_again() {
     let mut run = cleaning_cluster(1, &COMPACTED);
     write(&run, 0, "ann", 1, -1);
     kill(&mut run, &[2]);
@@ -246,7 +246,7 @@ fn checkpoints_fall_with_a_truncated_log_before_it_grows_again() {
     run.start(0);
     let has_grown = || StoredLog::read(&run.nodes[0].disk, DIRECTORY).end_offset > 101;
     assert!(run.world.run_until(TIMEOUT, has_grown));
-    run.nodes[0].crash(Crash::PowerCut);
+    run.nodes[0].crash(Crash::PowerLoss);
     assert!(checkpoints(&run).iter().all(|offset| *offset <= 1), "{:?}", checkpoints(&run));
     recover(&mut run);
     // Compaction had removed this value in favor of values that the unclean election has lost.
@@ -301,9 +301,9 @@ pub(super) fn count(lines: &str, parts: &[&str]) -> usize {
 
 #[test]
 fn an_unreachable_leader_and_the_isr_changes_that_follow_are_logged() {
-    let mut run = Run::whole(1, &[]);
+    let mut run = Run::healthy(1, &[]);
     let lines = logged(|| {
-        run.world.cut(run.nodes[1].address.ip(), run.nodes[0].address.ip());
+        run.world.partition(run.nodes[1].address.ip(), run.nodes[0].address.ip());
         write(&run, 0, "key", 1, 1);
         run.world.run_for(Duration::from_secs(70));
         run.heal();
@@ -317,12 +317,12 @@ fn an_unreachable_leader_and_the_isr_changes_that_follow_are_logged() {
 }
 
 #[test]
-fn a_partition_that_its_leader_refuses_is_logged_with_the_error() {
-    let mut run = Run::whole(1, &[]);
+fn a_partition_error_from_the_leader_is_logged() {
+    let mut run = Run::healthy(1, &[]);
     let lines = logged(|| {
         // The first broker does not learn of its new epoch, and the controller stops before it can fence that
         // broker.
-        run.world.cut(controller::ADDRESS.ip(), run.nodes[0].address.ip());
+        run.world.partition(controller::ADDRESS.ip(), run.nodes[0].address.ip());
         let change = PartitionChangeRecord { leader: 1, ..PartitionChangeRecord::default() };
         run.operate("an election", |it| it.change_each(|_, _| Some(change.clone())));
         run.world.run_for(Duration::from_secs(1));
@@ -337,7 +337,7 @@ fn a_partition_that_its_leader_refuses_is_logged_with_the_error() {
 
 #[test]
 fn a_tiered_topic_gets_one_warning_on_each_broker() {
-    let run = Run::whole(1, &[]);
+    let run = Run::healthy(1, &[]);
     let enabled = MetadataRecord::Config(ConfigRecord {
         resource_type: ResourceKind::Topic as i8,
         resource_name: TOPIC.to_owned(),

@@ -10,7 +10,7 @@ const SETTLE: Duration = Duration::from_secs(15);
 
 /// A cluster in which all replicas have one record and only the first broker runs.
 fn alone_in_the_isr() -> Run {
-    let mut run = Run::whole(1, &[("retention.ms", "-1")]);
+    let mut run = Run::healthy(1, &[("retention.ms", "-1")]);
     assert_eq!(run.produce(100, -1), ErrorCode::NONE);
     run.nodes[1..].iter_mut().for_each(|node| node.crash(Crash::Killed));
     run.world.run_for(SETTLE);
@@ -59,23 +59,23 @@ fn a_replica_that_was_removed_with_the_metadata_log_does_not_lead_empty() {
 #[test]
 fn a_replica_that_is_killed_right_after_its_repair_can_lead() {
     for seed in 0..4 {
-        let mut run = Run::whole(seed, &[("retention.ms", "-1")]);
+        let mut run = Run::healthy(seed, &[("retention.ms", "-1")]);
         (0..3).for_each(|_| assert_eq!(run.produce(100, -1), ErrorCode::NONE));
         assert!(run.nodes[1].stop(TIMEOUT));
         run.nodes[1].remove_directory("orders-0");
         // The replica's new segment starts inside the old one.
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }];
         let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions }];
-        let _: DeleteRecordsResponse = run.ask(0, 2, DeleteRecordsRequest { topics, timeout_ms: 5000 });
+        let _: DeleteRecordsResponse = run.call(0, 2, DeleteRecordsRequest { topics, timeout_ms: 5000 });
         run.wait_for_all();
-        run.wait_until_whole();
+        run.wait_for_full_isr();
         run.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
         let only = PartitionChangeRecord { isr: Some(vec![2]), leader: 2, ..Default::default() };
         run.operate("broker 2 is the last in the ISR", |it| it.change_each(|_, _| Some(only.clone())));
         run.start(1);
         run.world.run_for(SETTLE);
         assert_eq!(leader(&run), 2, "seed {seed}");
-        let response: FetchResponse = run.ask(1, 12, fetch_request((TOPIC, 0), 2, 0));
+        let response: FetchResponse = run.call(1, 12, fetch_request((TOPIC, 0), 2, 0));
         assert_eq!(response.responses[0].partitions[0].error_code, 0, "seed {seed}");
     }
 }

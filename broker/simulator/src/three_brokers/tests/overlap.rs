@@ -36,7 +36,7 @@ fn write(run: &Run, at: usize, partitions: i32, acks: i16) {
     let data = &mut request.topic_data[0].partition_data;
     *data = vec![data[0].clone(); partitions as usize];
     data.iter_mut().zip(0..).for_each(|(partition, index)| partition.index = index);
-    let response: ProduceResponse = run.ask(at, 9, ProduceRequest { acks, timeout_ms: 40_000, ..request });
+    let response: ProduceResponse = run.call(at, 9, ProduceRequest { acks, timeout_ms: 40_000, ..request });
     let errors = response.responses[0].partition_responses.iter().map(|it| ErrorCode(it.error_code));
     assert_eq!(errors.filter(|error| error.is_err()).collect::<Vec<_>>(), []);
 }
@@ -70,9 +70,9 @@ fn the_fsyncs_of_leader_and_followers_overlap() {
         let run = cluster(1, 1, &settings);
         run.nodes.iter().for_each(|node| node.sync_delay.set(Duration::from_millis(FSYNC_MS)));
         let mut fsyncs_in_a_row = [0; 9].map(|_| {
-            let began_ns = run.world.now_ns();
+            let started_ns = run.world.now_ns();
             write(&run, 0, 1, -1);
-            (run.world.now_ns() - began_ns) / 1_000_000 / FSYNC_MS
+            (run.world.now_ns() - started_ns) / 1_000_000 / FSYNC_MS
         });
         fsyncs_in_a_row.sort_unstable();
         assert_eq!(fsyncs_in_a_row[..5], [1; 5], "{settings:?}: {fsyncs_in_a_row:?}");
@@ -84,7 +84,7 @@ fn followers_ahead_of_their_leader_neither_raise_the_high_watermark_nor_leave_th
     let run = cluster(1, 1, &["replica.lag.time.max.ms=1500"]);
     let high_watermarks = || {
         [0, 1, 2].map(|at| {
-            let response: FetchResponse = run.ask(at, 12, fetch_request((TOPIC, 0), 0, 0));
+            let response: FetchResponse = run.call(at, 12, fetch_request((TOPIC, 0), 0, 0));
             response.responses[0].partitions[0].high_watermark
         })
     };
@@ -106,13 +106,15 @@ fn a_leader_that_lost_its_tail_does_not_reuse_the_offsets_in_the_same_epoch() {
         let mut run = cluster(seed, 1, &[]);
         run.controller.borrow_mut().is_kafka_3 = is_kafka_3;
         replicate_ahead_of_the_leader(&run, Duration::from_secs(60));
-        run.nodes[0].crash(if is_killed { Crash::Killed } else { Crash::PowerCut });
+        run.nodes[0].crash(if is_killed { Crash::Killed } else { Crash::PowerLoss });
         if is_last_in_isr {
             let change = PartitionChangeRecord { isr: Some(vec![1]), ..Default::default() };
             run.operate("the ISR shrinks", |it| it.change_each(|_, _| Some(change.clone())));
         }
         // Otherwise the followers would see that the leader's log is shorter than theirs.
-        run.nodes[1..].iter().for_each(|node| run.world.cut(node.address.ip(), run.nodes[0].address.ip()));
+        run.nodes[1..]
+            .iter()
+            .for_each(|node| run.world.partition(node.address.ip(), run.nodes[0].address.ip()));
         let lines = logged(|| {
             run.wait_for_all();
             run.world.run_for(Duration::from_secs(1));
@@ -133,7 +135,9 @@ fn a_leader_whose_write_fails_does_not_reuse_offsets_that_followers_have() {
         let fault = Fault::on(Operation::Write);
         run.nodes[0].disk.fail(if seed < 2 { fault.errno(ENOSPC).sticky() } else { fault });
         replicate_ahead_of_the_leader(&run, Duration::from_millis(600));
-        run.nodes[1..].iter().for_each(|node| run.world.cut(node.address.ip(), run.nodes[0].address.ip()));
+        run.nodes[1..]
+            .iter()
+            .for_each(|node| run.world.partition(node.address.ip(), run.nodes[0].address.ip()));
         run.nodes[0].sync_delay.take();
         run.world.run_for(Duration::from_millis(500));
         run.nodes[0].disk.heal();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::progress::Progress;
-use crate::cli::client::cluster::Place;
+use crate::cli::client::cluster::TopicPartition;
 use crate::cli::client::{Client, ClientError, Partition};
 use crate::cli::cluster::survey::Survey;
 
@@ -23,12 +23,12 @@ pub(super) struct Finding {
     pub(super) is_under_min_isr: bool,
     /// Replicas that are corrupt or in a failed log directory, on brokers that are up.
     pub(super) offline: Vec<i32>,
-    pub(super) behind: Vec<Behind>,
+    pub(super) behind: Vec<LaggingReplica>,
 }
 
 /// A replica that is not in the ISR.
 #[derive(Serialize)]
-pub(super) struct Behind {
+pub(super) struct LaggingReplica {
     pub(super) broker: i32,
     /// The lag in offsets. Null if the replica or the leader did not report its log end offset.
     pub(super) offsets: Option<i64>,
@@ -36,7 +36,7 @@ pub(super) struct Behind {
 
 /// A partition that is being reassigned.
 #[derive(Serialize)]
-pub(super) struct Moving {
+pub(super) struct MoveStatus {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) adding: Vec<i32>,
@@ -49,39 +49,49 @@ pub(super) struct Moving {
 pub(super) fn find(client: &mut Client, survey: &Survey) -> Result<Vec<Finding>, ClientError> {
     let mut names: Vec<&String> = survey.partitions.keys().map(|(topic, _)| topic).collect();
     names.dedup();
-    let least = match client.min_insync_replicas(names.into_iter().cloned()) {
-        Err(ClientError::Unserved { .. }) => BTreeMap::new(),
-        told => told?,
+    let min_isr = match client.min_insync_replicas(names.into_iter().cloned()) {
+        Err(ClientError::Unsupported { .. }) => BTreeMap::new(),
+        result => result?,
     };
-    let found = survey.partitions.iter().filter_map(|(place, partition)| {
-        let adding = survey.reassignments.get(place).map_or(&[][..], |it| &it.adding);
+    let found = survey.partitions.iter().filter_map(|(topic_partition, partition)| {
+        let adding = survey.reassignments.get(topic_partition).map_or(&[][..], |it| &it.adding);
         let is_up = |id: &i32| survey.broker(*id).is_some_and(|broker| !broker.node.is_fenced);
         let offline = partition.offline.iter().copied().filter(is_up).collect();
-        judge(place, Partition { offline, ..partition.clone() }, adding, least.get(&place.0).copied())
+        evaluate(
+            topic_partition,
+            Partition { offline, ..partition.clone() },
+            adding,
+            min_isr.get(&topic_partition.0).copied(),
+        )
     });
     let mut found: Vec<Finding> = found.collect();
-    measure(client, survey, &mut found);
+    measure_lag(client, survey, &mut found);
     Ok(found)
 }
 
 /// Returns a finding if the partition is unhealthy. A replica that a reassignment is adding does not count as
 /// missing from the ISR.
-fn judge(place: &Place, partition: Partition, adding: &[i32], least: Option<usize>) -> Option<Finding> {
+fn evaluate(
+    topic_partition: &TopicPartition,
+    partition: Partition,
+    adding: &[i32],
+    min_isr: Option<usize>,
+) -> Option<Finding> {
     let Partition { index, leader, replicas, isr, offline, .. } = partition;
     let is_without_leader = leader.is_none();
     let expected = replicas.len().saturating_sub(adding.len());
     let is_under_replicated = replicas.iter().any(|id| !isr.contains(id) && !adding.contains(id));
     // Kafka: `min.insync.replicas` is capped at the topic's replication factor.
-    let is_under_min_isr = least.is_some_and(|least| isr.len() < least.min(expected));
+    let is_under_min_isr = min_isr.is_some_and(|min_isr| isr.len() < min_isr.min(expected));
     let behind = replicas.iter().filter(|id| !isr.contains(id));
-    let behind = behind.map(|id| Behind { broker: *id, offsets: None }).collect();
+    let behind = behind.map(|id| LaggingReplica { broker: *id, offsets: None }).collect();
     (is_without_leader || is_under_replicated || is_under_min_isr || !offline.is_empty()).then(|| Finding {
-        topic: place.0.clone(),
+        topic: topic_partition.0.clone(),
         partition: index,
         leader,
         replicas,
         isr,
-        min_insync_replicas: least,
+        min_insync_replicas: min_isr,
         is_without_leader,
         is_under_replicated,
         is_under_min_isr,
@@ -91,23 +101,23 @@ fn judge(place: &Place, partition: Partition, adding: &[i32], least: Option<usiz
 }
 
 /// Fills in the lag of each replica, by comparing its log end offset with the leader's.
-fn measure(client: &mut Client, survey: &Survey, found: &mut [Finding]) {
-    let mut asked: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+fn measure_lag(client: &mut Client, survey: &Survey, found: &mut [Finding]) {
+    let mut requested: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for it in found.iter() {
         for broker in it.behind.iter().map(|behind| behind.broker).chain(it.leader) {
-            asked.entry(broker).or_default().push((it.topic.clone(), it.partition));
+            requested.entry(broker).or_default().push((it.topic.clone(), it.partition));
         }
     }
-    let mut ends: BTreeMap<i32, BTreeMap<Place, i64>> = BTreeMap::new();
-    for (broker, places) in asked {
+    let mut ends: BTreeMap<i32, BTreeMap<TopicPartition, i64>> = BTreeMap::new();
+    for (broker, topic_partitions) in requested {
         // A broker that did not describe its log directories would not respond now either.
-        if survey.broker(broker).is_some_and(|it| !it.node.is_fenced && !it.held.is_empty()) {
-            ends.insert(broker, client.replica_ends(broker, &places).unwrap_or_default());
+        if survey.broker(broker).is_some_and(|it| !it.node.is_fenced && !it.replica_bytes.is_empty()) {
+            ends.insert(broker, client.log_end_offsets(broker, &topic_partitions).unwrap_or_default());
         }
     }
     for it in found {
-        let place = (it.topic.clone(), it.partition);
-        let end = |broker: i32| ends.get(&broker)?.get(&place).copied();
+        let topic_partition = (it.topic.clone(), it.partition);
+        let end = |broker: i32| ends.get(&broker)?.get(&topic_partition).copied();
         let Some(leader_end) = it.leader.and_then(end) else { continue };
         for behind in &mut it.behind {
             behind.offsets = end(behind.broker).map(|end| (leader_end - end).max(0));
@@ -115,19 +125,19 @@ fn measure(client: &mut Client, survey: &Survey, found: &mut [Finding]) {
     }
 }
 
-pub(super) fn moving(survey: &Survey, progress: &BTreeMap<Place, Progress>) -> Vec<Moving> {
-    let moving = survey.reassignments.iter().map(|(place, it)| {
-        let bytes = survey.bytes(place);
-        let held = |id: &i32| survey.broker(*id)?.held.get(place).copied();
+pub(super) fn moving(survey: &Survey, progress: &BTreeMap<TopicPartition, Progress>) -> Vec<MoveStatus> {
+    let moving = survey.reassignments.iter().map(|(topic_partition, it)| {
+        let bytes = survey.bytes(topic_partition);
+        let held = |id: &i32| survey.broker(*id)?.replica_bytes.get(topic_partition).copied();
         let copied = it.adding.iter().filter_map(held).map(|held| held.min(bytes)).sum();
-        Moving {
-            topic: place.0.clone(),
-            partition: place.1,
+        MoveStatus {
+            topic: topic_partition.0.clone(),
+            partition: topic_partition.1,
             adding: it.adding.clone(),
             removing: it.removing.clone(),
             bytes: bytes * it.adding.len() as u64,
             bytes_copied: copied,
-            progress: progress.get(place).copied().unwrap_or(Progress::Copying),
+            progress: progress.get(topic_partition).copied().unwrap_or(Progress::Copying),
         }
     });
     moving.collect()
@@ -138,30 +148,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_are_judged_by_what_they_lack() {
-        let judged = |leader, replicas: &[i32], isr: &[i32], adding: &[i32], least| {
+    fn partition_problems_are_classified() {
+        let evaluated = |leader, replicas: &[i32], isr: &[i32], adding: &[i32], min_isr| {
             let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
             let partition =
                 Partition { index: 0, leader, leader_epoch: 0, replicas, isr, offline: Vec::new() };
-            let found = judge(&("orders".to_owned(), 0), partition, adding, Some(least))?;
+            let found = evaluate(&("orders".to_owned(), 0), partition, adding, Some(min_isr))?;
             Some((found.is_without_leader, found.is_under_replicated, found.is_under_min_isr))
         };
-        assert_eq!(judged(Some(1), &[1, 2, 3], &[1, 2, 3], &[], 2), None);
-        assert_eq!(judged(Some(1), &[1, 2, 3], &[1, 2], &[], 2), Some((false, true, false)));
-        assert_eq!(judged(Some(1), &[1, 2, 3], &[1], &[], 2), Some((false, true, true)));
-        assert_eq!(judged(None, &[1], &[1], &[], 1), Some((true, false, false)));
-        assert_eq!(judged(Some(1), &[1], &[1], &[], 2), None);
+        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1, 2, 3], &[], 2), None);
+        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1, 2], &[], 2), Some((false, true, false)));
+        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1], &[], 2), Some((false, true, true)));
+        assert_eq!(evaluated(None, &[1], &[1], &[], 1), Some((true, false, false)));
+        assert_eq!(evaluated(Some(1), &[1], &[1], &[], 2), None);
         // Broker 3 replaces broker 1.
-        assert_eq!(judged(Some(1), &[3, 2, 1], &[1, 2], &[3], 2), None);
-        assert_eq!(judged(Some(1), &[3, 2, 1], &[1], &[3], 1), Some((false, true, false)));
+        assert_eq!(evaluated(Some(1), &[3, 2, 1], &[1, 2], &[3], 2), None);
+        assert_eq!(evaluated(Some(1), &[3, 2, 1], &[1], &[3], 1), Some((false, true, false)));
         // A new replica in the ISR does not make up for an old one that has left it.
-        assert_eq!(judged(Some(1), &[3, 4, 1, 2], &[1, 3], &[3, 4], 1), Some((false, true, false)));
+        assert_eq!(evaluated(Some(1), &[3, 4, 1, 2], &[1, 3], &[3, 4], 1), Some((false, true, false)));
     }
 
     #[test]
     fn offline_replica_is_a_finding_even_while_it_is_being_added() {
         let (replicas, isr, offline) = (vec![1, 2], vec![1], vec![2]);
         let partition = Partition { index: 0, leader: Some(1), leader_epoch: 0, replicas, isr, offline };
-        assert_eq!(judge(&("orders".to_owned(), 0), partition, &[2], Some(1)).unwrap().offline, [2]);
+        assert_eq!(evaluate(&("orders".to_owned(), 0), partition, &[2], Some(1)).unwrap().offline, [2]);
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::client::cluster::Place;
-use crate::cli::client::{Client, ClientError, Patience};
+use crate::cli::client::cluster::TopicPartition;
+use crate::cli::client::{Backoff, Client, ClientError};
 use crate::cli::cluster::survey::Survey;
 
 /// Several rounds of a follower's fetch and its backoff. Only a move without progress takes this long.
@@ -28,7 +28,7 @@ pub(super) enum Progress {
 /// A new replica that is not in the ISR.
 #[derive(Debug)]
 struct Watched {
-    place: Place,
+    topic_partition: TopicPartition,
     broker: i32,
     leader: Option<i32>,
     is_throttled: bool,
@@ -38,16 +38,19 @@ struct Watched {
 }
 
 /// Returns the progress of each reassigned partition that has a new replica outside the ISR.
-pub(super) fn watch(client: &mut Client, survey: &Survey) -> Result<BTreeMap<Place, Progress>, ClientError> {
+pub(super) fn watch(
+    client: &mut Client,
+    survey: &Survey,
+) -> Result<BTreeMap<TopicPartition, Progress>, ClientError> {
     let mut watched = new_replicas(survey, &throttled_topics(client, survey));
-    let mut patience = Patience::new(WATCH_MAX);
+    let mut backoff = Backoff::new(WATCH_MAX);
     loop {
         sample(client, survey, &mut watched);
-        if watched.iter().all(|it| it.has_advanced) || !patience.wait() {
-            return Ok(judge(&watched));
+        if watched.iter().all(|it| it.has_advanced) || !backoff.wait() {
+            return Ok(classify(&watched));
         }
-        let under_way = client.retry(Client::reassignments)?;
-        for it in watched.iter_mut().filter(|it| !under_way.contains_key(&it.place)) {
+        let in_progress = client.retry(Client::reassignments)?;
+        for it in watched.iter_mut().filter(|it| !in_progress.contains_key(&it.topic_partition)) {
             it.has_advanced = true;
         }
     }
@@ -66,14 +69,14 @@ fn throttled_topics(client: &mut Client, survey: &Survey) -> BTreeSet<String> {
 
 fn new_replicas(survey: &Survey, throttled: &BTreeSet<String>) -> Vec<Watched> {
     let mut watched = Vec::new();
-    for (place, reassignment) in &survey.reassignments {
-        let Some(partition) = survey.partitions.get(place) else { continue };
+    for (topic_partition, reassignment) in &survey.reassignments {
+        let Some(partition) = survey.partitions.get(topic_partition) else { continue };
         watched.extend(reassignment.adding.iter().filter(|id| !partition.isr.contains(id)).map(|id| {
             Watched {
-                place: place.clone(),
+                topic_partition: topic_partition.clone(),
                 broker: *id,
                 leader: partition.leader,
-                is_throttled: throttled.contains(&place.0),
+                is_throttled: throttled.contains(&topic_partition.0),
                 end_offset: None,
                 has_advanced: false,
             }
@@ -85,25 +88,25 @@ fn new_replicas(survey: &Survey, throttled: &BTreeSet<String>) -> Vec<Watched> {
 fn sample(client: &mut Client, survey: &Survey, watched: &mut [Watched]) {
     // Skip brokers that did not respond to the survey, because each sample would wait for a timeout.
     for broker in survey.brokers.iter().filter(|it| !it.node.is_fenced && it.trouble.is_none()) {
-        let is_asked = |it: &Watched| it.broker == broker.node.id && !it.has_advanced;
-        let places: Vec<Place> =
-            watched.iter().filter(|it| is_asked(it)).map(|it| it.place.clone()).collect();
-        if places.is_empty() {
+        let needs_sample = |it: &Watched| it.broker == broker.node.id && !it.has_advanced;
+        let topic_partitions: Vec<TopicPartition> =
+            watched.iter().filter(|it| needs_sample(it)).map(|it| it.topic_partition.clone()).collect();
+        if topic_partitions.is_empty() {
             continue;
         }
-        let ends = client.replica_ends(broker.node.id, &places).unwrap_or_default();
-        for it in watched.iter_mut().filter(|it| is_asked(it)) {
-            let Some(end_offset) = ends.get(&it.place).copied() else { continue };
+        let ends = client.log_end_offsets(broker.node.id, &topic_partitions).unwrap_or_default();
+        for it in watched.iter_mut().filter(|it| needs_sample(it)) {
+            let Some(end_offset) = ends.get(&it.topic_partition).copied() else { continue };
             it.has_advanced = it.end_offset.is_some_and(|before| end_offset > before);
             it.end_offset = it.end_offset.max(Some(end_offset));
         }
     }
 }
 
-fn judge(watched: &[Watched]) -> BTreeMap<Place, Progress> {
+fn classify(watched: &[Watched]) -> BTreeMap<TopicPartition, Progress> {
     let busy: BTreeSet<_> =
         watched.iter().filter(|it| it.has_advanced).map(|it| (it.leader, it.broker)).collect();
-    let mut judged = BTreeMap::new();
+    let mut classified = BTreeMap::new();
     for it in watched {
         let progress = if it.has_advanced {
             Progress::Copying
@@ -112,10 +115,10 @@ fn judge(watched: &[Watched]) -> BTreeMap<Place, Progress> {
         } else {
             Progress::Stalled
         };
-        let worst = judged.entry(it.place.clone()).or_insert(progress);
+        let worst = classified.entry(it.topic_partition.clone()).or_insert(progress);
         *worst = progress.max(*worst);
     }
-    judged
+    classified
 }
 
 #[cfg(test)]
@@ -125,7 +128,7 @@ mod tests {
     #[test]
     fn move_without_progress_is_stalled_unless_something_explains_it() {
         let replica = |index, broker, has_advanced| Watched {
-            place: ("orders".to_owned(), index),
+            topic_partition: ("orders".to_owned(), index),
             broker,
             leader: Some(1),
             is_throttled: false,
@@ -133,7 +136,7 @@ mod tests {
             has_advanced,
         };
         let check = |watched: &[Watched], expected: &[Progress]| {
-            assert_eq!(judge(watched).into_values().collect::<Vec<_>>(), expected, "{watched:?}");
+            assert_eq!(classify(watched).into_values().collect::<Vec<_>>(), expected, "{watched:?}");
         };
         check(&[replica(0, 2, false)], &[Progress::Stalled]);
         check(&[replica(0, 2, true), replica(0, 3, false)], &[Progress::Stalled]);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use storage::checkpoint;
-use storage::format::{self, Damage};
+use storage::format::{self, Corruption};
 use storage::producers::{SnapshotEntry, decode_snapshot, decrement};
 use storage::segment::aborted_index::AbortedIndex;
 use storage::segment::offset_index::OffsetIndex;
@@ -11,7 +11,7 @@ use storage::segment::time_index::TimeIndex;
 
 use super::optional;
 use crate::cli::failure::Failure;
-use crate::cli::log::{name, read};
+use crate::cli::log::{file_name, read};
 use crate::cli::output::Output;
 
 /// The file type, with the base offset for files whose contents are relative to it.
@@ -32,7 +32,7 @@ pub(super) fn dump(path: &Path, kind: Kind, output: &mut Output<'_>) -> Result<O
         Kind::TimeIndex(base_offset) => time_index(base_offset, &bytes),
         Kind::AbortedIndex => aborted_index(&bytes),
         Kind::Producers => producers(&bytes),
-        Kind::Text => text(name(path), &bytes),
+        Kind::Text => text(file_name(path), &bytes),
     };
     match lines {
         Ok(lines) => {
@@ -41,16 +41,16 @@ pub(super) fn dump(path: &Path, kind: Kind, output: &mut Output<'_>) -> Result<O
             }
             Ok(None)
         }
-        Err(damage) => Ok(Some(damage.to_string())),
+        Err(corruption) => Ok(Some(corruption.to_string())),
     }
 }
 
-fn offset_index(base_offset: i64, bytes: &[u8]) -> Result<Vec<String>, Damage> {
+fn offset_index(base_offset: i64, bytes: &[u8]) -> Result<Vec<String>, Corruption> {
     let index = OffsetIndex::decode(base_offset, bytes.len(), bytes)?;
     Ok(index.entries().map(|(offset, position)| format!("offset: {offset} position: {position}")).collect())
 }
 
-fn time_index(base_offset: i64, bytes: &[u8]) -> Result<Vec<String>, Damage> {
+fn time_index(base_offset: i64, bytes: &[u8]) -> Result<Vec<String>, Corruption> {
     let index = TimeIndex::decode(base_offset, bytes.len(), bytes)?;
     Ok(index
         .entries()
@@ -58,7 +58,7 @@ fn time_index(base_offset: i64, bytes: &[u8]) -> Result<Vec<String>, Damage> {
         .collect())
 }
 
-fn aborted_index(bytes: &[u8]) -> Result<Vec<String>, Damage> {
+fn aborted_index(bytes: &[u8]) -> Result<Vec<String>, Corruption> {
     let index = AbortedIndex::decode(bytes)?;
     let lines = index.entries().iter().map(|entry| {
         format!(
@@ -73,7 +73,7 @@ fn aborted_index(bytes: &[u8]) -> Result<Vec<String>, Damage> {
     Ok(lines.collect())
 }
 
-fn producers(bytes: &[u8]) -> Result<Vec<String>, Damage> {
+fn producers(bytes: &[u8]) -> Result<Vec<String>, Corruption> {
     Ok(decode_snapshot(bytes)?.iter().map(producer).collect())
 }
 
@@ -101,7 +101,7 @@ fn producer(entry: &SnapshotEntry) -> String {
 }
 
 /// Validates a text file and returns its lines unchanged.
-fn text(name: &str, bytes: &[u8]) -> Result<Vec<String>, Damage> {
+fn text(name: &str, bytes: &[u8]) -> Result<Vec<String>, Corruption> {
     match name {
         format::LEADER_EPOCHS => checkpoint::parse_epochs(bytes).map(|_| ())?,
         format::PARTITION_METADATA => checkpoint::parse_partition_metadata(bytes).map(|_| ())?,

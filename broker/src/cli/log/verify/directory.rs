@@ -5,13 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use protocol::ids::Uuid;
-use storage::catalogue::{self, Known};
+use storage::catalogue::{self, MergedCatalogue};
 use storage::checkpoint;
-use storage::data_dir::{FolderState, parse_folder_name};
-use storage::format::{self, Damage, SegmentFile, parse_segment_file_name};
+use storage::data_dir::{PartitionDirState, parse_partition_dir_name};
+use storage::format::{self, Corruption, SegmentFile, parse_segment_file_name};
 
-use super::partition::{Partition, Settled};
-use super::{Findings, listed, locked, name, unreadable};
+use super::partition::{Durability, Partition};
+use super::{Findings, file_name, list_dir, lock_shared, unreadable};
 use crate::cli::check_data_dir::metadata::Metadata;
 use crate::cli::failure::Failure;
 use crate::cli::log::read;
@@ -22,7 +22,7 @@ pub(super) struct Directory {
     path: PathBuf,
     partitions: Vec<Partition>,
     /// False if only a single partition's directory is being verified.
-    is_whole: bool,
+    is_data_dir: bool,
     _lock: Option<DirLock>,
 }
 
@@ -34,28 +34,31 @@ impl Directory {
             let what = if path.exists() { "is not a directory" } else { "does not exist" };
             return Err(Failure::failed(format!("{} {what}", path.display())));
         }
-        let entries = listed(path)?;
-        let has_segments = entries.iter().any(|entry| parse_segment_file_name(name(entry)).is_some());
-        let folders: Vec<PathBuf> = if has_segments {
+        let entries = list_dir(path)?;
+        let has_segments = entries.iter().any(|entry| parse_segment_file_name(file_name(entry)).is_some());
+        let partition_dirs: Vec<PathBuf> = if has_segments {
             vec![path.to_owned()]
         } else {
-            entries.into_iter().filter(|entry| entry.is_dir() && is_partition(name(entry))).collect()
+            entries.into_iter().filter(|entry| entry.is_dir() && is_partition(file_name(entry))).collect()
         };
-        let is_whole = !has_segments;
-        if folders.is_empty() && !path.join(format::META_PROPERTIES).exists() {
+        let is_data_dir = !has_segments;
+        if partition_dirs.is_empty() && !path.join(format::META_PROPERTIES).exists() {
             let text = format!("{} holds neither partitions nor meta.properties", path.display());
             return Err(
-                Failure::failed(text).next("pass a data directory (log.dirs) or a partition's directory")
+                Failure::failed(text).hint("pass a data directory (log.dirs) or a partition's directory")
             );
         }
-        let lock = if is_whole {
-            locked(path)?
+        let lock = if is_data_dir {
+            lock_shared(path)?
         } else {
             let path = path.canonicalize().map_err(|error| unreadable(path, &error))?;
-            path.parent().map(locked).transpose()?.flatten()
+            path.parent().map(lock_shared).transpose()?.flatten()
         };
-        let partitions = folders.iter().map(|folder| Partition::open(folder)).collect::<Result<_, _>>()?;
-        Ok(Self { path: path.to_owned(), partitions, is_whole, _lock: lock })
+        let partitions = partition_dirs
+            .iter()
+            .map(|partition_dir| Partition::open(partition_dir))
+            .collect::<Result<_, _>>()?;
+        Ok(Self { path: path.to_owned(), partitions, is_data_dir, _lock: lock })
     }
 
     pub(super) fn log_bytes(&self) -> Result<u64, Failure> {
@@ -64,9 +67,8 @@ impl Directory {
             .iter()
             .flat_map(Partition::files)
             .filter(|(_, file, _)| *file == SegmentFile::Log);
-        let bytes = |path: &Path| {
-            fs::metadata(path).map(|facts| facts.len()).map_err(|error| unreadable(path, &error))
-        };
+        let bytes =
+            |path: &Path| fs::metadata(path).map(|info| info.len()).map_err(|error| unreadable(path, &error));
         files.map(|(_, _, path)| bytes(path)).sum()
     }
 
@@ -95,7 +97,7 @@ impl Directory {
         let cleaned = self.offsets(format::CLEANER_OFFSETS, findings)?;
         self.offsets(format::LOG_STARTS, findings)?;
         let directory_id = self.identity(findings)?;
-        let ours_since = epochs.map_or(0, |epochs| epochs.ours_since);
+        let ours_since = epochs.map_or(0, |epochs| epochs.millstream_since);
         let catalogue = self.catalogue(directory_id, ours_since, findings)?;
         // A broker that keeps a catalogue writes Kafka's checkpoints only at shutdown. After a later crash
         // they may describe a topic that has been deleted and recreated.
@@ -107,33 +109,33 @@ impl Directory {
             let current = |offsets| known(offsets).filter(|_| has_checkpoints);
             let entry = id.as_ref().and_then(|id| catalogue.entries.get(id));
             let listed = entry.filter(|entry| partition.has_topic_id(Uuid(entry.topic_id)));
-            let settled = Settled {
+            let durability = Durability {
                 is_clean,
                 recovery_point: current(&recovered)
                     .max(listed.map(|entry| entry.recovery.offset))
                     .unwrap_or(0),
                 high_watermark: current(&replicated).unwrap_or(0),
                 cleaned_before: known(&cleaned).unwrap_or(0),
-                is_alone: !self.is_whole,
+                lacks_checkpoints: !self.is_data_dir,
             };
-            partition.verify(&settled, is_deep, findings)?;
+            partition.verify(&durability, is_deep, findings)?;
         }
         Ok(())
     }
 
     fn identity(&self, findings: &mut Findings<'_>) -> Result<Uuid, Failure> {
         let path = self.path.join(format::META_PROPERTIES);
-        if !self.is_whole {
+        if !self.is_data_dir {
             return Ok(Uuid::ZERO);
         }
         if !path.exists() {
-            findings.note(&path, None, "is missing, so the directory's broker is unknown")?;
+            findings.report_note(&path, None, "is missing, so the directory's broker is unknown")?;
             return Ok(Uuid::ZERO);
         }
         match checkpoint::parse_meta_properties(&read(&path)?) {
-            Ok(facts) => Ok(facts.directory_id.unwrap_or(Uuid::ZERO)),
-            Err(damage) => {
-                findings.damage(&path, Some(damage.position), &damage.found)?;
+            Ok(info) => Ok(info.directory_id.unwrap_or(Uuid::ZERO)),
+            Err(corruption) => {
+                findings.report_corruption(&path, Some(corruption.position), &corruption.found)?;
                 Ok(Uuid::ZERO)
             }
         }
@@ -146,16 +148,17 @@ impl Directory {
         directory_id: Uuid,
         ours_since: i32,
         findings: &mut Findings<'_>,
-    ) -> Result<Known, Failure> {
+    ) -> Result<MergedCatalogue, Failure> {
         let mut files = Vec::new();
-        for path in listed(&self.path)?.iter().filter(|path| catalogue::parse_file_name(name(path)).is_some())
+        for path in
+            list_dir(&self.path)?.iter().filter(|path| catalogue::parse_file_name(file_name(path)).is_some())
         {
-            files.push((name(path).to_owned(), catalogue::decode(&read(path)?, directory_id)));
+            files.push((file_name(path).to_owned(), catalogue::decode(&read(path)?, directory_id)));
         }
-        let known = Known::merge(files, ours_since);
-        for (file, damage) in &known.unusable {
-            let what = format!("{}; the next start rebuilds it", damage.found);
-            findings.note(&self.path.join(file), Some(damage.position), &what)?;
+        let known = MergedCatalogue::merge(files, ours_since);
+        for (file, corruption) in &known.unusable {
+            let what = format!("{}; the next start rebuilds it", corruption.found);
+            findings.report_note(&self.path.join(file), Some(corruption.position), &what)?;
         }
         Ok(known)
     }
@@ -163,15 +166,15 @@ impl Directory {
     /// Reads an offset checkpoint file. Returns an empty map if it is missing or corrupt.
     fn offsets(&self, file: &str, findings: &mut Findings<'_>) -> Result<Offsets, Failure> {
         let path = self.path.join(file);
-        if !self.is_whole || !path.exists() {
+        if !self.is_data_dir || !path.exists() {
             return Ok(Offsets::new());
         }
         match checkpoint::parse_offsets(&read(&path)?) {
             Ok(entries) => {
                 Ok(entries.into_iter().map(|entry| ((entry.topic, entry.partition), entry.offset)).collect())
             }
-            Err(Damage { position, found }) => {
-                findings.damage(&path, Some(position), &found)?;
+            Err(Corruption { position, found }) => {
+                findings.report_corruption(&path, Some(position), &found)?;
                 Ok(Offsets::new())
             }
         }
@@ -179,5 +182,6 @@ impl Directory {
 }
 
 fn is_partition(name: &str) -> bool {
-    parse_folder_name(name).is_some_and(|folder| folder.state == FolderState::InUse)
+    parse_partition_dir_name(name)
+        .is_some_and(|partition_dir| partition_dir.state == PartitionDirState::InUse)
 }

@@ -6,12 +6,14 @@ use std::path::Path;
 
 use protocol::records::batch::BatchView;
 use protocol::records::control::{ControlRecord, only_record};
-use storage::format::{ABORTED_INDEX_ENTRY_BYTES, Damage, OFFSET_INDEX_ENTRY_BYTES, TIME_INDEX_ENTRY_BYTES};
+use storage::format::{
+    ABORTED_INDEX_ENTRY_BYTES, Corruption, OFFSET_INDEX_ENTRY_BYTES, TIME_INDEX_ENTRY_BYTES,
+};
 use storage::segment::aborted_index::AbortedIndex;
 use storage::segment::offset_index::OffsetIndex;
 use storage::segment::time_index::TimeIndex;
 
-use super::segment::{Segment, Walk};
+use super::segment::{Scan, Segment};
 use super::{Findings, Severity};
 use crate::cli::failure::Failure;
 use crate::cli::log::read;
@@ -33,12 +35,12 @@ pub(super) struct Indexes<'a> {
 impl<'a> Indexes<'a> {
     pub(super) fn open(
         segment: &'a Segment<'a>,
-        walk: &Walk,
+        scan: &Scan,
         findings: &mut Findings<'_>,
     ) -> Result<Self, Failure> {
         let severity = match segment.next_base_offset {
-            Some(end) => walk.settled.severity(end),
-            None if walk.settled.is_clean => Severity::Damage,
+            Some(end) => scan.durability.severity(end),
+            None if scan.durability.is_clean => Severity::Corruption,
             None => Severity::Note,
         };
         let base_offset = segment.base_offset;
@@ -47,7 +49,7 @@ impl<'a> Indexes<'a> {
         let aborted = decoded(segment.aborted_index, severity, findings, aborted)?;
         for (file, kind) in [(segment.offset_index, "offset"), (segment.time_index, "time")] {
             if file.is_none() && segment.next_base_offset.is_some() {
-                findings.note(
+                findings.report_note(
                     segment.log,
                     None,
                     &format!("has no {kind} index; the next start rebuilds it"),
@@ -58,7 +60,7 @@ impl<'a> Indexes<'a> {
     }
 
     /// Checks the index entries up to the segment's next batch.
-    pub(super) fn pass(
+    pub(super) fn check_batch(
         &mut self,
         position: u64,
         batch: &BatchView<'_>,
@@ -66,14 +68,15 @@ impl<'a> Indexes<'a> {
     ) -> Result<(), Failure> {
         while let Some((at, offset, _)) = next_if(&mut self.offsets, |(.., target)| *target < position) {
             let what = format!("the entry for offset {offset} points to a position where no batch starts");
-            self.found(self.segment.offset_index, at, &what, findings)?;
+            self.report(self.segment.offset_index, at, &what, findings)?;
         }
         while let Some((at, offset, _)) = next_if(&mut self.offsets, |(.., target)| *target == position) {
             // A reader scans forward from this batch to find this offset or a later one.
             if !(batch.base_offset()..=batch.last_offset()).contains(&offset) {
                 let (first, last) = (batch.base_offset(), batch.last_offset());
-                let what = format!("the entry for offset {offset} points to a batch with offsets {first} to {last}");
-                self.found(self.segment.offset_index, at, &what, findings)?;
+                let what =
+                    format!("the entry for offset {offset} points to a batch with offsets {first} to {last}");
+                self.report(self.segment.offset_index, at, &what, findings)?;
             }
         }
         self.max_timestamp = self.max_timestamp.max(batch.max_timestamp());
@@ -86,7 +89,7 @@ impl<'a> Indexes<'a> {
                     "the entry claims that nothing up to offset {offset} is later than {timestamp}, but \
                      a batch has timestamp {latest}"
                 );
-                self.found(self.segment.time_index, at, &what, findings)?;
+                self.report(self.segment.time_index, at, &what, findings)?;
             }
         }
         while let Some((at, offset)) =
@@ -94,7 +97,7 @@ impl<'a> Indexes<'a> {
         {
             if offset < batch.base_offset() || !is_abort(batch) {
                 let what = format!("at offset {offset} no transaction was aborted");
-                self.found(self.segment.aborted_index, at, &what, findings)?;
+                self.report(self.segment.aborted_index, at, &what, findings)?;
             }
         }
         Ok(())
@@ -103,7 +106,7 @@ impl<'a> Indexes<'a> {
     /// Reports the entries that point beyond `end`, the size of the segment.
     pub(super) fn finish(self, end: u64, findings: &mut Findings<'_>) -> Result<(), Failure> {
         let beyond = |file: Option<&Path>, at: Option<u64>, findings: &mut Findings<'_>| match (file, at) {
-            (Some(file), Some(at)) => findings.found(
+            (Some(file), Some(at)) => findings.report(
                 self.severity,
                 file,
                 Some(at),
@@ -116,14 +119,19 @@ impl<'a> Indexes<'a> {
         beyond(self.segment.aborted_index, self.aborted.front().map(|entry| entry.0), findings)
     }
 
-    fn found(
+    fn report(
         &self,
         file: Option<&Path>,
         at: u64,
         what: &str,
         findings: &mut Findings<'_>,
     ) -> Result<(), Failure> {
-        findings.found(self.severity, file.expect("entries exist only if the index file does"), Some(at), what)
+        findings.report(
+            self.severity,
+            file.expect("entries exist only if the index file does"),
+            Some(at),
+            what,
+        )
     }
 }
 
@@ -138,35 +146,35 @@ fn decoded<T>(
     file: Option<&Path>,
     severity: Severity,
     findings: &mut Findings<'_>,
-    decode: impl FnOnce(&[u8]) -> Result<VecDeque<T>, Damage>,
+    decode: impl FnOnce(&[u8]) -> Result<VecDeque<T>, Corruption>,
 ) -> Result<VecDeque<T>, Failure> {
     let Some(file) = file else { return Ok(VecDeque::new()) };
     match decode(&read(file)?) {
         Ok(entries) => Ok(entries),
-        Err(damage) => {
-            findings.found(severity, file, Some(damage.position), &damage.found)?;
+        Err(corruption) => {
+            findings.report(severity, file, Some(corruption.position), &corruption.found)?;
             Ok(VecDeque::new())
         }
     }
 }
 
-fn offsets(base_offset: i64, bytes: &[u8]) -> Result<VecDeque<(u64, i64, u64)>, Damage> {
+fn offsets(base_offset: i64, bytes: &[u8]) -> Result<VecDeque<(u64, i64, u64)>, Corruption> {
     let index = OffsetIndex::decode(base_offset, bytes.len(), bytes)?;
-    let places = (0..).step_by(OFFSET_INDEX_ENTRY_BYTES);
-    let entries = places.zip(index.entries());
+    let positions = (0..).step_by(OFFSET_INDEX_ENTRY_BYTES);
+    let entries = positions.zip(index.entries());
     Ok(entries.map(|(at, (offset, position))| (at, offset, u64::from(position))).collect())
 }
 
-fn times(base_offset: i64, bytes: &[u8]) -> Result<VecDeque<(u64, i64, i64)>, Damage> {
+fn times(base_offset: i64, bytes: &[u8]) -> Result<VecDeque<(u64, i64, i64)>, Corruption> {
     let index = TimeIndex::decode(base_offset, bytes.len(), bytes)?;
-    let places = (0..).step_by(TIME_INDEX_ENTRY_BYTES);
-    Ok(places.zip(index.entries()).map(|(at, (timestamp, offset))| (at, timestamp, offset)).collect())
+    let positions = (0..).step_by(TIME_INDEX_ENTRY_BYTES);
+    Ok(positions.zip(index.entries()).map(|(at, (timestamp, offset))| (at, timestamp, offset)).collect())
 }
 
-fn aborted(bytes: &[u8]) -> Result<VecDeque<(u64, i64)>, Damage> {
+fn aborted(bytes: &[u8]) -> Result<VecDeque<(u64, i64)>, Corruption> {
     let index = AbortedIndex::decode(bytes)?;
-    let places = (0..).step_by(ABORTED_INDEX_ENTRY_BYTES);
-    Ok(places.zip(index.entries()).map(|(at, entry)| (at, entry.last_offset)).collect())
+    let positions = (0..).step_by(ABORTED_INDEX_ENTRY_BYTES);
+    Ok(positions.zip(index.entries()).map(|(at, entry)| (at, entry.last_offset)).collect())
 }
 
 fn is_abort(batch: &BatchView<'_>) -> bool {

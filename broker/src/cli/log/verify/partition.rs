@@ -4,25 +4,25 @@ use std::path::{Path, PathBuf};
 
 use protocol::ids::Uuid;
 use storage::checkpoint;
-use storage::data_dir::parse_folder_name;
-use storage::format::{self, Fate, SegmentFile, parse_segment_file_name};
+use storage::data_dir::parse_partition_dir_name;
+use storage::format::{self, FileState, SegmentFile, parse_segment_file_name};
 use storage::leader_epochs::LeaderEpochs;
 use storage::producers::decode_snapshot;
 
-use super::segment::{Segment, Walk};
-use super::{Findings, Severity, listed, name};
+use super::segment::{Scan, Segment};
+use super::{Findings, Severity, file_name, list_dir};
 use crate::cli::failure::Failure;
 use crate::cli::log::read;
 
 pub(super) struct Partition {
-    folder: PathBuf,
+    dir: PathBuf,
     /// The live segment files, sorted by name and therefore by base offset.
     files: Vec<(i64, SegmentFile, PathBuf)>,
 }
 
 /// The offsets below which the log is known to be durable and must be intact.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Settled {
+pub(super) struct Durability {
     /// The broker shut down cleanly, so the entire log is durable.
     pub(super) is_clean: bool,
     pub(super) recovery_point: i64,
@@ -30,10 +30,10 @@ pub(super) struct Settled {
     /// Compaction may have removed records below this offset.
     pub(super) cleaned_before: i64,
     /// Only the partition's directory is being verified, so the data directory's checkpoints are unavailable.
-    pub(super) is_alone: bool,
+    pub(super) lacks_checkpoints: bool,
 }
 
-impl Settled {
+impl Durability {
     /// Whether the records before `end_offset` are known to be fsynced and acknowledged.
     pub(super) fn covers(&self, end_offset: i64) -> bool {
         self.is_clean || end_offset <= self.recovery_point.max(self.high_watermark)
@@ -41,21 +41,21 @@ impl Settled {
 
     /// Returns the severity of a defect in data that ends before `end_offset`.
     pub(super) fn severity(&self, end_offset: i64) -> Severity {
-        if self.covers(end_offset) { Severity::Damage } else { Severity::Note }
+        if self.covers(end_offset) { Severity::Corruption } else { Severity::Note }
     }
 }
 
 impl Partition {
-    pub(super) fn open(folder: &Path) -> Result<Self, Failure> {
+    pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
         let mut files = Vec::new();
-        for path in listed(folder)? {
+        for path in list_dir(dir)? {
             // Skip files that compaction or retention has renamed, because they are no longer part of the
             // log.
-            if let Some((base_offset, file, Fate::InUse)) = parse_segment_file_name(name(&path)) {
+            if let Some((base_offset, file, FileState::InUse)) = parse_segment_file_name(file_name(&path)) {
                 files.push((base_offset, file, path));
             }
         }
-        Ok(Self { folder: folder.to_owned(), files })
+        Ok(Self { dir: dir.to_owned(), files })
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = &(i64, SegmentFile, PathBuf)> {
@@ -63,12 +63,12 @@ impl Partition {
     }
 
     pub(super) fn id(&self) -> Option<(String, i32)> {
-        parse_folder_name(name(&self.folder)).map(|folder| (folder.topic, folder.partition))
+        parse_partition_dir_name(file_name(&self.dir)).map(|dir| (dir.topic, dir.partition))
     }
 
     pub(super) fn verify(
         &self,
-        settled: &Settled,
+        durability: &Durability,
         is_deep: bool,
         findings: &mut Findings<'_>,
     ) -> Result<(), Failure> {
@@ -80,7 +80,7 @@ impl Partition {
             .filter(|(_, file, _)| *file == SegmentFile::Log)
             .map(|(base_offset, _, path)| (*base_offset, path.as_path()))
             .collect();
-        let mut walk = Walk::new(*settled, epochs, is_deep);
+        let mut scan = Scan::new(*durability, epochs, is_deep);
         for (at, (base_offset, path)) in logs.iter().enumerate() {
             findings.segments += 1;
             let segment = Segment {
@@ -91,17 +91,17 @@ impl Partition {
                 aborted_index: self.file(*base_offset, SegmentFile::AbortedIndex),
                 next_base_offset: logs.get(at + 1).map(|(next, _)| *next),
             };
-            segment.verify(&mut walk, findings)?;
+            segment.verify(&mut scan, findings)?;
         }
-        if let (Some((_, last)), Some(end)) = (logs.last(), walk.end_offset())
-            && end < settled.recovery_point
+        if let (Some((_, last)), Some(end)) = (logs.last(), scan.end_offset())
+            && end < durability.recovery_point
         {
             let what =
-                format!("ends at offset {end}, but {} was on stable storage", settled.recovery_point - 1);
-            findings.damage(last, None, &what)?;
+                format!("ends at offset {end}, but {} was on stable storage", durability.recovery_point - 1);
+            findings.report_corruption(last, None, &what)?;
         }
         self.check_orphans(&logs, findings)?;
-        self.check_snapshots(settled, findings)
+        self.check_snapshots(durability, findings)
     }
 
     fn file(&self, base_offset: i64, file: SegmentFile) -> Option<&Path> {
@@ -110,24 +110,26 @@ impl Partition {
     }
 
     pub(super) fn has_topic_id(&self, id: Uuid) -> bool {
-        let text = read(&self.folder.join(format::PARTITION_METADATA));
+        let text = read(&self.dir.join(format::PARTITION_METADATA));
         text.is_ok_and(|text| checkpoint::parse_partition_metadata(&text).is_ok_and(|found| found == id))
     }
 
     fn check_topic_id(&self, findings: &mut Findings<'_>) -> Result<(), Failure> {
-        let path = self.folder.join(format::PARTITION_METADATA);
+        let path = self.dir.join(format::PARTITION_METADATA);
         if !path.exists() {
             return Ok(());
         }
         match checkpoint::parse_partition_metadata(&read(&path)?) {
             Ok(_) => Ok(()),
-            Err(damage) => findings.damage(&path, Some(damage.position), &damage.found),
+            Err(corruption) => {
+                findings.report_corruption(&path, Some(corruption.position), &corruption.found)
+            }
         }
     }
 
     /// Returns `None` if the leader epoch checkpoint is missing or invalid.
     fn leader_epochs(&self, findings: &mut Findings<'_>) -> Result<Option<LeaderEpochs>, Failure> {
-        let path = self.folder.join(format::LEADER_EPOCHS);
+        let path = self.dir.join(format::LEADER_EPOCHS);
         if !path.exists() {
             return Ok(None);
         }
@@ -137,11 +139,15 @@ impl Partition {
                 if epochs.entries() == entries {
                     return Ok(Some(epochs));
                 }
-                findings.damage(&path, None, "the epochs and their start offsets are not increasing")?;
+                findings.report_corruption(
+                    &path,
+                    None,
+                    "the epochs and their start offsets are not increasing",
+                )?;
                 Ok(None)
             }
-            Err(damage) => {
-                findings.damage(&path, Some(damage.position), &damage.found)?;
+            Err(corruption) => {
+                findings.report_corruption(&path, Some(corruption.position), &corruption.found)?;
                 Ok(None)
             }
         }
@@ -152,16 +158,21 @@ impl Partition {
             let needs_log =
                 matches!(file, SegmentFile::OffsetIndex | SegmentFile::TimeIndex | SegmentFile::AbortedIndex);
             if needs_log && !logs.iter().any(|(offset, _)| offset == base_offset) {
-                findings.note(path, None, "an index without its segment")?;
+                findings.report_note(path, None, "an index without its segment")?;
             }
         }
         Ok(())
     }
 
-    fn check_snapshots(&self, settled: &Settled, findings: &mut Findings<'_>) -> Result<(), Failure> {
+    fn check_snapshots(&self, durability: &Durability, findings: &mut Findings<'_>) -> Result<(), Failure> {
         for (offset, _, path) in self.files().filter(|(_, file, _)| *file == SegmentFile::Snapshot) {
-            if let Err(damage) = decode_snapshot(&read(path)?) {
-                findings.found(settled.severity(*offset), path, Some(damage.position), &damage.found)?;
+            if let Err(corruption) = decode_snapshot(&read(path)?) {
+                findings.report(
+                    durability.severity(*offset),
+                    path,
+                    Some(corruption.position),
+                    &corruption.found,
+                )?;
             }
         }
         Ok(())

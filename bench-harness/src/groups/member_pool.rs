@@ -1,0 +1,315 @@
+//! Runs many group members on one thread, with several members per connection.
+//!
+//! Kafka processes a connection's requests one at a time. Members of different groups can share a connection,
+//! because heartbeats complete immediately. Members of the same group cannot, because JoinGroup blocks until
+//! the others have joined.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::io;
+use std::time::Duration;
+
+use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
+use protocol::primitives::DecodeError;
+
+use crate::client::connection::Connection;
+use crate::client::error::ClientError;
+use crate::client::group::{self, GroupRequest, Member, ResponseOutcome};
+use crate::client::link::Link;
+use crate::client::pipeline::{InFlightRequest, Pipeline};
+use crate::client::poller::{Poller, Readiness};
+use crate::clock;
+use crate::latency::{self, Histogram};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) struct MemberPool {
+    poller: Poller,
+    ready: Vec<Readiness>,
+    connections: Vec<SharedConnection>,
+    members: Vec<PooledMember>,
+    /// Due times and member indexes, earliest first. Stale entries stay in the heap and are skipped.
+    timers: BinaryHeap<Reverse<(i64, usize)>>,
+    /// Members that received an assignment since the last `take_assigned`.
+    assigned: Vec<usize>,
+    pub(super) counters: Counters,
+    now_ns: i64,
+}
+
+struct PooledMember {
+    member: Member,
+    conn: usize,
+    /// Whether the member commits in a closed loop.
+    commits: bool,
+    /// The offsets to commit, by slot. All are equal.
+    offsets: Vec<i64>,
+}
+
+struct SharedConnection {
+    /// `None` after `disconnect`.
+    pipeline: Option<Pipeline<RequestContext>>,
+    watches_writes: bool,
+}
+
+/// The member that sent a request, and when the request was due.
+#[derive(Clone, Copy, Debug)]
+struct RequestContext {
+    member_index: usize,
+    due_ns: i64,
+}
+
+/// Counters and latencies of one measurement window.
+#[derive(Debug)]
+pub(super) struct Counters {
+    pub(super) heartbeats: u64,
+    pub(super) commits: u64,
+    /// Assignments received, summed over all members.
+    pub(super) assignments: u64,
+    /// Responses that caused a retry, by error name.
+    pub(super) retries: BTreeMap<&'static str, u64>,
+    /// Heartbeat latency counts from the due time, commit latency from the send time.
+    pub(super) heartbeat: Histogram,
+    pub(super) commit: Histogram,
+    /// The delay from a heartbeat's due time until it was sent.
+    pub(super) lag: Histogram,
+}
+
+impl Counters {
+    pub(super) fn new() -> Self {
+        let empty = latency::histogram;
+        Self {
+            heartbeats: 0,
+            commits: 0,
+            assignments: 0,
+            retries: BTreeMap::new(),
+            heartbeat: empty(),
+            commit: empty(),
+            lag: empty(),
+        }
+    }
+}
+
+impl MemberPool {
+    pub(super) fn new() -> io::Result<Self> {
+        Ok(Self {
+            poller: Poller::new()?,
+            ready: Vec::new(),
+            connections: Vec::new(),
+            members: Vec::new(),
+            timers: BinaryHeap::new(),
+            assigned: Vec::new(),
+            counters: Counters::new(),
+            now_ns: clock::now_ns(),
+        })
+    }
+
+    /// Opens a connection and returns its index. Waiting for the first response paces the connects:
+    /// overflowing the broker's accept queue (Kafka's `socket.listen.backlog.size` is 50) would delay the
+    /// next connection by a second.
+    pub(super) fn connect(&mut self, address: &str) -> Result<usize, ClientError> {
+        let (stream, versions) = Connection::open(address, CONNECT_TIMEOUT)?.into_stream();
+        let lost = |source| ClientError::Disconnected { address: address.to_owned(), source };
+        let link = Link::new(stream).map_err(lost)?;
+        self.poller.add(&link, self.connections.len() as u64).map_err(lost)?;
+        self.connections
+            .push(SharedConnection { pipeline: Some(Pipeline::new(link, versions)), watches_writes: false });
+        Ok(self.connections.len() - 1)
+    }
+
+    pub(super) fn connections(&self) -> usize {
+        self.connections.len()
+    }
+
+    pub(super) fn members(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Adds a member that uses connection `conn`, and returns the member's index.
+    pub(super) fn add_member(&mut self, member: Member, conn: usize) -> usize {
+        self.members.push(PooledMember { member, conn, commits: false, offsets: Vec::new() });
+        self.members.len() - 1
+    }
+
+    pub(super) fn member(&self, index: usize) -> &Member {
+        &self.members[index].member
+    }
+
+    /// Applies `action` to a member and schedules its next request.
+    pub(super) fn update(&mut self, index: usize, action: impl FnOnce(&mut Member, i64)) {
+        action(&mut self.members[index].member, clock::now_ns());
+        self.schedule(index);
+    }
+
+    /// Starts a member's commit loop, in which each response triggers the next commit.
+    pub(super) fn commit(&mut self, index: usize, slots: u32) -> Result<(), String> {
+        self.members[index].commits = true;
+        self.members[index].offsets = vec![0; slots as usize];
+        self.send_commit(index)
+    }
+
+    pub(super) fn stop_commits(&mut self) {
+        self.members.iter_mut().for_each(|entry| entry.commits = false);
+    }
+
+    /// Closes a member's connection, which disconnects all members that share it.
+    pub(super) fn disconnect(&mut self, member: usize) {
+        let conn = self.members[member].conn;
+        self.connections[conn].pipeline = None;
+        for member in self.members.iter_mut().filter(|member| member.conn == conn) {
+            member.member.disconnect();
+        }
+    }
+
+    /// Returns the members that received an assignment since the last call.
+    pub(super) fn take_assigned(&mut self) -> Vec<usize> {
+        std::mem::take(&mut self.assigned)
+    }
+
+    /// Sends the requests that are due, then waits for socket events or `until_ns` and handles the events.
+    pub(super) fn poll(&mut self, until_ns: i64) -> Result<(), String> {
+        self.now_ns = clock::now_ns();
+        while let Some(Reverse((due_ns, index))) = self.timers.peek().copied()
+            && due_ns <= self.now_ns
+        {
+            self.timers.pop();
+            self.send_due(index)?;
+        }
+        let next_ns = self.timers.peek().map_or(i64::MAX, |next| next.0.0);
+        let mut ready = std::mem::take(&mut self.ready);
+        let waited = self.poller.wait(until_ns.min(next_ns), &mut ready);
+        waited.map_err(|error| format!("the load generator failed to poll its sockets: {error}"))?;
+        self.now_ns = clock::now_ns();
+        for readiness in &ready {
+            let conn = readiness.token as usize;
+            if readiness.can_write {
+                self.flush(conn)?;
+            }
+            if readiness.can_read {
+                self.receive(conn)?;
+            }
+        }
+        self.ready = ready;
+        Ok(())
+    }
+
+    fn schedule(&mut self, index: usize) {
+        let due_ns = self.members[index].member.due_ns();
+        if due_ns != i64::MAX {
+            self.timers.push(Reverse((due_ns, index)));
+        }
+    }
+
+    fn send_due(&mut self, at: usize) -> Result<(), String> {
+        let entry = &mut self.members[at];
+        if self.connections[entry.conn].pipeline.is_none() {
+            return Ok(());
+        }
+        let due_ns = entry.member.due_ns();
+        let Some(send_due) = entry.member.next_request(self.now_ns) else { return Ok(()) };
+        if matches!(send_due, GroupRequest::Heartbeat(_) | GroupRequest::ConsumerHeartbeat(_)) {
+            latency::record(&mut self.counters.lag, self.now_ns - due_ns);
+        }
+        self.send(at, &send_due, due_ns)
+    }
+
+    fn send_commit(&mut self, at: usize) -> Result<(), String> {
+        let entry = &mut self.members[at];
+        entry.offsets.iter_mut().for_each(|offset| *offset += 1);
+        let send_due = entry.member.commit(entry.member.slots(), &entry.offsets);
+        self.send(at, &send_due, clock::now_ns())
+    }
+
+    fn send(&mut self, index: usize, send_due: &GroupRequest, due_ns: i64) -> Result<(), String> {
+        let at = self.members[index].conn;
+        let Some(pipeline) = &mut self.connections[at].pipeline else { return Ok(()) };
+        pipeline
+            .request(send_due, RequestContext { member_index: index, due_ns })
+            .map_err(describe_io_error)?;
+        self.watch_writes(at)
+    }
+
+    fn watch_writes(&mut self, at: usize) -> Result<(), String> {
+        let conn = &mut self.connections[at];
+        let Some(pipeline) = &conn.pipeline else { return Ok(()) };
+        let watch = pipeline.has_output();
+        if watch != conn.watches_writes {
+            conn.watches_writes = watch;
+            self.poller.watch_writes(pipeline, at as u64, watch).map_err(describe_io_error)?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self, at: usize) -> Result<(), String> {
+        if let Some(pipeline) = &mut self.connections[at].pipeline {
+            pipeline.flush().map_err(describe_io_error)?;
+        }
+        self.watch_writes(at)
+    }
+
+    fn receive(&mut self, at: usize) -> Result<(), String> {
+        let Some(pipeline) = &mut self.connections[at].pipeline else { return Ok(()) };
+        pipeline.flush_and_fill().map_err(describe_io_error)?;
+        while let Some((api, index)) = self.handle_next_response(at)? {
+            match api {
+                ApiKey::OffsetCommit if self.members[index].commits => self.send_commit(index)?,
+                ApiKey::OffsetCommit => {}
+                // While a member is joining, most responses make the next request due immediately.
+                _ => self.send_due(index)?,
+            }
+            self.schedule(index);
+        }
+        self.watch_writes(at)
+    }
+
+    /// Handles the next complete response, if any. Returns its API key and the member's index.
+    fn handle_next_response(&mut self, at: usize) -> Result<Option<(ApiKey, usize)>, String> {
+        let Some(pipeline) = &mut self.connections[at].pipeline else { return Ok(None) };
+        let Some((request, response)) = pipeline.next_response().map_err(describe_io_error)? else {
+            return Ok(None);
+        };
+        let InFlightRequest { api, version, context: RequestContext { member_index, due_ns }, .. } = request;
+        let malformed = |error: DecodeError| format!("malformed {api} response: {error}");
+        let now_ns = clock::now_ns();
+        if api == ApiKey::OffsetCommit {
+            let code = group::commit_error(version, response).map_err(malformed)?;
+            self.counters.commits += u64::from(code.is_none());
+            latency::record(&mut self.counters.commit, now_ns - due_ns);
+            if code.is_err() {
+                self.counters.retries(code);
+            }
+            return Ok(Some((api, member_index)));
+        }
+        let outcome = self.members[member_index]
+            .member
+            .handle_response(api, version, response, now_ns)
+            .map_err(malformed)?;
+        if matches!(api, ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat) {
+            self.counters.heartbeats += 1;
+            latency::record(&mut self.counters.heartbeat, now_ns - due_ns);
+        }
+        match outcome {
+            ResponseOutcome::Unchanged | ResponseOutcome::Left => {}
+            ResponseOutcome::Assigned => {
+                self.counters.assignments += 1;
+                self.assigned.push(member_index);
+            }
+            ResponseOutcome::Retry(code) => self.counters.retries(code),
+            ResponseOutcome::Fatal(code) => return Err(format!("{api} failed: {code}")),
+        }
+        Ok(Some((api, member_index)))
+    }
+}
+
+impl Counters {
+    fn retries(&mut self, code: ErrorCode) {
+        *self.retries.entry(code.name()).or_default() += 1;
+    }
+}
+
+fn describe_io_error(error: io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::Unsupported => error.to_string(),
+        _ => format!("lost a connection to the broker: {error}"),
+    }
+}

@@ -1,0 +1,98 @@
+//! The overview table at the top of a report: the best target for each workload, and its margin.
+
+use super::section::{Machine, Section};
+use super::table::{Column, Row, Table};
+use crate::figure::Figure;
+use crate::number;
+use crate::quantity::{QUANTITIES, Quantity};
+use crate::workload::{Arrivals, StartPosition, Workload};
+
+/// Returns `None` if fewer than two targets ran.
+pub(super) fn table(machine: &Machine) -> Option<Table> {
+    if machine.targets.len() < 2 {
+        return None;
+    }
+    let rows: Vec<Row> =
+        machine.sections.iter().flat_map(|section| rows(section, &machine.targets)).collect();
+    let mut columns = vec![Column::text("load"), Column::text("figure")];
+    columns.extend(machine.targets.iter().map(|target| Column::number(target.clone(), "")));
+    columns.push(Column::text("best"));
+    let caption =
+        "Overview: medians per workload, with the best target and its ratio to the runner-up. Details \
+         follow below."
+            .to_owned();
+    (!rows.is_empty()).then_some(Table { caption, columns, rows })
+}
+
+/// The headline metrics for a workload of this kind.
+fn headline_metrics(workload: &Workload) -> &'static [&'static str] {
+    match workload.produce.arrivals {
+        _ if workload.consume.backlog_records > 0 => &["caught_up_per_s", "ack_p99_us"],
+        _ if workload.consume.from == StartPosition::Beginning => &["delivered_per_s", "ack_p99_us"],
+        Arrivals::Max => &["acked_per_s", "cpu_us_per_record"],
+        Arrivals::Closed => &["ack_p50_us", "ack_p99_us"],
+        Arrivals::Fixed | Arrivals::Poisson => &["ack_p99_us", "cpu_us_per_record", "resident_mib"],
+    }
+}
+
+fn rows(section: &Section, targets: &[String]) -> Vec<Row> {
+    let (Some(first), Some(rate)) = (section.runs.first(), section.comparison_rate().rate()) else {
+        return Vec::new();
+    };
+    let workload = &first.result.workload;
+    let load = match rate {
+        Some(rate) => format!("{}, {} records/s", workload.name, number::count(rate)),
+        None => workload.name.clone(),
+    };
+    let quantities = headline_metrics(workload)
+        .iter()
+        .filter_map(|column| QUANTITIES.iter().find(|it| it.column == *column));
+    let row = |quantity: &Quantity| {
+        let of = |target: &String| {
+            let runs = section.valid_at(rate).filter(|run| run.target() == *target);
+            Figure::of(runs.filter_map(|run| (quantity.of)(&run.result)))
+        };
+        let figures: Vec<Option<Figure>> = targets.iter().map(of).collect();
+        if figures.iter().flatten().count() < 2 {
+            return None;
+        }
+        let (name, shown) = label_and_formatter(quantity);
+        let mut cells = vec![load.clone(), name];
+        cells.extend(
+            figures.iter().map(|it| it.as_ref().map_or_else(|| "–".to_owned(), |it| shown(it.median))),
+        );
+        cells.push(best_target(targets, &figures, quantity.lower_is_better == Some(true)));
+        Some(Row { cells, is_invalid: false })
+    };
+    quantities.filter_map(row).collect()
+}
+
+/// Returns a metric's label and formatter. Times get a suitable unit per value; other metrics have the unit
+/// in the label.
+fn label_and_formatter(quantity: &Quantity) -> (String, fn(f64) -> String) {
+    match quantity.unit {
+        "µs" => (quantity.name.to_owned(), number::rounded_time),
+        unit => (format!("{}, {unit}", quantity.name), number::plain),
+    }
+}
+
+fn best_target(targets: &[String], figures: &[Option<Figure>], lower_is_better: bool) -> String {
+    let mut all: Vec<(&String, &Figure)> =
+        targets.iter().zip(figures).filter_map(|(target, figure)| Some((target, figure.as_ref()?))).collect();
+    all.sort_by(|(_, a), (_, b)| a.median.total_cmp(&b.median));
+    if !lower_is_better {
+        all.reverse();
+    }
+    let [(best, first), (_, next), ..] = all[..] else { return "–".to_owned() };
+    let (more, less) = if lower_is_better { (next, first) } else { (first, next) };
+    format!("{}, {}", short(best, targets), more.ratio_to(less).format())
+}
+
+/// Shortens a target's title to its name if that is unique, so that a row fits on one line.
+fn short<'t>(target: &'t str, targets: &[String]) -> &'t str {
+    fn name(title: &str) -> &str {
+        title.split([' ', ',']).next().unwrap_or(title)
+    }
+    let same_name = targets.iter().filter(|other| name(other) == name(target)).count();
+    if same_name == 1 { name(target) } else { target }
+}

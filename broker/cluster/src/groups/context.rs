@@ -1,0 +1,52 @@
+//! The context in which the group coordinator decides one command.
+
+use super::settings::GroupSettings;
+use super::timers::Timers;
+use super::transient::TransientState;
+use super::unserved::UnservedGroups;
+use super::{GroupRecord, Reply, TicketReply};
+use crate::machine::{Decision, Ticket, Timestamp, Uptime};
+use crate::metadata::Image;
+
+/// The inputs of a decision, and the records and replies that it has produced so far.
+pub(super) struct DecisionContext<'a> {
+    pub(super) settings: &'a GroupSettings,
+    pub(super) image: &'a Image,
+    pub(super) now: Uptime,
+    pub(super) wall: Timestamp,
+    pub(super) timers: &'a mut Timers,
+    pub(super) transient: &'a mut TransientState,
+    pub(super) tally: &'a mut Tally,
+    pub(super) unserved: &'a UnservedGroups,
+    pub(super) records: Vec<GroupRecord>,
+    pub(super) replies: Vec<TicketReply>,
+}
+
+/// Event counts since the state machine was created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// Completed rebalances of classic groups.
+    pub classic_rebalances: u64,
+    /// Epoch bumps of consumer groups.
+    pub consumer_rebalances: u64,
+    pub offsets_expired: u64,
+    pub offsets_deleted: u64,
+}
+
+impl DecisionContext<'_> {
+    pub(super) fn record(&mut self, record: impl Into<GroupRecord>) {
+        self.records.push(record.into());
+    }
+
+    pub(super) fn respond(&mut self, ticket: Ticket, reply: Reply) {
+        self.replies.push(TicketReply { ticket, reply });
+    }
+
+    pub(super) fn after(&self, ms: i32) -> Uptime {
+        Uptime(self.now.0.saturating_add(i64::from(ms.max(0))))
+    }
+
+    pub(super) fn finish(self) -> Decision<GroupRecord, Vec<TicketReply>> {
+        Decision { records: self.records, reply: self.replies }
+    }
+}

@@ -1,0 +1,214 @@
+//! Per-core state common to both runtimes: the core's index, mailbox, helper threads and clock.
+
+use std::cell::RefCell;
+use std::future::Future;
+use std::io;
+use std::os::fd::AsFd;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::{Context, Poll};
+use std::thread;
+
+use bytes::BytesMut;
+use storage::disk::LocalFuture;
+
+use crate::bytes_pool::BytesPool;
+use crate::clock::{Clock, Random};
+use crate::host::Job;
+use crate::limits;
+use crate::mailbox::Mailbox;
+use crate::pool::Pool;
+use crate::runtime::{CorePlan, DataDir};
+use crate::sys;
+
+const CORES_PER_HANDSHAKE_THREAD: usize = 4;
+
+/// State shared by all cores of a runtime and by its handles.
+pub(crate) struct Shared {
+    pub(crate) clock: Clock,
+    pub(crate) mailboxes: Vec<Arc<Mailbox>>,
+    /// Threads for blocking file operations.
+    pub(crate) files: Pool,
+    /// Threads for long computations.
+    pub(crate) workers: Pool,
+    /// Threads for short computations. They run at the same priority as cores, so there are few of them.
+    pub(crate) handshakes: Pool,
+    pub(crate) dirs: Vec<DataDir>,
+    /// Each open file in a data directory holds a clone, so the reference count tracks the number of open
+    /// files.
+    pub(crate) files_open: Arc<()>,
+    running: AtomicUsize,
+    stopping: AtomicBool,
+    /// 1 + the index of the core whose task panicked; 0 if none did.
+    panicked: AtomicUsize,
+}
+
+impl Shared {
+    /// `helper_cpus` is the CPU affinity for helper threads if cores are pinned, otherwise empty.
+    pub(crate) fn new(mailboxes: Vec<Arc<Mailbox>>, dirs: Vec<DataDir>, helper_cpus: Vec<usize>) -> Self {
+        let cores = mailboxes.len();
+        Self {
+            clock: Clock::new(),
+            mailboxes,
+            files: Pool::new("files", FILE_THREADS_MAX, helper_cpus.clone()),
+            handshakes: Pool::new(
+                "handshake",
+                cores.div_ceil(CORES_PER_HANDSHAKE_THREAD),
+                helper_cpus.clone(),
+            ),
+            workers: Pool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
+            dirs,
+            files_open: Arc::default(),
+            running: AtomicUsize::new(cores),
+            stopping: AtomicBool::new(false),
+            panicked: AtomicUsize::new(0),
+        }
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Acquire)
+    }
+
+    /// Records that a core's main task has returned. The runtime stops after the last one.
+    fn main_returned(&self) {
+        if self.running.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.stop();
+        }
+    }
+
+    pub(crate) fn stop(&self) {
+        self.stopping.store(true, Ordering::Release);
+        for mailbox in &self.mailboxes {
+            mailbox.post(Box::new(|| {}));
+        }
+    }
+
+    /// The core on which a task panicked, if one did.
+    pub(crate) fn panicked(&self) -> Option<usize> {
+        self.panicked.load(Ordering::Acquire).checked_sub(1)
+    }
+}
+
+/// The state that one core owns.
+pub(crate) struct CoreContext {
+    pub(crate) core: usize,
+    /// The CPU that the core is pinned to, if any.
+    pub(crate) cpu: Option<usize>,
+    pub(crate) plan: CorePlan,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) random: Random,
+    scratch: RefCell<Box<[u8]>>,
+    received: RefCell<BytesPool>,
+}
+
+impl CoreContext {
+    pub(crate) fn new(core: usize, cpu: Option<usize>, plan: CorePlan, shared: Arc<Shared>) -> Self {
+        let scratch = RefCell::new(vec![0; SCRATCH_BYTES].into());
+        Self { core, cpu, plan, shared, random: Random::default(), scratch, received: RefCell::default() }
+    }
+
+    /// Receives without blocking. Returns the number of bytes and whether the socket was drained. If `into`
+    /// has no spare capacity, reads into the core's scratch buffer and copies out only what arrived.
+    pub(crate) fn receive(&self, stream: &impl AsFd, into: &mut BytesMut) -> io::Result<(usize, bool)> {
+        let spare = into.spare_capacity_mut().len();
+        if spare > 0 {
+            let n = sys::receive(stream, into)?;
+            return Ok((n, n < spare));
+        }
+        let mut scratch = self.scratch.borrow_mut();
+        let n = sys::receive_slice(stream, &mut scratch)?;
+        if into.is_empty() {
+            *into = self.received.borrow_mut().copy(&scratch[..n]);
+        } else {
+            into.extend_from_slice(&scratch[..n]);
+        }
+        Ok((n, n < SCRATCH_BYTES))
+    }
+
+    pub(crate) fn mailbox(&self) -> &Arc<Mailbox> {
+        &self.shared.mailboxes[self.core]
+    }
+
+    pub(crate) fn send(&self, core: usize, job: Job) -> bool {
+        self.shared.mailboxes[core].post(job)
+    }
+
+    pub(crate) fn offload(&self, work: Job) -> LocalFuture<'static, ()> {
+        Box::pin(self.shared.workers.run(self.mailbox(), work))
+    }
+
+    pub(crate) fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
+        Box::pin(self.shared.handshakes.run(self.mailbox(), work))
+    }
+
+    /// The maximum number of connections that leaves enough descriptors for files.
+    pub(crate) fn connections_max(&self) -> usize {
+        let files = Arc::strong_count(&self.shared.files_open) - 1;
+        limits::connections_max(limits::open_files(), files, self.shared.mailboxes.len())
+    }
+
+    /// Runs blocking file work on a helper thread.
+    pub(crate) fn blocking<T, W>(&self, work: W) -> impl Future<Output = T> + use<T, W>
+    where
+        T: Send + 'static,
+        W: FnOnce() -> T + Send + 'static,
+    {
+        self.shared.files.run(self.mailbox(), work)
+    }
+
+    /// Wraps a task so that its panic stops the runtime: a shard that has lost a task is in an unknown state.
+    pub(crate) fn guard(self: &Rc<Self>, task: LocalFuture<'static, ()>) -> GuardedTask {
+        GuardedTask { task, ctx: self.clone() }
+    }
+
+    /// Returns a guard that stops the runtime if it is dropped during a panic.
+    pub(crate) fn panic_guard(&self) -> PanicGuard<'_> {
+        PanicGuard(self)
+    }
+
+    /// Wraps a core's main task.
+    pub(crate) fn main(self: &Rc<Self>, main: LocalFuture<'static, ()>) -> GuardedTask {
+        let shared = self.shared.clone();
+        self.guard(Box::pin(async move {
+            main.await;
+            shared.main_returned();
+        }))
+    }
+}
+
+pub(crate) struct GuardedTask {
+    task: LocalFuture<'static, ()>,
+    /// Holds the core's context instead of `Shared`, whose reference count all cores would contend on for
+    /// every task.
+    ctx: Rc<CoreContext>,
+}
+
+impl Future for GuardedTask {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let Self { task, ctx } = self.get_mut();
+        let _panic_guard = ctx.panic_guard();
+        task.as_mut().poll(context)
+    }
+}
+
+pub(crate) struct PanicGuard<'a>(&'a CoreContext);
+
+impl Drop for PanicGuard<'_> {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            let CoreContext { core, shared, .. } = self.0;
+            shared.panicked.store(1 + core, Ordering::Release);
+            shared.stop();
+        }
+    }
+}
+
+/// Enough threads for the portable runtime's durable writes to overlap.
+const FILE_THREADS_MAX: usize = 16;
+
+/// The most that one receive returns to a caller without spare capacity.
+const SCRATCH_BYTES: usize = 64 * 1024;

@@ -1,0 +1,407 @@
+//! Starts and stops the runtime: one thread with one event loop per core.
+
+mod cgroup;
+mod cpus;
+mod dirs;
+mod environment;
+mod memory;
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use storage::disk::LocalFuture;
+
+pub use self::cpus::{AllowedCpus, allowed_cpus};
+pub use self::dirs::{DirInfo, DirectIo, WriteCache};
+pub use self::environment::Environment;
+pub use self::memory::Memory;
+use crate::core_context::{CoreContext, Shared};
+use crate::host::Job;
+use crate::limits;
+use crate::mailbox::Mailbox;
+use crate::portable;
+use crate::probe::{self, ProbeError};
+use crate::ring;
+
+/// The main task that every core runs, with [`crate::host()`] set.
+pub type Main = Arc<dyn Fn() -> LocalFuture<'static, ()> + Send + Sync>;
+
+/// The configuration of a runtime.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub kind: Kind,
+    /// One entry per core.
+    pub cores: Vec<CorePlan>,
+    /// Existing directories; [`crate::Host::disks`] preserves their order.
+    pub data_dirs: Vec<PathBuf>,
+    pub pin: Pin,
+}
+
+impl Plan {
+    /// A plan for `cores` identical cores, with kind and pinning chosen automatically.
+    pub fn new(cores: usize, data_dirs: Vec<PathBuf>) -> Self {
+        Self { kind: Kind::Auto, cores: vec![CorePlan::default(); cores], data_dirs, pin: Pin::Auto }
+    }
+}
+
+/// The event loop implementation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// `Ring` if io_uring is available, otherwise `Portable`.
+    Auto,
+    /// glommio and io_uring.
+    Ring,
+    /// tokio, epoll and helper threads for files.
+    Portable,
+}
+
+/// Whether each core's thread is pinned to one CPU.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pin {
+    /// Pin only if this process has exclusive use of its CPUs: on a shared CPU a pinned thread is 10 to 25
+    /// times slower, an unpinned one at most twice.
+    Auto,
+    On,
+    Off,
+}
+
+/// One core of a [`Plan`].
+#[derive(Clone, Debug)]
+pub struct CorePlan {
+    /// The CPU to pin to; if `None`, one of the allowed CPUs is chosen.
+    pub cpu: Option<usize>,
+    /// Upper limit on memory registered with the kernel for direct I/O. Allocated on demand.
+    pub registered_bytes: usize,
+    pub shares: Shares,
+    /// How long an idle core busy-polls before it sleeps.
+    pub spin: Duration,
+}
+
+impl Default for CorePlan {
+    fn default() -> Self {
+        Self { cpu: None, registered_bytes: 64 << 20, shares: Shares::default(), spin: Duration::ZERO }
+    }
+}
+
+/// The CPU shares of the task classes on a saturated core.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shares {
+    pub append: usize,
+    pub read: usize,
+    pub background: usize,
+}
+
+impl Default for Shares {
+    fn default() -> Self {
+        Self { append: 1000, read: 400, background: 50 }
+    }
+}
+
+/// A data directory and whether its filesystem supports direct I/O.
+#[derive(Clone, Debug)]
+pub(crate) struct DataDir {
+    pub(crate) path: PathBuf,
+    pub(crate) direct: bool,
+}
+
+/// A running runtime, returned by [`start`].
+pub struct Runtime {
+    environment: Environment,
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Runtime {
+    /// The implementation in use: `Ring` or `Portable`.
+    pub fn kind(&self) -> Kind {
+        self.environment.kind
+    }
+
+    /// What was detected and chosen at startup.
+    pub fn environment(&self) -> &Environment {
+        &self.environment
+    }
+
+    pub fn handle(&self) -> Handle {
+        Handle { shared: self.shared.clone() }
+    }
+
+    /// Waits until the main task has returned on every core. Tasks still running at that point are dropped.
+    pub fn join(self) -> io::Result<()> {
+        let mut thread_panicked = false;
+        for thread in self.threads {
+            thread_panicked |= thread.join().is_err();
+        }
+        match self.shared.panicked() {
+            Some(core) => Err(io::Error::other(format!("a task panicked on core {core}"))),
+            None if thread_panicked => Err(io::Error::other("a core's thread panicked")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Sends jobs to the cores from other threads.
+#[derive(Clone)]
+pub struct Handle {
+    shared: Arc<Shared>,
+}
+
+impl Handle {
+    pub fn cores(&self) -> usize {
+        self.shared.mailboxes.len()
+    }
+
+    /// Runs a job on a core. Jobs from one thread run in the order sent.
+    pub fn send(&self, core: usize, job: Job) {
+        self.shared.mailboxes[core].post(job);
+    }
+}
+
+/// Starts a runtime. `main` runs on every core once all cores are up.
+pub fn start(plan: Plan, main: Main) -> io::Result<Runtime> {
+    if plan.cores.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the runtime needs at least one core"));
+    }
+    let mut environment = inspect(&plan)?;
+    let auto = plan.kind == Kind::Auto && environment.kind == Kind::Ring;
+    match start_on(&plan, environment.clone(), main.clone()) {
+        Err(error) if auto => {
+            environment.kind = Kind::Portable;
+            environment.io_uring = Err(ProbeError::Start(error.to_string()));
+            if plan.pin == Pin::Auto {
+                (environment.pinned, environment.pinning) = (false, environment::UNPINNED_PORTABLE.into());
+            }
+            start_on(&plan, environment, main)
+        }
+        result => result,
+    }
+}
+
+fn start_on(plan: &Plan, environment: Environment, main: Main) -> io::Result<Runtime> {
+    let cores = plan.cores.len();
+    let (shared, bodies) = match environment.kind {
+        Kind::Portable => assemble(plan, &environment, (0..cores).map(|_| Ok(portable::mailbox())), {
+            move |ctx, wakeup, ready| portable::run(ctx, wakeup, &*main, ready)
+        }),
+        Kind::Auto | Kind::Ring => assemble(plan, &environment, (0..cores).map(|_| ring::mailbox()), {
+            move |ctx, wakeup, ready| ring::run(ctx, wakeup, &*main, ready)
+        }),
+    }?;
+    // Order: start the helper pools before the cores, which depend on them.
+    for pool in [&shared.files, &shared.workers, &shared.handshakes] {
+        pool.start().map_err(thread_spawn_error)?;
+    }
+    let threads = launch(&shared, bodies)?;
+    Ok(Runtime { environment, shared, threads })
+}
+
+/// Inspects the host and chooses the event loop implementation and pinning.
+fn inspect(plan: &Plan) -> io::Result<Environment> {
+    let io_uring = probe::io_uring(plan.cores.len());
+    let kind = match (plan.kind, &io_uring) {
+        (Kind::Portable, _) | (Kind::Auto, Err(_)) => Kind::Portable,
+        (Kind::Auto | Kind::Ring, Ok(_)) => Kind::Ring,
+        (Kind::Ring, Err(obstacle)) => {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, obstacle.clone()));
+        }
+    };
+    let allowed = allowed_cpus()?;
+    let online = thread::available_parallelism().map_or(allowed.cpus.len(), usize::from);
+    let online =
+        fs::read_to_string("/sys/devices/system/cpu/online").map_or(online, |text| count_cpus(&text));
+    let pressure =
+        fs::read_to_string("/proc/pressure/cpu").ok().and_then(|text| environment::pressure(&text));
+    let (pinned, pinning) =
+        environment::pinning(plan.pin, kind, plan.cores.len(), &allowed, online, pressure);
+    if pinned {
+        check_cpus(plan, &allowed)?;
+    }
+    Ok(Environment {
+        kind,
+        cores: plan.cores.len(),
+        pinned,
+        pinning,
+        kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
+        allowed,
+        memory: memory::memory(),
+        open_files: limits::raise_open_files(),
+        memlock: limits::raise_memlock(),
+        io_uring,
+        dirs: plan.data_dirs.iter().map(|path| dirs::inspect(path)).collect::<io::Result<_>>()?,
+    })
+}
+
+/// Rejects a plan that pins a core to a CPU outside this process's affinity mask.
+fn check_cpus(plan: &Plan, allowed: &AllowedCpus) -> io::Result<()> {
+    for (core, cpu) in plan.cores.iter().enumerate().filter_map(|(core, plan)| Some((core, plan.cpu?))) {
+        if !allowed.cpus.contains(&cpu) {
+            let text =
+                format!("cannot pin core {core} to CPU {cpu}: the allowed CPUs are {:?}", allowed.cpus);
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
+    }
+    Ok(())
+}
+
+/// Counts the CPUs in a list like `0-3,8`.
+fn count_cpus(list: &str) -> usize {
+    let range = |range: &str| -> Option<usize> {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        Some(last.parse::<usize>().ok()? + 1 - first.parse::<usize>().ok()?)
+    };
+    list.trim().split(',').filter_map(range).sum()
+}
+
+/// Creates the shared state, including the mailboxes, and each core's thread function.
+fn assemble<B: Send + 'static>(
+    plan: &Plan,
+    environment: &Environment,
+    mailboxes: impl Iterator<Item = io::Result<(Arc<Mailbox>, B)>>,
+    run: impl Fn(CoreContext, B, &Ready) + Clone + Send + 'static,
+) -> io::Result<(Arc<Shared>, Vec<CoreThread>)> {
+    let (mailboxes, wakeups): (Vec<_>, Vec<B>) =
+        mailboxes.collect::<io::Result<Vec<_>>>()?.into_iter().unzip();
+    let dir = |info: &DirInfo| DataDir { path: info.path.clone(), direct: info.direct.is_used() };
+    let dirs = environment.dirs.iter().map(dir).collect();
+    // A thread inherits its creator's affinity mask, which for a pinned core is a single CPU.
+    let helper_cpus = environment.pinned.then(|| environment.allowed.cpus.clone());
+    let shared = Arc::new(Shared::new(mailboxes, dirs, helper_cpus.unwrap_or_default()));
+    let bodies = core_contexts(plan, environment, &shared).into_iter().zip(wakeups).map(|(ctx, wakeup)| {
+        let run = run.clone();
+        let body: CoreThread = Box::new(move |ready| run(ctx, wakeup, ready));
+        body
+    });
+    let bodies = bodies.collect();
+    Ok((shared, bodies))
+}
+
+fn core_contexts(plan: &Plan, environment: &Environment, shared: &Arc<Shared>) -> Vec<CoreContext> {
+    let cpus = assign_cpus(plan, &environment.allowed.cpus);
+    let new_context = |(core, plan): (usize, &CorePlan)| {
+        let cpu = environment.pinned.then(|| cpus[core]);
+        CoreContext::new(core, cpu, plan.clone(), shared.clone())
+    };
+    plan.cores.iter().enumerate().map(new_context).collect()
+}
+
+/// Returns the CPU to pin each core to: the configured one, otherwise one that no core is configured for,
+/// while any are left.
+fn assign_cpus(plan: &Plan, allowed: &[usize]) -> Vec<usize> {
+    let is_configured = |cpu: &usize| plan.cores.iter().any(|core| core.cpu == Some(*cpu));
+    let mut free = allowed.iter().copied().filter(|cpu| !is_configured(cpu));
+    let pin = |(core, plan): (usize, &CorePlan)| {
+        plan.cpu.or_else(|| free.next()).unwrap_or(allowed[core % allowed.len()])
+    };
+    plan.cores.iter().enumerate().map(pin).collect()
+}
+
+/// A core's thread function. It calls its argument once initialized, and continues only if that returns true.
+type CoreThread = Box<dyn FnOnce(&Ready) + Send>;
+type Ready = dyn Fn(io::Result<()>) -> bool;
+
+/// Starts the core threads. None proceeds until all are initialized, and all exit if one fails.
+fn launch(shared: &Arc<Shared>, bodies: Vec<CoreThread>) -> io::Result<Vec<JoinHandle<()>>> {
+    let (report, reports) = mpsc::channel::<io::Result<()>>();
+    let mut threads = Vec::new();
+    let mut gates = Vec::new();
+    let mut failure = None;
+    for (core, body) in bodies.into_iter().enumerate() {
+        let (gate, go) = mpsc::channel::<()>();
+        let report = report.clone();
+        let ready = move |result: io::Result<()>| {
+            let is_up = result.is_ok();
+            report.send(result).is_ok() && is_up && go.recv().is_ok()
+        };
+        match thread::Builder::new().name(format!("core-{core}")).spawn(move || body(&ready)) {
+            Ok(thread) => threads.push(thread),
+            Err(error) => failure = Some(thread_spawn_error(error)),
+        }
+        gates.push(gate);
+    }
+    drop(report);
+    for _ in 0..threads.len() {
+        match reports.recv() {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => failure = Some(error),
+            Err(_) => failure = Some(io::Error::other("a core's thread exited during startup")),
+        }
+    }
+    if let Some(error) = failure {
+        drop(gates);
+        shared.stop();
+        for thread in threads {
+            let _ = thread.join();
+        }
+        return Err(error);
+    }
+    for gate in gates {
+        // An initialized core waits for this signal.
+        let _ = gate.send(());
+    }
+    Ok(threads)
+}
+
+/// Adds a remedy for the operator to the error from a failed thread spawn.
+pub fn thread_spawn_error(error: io::Error) -> io::Error {
+    let remedy = "raise `ulimit -u`, TasksMax= in the systemd unit, or the container's limit of processes";
+    io::Error::new(error.kind(), format!("cannot start a thread ({error}): {remedy}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use storage::disk::{Class, Mode, Sync};
+
+    use super::*;
+
+    /// Without `O_DIRECT`, writes of any position and length succeed and read back unchanged.
+    #[test]
+    fn filesystem_without_direct_io_uses_the_page_cache() {
+        let dir = std::env::temp_dir().join(format!("not-direct-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let kinds =
+            if probe::io_uring(1).is_ok() { [Kind::Portable, Kind::Ring] } else { [Kind::Portable; 2] };
+        for kind in kinds {
+            let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.clone()]) };
+            let mut environment = inspect(&plan).unwrap();
+            environment.dirs[0].direct = DirectIo::No("for this test".into());
+            let main: Main = Arc::new(|| {
+                Box::pin(async {
+                    let disk = crate::host().disks().remove(0);
+                    let file = disk.open("log", Mode::DirectCreate).await.unwrap();
+                    let data = Bytes::from(vec![3; 10_000]);
+                    file.write_at(77, data.clone(), Sync::Durable, Class::Append).await.unwrap();
+                    assert_eq!(file.read_at(77, 10_000, Class::Read).await.unwrap(), data);
+                    assert_eq!(file.len().await.unwrap(), 10_077);
+                })
+            });
+            start_on(&plan, environment, main).unwrap().join().unwrap();
+            fs::remove_file(dir.join("log")).unwrap();
+        }
+        fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
+    fn cpu_assignment_avoids_configured_cpus() {
+        let mut plan = Plan::new(3, Vec::new());
+        plan.cores[0].cpu = Some(4);
+        assert_eq!(assign_cpus(&plan, &[2, 4, 6]), [4, 2, 6]);
+        assert_eq!(assign_cpus(&plan, &[2, 4]), [4, 2, 2]);
+        let allowed = AllowedCpus { cpus: vec![2, 4], quota: None };
+        check_cpus(&plan, &allowed).unwrap();
+        plan.cores[1].cpu = Some(5);
+        let error = check_cpus(&plan, &allowed).unwrap_err().to_string();
+        assert_eq!(error, "cannot pin core 1 to CPU 5: the allowed CPUs are [2, 4]");
+    }
+
+    #[test]
+    fn lists_of_cpus_are_counted() {
+        assert_eq!(count_cpus("0-3,8\n"), 5);
+        assert_eq!(count_cpus("0\n"), 1);
+        assert_eq!(count_cpus(""), 0);
+    }
+}

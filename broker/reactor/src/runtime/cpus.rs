@@ -1,0 +1,118 @@
+//! The CPUs available to this process: affinity mask and cgroup quota.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use rustix::thread::{CpuSet, sched_getaffinity};
+
+use super::cgroup::{self, smallest};
+
+/// The CPUs that this process may use.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AllowedCpus {
+    /// The kernel's CPU numbers, ascending; never empty.
+    pub cpus: Vec<usize>,
+    /// The cgroup CPU quota, if any; 1.5 means one and a half CPUs.
+    pub quota: Option<f64>,
+}
+
+impl AllowedCpus {
+    /// The recommended number of cores: one per CPU, but no more than the quota can keep busy.
+    pub fn cores(&self) -> usize {
+        let quota = self.quota.map_or(usize::MAX, cores_for_quota);
+        self.cpus.len().min(quota)
+    }
+}
+
+fn cores_for_quota(quota: f64) -> usize {
+    // The cast saturates, which is correct for a huge quota.
+    quota.ceil().max(1.0) as usize
+}
+
+/// Reads this process's affinity mask and cgroup (v1 or v2) quota.
+pub fn allowed_cpus() -> io::Result<AllowedCpus> {
+    let mask = sched_getaffinity(None)?;
+    let cpus: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| mask.is_set(*cpu)).collect();
+    if cpus.is_empty() {
+        return Err(io::Error::other("the CPU affinity mask is empty"));
+    }
+    Ok(AllowedCpus { cpus, quota: quota(cgroup::root(), &cgroup::groups()) })
+}
+
+/// Returns the smallest quota of this process's cgroup and its ancestors, in CPUs.
+fn quota(root: &Path, groups: &str) -> Option<f64> {
+    smallest(root, groups, "cpu", v2_limit, v1_limit)
+}
+
+fn v2_limit(group: &Path) -> Option<f64> {
+    let text = fs::read_to_string(group.join("cpu.max")).ok()?;
+    let (quota, period) = text.trim().split_once(' ')?;
+    ratio(quota, period)
+}
+
+fn v1_limit(group: &Path) -> Option<f64> {
+    let quota = fs::read_to_string(group.join("cpu.cfs_quota_us")).ok()?;
+    let period = fs::read_to_string(group.join("cpu.cfs_period_us")).ok()?;
+    ratio(quota.trim(), period.trim())
+}
+
+/// Returns `None` for `max` and `-1`, which mean no limit.
+fn ratio(quota: &str, period: &str) -> Option<f64> {
+    let quota: u32 = quota.parse().ok()?;
+    let period: u32 = period.parse().ok().filter(|period| *period > 0)?;
+    Some(f64::from(quota) / f64::from(period))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Creates cgroup files in a new directory and checks the quota read from them.
+    fn check(files: &[(&str, &str)], groups: &str, expected: Option<f64>) {
+        let root = std::env::temp_dir().join(format!("cgroup-{}-{:x}", std::process::id(), unique(files)));
+        for (path, text) in files {
+            let path = root.join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        assert_eq!(quota(&root, groups), expected);
+        let _ = fs::remove_dir_all(root);
+    }
+
+    fn unique(files: &[(&str, &str)]) -> usize {
+        files.as_ptr() as usize
+    }
+
+    #[test]
+    fn v2_uses_the_smallest_limit_of_all_ancestors() {
+        let files = [("a/cpu.max", "300000 100000\n"), ("a/b/cpu.max", "max 100000\n")];
+        check(&files, "0::/a/b\n", Some(3.0));
+        check(&[("cpu.max", "150000 100000\n")], "0::/not/visible/here\n", Some(1.5));
+        check(&[("a/cpu.max", "max 100000\n")], "0::/a\n", None);
+    }
+
+    #[test]
+    fn version_1_reads_the_cpu_controller() {
+        let files =
+            [("cpu,cpuacct/x/cpu.cfs_quota_us", "50000\n"), ("cpu,cpuacct/x/cpu.cfs_period_us", "100000\n")];
+        check(&files, "3:memory:/x\n2:cpu,cpuacct:/x\n", Some(0.5));
+        let open = [("cpu/x/cpu.cfs_quota_us", "-1\n"), ("cpu/x/cpu.cfs_period_us", "100000\n")];
+        check(&open, "2:cpu:/x\n", None);
+        check(&[], "", None);
+    }
+
+    #[test]
+    fn core_count_is_bounded_by_the_quota_and_never_zero() {
+        let allowed = |quota| AllowedCpus { cpus: vec![0, 2, 4, 6], quota };
+        assert_eq!(allowed(None).cores(), 4);
+        assert_eq!(allowed(Some(1.5)).cores(), 2);
+        assert_eq!(allowed(Some(0.2)).cores(), 1);
+        assert_eq!(allowed(Some(64.0)).cores(), 4);
+    }
+
+    #[test]
+    fn this_process_is_allowed_a_cpu() {
+        assert!(allowed_cpus().unwrap().cores() >= 1);
+    }
+}

@@ -1,0 +1,44 @@
+//! The trace of a verbose run: the brokers' log lines among the simulator's steps, with virtual timestamps.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::rc::Rc;
+
+use reactor::host;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::util::SubscriberInitExt;
+
+thread_local! {
+    /// The name of the process that is running.
+    static WHO: RefCell<Rc<str>> = RefCell::new(Rc::from(""));
+}
+
+pub(crate) fn set_current_process(name: &Rc<str>) {
+    WHO.set(name.clone());
+}
+
+struct VirtualTime;
+
+impl FormatTime for VirtualTime {
+    fn format_time(&self, line: &mut Writer<'_>) -> fmt::Result {
+        let process = WHO.with_borrow(Rc::clone);
+        write!(line, "{} {process}/{}:", clock(host().now_ns()), host().core())
+    }
+}
+
+/// Formats virtual time as seconds since the start.
+pub(crate) fn clock(now_ns: u64) -> String {
+    format!("{:12.6}", now_ns as f64 / 1e9)
+}
+
+/// Runs `work` with logging to standard error.
+pub(crate) fn with_logging<T>(work: impl FnOnce() -> T) -> T {
+    let lines = tracing_subscriber::fmt()
+        .with_timer(VirtualTime)
+        .with_writer(std::io::stderr)
+        .with_ansi(false)
+        .with_max_level(tracing_subscriber::filter::LevelFilter::DEBUG);
+    let _guard = lines.finish().set_default();
+    work()
+}

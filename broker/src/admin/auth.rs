@@ -1,0 +1,119 @@
+//! Access control for `/metrics`: HTTP Basic authentication against the cluster's SCRAM users. The user needs
+//! Describe on the cluster.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use axum::extract::connect_info::Connected;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::serve::IncomingStream;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use cluster::access::{Operation, Principal, RequestIdentity, Resource};
+use reactor::{Handle, host};
+use tokio::sync::Semaphore;
+
+use super::connection_limit::LimitedListener;
+use super::https::HttpsListener;
+use crate::loggers;
+use crate::security::scram::{Credential, Hash};
+use crate::shard::access::audit;
+use crate::shard::current_shard;
+
+/// The client address of an HTTP request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Peer(SocketAddr);
+
+impl Connected<IncomingStream<'_, LimitedListener>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, LimitedListener>) -> Self {
+        Self(*stream.remote_addr())
+    }
+}
+
+impl Connected<IncomingStream<'_, HttpsListener>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, HttpsListener>) -> Self {
+        Self(*stream.remote_addr())
+    }
+}
+
+/// Allows one password check at a time: each takes milliseconds of CPU, and unauthenticated clients can
+/// trigger it.
+static PASSWORD_CHECKS: Semaphore = Semaphore::const_new(1);
+/// Delays the response to a failed authentication, to slow down password guessing.
+const FAILED_AUTH_DELAY: Duration = Duration::from_millis(100);
+
+/// Authenticates and authorizes a request. The error is the HTTP response to send.
+pub(super) async fn check(handle: &Handle, headers: &HeaderMap, peer: Peer) -> Result<(), Response> {
+    let Some((user, password)) = basic_credentials(headers) else { return Err(unauthorized()) };
+    let Ok(permit) = PASSWORD_CHECKS.acquire().await else { return Err(unauthorized()) };
+    let name = user.clone();
+    let credentials = super::query_cores(handle, [0].into_iter(), move || {
+        let name = &name;
+        [Hash::Sha256, Hash::Sha512].map(|hash| {
+            let shard = current_shard();
+            let image = shard.image.borrow();
+            let found = Credential::find(&image.security, hash, name);
+            // An unknown user gets a dummy credential, so that timing does not reveal which users exist.
+            let is_known = found.is_some();
+            (hash, found.unwrap_or_else(|| Credential::dummy(&image.security, hash, name)), is_known)
+        })
+    });
+    let credentials = credentials.await.pop().flatten();
+    let Some(credentials) = credentials else { return Err(StatusCode::SERVICE_UNAVAILABLE.into_response()) };
+    let is_valid = tokio::task::spawn_blocking(move || {
+        // Hold the permit exactly as long as the hashing runs: also if the client disconnects, but not during
+        // the failure delay.
+        let _permit = permit;
+        let is_match = |(hash, credential, is_known): &(Hash, Credential, bool)| {
+            credential.matches_password(*hash, &password) && *is_known
+        };
+        // Order: both credentials are checked, whatever the result of the first.
+        credentials.each_ref().map(is_match).contains(&true)
+    });
+    if !is_valid.await.unwrap_or(false) {
+        super::query_cores(handle, [0].into_iter(), move || report_failure(peer)).await;
+        tokio::time::sleep(FAILED_AUTH_DELAY).await;
+        return Err(unauthorized());
+    }
+    match super::query_cores(handle, [0].into_iter(), move || may_describe(&user, peer)).await.pop().flatten()
+    {
+        Some(true) => Ok(()),
+        Some(false) => Err(StatusCode::FORBIDDEN.into_response()),
+        None => Err(StatusCode::SERVICE_UNAVAILABLE.into_response()),
+    }
+}
+
+/// Counts a failed authentication and logs it, rate-limited.
+fn report_failure(Peer(peer): Peer) {
+    if let Some(suppressed) = current_shard().metrics.auth.count_failure(peer.ip(), "HTTP", host().now_ns()) {
+        tracing::info!(target: loggers::AUDIT, %peer, suppressed, "HTTP authentication failed");
+    }
+}
+
+fn may_describe(user: &str, Peer(address): Peer) -> bool {
+    let shard = current_shard();
+    let Some(authorizer) = &shard.config.authorizer else { return true };
+    let principal = Principal::user(user);
+    let requester = RequestIdentity { principal: &principal, address: address.ip().to_canonical() };
+    let (operation, resource) = (Operation::Describe, Resource::CLUSTER);
+    let decision = authorizer.decide(&shard.image.borrow().security.acls, requester, operation, resource);
+    if shard.config.audit_log.logs(decision.allows(), true) {
+        audit::record(&shard, requester, "/metrics", operation, resource, decision);
+    }
+    decision.allows()
+}
+
+/// Parses user name and password from the `Authorization` header (RFC 7617).
+fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
+    let basic_credentials = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = basic_credentials.split_once(' ')?;
+    let text = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
+    let (user, password) = text.split_once(':')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
+}
+
+fn unauthorized() -> Response {
+    let realm = "Basic realm=\"millstream\", charset=\"UTF-8\"";
+    (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, realm)]).into_response()
+}

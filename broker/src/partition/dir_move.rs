@@ -1,0 +1,308 @@
+//! Moves a replica to another log directory while it is being written and read (AlterReplicaLogDirs).
+//!
+//! The log is copied in small steps into a future replica, `<topic>-<partition>.<id>-future`, while appends
+//! and reads continue in the old directory. When almost nothing is left to copy:
+//!
+//! 1. New requests wait. The log is closed, the rest is copied, and the future replica is made durable.
+//! 2. The new directory is recorded in the metadata.
+//! 3. The old partition directory is renamed to `-delete`.
+//! 4. The future replica gets its final name. The log is opened there, and the waiting requests continue.
+//! 5. The old partition directory is removed in the background.
+//!
+//! Invariant: while the metadata names a directory in which the partition has a `-future`, nothing is
+//! appended elsewhere.
+//!
+//! This makes a crash at any point recoverable. If the metadata names the future replica's directory, that
+//! replica is complete, and startup finishes steps 3 and 4. Otherwise the old log is authoritative and the
+//! move starts again. The names and the order are Apache Kafka's, so Kafka recovers an interrupted move the
+//! same way.
+//!
+//! A failed move is abandoned: before the log continues in the old directory, the future replica is discarded
+//! or the metadata names the old directory again.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use protocol::ids::Uuid;
+use reactor::host;
+use storage::Error;
+use storage::catalogue::Entry;
+use storage::copy::{CopyThrottle, LogCopier};
+use storage::data_dir::{PartitionDirState, list_partitions, suffixed_dir_name};
+use storage::disk::{Class, Disk};
+use storage::log::{Log, Removal};
+use storage::partition_dir;
+
+use super::log_dir::LogDir;
+use super::{Partition, State, leftovers};
+
+/// Most bytes left to copy while requests are blocked.
+const FINAL_BYTES_MAX: u64 = 4 << 20;
+/// The pause between rounds of copying new appends, or of waiting for a compaction to finish.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(10);
+/// How often to poll for the log's last flush to complete.
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_micros(200);
+
+/// The error text of a cancelled move.
+const CANCELLED: &str = "the move was cancelled";
+
+/// A partition's move state.
+#[derive(Default)]
+pub(super) struct MoveState {
+    requested: RefCell<Option<Rc<Move>>>,
+    /// True while the log is closed for the switch to the new directory.
+    pub(super) is_paused: Cell<bool>,
+}
+
+/// The destination and progress of a move.
+pub(crate) struct Move {
+    pub(crate) to: Rc<LogDir>,
+    /// The directory name of the future replica.
+    future_name: String,
+    /// Bytes copied so far; may slightly exceed the future replica's size.
+    pub(crate) copied_bytes: Cell<u64>,
+    /// True once copying has started. Compaction pauses meanwhile.
+    is_copying: Cell<bool>,
+    is_cancelled: Cell<bool>,
+    /// True once the metadata may name the new directory.
+    is_decided: Cell<bool>,
+}
+
+impl Move {
+    fn check(&self) -> Result<(), Error> {
+        if self.is_cancelled.get() {
+            Err(Error::Fenced(CANCELLED.to_owned()))
+        } else if self.to.is_full.get() {
+            Err(Error::Full)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Cancels the move. Has no effect once the metadata names the new directory.
+    pub(crate) fn cancel(&self) {
+        self.is_cancelled.set(true);
+    }
+
+    /// The future replica's approximate offset lag. Segments are copied oldest first.
+    pub(crate) fn lag(&self, log: &Log) -> i64 {
+        let mut left = self.copied_bytes.get();
+        let missing = log.segments().into_iter().find(|segment| {
+            let is_complete = left >= u64::from(segment.bytes);
+            left = left.saturating_sub(segment.bytes.into());
+            !is_complete
+        });
+        missing.map_or(0, |missing| log.end_offset() - missing.base_offset)
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.is_cancelled.get()
+    }
+
+    /// Whether it is too late to cancel the move.
+    pub(crate) fn is_decided(&self) -> bool {
+        self.is_decided.get()
+    }
+
+    pub(crate) fn decide(&self) {
+        self.is_decided.set(true);
+    }
+}
+
+impl Partition {
+    /// The move that is requested or in progress.
+    pub(crate) fn current_move(&self) -> Option<Rc<Move>> {
+        self.move_state.requested.borrow().clone()
+    }
+
+    pub(crate) fn request_move(&self, to: Rc<LogDir>) -> Rc<Move> {
+        let id = Uuid::from_u64_pair(host().random(), host().random());
+        let requested = Rc::new(Move {
+            to,
+            future_name: suffixed_dir_name(&self.topic, self.index, PartitionDirState::Future, id),
+            copied_bytes: Cell::new(0),
+            is_copying: Cell::new(false),
+            is_cancelled: Cell::new(false),
+            is_decided: Cell::new(false),
+        });
+        *self.move_state.requested.borrow_mut() = Some(requested.clone());
+        requested
+    }
+
+    /// Clears a finished move, unless another has been requested since.
+    pub(crate) fn clear_move(&self, ended: &Rc<Move>) {
+        self.move_state.requested.borrow_mut().take_if(|dir_move| Rc::ptr_eq(dir_move, ended));
+    }
+
+    /// Whether the log is being copied to another directory.
+    pub(crate) fn is_being_copied(&self) -> bool {
+        self.move_state.requested.borrow().as_ref().is_some_and(|dir_move| dir_move.is_copying.get())
+    }
+
+    /// Whether `log` has been replaced by another instance, or is about to be.
+    pub(crate) fn is_log_replaced(&self, log: &Rc<Log>) -> bool {
+        match &*self.state.borrow() {
+            State::Open(now) => !Rc::ptr_eq(now, log),
+            State::Opening(_) => true,
+            State::Closed(_) | State::Offline(_) => false,
+        }
+    }
+
+    pub(super) fn cancel_move(&self) {
+        if let Some(dir_move) = self.current_move() {
+            dir_move.cancel();
+        }
+    }
+
+    /// Cancels any move at shutdown, and waits until a log that was closed for the move is open again, so
+    /// that it can be closed normally.
+    pub(super) async fn cancel_move_and_wait(self: &Rc<Self>) {
+        if let Some(dir_move) = self.current_move() {
+            dir_move.cancel();
+        }
+        if self.move_state.is_paused.get() {
+            // A failure to open has already been logged.
+            let _ = self.opened().await;
+        }
+    }
+
+    /// Copies the log while it is in use, until little is left.
+    pub(crate) async fn copy(self: &Rc<Self>, dir_move: &Rc<Move>) -> Result<LogCopier, Error> {
+        dir_move.check()?;
+        dir_move.is_copying.set(true);
+        let log = self.opened().await?;
+        self.clear_destination(dir_move).await?;
+        let from = (self.log_dir().disk.clone(), self.dir.directory());
+        let mut copy =
+            LogCopier::new(from, (dir_move.to.disk.clone(), dir_move.future_name.clone()), pause(dir_move));
+        loop {
+            let copied = copy.catch_up(&log).await?;
+            if copied <= FINAL_BYTES_MAX && !log.is_compacting() {
+                return Ok(copy);
+            }
+            host().sleep(CATCH_UP_INTERVAL).await;
+            dir_move.check()?;
+        }
+    }
+
+    /// Clears the destination. Future replicas of earlier moves are discarded, so that startup cannot mistake
+    /// one for this move's. A directory with the partition's name and another topic id becomes a stray; its
+    /// topic may have been deleted while this log directory was offline.
+    async fn clear_destination(&self, dir_move: &Move) -> Result<(), Error> {
+        leftovers::rename_if_stray(&*dir_move.to.disk, &self.dir).await?;
+        for (name, directory) in list_partitions(&*dir_move.to.disk).await?.set_aside {
+            let is_future = directory.state == PartitionDirState::Future && directory.partition == self.index;
+            if is_future && directory.topic == *self.topic {
+                self.delete_future_directory(&dir_move.to.disk, &name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the log for the switch. Requests wait from now until [`Self::resume_in`], unless this fails.
+    pub(crate) async fn pause_for_move(self: &Rc<Self>, dir_move: &Move) -> Result<(Rc<Log>, Entry), Error> {
+        dir_move.check()?;
+        let Some(log) = self.log() else { return Err(Error::Fenced("the log is not open".to_owned())) };
+        *self.state.borrow_mut() = State::Opening(Vec::new());
+        self.move_state.is_paused.set(true);
+        // Order: let the group commit finish flushing what was appended.
+        while log.is_scheduled() {
+            host().sleep(FLUSH_POLL_INTERVAL).await;
+        }
+        // Order: fsync first, because a log that fails to close is reopened from its files, which must be
+        // complete.
+        let synced = if log.is_stalled() { Err(Error::Full) } else { log.sync().await };
+        if let Err(error) = synced {
+            self.finish_opening(State::Open(log.clone()), &Ok(log));
+            return Err(error);
+        }
+        let known = log.checkpoint();
+        let closed = log.close().await;
+        if let Err(error) = log.revoke_committed().await {
+            tracing::warn!(partition = %self.dir, %error, "failed to revoke a moving log's records in the commit log; if it is truncated, a crash may bring them back");
+        }
+        match closed {
+            Ok(entry) => Ok((log, entry)),
+            Err(error) if error.is_transient() => {
+                self.resume_in(self.log_dir(), known).await;
+                Err(error)
+            }
+            Err(error) => {
+                // Keep serving reads of the durable records.
+                self.finish_opening(State::Open(log.clone()), &Ok(log));
+                Err(error)
+            }
+        }
+    }
+
+    /// Opens the log in the given log directory and releases the waiting requests.
+    pub(crate) async fn resume_in(self: &Rc<Self>, log_dir: Rc<LogDir>, entry: Entry) {
+        let before = self.log_dir.replace(log_dir.clone());
+        if !Rc::ptr_eq(&before, &log_dir) {
+            let directory = self.dir.directory();
+            let cleaned = before.cleaner_checkpoints.borrow_mut().remove(&directory);
+            match cleaned {
+                Some(cleaned) => log_dir.cleaner_checkpoints.borrow_mut().insert(directory, cleaned),
+                None => log_dir.cleaner_checkpoints.borrow_mut().remove(&directory),
+            };
+            before.forget(&self.dir);
+        }
+        log_dir.update_entry(entry.clone());
+        log_dir.is_catalogue_dirty.set(true);
+        log_dir.recovered.set(true);
+        self.clone().open(Some(entry)).await;
+    }
+
+    /// Takes the partition offline, because it is unclear which directory is authoritative. The next start
+    /// resolves that.
+    pub(crate) fn take_offline(&self, error: &Error) {
+        self.finish_opening(State::Offline(error.clone()), &Err(error.clone()));
+    }
+
+    /// Performs steps 3 and 4. On failure the old directory is restored; the error's flag is true if that is
+    /// not certain.
+    pub(crate) async fn swap_directories(&self, dir_move: &Move) -> Result<(), (Error, bool)> {
+        let (old, directory) = (self.log_dir().disk.clone(), self.dir.directory());
+        let deleted_name = self.deleted_name();
+        let removal = partition_dir::delete(&old, &directory, deleted_name.clone())
+            .await
+            .map_err(|error| (error, true))?;
+        if let Err(error) = partition_dir::rename(&*dir_move.to.disk, &dir_move.future_name, &directory).await
+        {
+            let is_back = partition_dir::rename(&*old, &deleted_name, &directory).await.is_ok();
+            return Err((error, !is_back));
+        }
+        host().spawn(Class::Background, Box::pin(leftovers::remove(removal)));
+        Ok(())
+    }
+
+    /// Discards the future replica.
+    pub(crate) async fn discard_future_replica(&self, dir_move: &Move) -> Result<(), Error> {
+        self.delete_future_directory(&dir_move.to.disk, &dir_move.future_name).await
+    }
+
+    async fn delete_future_directory(&self, disk: &Rc<dyn Disk>, copy: &str) -> Result<(), Error> {
+        let removal: Removal = partition_dir::delete(disk, copy, self.deleted_name()).await?;
+        host().spawn(Class::Background, Box::pin(leftovers::remove(removal)));
+        Ok(())
+    }
+
+    pub(super) fn deleted_name(&self) -> String {
+        let id = Uuid::from_u64_pair(host().random(), host().random());
+        suffixed_dir_name(&self.topic, self.index, PartitionDirState::Deleted, id)
+    }
+}
+
+/// After each copy step, records progress, yields to other tasks and checks for cancellation.
+fn pause(dir_move: &Rc<Move>) -> CopyThrottle {
+    let dir_move = dir_move.clone();
+    Rc::new(move |bytes| {
+        let dir_move = dir_move.clone();
+        dir_move.copied_bytes.set(dir_move.copied_bytes.get() + bytes as u64);
+        Box::pin(async move {
+            host().breathe().await;
+            dir_move.check()
+        })
+    })
+}

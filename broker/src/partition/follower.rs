@@ -1,0 +1,316 @@
+//! The follower's side of replication: appends the leader's batches byte for byte, and truncates records that
+//! the leader does not have.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use cluster::metadata::Partition as Registered;
+use protocol::fetch::{EpochEndOffset, FetchedPartition};
+use protocol::records::batch::BatchError;
+use protocol::records::legacy::entries;
+use reactor::host;
+use storage::Error;
+use storage::log::{AppendError, Log, Offsets, Stamp};
+
+use super::truncation::Truncation;
+use super::{Partition, State};
+
+/// A follower's position in one partition, as sent in a Fetch request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FetchPosition {
+    pub(crate) leader_epoch: i32,
+    pub(crate) offset: i64,
+    /// The leader epoch of the last local batch, by which the leader detects divergence.
+    pub(crate) last_epoch: i32,
+    /// The durable log start offset, which the leader needs to acknowledge DeleteRecords.
+    pub(crate) log_start_offset: i64,
+}
+
+/// Why a leader's response was not applied to the log.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyFetchError {
+    #[error("the leader sent an invalid batch: {0}")]
+    Batch(#[from] BatchError),
+    #[error("the leader sent a batch of leader epoch {0}, which this broker's metadata has not reached")]
+    LaterEpoch(i32),
+    #[error("failed to append: {0}")]
+    Append(AppendError),
+    #[error("failed to truncate: {0}")]
+    Truncate(#[from] Error),
+}
+
+/// A follower's state besides its log.
+#[derive(Default)]
+pub(super) struct FollowerState {
+    /// Whether this replica is in the ISR or is an eligible leader replica. It may then become leader at any
+    /// moment, and must keep its records.
+    pub(super) is_electable: Cell<bool>,
+    is_in_isr: Cell<bool>,
+    /// The leader's log start offset. A fetch session reports it only once, possibly before this log reaches
+    /// it.
+    leader_start: Cell<i64>,
+    /// The oldest segments were missing when the log was opened, and retention does not explain it.
+    lacks_segments: Cell<bool>,
+    /// The leader epoch in which the log start offset was last compared with the leader's.
+    start_checked_in: Cell<Option<i32>>,
+}
+
+impl FollowerState {
+    pub(super) fn apply_metadata(&self, metadata: &Registered, node_id: i32) {
+        self.is_in_isr.set(metadata.isr.contains(&node_id));
+        self.is_electable.set(self.is_in_isr.get() || metadata.elr().contains(&node_id));
+        if metadata.leader == node_id {
+            self.leader_start.set(0);
+        }
+    }
+
+    pub(super) fn on_open(&self, lacks_segments: bool) {
+        self.lacks_segments.set(lacks_segments);
+    }
+
+    pub(super) fn on_truncate(&self) {
+        self.leader_start.set(0);
+        self.start_checked_in.set(None);
+    }
+}
+
+impl Partition {
+    /// The position for the next fetch. `None` unless the entire log is durable, because the leader treats
+    /// the fetch offset as durable.
+    pub(crate) fn next_fetch_position(&self) -> Option<FetchPosition> {
+        self.position().filter(|_| !self.has_stale_checkpoints.get() && !self.has_doubtful_start())
+    }
+
+    /// Like [`Self::next_fetch_position`], but also while stale checkpoints or a doubtful log start delay the
+    /// next fetch.
+    pub(crate) fn position(&self) -> Option<FetchPosition> {
+        let log = self.log().filter(|log| log.durable_offset() == log.end_offset())?;
+        let is_following =
+            !self.is_leader.get() && !self.is_truncating.get() && !self.is_awaiting_repair.get();
+        is_following.then(|| FetchPosition {
+            leader_epoch: self.leader_epoch.get(),
+            offset: log.end_offset(),
+            last_epoch: log.latest_epoch().unwrap_or(-1),
+            log_start_offset: log.saved_start_offset(),
+        })
+    }
+
+    /// Returns the log if it is still at the position that was requested. While the fetch was in flight, the
+    /// leader may have changed, or the log may have been truncated or recreated.
+    pub(crate) fn log_if_at(&self, requested: FetchPosition) -> Option<Rc<Log>> {
+        let now = self.position()?;
+        self.log().filter(|_| (now.leader_epoch, now.offset) == (requested.leader_epoch, requested.offset))
+    }
+
+    /// Returns the position for a fetch that is about to be sent. From then on the leader may rely on it.
+    pub(crate) fn start_fetch(&self) -> Option<FetchPosition> {
+        let position = self.next_fetch_position()?;
+        self.follower.start_checked_in.set(Some(position.leader_epoch));
+        Some(position)
+    }
+
+    /// Whether only a response or a metadata change can alter the next fetch: no throttle applies to the
+    /// replica, and it has no log start offset left to save and report.
+    pub(crate) fn is_settled_follower(&self) -> bool {
+        let has_start = |log: Rc<Log>| log.saved_start_offset() >= self.follower.leader_start.get();
+        self.follower.is_in_isr.get() && self.log().is_some_and(has_start)
+    }
+
+    /// Whether [`Self::until_written`] would wait for work that has already started.
+    pub(crate) fn is_opening_or_writing(&self) -> bool {
+        match &*self.state.borrow() {
+            State::Opening(_) => true,
+            State::Open(log) => log.durable_offset() < log.end_offset() && log.fenced().is_none(),
+            State::Closed(_) | State::Offline(_) => false,
+        }
+    }
+
+    pub(crate) fn is_electable(&self) -> bool {
+        self.follower.is_electable.get()
+    }
+
+    /// Whether the leader may have records below this log's start. A fetch would wrongly claim them, because
+    /// an empty log has no leader epoch by which the leader could detect divergence.
+    pub(crate) fn has_doubtful_start(&self) -> bool {
+        let is_blank = |log: Rc<Log>| {
+            log.latest_epoch().is_none() && log.start_offset() > 0 && log.start_offset() == log.end_offset()
+        };
+        self.follower.start_checked_in.get() != Some(self.leader_epoch.get())
+            && (self.follower.lacks_segments.get()
+                || (!self.is_electable() && self.log().is_some_and(is_blank)))
+    }
+
+    /// Resolves [`Self::has_doubtful_start`], given the log start offset of this epoch's leader.
+    pub(crate) async fn check_start(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        leader_epoch: i32,
+        leader_start: i64,
+    ) -> Result<(), Error> {
+        let (partition, start) = (&self.dir, log.start_offset());
+        if leader_start < start && !self.is_electable() {
+            tracing::info!(%partition, start, leader_start, "the leader has older records; fetching the entire log again");
+            self.truncate(log, Truncation::RestartAt(leader_start)).await?;
+        } else if leader_start < start && self.follower.lacks_segments.get() {
+            tracing::error!(%partition, start, leader_start, "the oldest segment files are missing");
+            self.repair();
+        }
+        self.follower.lacks_segments.set(false);
+        self.follower.start_checked_in.set(Some(leader_epoch));
+        Ok(())
+    }
+
+    /// Applies the leader's Fetch response for this partition: truncates on divergence, otherwise appends the
+    /// records.
+    pub(crate) async fn apply_fetched(
+        self: &Rc<Self>,
+        log: Rc<Log>,
+        requested: FetchPosition,
+        fetched: &FetchedPartition<'_>,
+    ) -> Result<(), ApplyFetchError> {
+        if let Some(diverging) = fetched.diverging_epoch {
+            self.truncate_diverged(&log, common_end(&log, diverging)).await?;
+            // A fetch session does not repeat the offsets, so apply them now, unless the epochs still differ
+            // and the next response may truncate further.
+            if log.latest_epoch() == Some(diverging.epoch) || log.end_offset() == diverging.end_offset {
+                self.apply_leader_offsets(&log, fetched);
+            }
+            return Ok(());
+        }
+        let records = fetched.records.unwrap_or_default();
+        if !records.is_empty() {
+            self.log_dir().record_fetched(&self.dir);
+        }
+        let mut appended = append_fetched(&log, records, requested.leader_epoch, host().wall_ms());
+        if let Err(ApplyFetchError::Append(AppendError::NotNext { base_offset, end_offset })) = appended {
+            if log.start_offset() < end_offset {
+                // The logs have diverged although their epochs match.
+                return Ok(self.truncate_diverged(&log, base_offset).await?);
+            }
+            // Kafka: DeleteRecords may put the log start offset inside a batch, which is still stored in
+            // full.
+            self.truncate(&log, Truncation::RestartAt(base_offset)).await?;
+            if self.log_if_at(FetchPosition { offset: base_offset, ..requested }).is_none() {
+                return Ok(());
+            }
+            appended = append_fetched(&log, records, requested.leader_epoch, host().wall_ms());
+        }
+        if log.durable_offset() < log.end_offset() {
+            self.flush(&log);
+        }
+        self.apply_leader_offsets(&log, fetched);
+        appended
+    }
+
+    fn apply_leader_offsets(self: &Rc<Self>, log: &Rc<Log>, fetched: &FetchedPartition<'_>) {
+        if !self.is_leader.get() {
+            self.follower.leader_start.set(fetched.log_start_offset);
+        }
+        self.set_leader_high_watermark(fetched.high_watermark);
+        if log.saved_start_offset() < fetched.log_start_offset {
+            self.maintain(log);
+        }
+    }
+
+    /// Moves the log start offset up to the leader's, as far as the log is durable.
+    pub(super) fn advance_log_start(&self, log: &Log) {
+        let start_offset = self.follower.leader_start.get().min(log.durable_offset());
+        if start_offset > log.saved_start_offset() && !self.is_truncating.get() {
+            log.delete_before(start_offset, host().wall_ms()).expect("the offset is durable");
+            log.save_start_later();
+        }
+    }
+
+    /// Waits until the log is open and everything appended is durable, or until that fails.
+    pub(crate) async fn until_written(self: &Rc<Self>) -> Result<(), Error> {
+        let log = match self.log() {
+            Some(log) => log,
+            None => self.opened().await?,
+        };
+        log.durable(log.end_offset()).await?;
+        self.advance_high_watermark();
+        Ok(())
+    }
+}
+
+fn append_fetched(
+    log: &Rc<Log>,
+    records: &[u8],
+    leader_epoch: i32,
+    now_ms: i64,
+) -> Result<(), ApplyFetchError> {
+    for entry in entries(records) {
+        let entry = entry?;
+        let batch = entry.batch();
+        batch.verify_crc()?;
+        // Kafka: the leader may have been truncated and re-elected while it served the fetch. Such a batch
+        // would hide from the next fetch that the records before it diverge (KAFKA-18723).
+        if batch.leader_epoch() > leader_epoch {
+            return Err(ApplyFetchError::LaterEpoch(batch.leader_epoch()));
+        }
+        let stamp = Stamp { leader_epoch: -1, log_append_time: None, offsets: Offsets::Keep };
+        match log.append(entry.stored(), stamp, now_ms) {
+            Ok(_) => {}
+            // The response may start with a batch that this log already has.
+            Err(AppendError::NotNext { .. }) if batch.last_offset() < log.end_offset() => {}
+            Err(error) => return Err(ApplyFetchError::Append(error)),
+        }
+    }
+    Ok(())
+}
+
+/// The offset up to which this log matches the leader's, as far as one response shows. Kafka: if this log
+/// lacks the leader's epoch, the next response names an earlier one.
+fn common_end(log: &Log, leader: EpochEndOffset) -> i64 {
+    let common = match log.end_offset_for_epoch(leader.epoch) {
+        None => leader.end_offset,
+        Some((epoch, end_offset)) if epoch == leader.epoch => end_offset.min(leader.end_offset),
+        Some((_, end_offset)) => end_offset,
+    };
+    common.min(log.end_offset())
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::ids::Uuid;
+    use protocol::records::batch::{BatchHeader, stamp};
+    use protocol::records::builder::BatchBuilder;
+    use storage::cache::TailCache;
+    use storage::disk::memory::{Executor, MemoryDisk};
+    use storage::log::{LogConfig, LogIdentity};
+
+    use super::*;
+
+    fn empty_log() -> Rc<Log> {
+        let dir = LogIdentity { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
+        let (disk, cache) = (Rc::new(MemoryDisk::new(1)), Rc::new(TailCache::new(1 << 20)));
+        Executor::new(1).block_on(Log::open(disk, dir, LogConfig::default(), None, cache, 0)).unwrap()
+    }
+
+    fn batch(offset: i64, leader_epoch: i32) -> Vec<u8> {
+        let mut batch = BatchBuilder::new(BatchHeader::default());
+        batch.append(0, None, Some(b"x"), &[]).unwrap();
+        let mut batch = batch.build().unwrap();
+        stamp(&mut batch, offset, leader_epoch, None);
+        batch
+    }
+
+    #[test]
+    fn batches_of_a_later_leader_epoch_than_the_fetch_are_left_out() {
+        let log = empty_log();
+        let records = [batch(0, 3), batch(1, 4), batch(2, 6), batch(3, 6)].concat();
+        assert!(matches!(append_fetched(&log, &records, 4, 0), Err(ApplyFetchError::LaterEpoch(6))));
+        assert_eq!((log.end_offset(), log.latest_epoch()), (2, Some(4)));
+    }
+
+    #[test]
+    fn messages_of_the_old_formats_are_replicated() {
+        // Magic 0: no attributes, no key, the value "x".
+        let message = [0, 0, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1, b'x'];
+        let old = [&0_i64.to_be_bytes()[..], &15_i32.to_be_bytes(), &0x35b4_92f2_u32.to_be_bytes(), &message]
+            .concat();
+        let log = empty_log();
+        append_fetched(&log, &[old, batch(1, 4)].concat(), 4, 0).unwrap();
+        assert_eq!(log.end_offset(), 2);
+    }
+}

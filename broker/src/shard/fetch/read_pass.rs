@@ -1,0 +1,126 @@
+//! One read pass over some partitions of a core, within a byte budget. Disk reads run concurrently.
+
+use std::future::poll_fn;
+use std::task::Poll;
+
+use protocol::error_code::ErrorCode;
+use storage::disk::LocalFuture;
+
+use super::messages::Slot;
+use crate::partition::read::{FetchedData, PartitionFetch, ReadResult};
+use crate::partition::subscribers::Subscription;
+
+/// The maximum number of concurrent disk reads of one fetch on one core. Each holds a buffer, however little
+/// was requested.
+pub(super) const CONCURRENT_READS_MAX: usize = 16;
+
+pub(super) struct ReadPass {
+    results: Vec<(Slot, FetchedData)>,
+    running: Vec<RunningRead>,
+    bytes_max: usize,
+    bytes_left: usize,
+    /// Needed because a budget of 0 appears unused no matter what was read.
+    has_records: bool,
+}
+
+struct RunningRead {
+    /// The read's index in [`ReadPass::results`].
+    index: usize,
+    reserved: usize,
+    reading: LocalFuture<'static, FetchedData>,
+}
+
+impl ReadPass {
+    pub(super) fn new(bytes_max: usize, partitions: usize) -> Self {
+        let results = Vec::with_capacity(partitions);
+        Self { results, running: Vec::new(), bytes_max, bytes_left: bytes_max, has_records: false }
+    }
+
+    pub(super) fn reject(&mut self, slot: Slot, error: ErrorCode) {
+        self.results.push((slot, FetchedData::from_error(error)));
+    }
+
+    /// Starts a read without waiting for it. The first partition with records returns its entire first batch,
+    /// even above the limit.
+    pub(super) async fn read(
+        &mut self,
+        slot: Slot,
+        subscription: &Subscription,
+        request: PartitionFetch,
+        bytes_max: Option<usize>,
+    ) {
+        let (partition, limit) =
+            (subscription.partition(), bytes_max.map(|bytes| bytes.min(self.bytes_left)));
+        let outcome = partition.read(request, limit, self.is_first());
+        // Order: arm after the read, which may advance the high watermark and reports that itself, and before
+        // any await.
+        subscription.arm();
+        let results = match outcome {
+            ReadResult::Now(results) => results,
+            ReadResult::Later(mut reading) => {
+                match poll_fn(|context| Poll::Ready(reading.as_mut().poll(context))).await {
+                    Poll::Ready(results) => results,
+                    Poll::Pending => {
+                        let reserved = partition.bytes_from(request.offset, limit.unwrap_or(0));
+                        self.bytes_left -= reserved;
+                        self.running.push(RunningRead { index: self.results.len(), reserved, reading });
+                        FetchedData::from_error(ErrorCode::NONE)
+                    }
+                }
+            }
+        };
+        self.bytes_left = self.bytes_left.saturating_sub(results.bytes);
+        self.has_records |= results.bytes > 0;
+        self.results.push((slot, results));
+    }
+
+    /// Whether the next read may exceed its limit in order to return one complete batch.
+    fn is_first(&self) -> bool {
+        self.bytes_left == self.bytes_max && !self.has_records
+    }
+
+    pub(super) async fn until_fewer_than(&mut self, count: usize) {
+        if self.running.len() < count {
+            return;
+        }
+        poll_fn(|context| {
+            self.running.retain_mut(|RunningRead { index, reserved, reading }| {
+                let Poll::Ready(results) = reading.as_mut().poll(context) else { return true };
+                self.bytes_left = (self.bytes_left + *reserved).saturating_sub(results.bytes);
+                self.has_records |= results.bytes > 0;
+                self.results[*index].1 = results;
+                false
+            });
+            if self.running.len() < count { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    /// Waits for all reads and returns their results in call order.
+    pub(super) async fn finish(mut self) -> Vec<(Slot, FetchedData)> {
+        self.until_fewer_than(1).await;
+        self.results
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use storage::disk::memory::Executor;
+
+    use super::*;
+
+    #[test]
+    fn a_budget_of_zero_does_not_read_a_batch_of_every_partition() {
+        let mut pass = ReadPass::new(0, 2);
+        for (index, bytes) in [0, 100].into_iter().enumerate() {
+            assert!(pass.is_first());
+            pass.reject(index as Slot, ErrorCode::NONE);
+            let reading = Box::pin(ready(FetchedData { bytes, ..FetchedData::from_error(ErrorCode::NONE) }));
+            pass.running.push(RunningRead { index, reserved: 0, reading });
+            Executor::new(1).block_on(pass.until_fewer_than(1));
+        }
+        assert!(!pass.is_first());
+    }
+}

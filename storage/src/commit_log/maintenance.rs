@@ -1,0 +1,79 @@
+//! Background maintenance of a commit log: providing space for groups, and writing tails back to their
+//! segments.
+
+use std::rc::Rc;
+
+use futures_util::future::{OptionFuture, join};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use super::CommitLog;
+use super::space::SpaceTask;
+use crate::Error;
+use crate::disk::LocalFuture;
+
+/// The number of concurrent segment writes. A group commit queues behind them in the device.
+pub(super) const WRITES_IN_FLIGHT: usize = 4;
+
+impl CommitLog {
+    /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.
+    pub fn needs_maintenance(&self) -> bool {
+        self.needs_space() || self.needs_write_back()
+    }
+
+    fn needs_space(&self) -> bool {
+        !self.space.borrow().is_running && self.next_step().is_some()
+    }
+
+    fn needs_write_back(&self) -> bool {
+        let backlog = self.backlog.borrow();
+        !backlog.is_running && backlog.has_due()
+    }
+
+    /// Runs the maintenance that is due and not already running. A failure loses no data: logs write directly
+    /// to their segments, and the work is retried after [`Self::tick`]. Do not cancel the future, because
+    /// that fences the logs being written.
+    pub fn maintain(self: &Rc<Self>) -> LocalFuture<'static, Result<(), Error>> {
+        let space = self.needs_space().then(|| SpaceTask::try_start(self)).flatten().map(SpaceTask::run);
+        let write_back = self.needs_write_back().then(|| WriteBackTask::start(self).run());
+        Box::pin(async move {
+            let (space, write_back) = join(OptionFuture::from(space), OptionFuture::from(write_back)).await;
+            space.unwrap_or(Ok(())).and(write_back.unwrap_or(Ok(())))
+        })
+    }
+
+    /// Makes old tails and failed work due. Call this about twice a second, followed by [`Self::maintain`].
+    pub fn tick(&self) {
+        self.space.borrow_mut().tick();
+        self.backlog.borrow_mut().tick();
+    }
+}
+
+/// Guard for the single task that writes the backlog's tails to their segments.
+struct WriteBackTask(Rc<CommitLog>);
+
+impl WriteBackTask {
+    fn start(commit_log: &Rc<CommitLog>) -> Self {
+        commit_log.backlog.borrow_mut().is_running = true;
+        Self(Rc::clone(commit_log))
+    }
+
+    async fn run(self) -> Result<(), Error> {
+        let (backlog, mut writes, mut result) = (&self.0.backlog, FuturesUnordered::new(), Ok(()));
+        loop {
+            while writes.len() < WRITES_IN_FLIGHT {
+                let Some(member) = backlog.borrow_mut().take_due() else { break };
+                writes.push(member.write_back(i64::MAX));
+            }
+            let Some(written) = writes.next().await else { return result };
+            // A non-transient error has fenced that log, which then leaves the backlog.
+            backlog.borrow_mut().is_paused |= written.as_ref().is_err_and(Error::is_transient);
+            result = result.and(written);
+        }
+    }
+}
+
+impl Drop for WriteBackTask {
+    fn drop(&mut self) {
+        self.0.backlog.borrow_mut().is_running = false;
+    }
+}

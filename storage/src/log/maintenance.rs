@@ -1,0 +1,427 @@
+//! Background maintenance of a log, which keeps appends and recovery fast: preallocation, sealing rolled
+//! segments, writing indexes and leader epochs, and removing deleted segments.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::activity::Activity;
+use super::{Log, LogConfig, State};
+use crate::Error;
+use crate::checkpoint::{print_epochs, write_atomically};
+use crate::disk::{BLOCK_BYTES, LocalFuture};
+use crate::format::{ABORTED_INDEX_ENTRY_BYTES, LEADER_EPOCHS, SegmentFile};
+use crate::recovery::scan::complete_indexes;
+use crate::segment::aborted_index::AbortedIndex;
+use crate::segment::tail::BatchBoundary;
+use crate::segment::{
+    Indexes, OnDisk, OpenSegment, PREALLOCATION_BYTES_MAX, PREALLOCATION_BYTES_MIN, Segment,
+    preallocation_max,
+};
+
+/// A unit of maintenance work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MaintenanceJob {
+    Preallocate(i64),
+    SaveStart,
+    SaveEpochs,
+    SaveSnapshot(i64),
+    FillIndexes(i64),
+    SaveAborted(i64),
+    Seal(i64),
+    SaveIndexes(i64),
+    /// Renames the files of segments pending deletion.
+    RenameDeleted,
+    /// Writes the tail of a segment below the log start offset, so that it can be deleted.
+    WriteLastTail,
+    Sync,
+}
+
+impl MaintenanceJob {
+    /// The base offset of the segment that the job applies to, if any.
+    pub(super) fn segment(self) -> Option<i64> {
+        match self {
+            Self::Preallocate(base_offset)
+            | Self::SaveSnapshot(base_offset)
+            | Self::FillIndexes(base_offset)
+            | Self::SaveAborted(base_offset)
+            | Self::Seal(base_offset)
+            | Self::SaveIndexes(base_offset) => Some(base_offset),
+            Self::SaveStart | Self::SaveEpochs | Self::RenameDeleted | Self::WriteLastTail | Self::Sync => {
+                None
+            }
+        }
+    }
+}
+
+impl Log {
+    /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.
+    pub fn needs_maintenance(&self) -> bool {
+        let state = self.state.borrow();
+        state.activities.allows(Activity::Maintenance) && state.next_job(&self.config()).is_some()
+    }
+
+    /// Runs all due maintenance jobs. Returns immediately if maintenance is already running. Spawn it at
+    /// background priority.
+    pub fn maintain(self: &Rc<Self>) -> LocalFuture<'static, ()> {
+        let log = Rc::clone(self);
+        Box::pin(async move {
+            if let Some(_running) = log.try_start(Activity::Maintenance) {
+                log.run_all_jobs().await;
+            }
+        })
+    }
+
+    /// Creates the log's directory and its `partition.metadata` ahead of the first append, which otherwise
+    /// does so. This counts as maintenance, so closing, truncating and deleting wait for it.
+    pub async fn create_directory(&self) -> Result<(), Error> {
+        let Ok(_maintenance) = self.start(Activity::Maintenance).await else { return Ok(()) };
+        if self.fenced().is_some() {
+            return Ok(());
+        }
+        let _files = self.start(Activity::Open).await?;
+        self.ensure_directory(&self.dir.directory()).await
+    }
+
+    async fn run_all_jobs(&self) {
+        loop {
+            let job = self.state.borrow().next_job(&self.config());
+            let Some(job) = job else { return };
+            let result = self.run_job(job).await;
+            if self.fenced().is_some() {
+                return;
+            }
+            let mut state = self.state.borrow_mut();
+            // Ignore the error if the segment was deleted meanwhile.
+            let is_needed = job.segment().is_none_or(|base_offset| state.segment(base_offset).is_some());
+            match result.err().filter(|_| is_needed) {
+                None => state.clear_deferred(job),
+                // No data is lost; the job is only delayed.
+                Some(error) if !error.is_transient() => state.defer(job, error),
+                Some(_) if matches!(job, MaintenanceJob::RenameDeleted | MaintenanceJob::WriteLastTail) => {
+                    state.is_removal_paused = true
+                }
+                Some(_) => state.is_maintenance_paused = true,
+            }
+        }
+    }
+
+    async fn run_job(&self, job: MaintenanceJob) -> Result<(), Error> {
+        match job {
+            MaintenanceJob::Preallocate(base_offset) => self.preallocate(base_offset).await,
+            MaintenanceJob::SaveStart => self.write_start().await,
+            MaintenanceJob::SaveEpochs => self.save_epochs().await,
+            MaintenanceJob::SaveSnapshot(base_offset) => self.save_snapshot(base_offset).await,
+            MaintenanceJob::FillIndexes(base_offset) => self.fill_indexes(base_offset).await,
+            MaintenanceJob::SaveAborted(base_offset) => self.save_aborted(base_offset).await,
+            MaintenanceJob::Seal(base_offset) => self.seal(base_offset).await,
+            MaintenanceJob::SaveIndexes(base_offset) => self.save_indexes(base_offset).await,
+            MaintenanceJob::RenameDeleted => self.rename_deleted_segments().await,
+            MaintenanceJob::WriteLastTail => self.write_below(self.start_offset()).await,
+            MaintenanceJob::Sync => self.sync_durable().await,
+        }
+    }
+
+    /// Preallocates space, so that later appends succeed even if the disk has filled up.
+    async fn preallocate(&self, base_offset: i64) -> Result<(), Error> {
+        let file = self.open_file(base_offset).await?;
+        // Order: this must not run after the creation of the next segment has trimmed this one.
+        let _opening = self.start(Activity::Open).await?;
+        let Some(wanted) = self.state.borrow_mut().plan_preallocation(base_offset, &self.config()) else {
+            return Ok(());
+        };
+        let bytes = wanted.end - wanted.start;
+        if file.allocate(wanted.start, bytes).await.is_err() {
+            // The disk is full or the filesystem cannot preallocate. Appends continue without preallocation.
+            self.pause_preallocation(base_offset);
+            return Ok(());
+        }
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
+            open.preallocation.reserved = wanted.end;
+            open.preallocation.step = (2 * bytes).clamp(PREALLOCATION_BYTES_MIN, PREALLOCATION_BYTES_MAX);
+        }
+        Ok(())
+    }
+
+    fn pause_preallocation(&self, base_offset: i64) {
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
+            open.preallocation.has_failed = true;
+        }
+    }
+
+    pub(super) async fn save_epochs(&self) -> Result<(), Error> {
+        let entries = {
+            let mut state = self.state.borrow_mut();
+            state.epochs_changed = false;
+            print_epochs(state.epochs.entries())
+        };
+        let path = format!("{}/{LEADER_EPOCHS}", self.dir.directory());
+        let saved = write_atomically(&*self.disk, &path, entries).await;
+        self.state.borrow_mut().epochs_changed |= saved.is_err();
+        saved
+    }
+
+    /// Writes the producer snapshot for a segment's base offset.
+    pub(super) async fn save_snapshot(&self, base_offset: i64) -> Result<(), Error> {
+        let snapshot = {
+            let state = self.state.borrow();
+            let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
+            open.and_then(|open| open.snapshot.clone())
+        };
+        let Some(snapshot) = snapshot else { return Ok(()) };
+        write_atomically(&*self.disk, &self.path(base_offset, SegmentFile::Snapshot), snapshot).await?;
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
+            open.snapshot = None;
+        }
+        Ok(())
+    }
+
+    /// Builds the index entries for the range that recovery skipped. Corruption found here is left for a
+    /// reader to report.
+    pub(super) async fn fill_indexes(&self, base_offset: i64) -> Result<(), Error> {
+        let config = self.config();
+        let path = self.path(base_offset, SegmentFile::Log);
+        let plan = {
+            let state = self.state.borrow();
+            let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
+            open.and_then(|open| Some((open.on_disk.file()?, open.gap?, open.indexes.clone())))
+        };
+        let Some((file, gap, indexes)) = plan else { return Ok(()) };
+        let rebuilt = complete_indexes(&file, &path, base_offset, gap, indexes, &config).await;
+        let rebuilt = match rebuilt {
+            Err(Error::Corrupt { .. }) => None,
+            rebuilt => Some(rebuilt?),
+        };
+        let mut state = self.state.borrow_mut();
+        let open = state.open_mut(base_offset);
+        let Some(open) = open else { return Ok(()) };
+        open.gap = None;
+        if let Some(rebuilt) = rebuilt {
+            let mut rest = open.indexes.suffix_from(gap, base_offset, &config);
+            let aborted = std::mem::take(&mut open.indexes.aborted);
+            rest.prepend(rebuilt, base_offset, &config);
+            open.indexes = Indexes { aborted, ..rest };
+        }
+        Ok(())
+    }
+
+    /// Writes the aborted transaction index. It cannot be rebuilt from the data after the recovery point, so
+    /// it is saved whenever that point moves.
+    async fn save_aborted(&self, base_offset: i64) -> Result<(), Error> {
+        let saved = {
+            let state = self.state.borrow();
+            let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
+            open.map(|open| open.durable_aborted())
+        };
+        let Some(saved) = saved else { return Ok(()) };
+        write_atomically(&*self.disk, &self.path(base_offset, SegmentFile::AbortedIndex), saved.encode())
+            .await?;
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
+            open.aborted_saved = saved.entries().len();
+        }
+        Ok(())
+    }
+
+    /// Seals a rolled segment: truncates its file to its content and writes its index files.
+    pub(super) async fn seal(&self, base_offset: i64) -> Result<(), Error> {
+        self.write_durable().await?;
+        let file = self.open_file(base_offset).await?;
+        self.fill_indexes(base_offset).await?;
+        let Some(bytes) = self.state.borrow().segment(base_offset).map(|segment| segment.bytes) else {
+            return Ok(());
+        };
+        let truncated = self.truncate_and_sync(&*file, bytes).await;
+        truncated.map_err(|error| Error::io(&self.path(base_offset, SegmentFile::Log), error))?;
+        {
+            let mut state = self.state.borrow_mut();
+            let Some(segment) = state.segment_mut(base_offset) else { return Ok(()) };
+            let latest = segment.latest;
+            if let Some(open) = &mut segment.open {
+                open.indexes.times.append_last(latest.timestamp, latest.offset);
+                // The truncation's fsync covered the content too.
+                open.synced = open.durable;
+            }
+        }
+        self.write_indexes(base_offset, i64::MAX).await?;
+        let mut state = self.state.borrow_mut();
+        if let Some(segment) = state.segment_mut(base_offset) {
+            segment.open = None;
+        }
+        state.skip_sealed();
+        Ok(())
+    }
+
+    /// Writes the index files of the active segment, so that recovery has less to read.
+    async fn save_indexes(&self, base_offset: i64) -> Result<(), Error> {
+        let Some(end) = self.state.borrow().segment(base_offset).and_then(Segment::synced_end) else {
+            return Ok(());
+        };
+        self.write_indexes(base_offset, end.offset).await?;
+        if let Some(open) = self.state.borrow_mut().open_mut(base_offset) {
+            open.indexed_bytes = end.position;
+        }
+        Ok(())
+    }
+
+    /// Writes the index entries below `before`. The offset index comes last, because its presence marks the
+    /// others as valid.
+    pub(super) async fn write_indexes(&self, base_offset: i64, before: i64) -> Result<(), Error> {
+        let encoded = {
+            let state = self.state.borrow();
+            let open = state.segment(base_offset).and_then(|segment| segment.open.as_ref());
+            open.map(|open| (open.indexes.encode_before(before), open.aborted_saved))
+        };
+        let Some(([aborted, times, offsets], saved)) = encoded else { return Ok(()) };
+        let path = |file| self.path(base_offset, file);
+        // Never shorten this file, because a producer snapshot may rely on every saved entry.
+        if aborted.len() > saved * ABORTED_INDEX_ENTRY_BYTES {
+            write_atomically(&*self.disk, &path(SegmentFile::AbortedIndex), aborted).await?;
+        }
+        write_atomically(&*self.disk, &path(SegmentFile::TimeIndex), times).await?;
+        write_atomically(&*self.disk, &path(SegmentFile::OffsetIndex), offsets).await
+    }
+}
+
+impl State {
+    fn next_job(&self, config: &LogConfig) -> Option<MaintenanceJob> {
+        if self.fence.is_some() || self.activities.has_any(&[Activity::Truncate, Activity::Close]) {
+            return None;
+        }
+        let writing_job = if self.is_maintenance_paused { None } else { self.next_job_needing_space(config) };
+        writing_job
+            .or_else(|| self.next_removal().filter(|job| !self.is_removal_paused && !self.is_deferred(*job)))
+    }
+
+    fn next_removal(&self) -> Option<MaintenanceJob> {
+        if !self.pending_deletion.is_empty() {
+            return Some(MaintenanceJob::RenameDeleted);
+        }
+        let is_below_start = self.segments.get(1).is_some_and(|next| next.base_offset <= self.start_offset);
+        let has_tail = self.segments[0].open.as_ref().is_some_and(|open| open.unwritten_bytes() > 0);
+        (is_below_start && has_tail).then_some(MaintenanceJob::WriteLastTail)
+    }
+
+    fn next_job_needing_space(&self, config: &LogConfig) -> Option<MaintenanceJob> {
+        let active = self.active();
+        let is_due = |job: &MaintenanceJob| !self.is_deferred(*job);
+        let job = |job: MaintenanceJob, is_needed: bool| Some(job).filter(|_| is_needed).filter(is_due);
+        let first = |job: fn(i64) -> MaintenanceJob, is_needed: &dyn Fn(&Segment) -> bool| {
+            let wanted = self.open_segments().filter(|segment| is_needed(segment));
+            wanted.map(|segment| job(segment.base_offset)).find(is_due)
+        };
+        let is_rolled =
+            |segment: &Segment| segment.base_offset != active.base_offset && segment.can_be_sealed();
+        job(MaintenanceJob::Preallocate(active.base_offset), active.needs_preallocation(config))
+            .or_else(|| job(MaintenanceJob::SaveStart, self.needs_start_checkpoint))
+            .or_else(|| job(MaintenanceJob::Sync, self.unsynced_bytes() >= UNSYNCED_BYTES_MAX))
+            .or_else(|| job(MaintenanceJob::SaveEpochs, self.epochs_changed && self.is_on_disk()))
+            .or_else(|| {
+                first(MaintenanceJob::SaveAborted, &|segment| self.needs_aborted_index_saved(segment))
+            })
+            .or_else(|| first(MaintenanceJob::SaveSnapshot, &|segment| self.needs_snapshot(segment)))
+            .or_else(|| {
+                first(MaintenanceJob::FillIndexes, &|it| {
+                    it.open.as_ref().is_some_and(|open| open.gap.is_some())
+                })
+            })
+            .or_else(|| first(MaintenanceJob::Seal, &is_rolled))
+            .or_else(|| job(MaintenanceJob::SaveIndexes(active.base_offset), active.needs_index_files()))
+    }
+
+    /// The file is rewritten in full, so it is saved only for the first aborted transaction, for a
+    /// checkpoint, and when the segment has rolled.
+    fn needs_aborted_index_saved(&self, segment: &Segment) -> bool {
+        let is_due = |open: &OpenSegment| open.aborted_saved < open.aborted_due.max(1);
+        let is_rolled = segment.base_offset != self.active().base_offset;
+        (is_rolled || segment.open.as_deref().is_some_and(is_due)) && segment.aborted_unsaved() > 0
+    }
+
+    /// Order: recovery rebuilds aborted transactions only from the batches after the newest snapshot, so a
+    /// snapshot is written once all earlier ones are saved. A segment sealed before that gets no snapshot,
+    /// and recovery uses an older one.
+    fn needs_snapshot(&self, segment: &Segment) -> bool {
+        segment.open.as_ref().is_some_and(|open| open.snapshot.is_some())
+            && segment.base_offset <= self.durable_offset
+            && self.is_on_disk()
+            && self
+                .open_segments()
+                .all(|it| it.base_offset >= segment.base_offset || it.aborted_unsaved() == 0)
+    }
+
+    fn unsynced_bytes(&self) -> usize {
+        self.open_segments()
+            .filter_map(|segment| segment.open.as_deref())
+            .map(OpenSegment::unsynced_bytes)
+            .sum()
+    }
+
+    /// The byte range to preallocate next.
+    fn plan_preallocation(&mut self, base_offset: i64, config: &LogConfig) -> Option<Range<u64>> {
+        let open = Some(self.active_mut()).filter(|it| it.base_offset == base_offset)?.open.as_mut()?;
+        // Start at the end of the written data, so that the tail is covered too.
+        let written = u64::from(open.tail.written().end.position).next_multiple_of(BLOCK_BYTES as u64);
+        let start = open.preallocation.reserved.max(written);
+        let step = open.preallocation.step.max(PREALLOCATION_BYTES_MIN);
+        let content = u64::from(open.tail.end().end.position).next_multiple_of(BLOCK_BYTES as u64);
+        let end = (start.max(content) + step).min(preallocation_max(config));
+        if start >= end {
+            // The maximum is reached, so stop trying.
+            open.preallocation.reserved = open.preallocation.reserved.max(preallocation_max(config));
+            return None;
+        }
+        Some(start..end)
+    }
+}
+
+impl Segment {
+    /// Whether the segment has a file and is fully durable, so that it can be sealed.
+    fn can_be_sealed(&self) -> bool {
+        let has_file = |open: &OpenSegment| !matches!(open.on_disk, OnDisk::NotCreated);
+        let is_written = |open: &OpenSegment| open.durable.end.position == self.bytes;
+        self.open.as_deref().is_some_and(|open| is_written(open) && has_file(open))
+    }
+
+    fn synced_end(&self) -> Option<BatchBoundary> {
+        self.open.as_ref().map(|open| open.synced.end)
+    }
+
+    fn aborted_unsaved(&self) -> usize {
+        let Some(open) = self.open.as_ref().filter(|open| matches!(open.on_disk, OnDisk::Ready(_))) else {
+            return 0;
+        };
+        let durable = open.durable.end.offset;
+        let entries = open.indexes.aborted.entries();
+        entries.partition_point(|entry| entry.last_offset < durable).saturating_sub(open.aborted_saved)
+    }
+
+    fn needs_index_files(&self) -> bool {
+        let Some(open) = &self.open else { return false };
+        let grown = open.synced.end.position.saturating_sub(open.indexed_bytes);
+        matches!(open.on_disk, OnDisk::Ready(_)) && grown >= (open.indexed_bytes / 8).max(UNINDEXED_BYTES_MAX)
+    }
+}
+
+impl OpenSegment {
+    fn durable_aborted(&self) -> AbortedIndex {
+        let mut aborted = self.indexes.aborted.clone();
+        aborted.truncate(self.durable.end.offset);
+        aborted
+    }
+}
+
+impl Indexes {
+    /// Encodes the aborted transaction, time and offset index entries below `before`.
+    fn encode_before(&self, before: i64) -> [Vec<u8>; 3] {
+        let (mut aborted, mut times, mut offsets) =
+            (self.aborted.clone(), self.times.clone(), self.offsets.clone());
+        aborted.truncate(before);
+        times.truncate(before);
+        offsets.truncate(before);
+        [aborted.encode(), times.encode(), offsets.encode()]
+    }
+}
+
+/// With [`Durability::Written`](super::Durability), the number of written bytes that triggers an fsync.
+const UNSYNCED_BYTES_MAX: usize = 8 << 20;
+/// Index files are rewritten once the unindexed content, which recovery has to read, reaches both this size
+/// and an eighth of the indexed content.
+const UNINDEXED_BYTES_MAX: u32 = 4 << 20;
