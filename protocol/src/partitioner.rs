@@ -44,7 +44,7 @@ mod tests {
 
     /// Recorded from Apache Kafka 4.3.1. Columns: text in hex, Java hash, coordinator partition out of 50,
     /// murmur2, key partition out of 1, 3, 12 and 1000.
-    const HASHES: &str = include_str!("../tests/batches/hashes.tsv");
+    const HASHES: &str = include_str!("../tests/fixtures/hashes.tsv");
 
     #[test]
     fn hashes_match_java() {

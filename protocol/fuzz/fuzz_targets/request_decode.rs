@@ -2,7 +2,10 @@
 
 #![no_main]
 
-#[path = "../../tests/every_message/codec.rs"]
-mod codec;
+#[path = "../../tests/it/support"]
+#[allow(dead_code, reason = "only the tests use the rest")]
+mod support {
+    pub(crate) mod codec;
+}
 
-libfuzzer_sys::fuzz_target!(|frame: &[u8]| codec::decode_request(frame));
+libfuzzer_sys::fuzz_target!(|frame: &[u8]| support::codec::decode_request(frame));

@@ -1,8 +1,5 @@
 //! Fetch sessions: what a fetch costs, and that a partition which fetches skip misses nothing.
 
-#[path = "../../../../../protocol/tests/hot_path/account.rs"]
-mod account;
-
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,9 +9,13 @@ use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTop
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, FetchRequest};
 use protocol::records::batch::batches;
+use test_support::allocations::{CountingAllocator, cost_of};
 
 use super::*;
 use crate::clients::topic;
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 const CONSUMER: i32 = -1;
 const FOLLOWER: i32 = 2;
@@ -208,7 +209,7 @@ fn costs(partitions_per_topic: i32) -> [[u64; 2]; 2] {
         producer.produce(&run, (topic, 0));
         for (session, [visits, bytes]) in sessions.iter_mut().zip(&mut costs) {
             let (before, _) = counts(&run);
-            let (found, cost) = account::cost_of(|| [session.fetch(&run, WAIT_MS), session.fetch(&run, 1)]);
+            let (found, cost) = cost_of(|| [session.fetch(&run, WAIT_MS), session.fetch(&run, 1)]);
             assert_eq!(found, [vec![(topic, 0)], vec![]]);
             let visited = counts(&run).0 - before;
             *visits = if topic == 0 { visited } else { visited.max(*visits) };

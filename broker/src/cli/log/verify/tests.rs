@@ -209,7 +209,7 @@ fn single_partition_is_verified_and_empty_directory_rejected() {
 /// longer.
 #[test]
 fn catalogue_from_before_apache_kafka_ran_is_ignored() {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/metadata/fixtures/snapshots");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/metadata/snapshots");
     let temp_dir = TempDir::copy_of(&fixtures);
     let owner =
         checkpoint::parse_meta_properties(&fs::read(temp_dir.path().join("meta.properties")).unwrap());

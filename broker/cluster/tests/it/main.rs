@@ -1,0 +1,10 @@
+//! Integration tests of `cluster`, built as one test binary.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read and write their scripts")]
+
+mod groups;
+mod groups_log;
+mod metadata_log;
+mod properties;
+mod scripts;
+mod support;
+mod transactions;

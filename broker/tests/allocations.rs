@@ -1,0 +1,142 @@
+//! Counts the allocations of an in-process broker for a produce request, on all of its threads.
+//!
+//! This test is a binary of its own because it counts the allocations of the whole process, and signals it.
+#![allow(clippy::disallowed_methods, reason = "the test uses real files, sockets and time")]
+
+use std::net::{SocketAddr, TcpListener};
+use std::ops::Range;
+use std::process::ExitCode;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use protocol::messages::produce_request::PartitionProduceData;
+use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceResponse};
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
+use rustix::process::{Signal, getpid, kill_process};
+use test_support::allocations::{CountingAllocator, allocations_of_others};
+use test_support::test_dir::TestDir;
+use test_support::wire::{Wire, produce_request};
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator;
+
+const TOPIC: &str = "orders";
+const TIMEOUT: Duration = Duration::from_secs(60);
+const PARTITIONS: usize = 16;
+const REQUESTS: usize = 100;
+/// The length of a run of consecutive requests: short enough to fit between two rounds of periodic work on a
+/// slow host.
+const RUN: usize = 10;
+
+#[test]
+fn a_produce_request_allocates_eight_times_plus_once_per_partition() {
+    if let Err(obstacle) = reactor::probe::io_uring(2) {
+        return println!("skipped: the portable reactor allocates for its helper threads: {obstacle}");
+    }
+    let directory = TestDir::new("allocations");
+    let (broker, wire) = start(&directory);
+    let mut producer = Producer::new(wire);
+    // Adjacent partitions are on different cores, and the connection stays on its listener's core.
+    let cases =
+        [(0..1, 100, 1), (1..2, 100, -1), (0..2, 100, 1), (0..2, 10_000, -1), (0..PARTITIONS, 1000, -1)];
+    // Until its commit log has been created in the background, a core fsyncs each log by itself.
+    let started = Instant::now();
+    while producer.allocations(0..PARTITIONS, 100, -1, RUN) > 8 + PARTITIONS {
+        assert!(started.elapsed() < TIMEOUT, "requests to all partitions stay over the budget");
+    }
+    let counts = cases.map(|(partitions, value_bytes, acks)| {
+        (producer.allocations(partitions.clone(), value_bytes, acks, REQUESTS), 8 + partitions.len())
+    });
+    println!("allocations and budgets: {counts:?}");
+    kill_process(getpid(), Signal::TERM).unwrap();
+    assert_eq!(broker.join().unwrap(), ExitCode::SUCCESS);
+    assert!(counts.iter().all(|(allocations, budget)| (1..=*budget).contains(allocations)), "{counts:?}");
+}
+
+/// A broker with two cores, and a connection to the listener of one of them.
+fn start(directory: &TestDir) -> (JoinHandle<ExitCode>, Wire) {
+    let address = free_address();
+    // The long timeout keeps the signal thread from ending this process after the broker has stopped.
+    let settings = format!(
+        "listeners = 'PLAINTEXT://127.0.0.1:0'
+        listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,OWN:PLAINTEXT'
+        shutdown_timeout_ms = 600000
+        [[core]]
+        [[core]]
+        listener = 'OWN://{address}'"
+    );
+    let config = directory.join("broker.toml");
+    std::fs::write(&config, settings).expect("the configuration is written");
+    let mut arguments = ["millstream", "start", "--config"].map(Into::into).to_vec();
+    arguments.extend([config.into_os_string(), "--data-dir".into(), directory.data().into_os_string()]);
+    let broker = thread::spawn(move || millstream::run(arguments));
+    let started = Instant::now();
+    loop {
+        match Wire::try_connect(address) {
+            Ok(wire) => return (broker, wire),
+            Err(error) => assert!(!broker.is_finished() && started.elapsed() < TIMEOUT, "{error}"),
+        }
+        thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn free_address() -> SocketAddr {
+    TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port")
+}
+
+/// An idempotent producer with one request in flight.
+struct Producer {
+    wire: Wire,
+    header: BatchHeader,
+    sequences: [i32; PARTITIONS],
+}
+
+impl Producer {
+    fn new(mut wire: Wire) -> Self {
+        wire.create_topic(TOPIC, PARTITIONS as i32);
+        let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+        let InitProducerIdResponse { error_code, producer_id, producer_epoch, .. } = wire.call(4, &request);
+        assert_eq!(error_code, 0);
+        let header = BatchHeader { producer_id, producer_epoch, ..Default::default() };
+        Self { wire, header, sequences: [0; PARTITIONS] }
+    }
+
+    /// Returns the median allocations per request, which excludes timer-driven periodic work. The median
+    /// would hide allocations made only every few requests, so the mean of the cheapest run counts if it is
+    /// higher.
+    fn allocations(
+        &mut self,
+        partitions: Range<usize>,
+        value_bytes: usize,
+        acks: i16,
+        requests: usize,
+    ) -> usize {
+        let count = |_| allocations_of_others(|| self.produce(partitions.clone(), value_bytes, acks));
+        let mut counts: Vec<_> = (0..requests).map(count).collect();
+        let cheapest_run: Option<usize> = counts.windows(RUN).map(|run| run.iter().sum()).min();
+        println!("partitions {partitions:?}: {counts:?}");
+        counts.sort_unstable();
+        counts[requests / 2].max(cheapest_run.expect("at least one run") / RUN)
+    }
+
+    fn produce(&mut self, partitions: Range<usize>, value_bytes: usize, acks: i16) {
+        let data = |index: usize| {
+            let header = BatchHeader { base_sequence: self.sequences[index], ..self.header };
+            let mut batch = BatchBuilder::new(header);
+            batch.append(-1, None, Some(&vec![7; value_bytes]), &[]).expect("one record fits");
+            let records = Some(batch.build().expect("one record fits").into());
+            PartitionProduceData { index: index as i32, records }
+        };
+        let mut request = produce_request(TOPIC, 0, None, acks);
+        request.topic_data[0].partition_data = partitions.clone().map(data).collect();
+        let response: ProduceResponse = self.wire.call(9, &request);
+        let responses = &response.responses[0].partition_responses;
+        assert_eq!(responses.len(), partitions.len());
+        for (index, response) in partitions.zip(responses) {
+            let expected = (index as i32, 0, self.sequences[index].into());
+            assert_eq!((response.index, response.error_code, response.base_offset), expected);
+            self.sequences[index] += 1;
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Malicious or broken clients. Whatever they send, the broker survives, its memory stays within a budget,
+//! every request gets a response or its connection is closed, and other clients are unaffected.
+//!
+//! Each test has its own broker, and tests run one at a time, because memory and latency are measured.
+
+mod bodies;
+mod frames;
+mod large_requests;
+mod many_connections;
+mod records;
+mod tiny_elements;
+mod topics;
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::support::healthy_client::HealthyClient;
+use crate::support::server::Server;
+
+const MIB: u64 = 1 << 20;
+
+/// The broker's baseline memory, plus what a few ordinary clients need.
+const QUIET_BYTES_MAX: u64 = 160 * MIB;
+
+/// The longest that a well-behaved client's produce and fetch may take together. Generous, because the host
+/// may be busy.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Runs an attack on a fresh broker while a healthy client works. `peak_bytes_max` bounds the broker's memory
+/// during the attack.
+fn under_attack(name: &str, peak_bytes_max: u64, attack: impl FnOnce(&mut Server)) {
+    under_attack_with(name, &[], peak_bytes_max, attack);
+}
+
+/// Like `under_attack`, with broker settings.
+fn under_attack_with(name: &str, settings: &[&str], peak_bytes_max: u64, attack: impl FnOnce(&mut Server)) {
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    // Ignore poisoning: a failed test reports its own failure.
+    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut server = Server::start(&format!("hostile-{name}"), &[&["--shards", "2"], settings].concat());
+    let healthy = HealthyClient::start(server.address());
+    let before = server.resident_bytes();
+    server.reset_peak();
+    let started = Instant::now();
+    attack(&mut server);
+    let took = started.elapsed();
+    server.assert_alive();
+    let peak = server.peak_bytes();
+    println!("{name}: {took:?}, memory {} MiB before, at most {} MiB", before / MIB, peak / MIB);
+    let waited = healthy.stop(WAIT_MAX);
+    println!(
+        "{name}: the healthy client had {} rounds, mean {:?}, longest {:?}",
+        waited.rounds, waited.mean, waited.longest
+    );
+    assert!(peak <= peak_bytes_max, "{name}: {} MiB, {} MiB allowed", peak / MIB, peak_bytes_max / MIB);
+    let status = server.stop();
+    assert!(status.success(), "{name}: the shutdown after the attack failed: {status}");
+}
+
+#[test]
+fn malformed_frames_close_the_connection_and_unusual_ones_are_served() {
+    under_attack("frames", QUIET_BYTES_MAX, |server| frames::check(server.address()));
+}
+
+#[test]
+fn garbage_bodies_get_a_response_or_a_disconnect() {
+    under_attack("bodies", QUIET_BYTES_MAX + 128 * MIB, bodies::check);
+}
+
+#[test]
+fn requests_of_tiny_elements_stay_within_the_budget() {
+    under_attack("heavy", large_requests::PEAK_BYTES_MAX, large_requests::check);
+}
+
+#[test]
+fn bad_batches_are_rejected_with_kafkas_codes() {
+    under_attack("records", QUIET_BYTES_MAX + 64 * MIB, |server| records::bad_batches(server.address()));
+}
+
+#[test]
+fn compression_bombs_stay_within_the_budget() {
+    under_attack("bombs", QUIET_BYTES_MAX + 256 * MIB, |server| records::bombs(server.address()));
+}
+
+#[test]
+fn topic_creation_is_limited() {
+    under_attack("topics", QUIET_BYTES_MAX + 128 * MIB, |server| topics::check(server.address()));
+}
+
+#[test]
+fn idle_connections_cost_little() {
+    // The connections arrive at once. With Kafka's default backlog of 50, the kernel drops most and they
+    // retry a second later.
+    let backlog = ["--set", "socket.listen.backlog.size=4096"];
+    under_attack_with(
+        "idle",
+        &backlog,
+        QUIET_BYTES_MAX + many_connections::IDLE_BYTES_MAX,
+        many_connections::idle,
+    );
+}
+
+#[test]
+fn clients_that_do_not_read_get_backpressure() {
+    under_attack("deaf", many_connections::NON_READING_PEAK_BYTES_MAX, many_connections::non_reading);
+}
+
+#[test]
+fn announced_bytes_cost_nothing() {
+    under_attack("announced", QUIET_BYTES_MAX, many_connections::announced);
+}
+
+#[test]
+fn stalled_connections_are_closed() {
+    under_attack("stalled", many_connections::STALLED_PEAK_BYTES_MAX, many_connections::stalled);
+}

@@ -1,0 +1,37 @@
+//! Integration tests of the `millstream` binary, built as one test binary.
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests use real processes, files, sockets and time"
+)]
+
+mod authentication;
+mod authorization;
+mod cli;
+mod clients;
+mod connection_migration;
+mod core_nodes;
+mod data_dirs;
+mod dynamic_config;
+mod exactly_once;
+mod fetch_waits;
+mod groups;
+mod hostile;
+mod kill_nine;
+mod log_cleaning;
+mod log_dir_moves;
+mod metadata;
+mod operators;
+mod parsers;
+mod quotas;
+mod resource_limits;
+mod responses;
+mod restart;
+mod startup;
+mod stored_data;
+mod support;
+mod systemd;
+mod telemetry;
+mod tls;
+mod transaction_costs;
+mod transactions;

@@ -1,0 +1,289 @@
+//! Clients with a quota are throttled to it, summed over all connections and cores. Other clients are not
+//! throttled.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, ApiVersionsRequest, ApiVersionsResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, FetchResponse,
+    ProduceResponse,
+};
+use protocol::records::compression::Codec;
+use rdkafka::config::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaError;
+use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
+use rdkafka::{ClientContext, Offset, TopicPartitionList};
+use test_support::wire::{Wire, batch_of, fetch_request, produce_request};
+
+use crate::support::server::Server;
+
+/// Usage older than this does not count. A client at its limit bursts once per window.
+const WINDOW: Duration = Duration::from_secs(11);
+const FLOODED_FOR: Duration = Duration::from_secs(5 + 2 * 11 + 1);
+/// Allows a burst of two seconds' worth instead of ten.
+const SHORT_WINDOW: [&str; 4] = ["--shards", "2", "--set", "quota.window.num=3"];
+const PARTITIONS: i32 = 4;
+const RECORD_BYTES: usize = 1000;
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn set_quota(wire: &mut Wire, kind: &str, name: Option<&str>, key: &str, value: f64) {
+    let entity = vec![EntityData { entity_type: kind.to_owned(), entity_name: name.map(str::to_owned) }];
+    let ops = vec![OpData { key: key.to_owned(), value, remove: false }];
+    let entries = vec![EntryData { entity, ops }];
+    let response: AlterClientQuotasResponse =
+        wire.call(1, &AlterClientQuotasRequest { entries, validate_only: false });
+    assert_eq!(response.entries[0].error_code, 0, "{:?}", response.entries[0].error_message);
+}
+
+/// Bytes of records that were acknowledged.
+#[derive(Clone, Default)]
+struct Acknowledged(Arc<AtomicU64>);
+
+impl ClientContext for Acknowledged {}
+
+impl ProducerContext for Acknowledged {
+    type DeliveryOpaque = ();
+
+    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
+        let message = result.as_ref().expect("throttling loses no records");
+        self.0.fetch_add(message.payload_len() as u64, Ordering::Relaxed);
+    }
+}
+
+fn producer(server: &Server, client_id: &str, acknowledged: &Acknowledged) -> ThreadedProducer<Acknowledged> {
+    ClientConfig::new()
+        .set("bootstrap.servers", server.bootstrap())
+        .set("client.id", client_id)
+        .set("batch.size", "20000")
+        .set("linger.ms", "5")
+        .set("queue.buffering.max.messages", "200")
+        .create_with_context(acknowledged.clone())
+        .expect("a producer")
+}
+
+/// Produces as fast as possible for the given duration.
+fn flood(producer: &ThreadedProducer<Acknowledged>, duration: Duration) {
+    let (started, payload) = (Instant::now(), [b'x'; RECORD_BYTES]);
+    let mut at = 0;
+    while started.elapsed() < duration {
+        at += 1;
+        let record = BaseRecord::<(), [u8]>::to("t").partition(at % PARTITIONS).payload(&payload);
+        if producer.send(record).is_err() {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+    producer.flush(TIMEOUT).expect("all records get a delivery report");
+}
+
+/// Measures the rate per second after the initial burst.
+fn steady_rate(done: &AtomicU64) -> f64 {
+    thread::sleep(Duration::from_secs(5));
+    let (started, before) = (Instant::now(), done.load(Ordering::Relaxed));
+    thread::sleep(2 * WINDOW);
+    (done.load(Ordering::Relaxed) - before) as f64 / started.elapsed().as_secs_f64()
+}
+
+#[track_caller]
+fn assert_near(rate: f64, limit: f64) {
+    assert!((0.8..1.1).contains(&(rate / limit)), "{rate:.0} per second, but the limit is {limit:.0}");
+}
+
+#[test]
+fn producers_and_consumers_are_throttled_to_their_quota() {
+    const PRODUCED: f64 = 600_000.0;
+    const CONSUMED: f64 = 1_000_000.0;
+    let server = Server::start("quotas-bytes", &["--shards", "2"]);
+    let wire = &mut Wire::connect(server.address());
+    wire.create_topic("t", PARTITIONS);
+    let free = Acknowledged::default();
+    let free_producer = producer(&server, "free", &free);
+    flood(&free_producer, Duration::from_secs(3));
+    set_quota(wire, "client-id", Some("held"), "producer_byte_rate", PRODUCED);
+    set_quota(wire, "client-id", Some("held"), "consumer_byte_rate", CONSUMED);
+
+    let throttled = Acknowledged::default();
+    // Their connections are spread over both cores.
+    let producers = [(); 3].map(|()| producer(&server, "held", &throttled));
+    let consumed = AtomicU64::new(0);
+    thread::scope(|scope| {
+        for producer in &producers {
+            scope.spawn(|| flood(producer, FLOODED_FOR));
+        }
+        scope.spawn(|| consume(&server, &consumed, FLOODED_FOR));
+        let consuming = scope.spawn(|| steady_rate(&consumed));
+        assert_near(steady_rate(&throttled.0), PRODUCED);
+        assert_near(consuming.join().expect("the measuring thread finishes"), CONSUMED);
+    });
+    let before = free.0.load(Ordering::Relaxed);
+    let started = Instant::now();
+    flood(&free_producer, Duration::from_secs(1));
+    let rate = (free.0.load(Ordering::Relaxed) - before) as f64 / started.elapsed().as_secs_f64();
+    assert!(rate > 2.0 * PRODUCED, "{rate:.0} per second for a client without a quota");
+}
+
+/// Reads the topic again and again.
+fn consume(server: &Server, consumed: &AtomicU64, duration: Duration) {
+    let consumer: BaseConsumer = ClientConfig::new()
+        .set("bootstrap.servers", server.bootstrap())
+        .set("client.id", "held")
+        .set("group.id", "assigned-by-hand")
+        .set("enable.auto.commit", "false")
+        .set("enable.partition.eof", "true")
+        .set("fetch.message.max.bytes", "100000")
+        .set("queued.max.messages.kbytes", "500")
+        .set("fetch.queue.backoff.ms", "1")
+        .create()
+        .expect("a consumer");
+    let mut assignment = TopicPartitionList::new();
+    for index in 0..PARTITIONS {
+        assignment.add_partition_offset("t", index, Offset::Beginning).expect("an offset");
+    }
+    consumer.assign(&assignment).expect("an assignment");
+    let started = Instant::now();
+    while started.elapsed() < duration {
+        match consumer.poll(Duration::from_millis(100)) {
+            Some(Ok(message)) => {
+                consumed.fetch_add(message.payload_len() as u64, Ordering::Relaxed);
+            }
+            Some(Err(KafkaError::PartitionEOF(index))) => {
+                consumer.seek("t", index, Offset::Beginning, TIMEOUT).expect("the partition is assigned");
+            }
+            Some(Err(error)) => panic!("{error}"),
+            None => {}
+        }
+    }
+}
+
+/// The client id that `Wire` sends.
+const CLIENT: Option<&str> = Some("hostile");
+const NO_LIMIT: f64 = 1e12;
+
+fn ping(wire: &mut Wire) -> ApiVersionsResponse {
+    wire.call(1, &ApiVersionsRequest::default())
+}
+
+/// Whether the client's next request is delayed for its throttle time.
+fn has_to_wait(wire: &mut Wire, throttle_ms: i32) -> bool {
+    let started = Instant::now();
+    ping(wire);
+    started.elapsed().as_millis() as i32 >= throttle_ms - 50
+}
+
+#[test]
+fn a_throttled_producer_gets_its_response_at_once_and_is_then_muted() {
+    let server = Server::start("quotas-told", &SHORT_WINDOW);
+    let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
+    wire.create_topic("t", 1);
+    set_quota(other, "client-id", CLIENT, "producer_byte_rate", 1000.0);
+    let batch = batch_of(Codec::None, &[b'x'; 800]);
+    let mut produce = |version| -> i32 {
+        let response: ProduceResponse = wire.call(version, &produce_request("t", 0, Some(&batch), -1));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        response.throttle_time_ms
+    };
+    assert_eq!((produce(9), produce(3)), (0, 0), "two seconds' worth");
+    let started = Instant::now();
+    let throttle_ms = produce(9);
+    assert!(
+        started.elapsed() < Duration::from_millis(500) && (500..1500).contains(&throttle_ms),
+        "{throttle_ms}"
+    );
+    assert!(has_to_wait(wire, throttle_ms));
+    // Another connection of the same client, perhaps on another core.
+    let response: ProduceResponse = other.call(9, &produce_request("t", 0, Some(&batch), -1));
+    assert!(response.throttle_time_ms > 0);
+}
+
+#[test]
+fn a_throttled_fetch_is_empty_and_keeps_its_session() {
+    let server = Server::start("quotas-fetch", &SHORT_WINDOW);
+    let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
+    wire.create_topic("t", 1);
+    for _ in 0..3 {
+        assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, &[b'x'; 900])).error_code, 0);
+    }
+    set_quota(other, "client-id", CLIENT, "consumer_byte_rate", 1000.0);
+    let mut request = fetch_request("t", 0, 0, 1000);
+    request.session_epoch = 0;
+    let first: FetchResponse = wire.call(12, &request);
+    assert!(first.session_id > 0 && first.throttle_time_ms == 0);
+    (request.session_id, request.session_epoch) = (first.session_id, 1);
+    let second: FetchResponse = wire.call(12, &request);
+    assert_eq!((second.throttle_time_ms, second.responses.len()), (0, 1));
+    request.session_epoch = 2;
+    let third: FetchResponse = wire.call(12, &request);
+    assert_eq!((third.error_code, third.session_id, third.responses.len()), (0, first.session_id, 0));
+    assert!(third.throttle_time_ms > 0);
+    assert!(has_to_wait(wire, third.throttle_time_ms));
+    set_quota(other, "client-id", CLIENT, "consumer_byte_rate", NO_LIMIT);
+    (request.session_epoch, request.topics) = (3, Vec::new());
+    let fourth: FetchResponse = wire.call(12, &request);
+    assert_eq!(
+        (fourth.error_code, fourth.responses.len()),
+        (0, 1),
+        "the session still returns the undelivered partition"
+    );
+}
+
+#[test]
+fn topic_mutations_are_rejected_or_throttled_depending_on_the_version() {
+    let server =
+        Server::start("quotas-mutations", &["--shards", "2", "--set", "controller.quota.window.num=2"]);
+    let [wire, second, third] = &mut [(); 3].map(|()| Wire::connect(server.address()));
+    set_quota(wire, "user", Some("ANONYMOUS"), "controller_mutation_rate", 0.1);
+    let create = |wire: &mut Wire, version, name: &str, num_partitions| {
+        let topic = CreatableTopic {
+            name: name.to_owned(),
+            num_partitions,
+            replication_factor: 1,
+            ..CreatableTopic::default()
+        };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+        let response: CreateTopicsResponse = wire.call(version, &request);
+        (ErrorCode(response.topics[0].error_code), response.throttle_time_ms)
+    };
+    assert_eq!(create(wire, 7, "a", 5), (ErrorCode::NONE, 0), "a client with quota left may exceed it once");
+    let (error, throttle_ms) = create(wire, 7, "b", 1);
+    assert_eq!(error, ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+    assert!((20_000..=48_000).contains(&throttle_ms), "{throttle_ms}");
+    let (error, throttle_ms) = create(second, 5, "c", 3);
+    assert_eq!(error, ErrorCode::NONE);
+    assert!((50_000..=78_000).contains(&throttle_ms), "{throttle_ms}");
+    let request =
+        DeleteTopicsRequest { topic_names: vec!["a".to_owned()], timeout_ms: 30_000, ..Default::default() };
+    let response: DeleteTopicsResponse = third.call(5, &request);
+    assert_eq!(ErrorCode(response.responses[0].error_code), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+}
+
+#[test]
+fn the_request_quota_throttles_for_at_most_a_second() {
+    let server = Server::start("quotas-time", &["--shards", "2"]);
+    let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
+    assert_eq!(ping(wire).throttle_time_ms, 0);
+    set_quota(other, "client-id", None, "request_percentage", 1e-6);
+    let throttle_ms = ping(wire).throttle_time_ms;
+    assert!((1..=1000).contains(&throttle_ms), "{throttle_ms}");
+    assert!(has_to_wait(wire, throttle_ms));
+}
+
+#[test]
+fn the_connection_creation_rate_is_limited_per_address() {
+    let server = Server::start("quotas-connections", &SHORT_WINDOW);
+    let wire = &mut Wire::connect(server.address());
+    set_quota(wire, "ip", Some("127.0.0.1"), "connection_creation_rate", 1.0);
+    let connect = || {
+        let result = Wire::connect(server.address())
+            .try_call::<_, ApiVersionsResponse>(1, &ApiVersionsRequest::default());
+        result.is_ok()
+    };
+    assert_eq!([(); 4].map(|()| connect()), [true, true, false, false]);
+    set_quota(wire, "ip", Some("127.0.0.1"), "connection_creation_rate", 1000.0);
+    assert!(connect());
+}

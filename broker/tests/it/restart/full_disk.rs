@@ -1,0 +1,138 @@
+//! Full-disk tests on a small tmpfs, in the broker's own mount namespace.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::{
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+};
+use protocol::records::compression::Codec;
+use test_support::wire::{Wire, batch_of};
+
+use crate::support::server::{Server, own_disk};
+
+const DISK_MIB: u64 = 256;
+const BATCH_BYTES: usize = 500_000;
+/// Each core checks the free space periodically; this is long enough for all to do so.
+const SPACE_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether the test can mount a private disk. Prints the reason if not.
+fn can_mount() -> bool {
+    let mut unshare = Command::new("unshare");
+    let outcome = unshare.args(["-Urm", "sh", "-c", "mount -t tmpfs -o size=1m tmpfs /tmp"]).output();
+    match outcome {
+        Ok(done) if done.status.success() => return true,
+        Ok(done) => {
+            let reason = String::from_utf8_lossy(&done.stderr).trim().to_owned();
+            println!("skipped: no mount namespace of our own here: {reason}");
+        }
+        Err(error) => println!("skipped: unshare cannot be run: {error}"),
+    }
+    false
+}
+
+/// Other programs fill the disk, ignoring the reserve. Metadata changes then fail with an error, and succeed
+/// once there is space.
+pub(crate) fn without_space_for_metadata() {
+    if !can_mount() {
+        return;
+    }
+    let server =
+        Server::start_wrapped("full-metadata", &own_disk(64), &["--shards", "1", "--set", "reserve_bytes=0"]);
+    let mut wire = Wire::connect(server.address());
+    assert_eq!(create(&mut wire, 0), ErrorCode::NONE);
+    let others = server.path_in_namespace(&server.data().join("others"));
+    let mut first = 1;
+    let mut fill_until_rejected = |wire: &mut Wire| {
+        let mut file = File::create(&others).expect("the broker's disk is seen from here");
+        while file.write_all(&[7; 4096]).is_ok() {}
+        let rejected = (first..first + 2000).find(|at| create(wire, *at) != ErrorCode::NONE);
+        first = rejected.expect("metadata writes eventually fail on a full disk");
+        first
+    };
+    let rejected = fill_until_rejected(&mut wire);
+    let error = create(&mut wire, rejected);
+    assert_eq!(
+        error,
+        ErrorCode::KAFKA_STORAGE_ERROR,
+        "a request after a rejected one fails too, instead of waiting"
+    );
+    fs::remove_file(&others).expect("our own file");
+    let started = Instant::now();
+    while create(&mut wire, rejected) != ErrorCode::NONE {
+        assert!(started.elapsed() < RECOVERY_TIMEOUT, "topic creation did not recover after space was freed");
+        thread::sleep(Duration::from_millis(50));
+    }
+    fill_until_rejected(&mut wire);
+    let request =
+        DeleteTopicsRequest { topic_names: vec!["t0".to_owned()], timeout_ms: 10_000, ..Default::default() };
+    let response: DeleteTopicsResponse = wire.call(5, &request);
+    assert_eq!(response.responses[0].error_code, 0, "deleting a topic must work on a full disk");
+}
+
+/// Creates a topic with enough partitions that its records use up the metadata log's preallocated space.
+fn create(wire: &mut Wire, at: i32) -> ErrorCode {
+    let topic = CreatableTopic {
+        name: format!("t{at}"),
+        num_partitions: 100,
+        replication_factor: 1,
+        ..CreatableTopic::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+    let response: CreateTopicsResponse = wire.call(5, &request);
+    ErrorCode(response.topics[0].error_code)
+}
+
+pub(crate) fn check() {
+    if !can_mount() {
+        return;
+    }
+    let reserve = format!("reserve_bytes={}", 64 << 20);
+    let mut server =
+        Server::start_wrapped("full", &own_disk(DISK_MIB), &["--shards", "2", "--set", &reserve]);
+    let mut wire = Wire::connect(server.address());
+    wire.create_topic("fills", 2);
+    wire.create_topic("other", 2);
+    let batch = batch_of(Codec::None, &vec![7; BATCH_BYTES]);
+    let mut accepted = 0;
+    let error = loop {
+        let response = wire.produce("fills", 0, &batch);
+        if response.error_code != 0 {
+            break ErrorCode(response.error_code);
+        }
+        accepted += 1;
+        assert!(accepted * BATCH_BYTES < (DISK_MIB as usize) << 20, "the disk does not get full");
+    };
+    println!("full after {accepted} batches");
+    assert_eq!(error, ErrorCode::KAFKA_STORAGE_ERROR, "the error must be retriable");
+    let started = Instant::now();
+    while wire.produce("other", 1, &batch).error_code != error.0 {
+        assert!(
+            started.elapsed() < SPACE_CHECK_TIMEOUT,
+            "every core must reject appends after its next free space check"
+        );
+        thread::sleep(Duration::from_millis(50));
+    }
+    server.assert_alive();
+    assert_eq!(wire.fetch("fills", 0, 0, 1).high_watermark, accepted as i64, "fetches still work");
+    let request = DeleteTopicsRequest {
+        topic_names: vec!["fills".to_owned()],
+        timeout_ms: 10_000,
+        ..Default::default()
+    };
+    let response: DeleteTopicsResponse = wire.call(5, &request);
+    assert_eq!(response.responses[0].error_code, 0, "deletion still works");
+    let started = Instant::now();
+    while wire.produce("other", 0, &batch).error_code != 0 {
+        assert!(started.elapsed() < RECOVERY_TIMEOUT, "appends are still rejected after space was freed");
+        thread::sleep(Duration::from_millis(50));
+    }
+    assert_eq!(wire.fetch("other", 0, 0, 1).high_watermark, 1);
+    assert!(server.stop().success());
+}

@@ -1,0 +1,103 @@
+//! `millstream recover` on what this version leaves when it is killed.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::{Command, Output};
+
+use storage::format::METADATA_LOG;
+use test_support::wire::Wire;
+
+use super::commit_log::{PARTITIONS, ROUNDS, TOPIC, check, copied, crashed, files, has_marker, produce};
+use super::deletion::delete;
+use super::diverged_consumer::assert_detects_truncation;
+use crate::support::server::Server;
+
+const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+
+fn recover(server: &Server) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+    command.args(["recover", "--data-dir"]).arg(server.data()).output().expect("the binary runs")
+}
+
+/// Recovers a stopped broker's data, and returns the standard output.
+pub(super) fn recovered(server: &Server) -> String {
+    let done = recover(server);
+    assert!(done.status.success(), "{done:?}");
+    assert_eq!((files(server), has_marker(server)), (Vec::new(), false));
+    String::from_utf8(done.stdout).expect("text")
+}
+
+#[test]
+fn a_running_broker_is_refused_and_a_clean_stop_stays_clean() {
+    let mut server = Server::start("recover-running", &["--shards", "1"]);
+    let is_refused = |server: &Server| {
+        let done = recover(server);
+        done.status.code() == Some(1)
+            && String::from_utf8_lossy(&done.stderr).contains("is in use by process")
+    };
+    assert!(is_refused(&server));
+    Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
+    produce(&server, 0, &mut BTreeMap::new());
+    assert!(is_refused(&server) && has_marker(&server));
+    assert!(server.stop().success());
+    assert!(recovered(&server).ends_with(": nothing to recover\n"));
+    assert!(server.data().join(CLEAN_SHUTDOWN).exists());
+}
+
+#[test]
+fn offsets_that_recover_gives_up_get_a_new_leader_epoch() {
+    let (mut server, mut acked) = copied("recover-copied");
+    let output = recovered(&server);
+    assert!(output.contains(&format!("lost acknowledged records: {PARTITIONS};")), "{output}");
+    server.start_again();
+    produce(&server, 8, &mut acked);
+    check(&server, &acked);
+    assert_detects_truncation(&server, TOPIC, 0, 2 * ROUNDS as i64, ROUNDS as i64);
+}
+
+#[test]
+fn records_of_a_deleted_topic_do_not_come_back_in_its_successor() {
+    let mut server = Server::start("recover-deleted", &["--shards", "1"]);
+    let mut wire = Wire::connect(server.address());
+    wire.create_topic(TOPIC, PARTITIONS);
+    produce(&server, 0, &mut BTreeMap::new());
+    delete(&mut wire, TOPIC);
+    wire.create_topic(TOPIC, PARTITIONS);
+    server.kill();
+    assert!(recovered(&server).ends_with(": recovered; no commit log is left\n"));
+    server.start_again();
+    // `produce` checks that offsets start at 0.
+    produce(&server, 1, &mut BTreeMap::new());
+}
+
+/// A stop that cannot close or replay every log leaves both.
+#[test]
+fn a_clean_shutdown_marker_beside_commit_logs_is_removed() {
+    let (mut server, acked) = crashed("recover-clean-marker");
+    let marker = server.data().join(CLEAN_SHUTDOWN);
+    fs::write(&marker, "{\"version\":0,\"brokerEpoch\":7}").expect("the broker is stopped");
+    recovered(&server);
+    assert!(!marker.exists());
+    server.start_again();
+    check(&server, &acked);
+}
+
+/// A blank sector looks like a torn write, unless it is known to be below the recovery point.
+#[test]
+fn old_corruption_truncates_nothing_when_the_metadata_log_is_not_named() {
+    let (mut server, mut acked) = (Server::start("recover-old-damage", &["--shards", "1"]), BTreeMap::new());
+    Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
+    produce(&server, 0, &mut acked);
+    assert!(server.stop().success());
+    server.start_again();
+    produce(&server, 1, &mut acked);
+    server.kill();
+    assert!(has_marker(&server));
+    let segment = server.data().join(format!("{TOPIC}-0/00000000000000000000.log"));
+    let mut corrupt = fs::read(&segment).expect("a segment");
+    corrupt[512..1024].fill(0);
+    fs::write(&segment, &corrupt).expect("the broker is stopped");
+    fs::remove_dir_all(server.data().join(METADATA_LOG)).expect("it is in the data directory");
+    let done = recover(&server);
+    assert!(fs::read(&segment).expect("a segment").starts_with(&corrupt[..2048]), "{done:?}");
+}

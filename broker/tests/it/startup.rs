@@ -1,0 +1,199 @@
+//! What a start prints and opens: actual ports for port 0, per-core listeners, and the lock that allows one
+//! broker per directory.
+
+use std::net::{SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
+
+use protocol::messages::{
+    DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
+};
+use protocol::records::compression::Codec;
+use test_support::wire::{Wire, batch_of};
+
+use crate::support::started::{StartedBroker, TestDir, expect_refusal};
+
+const OWN_LISTENER: &str = "
+listeners = 'PLAINTEXT://127.0.0.1:0'
+listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,OWN:PLAINTEXT'
+http_listen = '127.0.0.1:0'
+[[core]]
+[[core]]
+listener = 'OWN://127.0.0.1:0'
+";
+
+#[test]
+fn ephemeral_ports_are_advertised() {
+    let directory = TestDir::new("free-ports");
+    let ports = StartedBroker::on(&directory, OWN_LISTENER).check_ports();
+    // After a restart, the registration has the new ports.
+    assert_eq!(StartedBroker::on(&directory, OWN_LISTENER).check_ports().len(), ports.len());
+}
+
+impl StartedBroker {
+    /// Checks that each listener advertises its own port to its clients.
+    fn check_ports(&self) -> Vec<u16> {
+        let listening = self.listening();
+        assert_eq!(listening.len(), 2, "{}", self.banner);
+        for address in &listening {
+            let mut wire = Wire::connect(*address);
+            let metadata: MetadataResponse = wire.call(12, &MetadataRequest::default());
+            let brokers: Vec<_> = metadata.brokers.iter().map(|it| (it.host.as_str(), it.port)).collect();
+            assert_eq!(brokers, [("127.0.0.1", i32::from(address.port()))]);
+            let cluster: DescribeClusterResponse = wire
+                .call(1, &DescribeClusterRequest { endpoint_type: 1, ..DescribeClusterRequest::default() });
+            let brokers: Vec<_> = cluster.brokers.iter().map(|it| (it.host.as_str(), it.port)).collect();
+            assert_eq!(brokers, [("127.0.0.1", i32::from(address.port()))]);
+        }
+        let first = format!("kcat -P -b {} ", listening[0]);
+        assert!(self.banner.contains(&first), "{}", self.banner);
+        listening.iter().map(SocketAddr::port).collect()
+    }
+}
+
+#[test]
+fn a_per_core_listener_is_served_by_its_core() {
+    let directory = TestDir::new("own-listener");
+    let broker = StartedBroker::on(&directory, OWN_LISTENER);
+    let listening = broker.listening();
+    assert!(broker.banner.contains("(OWN, core 1 alone)"), "{}", broker.banner);
+    let metadata = |wire: &mut Wire| -> MetadataResponse { wire.call(12, &MetadataRequest::default()) };
+    let mut own: Vec<_> = (0..5).map(|_| Wire::connect(listening[1])).collect();
+    own.iter_mut().for_each(|wire| assert_eq!(metadata(wire).brokers.len(), 1));
+    assert_eq!(broker.connections(), [0, 5]);
+    // Connections on the shared listener are assigned so as to restore the balance.
+    let mut balanced: Vec<_> = (0..5).map(|_| Wire::connect(listening[0])).collect();
+    balanced.iter_mut().for_each(|wire| assert_eq!(metadata(wire).brokers.len(), 1));
+    assert_eq!(broker.connections(), [5, 5]);
+}
+
+#[test]
+fn a_listener_without_a_host_is_reached_by_both_families() {
+    let directory = TestDir::new("no-host");
+    let broker = StartedBroker::on(&directory, "listeners = 'PLAINTEXT://:0'\n");
+    let [address] = broker.listening()[..] else { panic!("one listener: {}", broker.banner) };
+    let here: &[&str] =
+        if TcpListener::bind("[::1]:0").is_ok() { &["127.0.0.1", "::1"] } else { &["127.0.0.1"] };
+    for host in here {
+        let mut wire = Wire::connect(SocketAddr::new(host.parse().expect("an address"), address.port()));
+        let metadata: MetadataResponse = wire.call(12, &MetadataRequest::default());
+        assert_eq!(metadata.brokers.len(), 1, "by {host}");
+    }
+}
+
+#[test]
+fn metrics_are_served_as_openmetrics() {
+    let directory = TestDir::new("metrics");
+    let broker = StartedBroker::on(&directory, OWN_LISTENER);
+    let mut wire = Wire::connect(broker.listening()[0]);
+    wire.create_topic("t", 2);
+    for index in [0, 1] {
+        assert_eq!(wire.produce("t", index, &batch_of(Codec::None, b"x")).error_code, 0);
+    }
+    let (head, body) = broker.metrics();
+    let head = head.to_lowercase();
+    assert!(
+        head.contains("content-type: application/openmetrics-text; version=1.0.0; charset=utf-8"),
+        "{head}"
+    );
+    assert!(body.ends_with("\n# EOF\n"), "{body}");
+    // Adjacent partitions are on different cores, and each core wrote once.
+    for line in [
+        "millstream_flush_batches_count{core=\"0\"} 1\n",
+        "millstream_flush_batches_count{core=\"1\"} 1\n",
+        "millstream_flush_bytes_sum{core=\"0\"} 4096.0\n",
+        "millstream_requests_total{core=\"0\",request=\"Produce\"} 2\n",
+        "millstream_disk_transfers_waiting{core=\"1\"} 0\n",
+        "millstream_mailbox_jobs{core=\"0\"} ",
+        "millstream_received_bytes_total{core=\"0\"} ",
+    ] {
+        assert!(body.contains(line), "no {line} in {body}");
+    }
+}
+
+#[test]
+fn an_idle_broker_is_small_and_its_partitions_cost_little() {
+    const PARTITIONS: i32 = 5000;
+    let directory = TestDir::new("small");
+    let broker = StartedBroker::on(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\n");
+    let mut wire = Wire::connect(broker.listening()[0]);
+    wire.create_topic("one", 1);
+    let idle = broker.resident_bytes();
+    assert!(idle <= 40 << 20, "{} MiB when idle", idle >> 20);
+    let started = Instant::now();
+    wire.create_topic("many", PARTITIONS);
+    let took = started.elapsed();
+    assert!(took < Duration::from_secs(2), "{PARTITIONS} partitions took {took:?}");
+    let each = broker.resident_bytes().saturating_sub(idle) / PARTITIONS as u64;
+    assert!(each <= 4096, "{each} bytes per empty partition");
+}
+
+#[test]
+fn leader_epochs_rise_only_where_records_may_be_gone() {
+    let directory = TestDir::new("epochs");
+    let settings =
+        |durability| format!("listeners = 'PLAINTEXT://127.0.0.1:0'\ndurability = '{durability}'\n");
+    let epochs = |broker: &StartedBroker| -> Vec<i32> {
+        let metadata: MetadataResponse = Wire::connect(broker.listening()[0])
+            .call(12, &MetadataRequest { topics: None, ..Default::default() });
+        metadata.topics[0].partitions.iter().map(|partition| partition.leader_epoch).collect()
+    };
+    let broker = StartedBroker::on(&directory, &settings("written"));
+    let mut wire = Wire::connect(broker.listening()[0]);
+    wire.create_topic("t", 3);
+    assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, b"x")).error_code, 0);
+    assert_eq!(epochs(&broker), [0; 3]);
+    broker.stop();
+    let broker = StartedBroker::on(&directory, &settings("written"));
+    assert_eq!(epochs(&broker), [0; 3], "a clean shutdown has synced everything");
+    drop(broker);
+    let broker = StartedBroker::on(&directory, &settings("written"));
+    assert_eq!(epochs(&broker), [1; 3], "killed");
+    drop(broker);
+    let broker = StartedBroker::on(&directory, &settings("synced"));
+    assert_eq!(epochs(&broker), [2; 3], "the previous run's durability setting counts, not this run's");
+    let mut wire = Wire::connect(broker.listening()[0]);
+    assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, b"y")).base_offset, 1);
+    assert_eq!(wire.fetch("t", 0, 0, 1 << 20).high_watermark, 2);
+    drop(broker);
+    let broker = StartedBroker::on(&directory, &settings("synced"));
+    assert_eq!(epochs(&broker), [2; 3], "killed, but no record can be lost");
+}
+
+#[test]
+fn a_second_broker_on_a_directory_is_refused_with_the_first_pid() {
+    let directory = TestDir::new("one-broker");
+    let settings = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
+    let broker = StartedBroker::on(&directory, settings);
+    let output = expect_refusal(&directory, settings);
+    assert!(output.contains(&format!("another broker runs on it, as process {}", broker.pid())), "{output}");
+    assert!(output.contains(directory.data().to_str().expect("a name in UTF-8")), "{output}");
+    drop(broker);
+    drop(StartedBroker::on(&directory, settings));
+}
+
+#[test]
+fn the_banner_describes_the_environment() {
+    let directory = TestDir::new("banner");
+    let broker = StartedBroker::on(
+        &directory,
+        "listeners = 'PLAINTEXT://127.0.0.1:0'\ncores = 2\nreactor = 'portable'\n",
+    );
+    let output = &broker.banner;
+    let line = |start: &str| {
+        let found = output.lines().find(|line| line.trim_start().starts_with(start));
+        found.unwrap_or_else(|| panic!("no line `{start}` in {output}"))
+    };
+    assert!(line("reactor ").contains("portable (epoll), cores: 2, not pinned: as configured"), "{output}");
+    let host_line = line("machine ");
+    for part in ["Linux ", "allowed CPUs: ", "memory: ", " GiB"] {
+        assert!(host_line.contains(part), "{host_line}");
+    }
+    let data = line("data ");
+    assert!(data.contains(directory.data().to_str().expect("a name in UTF-8")), "{data}");
+    assert!(data.contains("irect I/O") || data.contains("DIRECT I/O"), "{data}");
+    line("io_uring ");
+    line("memlock ");
+    line("listening 127.0.0.1:");
+    line("Try:  echo hello | kcat -P -b 127.0.0.1:");
+    assert!(broker.log().contains("running without io_uring"), "why it is slower: {}", broker.log());
+}

@@ -1,0 +1,151 @@
+//! Data directories written in the first on-disk format open in this version with nothing lost.
+//!
+//! The archives are in `fixtures/`: one after a clean shutdown, one killed with records in its commit logs,
+//! and one of version 0.1.0 after a power loss. To regenerate them with another version's binary (nothing is
+//! generated unless the variable is set):
+//!
+//! ```sh
+//! MAKE_STORED_DATA=path/to/millstream cargo test -p broker --test it stored_data
+//! ```
+
+mod contents;
+mod recover;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+use protocol::records::compression::{Codec, compress, decompress};
+use test_support::archive;
+use test_support::wire::Wire;
+
+use crate::support::started::{StartedBroker, TestDir};
+
+/// Far above the decompressed size of any fixture.
+const ARCHIVE_BYTES_MAX: usize = 256 << 20;
+
+/// Two data directories, two cores, and no expiration, so that the fixtures stay valid as they age.
+fn settings(directory: &TestDir) -> String {
+    let (a, b) = (directory.path("data/a"), directory.path("data/b"));
+    format!(
+        "log.dirs = '{},{}'
+listeners = 'PLAINTEXT://127.0.0.1:0'
+http_listen = '127.0.0.1:0'
+cores = 2
+commit_log_bytes = 1048576
+log.cleaner.backoff.ms = 50
+log.segment.delete.delay.ms = 0
+offsets.topic.num.partitions = 4
+offsets.retention.minutes = 2147483647
+",
+        a.display(),
+        b.display()
+    )
+}
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/{name}.tar.zst"))
+}
+
+/// Extracts a fixture into a temporary directory.
+fn extract(name: &str) -> TestDir {
+    extract_as(name, name)
+}
+
+fn extract_as(name: &str, directory: &str) -> TestDir {
+    let directory = TestDir::new(directory);
+    let compressed = fs::read(fixture(name)).expect("a fixture");
+    let archive = decompress(Codec::Zstd, &compressed, ARCHIVE_BYTES_MAX).expect("a zstd archive");
+    for (path, bytes) in archive::extract(&archive) {
+        let path = directory.data().join(path);
+        fs::create_dir_all(path.parent().expect("a parent directory")).expect("the test's directory");
+        fs::write(path, bytes).expect("a file of our own");
+    }
+    directory
+}
+
+fn check(name: &str) {
+    check_served(&extract(name));
+}
+
+fn check_served(directory: &TestDir) {
+    let broker = StartedBroker::on(directory, &settings(directory));
+    contents::check(&mut Wire::connect(broker.listening()[0]));
+    assert!(!broker.log().contains("ERROR"), "{}", broker.log());
+    // The data also survives a restart.
+    broker.stop();
+    let broker = StartedBroker::on(directory, &settings(directory));
+    contents::check(&mut Wire::connect(broker.listening()[0]));
+}
+
+#[test]
+fn format_1_data_after_a_clean_shutdown_is_served() {
+    check("format-1-stopped");
+}
+
+#[test]
+fn format_1_data_after_a_kill_is_served() {
+    check("format-1-killed");
+}
+
+#[test]
+fn format_1_data_after_a_power_loss_is_served() {
+    check("format-1-power-cut");
+}
+
+/// Apache Kafka 4.3.1 wrote this fixture: a topic with messages of magic 1, and one from which records were
+/// deleted.
+#[test]
+fn legacy_messages_written_by_apache_kafka_are_served() {
+    let directory = extract("kafka-4.3-trimmed-and-old");
+    let check_records = |directory: &TestDir| {
+        let settings = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\n";
+        let broker = StartedBroker::on(directory, settings);
+        let mut wire = Wire::connect(broker.listening()[0]);
+        assert_eq!(contents::start_of(&mut wire, "trimmed", 0), 5);
+        let found = wire.fetch("old", 0, 3, 1 << 20);
+        assert_eq!((found.error_code, found.high_watermark), (0, 10));
+        let records = found.records.expect("records");
+        let stored = fs::read(directory.data().join("old-0/00000000000000000000.log")).expect("its log");
+        assert!(stored.windows(records.len()).any(|part| part == records), "messages are served as stored");
+        assert_eq!(records.windows(3).filter(|part| part == b"old").count(), 7);
+        broker.stop();
+    };
+    check_records(&directory);
+    check_records(&directory);
+    for command in [&["verify"][..], &["dump", "--print-data-log"]] {
+        let mut millstream = Command::new(env!("CARGO_BIN_EXE_millstream"));
+        let done =
+            millstream.arg("log").args(command).arg(directory.data()).output().expect("the binary runs");
+        let output = String::from_utf8_lossy(&done.stdout);
+        assert!(done.status.success(), "{output}{}", String::from_utf8_lossy(&done.stderr));
+        assert!(
+            command[0] == "verify" || (output.contains("magic: 1") && output.contains("payload: old9")),
+            "{output}"
+        );
+    }
+}
+
+#[test]
+fn fixtures_are_generated_on_request() {
+    let Some(binary) = env::var_os("MAKE_STORED_DATA") else { return };
+    for name in ["format-1-stopped", "format-1-killed", "format-1-power-cut"] {
+        let directory = TestDir::new(&format!("make-{name}"));
+        let broker = StartedBroker::with_binary(Path::new(&binary), &directory, &settings(&directory));
+        contents::write(&mut Wire::connect(broker.listening()[0]), &directory.data());
+        if name.ends_with("stopped") {
+            broker.stop()
+        } else {
+            drop(broker)
+        }
+        if name.ends_with("power-cut") {
+            contents::lose_page_cache(&directory.data());
+        }
+        let mut tar = Command::new("tar");
+        tar.args(["-c", "--sort=name", "--owner=0", "--group=0", "-C"]).arg(directory.path("")).arg("data");
+        let archive = tar.output().expect("tar is there").stdout;
+        let mut compressed = Vec::new();
+        compress(Codec::Zstd, Some(19), &archive, &mut compressed);
+        fs::write(fixture(name), compressed).expect("the fixture is ours");
+    }
+}

@@ -1,0 +1,179 @@
+//! Transactions of librdkafka, and what operators see of them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use protocol::records::compression::{Codec, decompress};
+use rdkafka::config::ClientConfig;
+use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
+use serde_json::Value;
+use test_support::archive;
+
+use crate::support::commands::{Broker, TestDir, fails};
+
+type TransactionalProducer = ThreadedProducer<DefaultProducerContext>;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+fn producer(broker: &Broker, id: &str) -> TransactionalProducer {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", &broker.address).set("transactional.id", id).set("linger.ms", "0");
+    let producer: TransactionalProducer = config.create().unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
+    producer
+}
+
+fn send(producer: &TransactionalProducer, partition: i32, text: &str) {
+    let record: BaseRecord<'_, (), str> = BaseRecord::to("orders").partition(partition).payload(text);
+    producer.send(record).map_err(|(error, _)| error).unwrap();
+}
+
+/// Consumes a partition at the given isolation level.
+fn read(broker: &Broker, partition: &str, isolation: &str) -> String {
+    let arguments = ["consume", "orders", "-p", partition, "-o", "beginning", "-e", "--isolation", isolation];
+    broker.stdout_of(&arguments, "").replace('\n', " ").trim_end().to_owned()
+}
+
+#[test]
+fn transactions_are_atomic_for_read_committed_consumers() {
+    let broker = Broker::start("transactions");
+    broker.stdout_of(&["topic", "create", "orders", "--partitions", "2"], "");
+    let first = producer(&broker, "billing");
+    first.begin_transaction().unwrap();
+    send(&first, 0, "a");
+    send(&first, 1, "b");
+    first.flush(TIMEOUT).unwrap();
+    assert_eq!(read(&broker, "0", "read_uncommitted"), "a");
+    assert_eq!(read(&broker, "0", "read_committed"), "", "it is not decided");
+
+    let described = broker.stdout_of(&["transaction", "describe", "billing", "--json"], "");
+    let transaction = &serde_json::from_str::<Value>(&described).unwrap()["transactions"][0];
+    assert_eq!(
+        (&transaction["state"], &transaction["partitions"][1]["index"]),
+        (&"Ongoing".into(), &1.into())
+    );
+    let shown = broker.stdout_of(&["transaction", "list", "--state", "Ongoing"], "");
+    assert!(
+        shown.starts_with("TRANSACTIONAL ID\tSTATE\tPRODUCER\tCOORDINATOR\nbilling\tOngoing\t"),
+        "{shown}"
+    );
+
+    first.commit_transaction(TIMEOUT).unwrap();
+    assert_eq!((&*read(&broker, "0", "read_committed"), &*read(&broker, "1", "read_committed")), ("a", "b"));
+    first.begin_transaction().unwrap();
+    send(&first, 0, "never");
+    first.flush(TIMEOUT).unwrap();
+    first.abort_transaction(TIMEOUT).unwrap();
+    assert_eq!(read(&broker, "0", "read_committed"), "a");
+    assert_eq!(read(&broker, "0", "read_uncommitted"), "a never");
+
+    // A second producer with the same transactional id aborts the first one's open transaction and fences it.
+    first.begin_transaction().unwrap();
+    send(&first, 0, "late");
+    first.flush(TIMEOUT).unwrap();
+    let second = producer(&broker, "billing");
+    assert!(first.commit_transaction(TIMEOUT).is_err(), "the first producer is fenced");
+    second.begin_transaction().unwrap();
+    send(&second, 0, "c");
+    second.commit_transaction(TIMEOUT).unwrap();
+    assert_eq!(read(&broker, "0", "read_committed"), "a c");
+}
+
+#[test]
+fn operators_find_and_end_transactions() {
+    let broker = Broker::start("transactions-ended");
+    broker.stdout_of(&["topic", "create", "orders"], "");
+    fails(&broker.run(&["transaction", "describe", "nobody"], b""), 1, "there is no transactional id nobody");
+    fails(&broker.run(&["transaction", "abort", "nobody"], b""), 1, "there is no transactional id nobody");
+    let stuck = producer(&broker, "stuck");
+    stuck.begin_transaction().unwrap();
+    send(&stuck, 0, "a");
+    stuck.flush(TIMEOUT).unwrap();
+    let hanging = ["transaction", "list", "--hanging", "--silent-for", "0"];
+    assert_eq!(broker.stdout_of(&hanging, "").lines().count(), 1, "its coordinator knows of it");
+    assert_eq!(broker.stdout_of(&["transaction", "abort", "stuck"], ""), "stuck aborted\n");
+    broker.stdout_of(&["produce", "orders"], "b\n");
+    let started = Instant::now();
+    while read(&broker, "0", "read_committed") != "b" {
+        assert!(started.elapsed() < TIMEOUT, "read_committed consumers are still blocked");
+        thread::sleep(Duration::from_millis(20));
+    }
+    assert!(stuck.commit_transaction(TIMEOUT).is_err(), "the producer is fenced");
+
+    // With `__transaction_state` deleted, no coordinator will ever end this transaction.
+    let lost = producer(&broker, "lost");
+    lost.begin_transaction().unwrap();
+    send(&lost, 0, "c");
+    lost.flush(TIMEOUT).unwrap();
+    broker.stdout_of(&["topic", "delete", "__transaction_state", "--yes"], "");
+    broker.stdout_of(&["produce", "orders"], "d\n");
+    assert_eq!(read(&broker, "0", "read_committed"), "b");
+    let found = broker.stdout_of(&hanging, "");
+    assert!(found.lines().nth(1).is_some_and(|line| line.starts_with("orders [0]\t")), "{found}");
+    let ended = broker
+        .stdout_of(&["transaction", "abort", "--hanging", "--silent-for", "0", "--topic", "orders"], "");
+    assert!(ended.starts_with("orders [0] from offset ") && ended.ends_with(" aborted\n"), "{ended}");
+    assert_eq!(read(&broker, "0", "read_committed"), "b d");
+}
+
+#[test]
+fn transactions_that_end_during_the_search_do_not_hang() {
+    let broker = Broker::start("transactions-busy");
+    broker.stdout_of(&["topic", "create", "orders"], "");
+    let busy = producer(&broker, "busy");
+    let hanging = ["transaction", "list", "--hanging", "--silent-for", "0", "--topic", "orders"];
+    let is_done = AtomicBool::new(false);
+    let listed: Vec<_> = thread::scope(|scope| {
+        scope.spawn(|| {
+            let started = Instant::now();
+            while !is_done.load(Ordering::Relaxed) && started.elapsed() < TIMEOUT {
+                busy.begin_transaction().unwrap();
+                send(&busy, 0, "a");
+                thread::sleep(Duration::from_millis(5));
+                busy.commit_transaction(TIMEOUT).unwrap();
+                thread::sleep(Duration::from_millis(5));
+            }
+        });
+        let listed = (0..20).map(|_| broker.stdout_of(&hanging, "")).collect();
+        is_done.store(true, Ordering::Relaxed);
+        listed
+    });
+    assert!(listed.iter().all(|it| it.lines().count() == 1), "{listed:?}");
+}
+
+/// A fixture that version 0.1.0 left after a client used AddPartitionsToTxn 5 and EndTxn 4: no marker was
+/// written. `shop` committed three transactions in `orders` over two epochs, two of them with offsets of
+/// `billing`, and aborted one in `aborted`. `unsure` committed, aborted and committed in `mixed`.
+fn with_missing_markers() -> Broker {
+    let directory = TestDir::new("transactions-hanging");
+    let compressed = include_bytes!("../fixtures/refused-markers.tar.zst");
+    for (path, bytes) in archive::extract(&decompress(Codec::Zstd, compressed, 16 << 20).unwrap()) {
+        let path = directory.data().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
+    }
+    Broker::start_on(directory)
+}
+
+#[test]
+fn hanging_transactions_end_as_their_coordinator_recorded() {
+    let broker = with_missing_markers();
+    let end = |how: &str, more: &[&str]| {
+        broker.run(&[&["transaction", how, "--hanging", "--silent-for", "0"], more].concat(), b"")
+    };
+    assert_eq!(read(&broker, "0", "read_committed"), "");
+    fails(&end("abort", &["--topic", "orders"]), 1, "the coordinator recorded a commit");
+
+    let committed = end("commit", &[]);
+    let places = ["__consumer_offsets [1]", "orders [0]", "orders [1]"];
+    assert_eq!(committed.out, places.map(|place| format!("{place} from offset 0 committed\n")).concat());
+    fails(&committed, 1, "aborted [0] from offset 0 is left open: the coordinator recorded an abort");
+    fails(&committed, 1, "mixed [0] from offset 0 is left open: it spans 2 committed and 1 aborted");
+    assert_eq!(read(&broker, "0", "read_committed").split(' ').count(), 3);
+    assert!(broker.stdout_of(&["group", "describe", "billing"], "").contains("mixed [0]\t2\t"));
+
+    assert_eq!(end("abort", &[]).out, "aborted [0] from offset 0 aborted\n");
+    assert_eq!(end("commit", &["--topic", "mixed", "--force"]).out, "mixed [0] from offset 0 committed\n");
+    assert_eq!(end("list", &[]).out.lines().count(), 1);
+}

@@ -1,0 +1,17 @@
+//! Integration tests of `protocol`, built as one test binary.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read files of the source tree")]
+
+mod batches;
+mod generated_is_current;
+mod golden;
+mod hostile;
+mod hot_path;
+mod oracle;
+mod produced;
+mod record_mutations;
+mod support;
+
+use test_support::allocations::CountingAllocator;
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator;

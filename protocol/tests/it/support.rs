@@ -1,0 +1,6 @@
+//! Code that several test modules share.
+
+pub(crate) mod codec;
+pub(crate) mod mutations;
+pub(crate) mod rows;
+pub(crate) mod vectors;

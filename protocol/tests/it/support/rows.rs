@@ -1,0 +1,87 @@
+//! Batches written by Apache Kafka 4.3.1, with Kafka's own decoding of them.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+pub(crate) struct Row {
+    pub(crate) magic: i8,
+    pub(crate) codec: String,
+    pub(crate) kind: String,
+    pub(crate) bytes: Vec<u8>,
+    /// Kafka's decoding, one value per batch.
+    pub(crate) read: Vec<Value>,
+}
+
+impl Row {
+    pub(crate) fn name(&self) -> String {
+        format!("magic {} {} {}", self.magic, self.codec, self.kind)
+    }
+}
+
+/// Returns all rows if the full recorded data is available, otherwise the checked-in ones, which omit the
+/// long rows.
+pub(crate) fn batches() -> Vec<Row> {
+    let text =
+        facts("batches/batches.tsv").unwrap_or_else(|| include_str!("../../fixtures/batches.tsv").to_owned());
+    text.lines().skip(1).map(row).collect()
+}
+
+/// Reads a file recorded from Kafka, from the directory in `MILLSTREAM_KAFKA_FACTS` or from next to the
+/// workspace.
+pub(crate) fn facts(file: &str) -> Option<String> {
+    let beside = || PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/kafka"));
+    let directory = std::env::var_os("MILLSTREAM_KAFKA_FACTS").map_or_else(beside, PathBuf::from);
+    std::fs::read_to_string(directory.join(file)).ok()
+}
+
+fn row(line: &str) -> Row {
+    let cells: Vec<&str> = line.split('\t').collect();
+    let &[magic, codec, kind, hex, read] = &cells[..] else { panic!("expected five columns in {line}") };
+    Row {
+        magic: magic.parse().unwrap(),
+        codec: codec.to_owned(),
+        kind: kind.to_owned(),
+        bytes: unhex(hex),
+        read: serde_json::from_str(read).unwrap(),
+    }
+}
+
+/// A Kafka broker's response to a produced batch, and what it stored in its log.
+pub(crate) struct Append {
+    /// The row of `batches` that was sent: magic, codec, kind.
+    pub(crate) batch: [String; 3],
+    pub(crate) topic_kind: String,
+    pub(crate) error: i16,
+    pub(crate) record_errors: Vec<i32>,
+    /// `None` if the stored bytes equal the sent bytes.
+    pub(crate) stored: Option<Vec<u8>>,
+}
+
+pub(crate) fn appends() -> Vec<Append> {
+    let text =
+        facts("batches/append.tsv").unwrap_or_else(|| include_str!("../../fixtures/append.tsv").to_owned());
+    text.lines().skip(1).map(append).collect()
+}
+
+fn append(line: &str) -> Append {
+    let cells: Vec<&str> = line.split('\t').collect();
+    let &[magic, codec, kind, topic_kind, error, _, _, _, record_errors, _, _, stored] = &cells[..] else {
+        panic!("expected twelve columns in {line}")
+    };
+    Append {
+        batch: [magic, codec, kind].map(str::to_owned),
+        topic_kind: topic_kind.to_owned(),
+        error: error.parse().unwrap(),
+        record_errors: record_errors.split(',').filter_map(|index| index.parse().ok()).collect(),
+        stored: (stored != "=").then(|| unhex(stored)),
+    }
+}
+
+pub(crate) fn unhex(hex: &str) -> Vec<u8> {
+    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

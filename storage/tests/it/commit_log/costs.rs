@@ -1,0 +1,207 @@
+//! Counts the device operations and memory that the write path uses on one core.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use storage::cache::TailCache;
+use storage::commit_log::{CommitLog, Limits};
+use storage::disk::memory::{Counters, Executor, MemoryDisk, Operation};
+use storage::group_commit::{FlushObserver, GroupCommit};
+use storage::log::{Flushed, Log, LogConfig, LogIdentity, ReadOutcome};
+
+use super::dir;
+use crate::support::world::{NOW_MS, batch, stamp};
+
+#[derive(Default)]
+pub(crate) struct Observer {
+    batches: Cell<u64>,
+}
+
+impl FlushObserver for Observer {
+    fn flush_began(&self) {}
+
+    fn flush_ended(self: Rc<Self>, _: &Rc<Log>, flushed: Flushed) {
+        self.batches.set(self.batches.get() + u64::from(flushed.batches));
+    }
+}
+
+struct Core {
+    disk: MemoryDisk,
+    executor: Executor,
+    commit_log: Rc<CommitLog>,
+    group_commit: Rc<GroupCommit>,
+    observer: Rc<Observer>,
+    logs: Vec<Rc<Log>>,
+    next: usize,
+}
+
+impl Core {
+    /// Creates a core on which every log has its file, with preallocated space.
+    fn new(logs: i32, limits: Limits) -> Self {
+        Self::on(MemoryDisk::new(1).immediate(), logs, limits)
+    }
+
+    fn on(disk: MemoryDisk, logs: i32, limits: Limits) -> Self {
+        let executor = Executor::new(1);
+        let commit_log = CommitLog::with_limits(Rc::new(disk.clone()), 0, 1, 99, limits);
+        executor.block_on(commit_log.prepare()).unwrap();
+        let cache = Rc::new(TailCache::new(32 << 20));
+        let open = |partition| {
+            let (dir, config) = (LogIdentity { partition, ..dir(0) }, LogConfig::default());
+            let opening = Log::open(Rc::new(disk.clone()), dir, config, None, Rc::clone(&cache), NOW_MS);
+            let log = executor.block_on(opening).unwrap();
+            log.commit_with(Rc::clone(&commit_log));
+            log
+        };
+        let (logs, group_commit): (Vec<_>, Rc<GroupCommit>) = ((0..logs).map(open).collect(), Rc::default());
+        executor.spawn(group_commit.run());
+        let mut core =
+            Self { disk, executor, commit_log, group_commit, observer: Rc::default(), logs, next: 0 };
+        (0..3).for_each(|_| core.produce(core.logs.len(), &batch(1, 10, NOW_MS)));
+        core.disk.reset_counters();
+        core
+    }
+
+    /// Simulates one produce request with a batch for each of the next logs, and a consumer that reads them.
+    fn produce(&mut self, batches: usize, batch: &[u8]) {
+        let logs: Vec<_> =
+            (self.next..self.next + batches).map(|at| &self.logs[at % self.logs.len()]).collect();
+        self.next += batches;
+        let append = |log: &&Rc<Log>| {
+            let appended = log.append(batch, stamp(), NOW_MS).unwrap();
+            self.group_commit.schedule(log, self.observer.clone());
+            appended.base_offset
+        };
+        let offsets: Vec<i64> = logs.iter().map(append).collect();
+        self.executor.run();
+        for log in logs.iter().filter(|log| log.needs_maintenance()) {
+            self.executor.spawn(log.maintain());
+        }
+        self.maintenance();
+        for (log, offset) in logs.iter().zip(offsets) {
+            let ReadOutcome::Now(read) = log.read(offset, 1, i64::MAX, true) else {
+                panic!("the read must be served from memory")
+            };
+            assert_eq!(read.unwrap().bytes, batch.len());
+        }
+    }
+
+    fn maintenance(&self) {
+        let maintenance = self.commit_log.maintain();
+        self.executor.spawn(async { maintenance.await.unwrap() });
+        self.executor.run();
+    }
+
+    /// Simulates one of two cores at 60,000 records of 1 KiB per second, with one request every millisecond.
+    fn run_for_ms(&mut self, duration_ms: usize) -> Counters {
+        let batch = batch(1, 1024, NOW_MS);
+        self.disk.reset_counters();
+        for ms in 1..=duration_ms {
+            self.produce(30, &batch);
+            if ms % 500 == 0 {
+                self.commit_log.tick();
+            }
+        }
+        self.disk.counters()
+    }
+}
+
+fn fsyncs(counters: &Counters) -> u64 {
+    counters.durable_writes + counters.of(Operation::Sync) + counters.of(Operation::SyncDir)
+}
+
+#[test]
+fn writes_and_fsyncs_do_not_grow_with_the_number_of_partitions() {
+    // The warm-up lasts until the commit log has reached its size, and each run until the entire file has
+    // been reused.
+    let [few, many] = [(4, 500, 1000), (500, 4500, 3500)].map(|(logs, warm_up_ms, duration_ms)| {
+        let mut core = Core::new(logs, Limits::default());
+        core.run_for_ms(warm_up_ms);
+        let before = core.observer.batches.get();
+        let counters = core.run_for_ms(duration_ms);
+        assert_eq!(core.observer.batches.get() - before, 30 * duration_ms as u64);
+        assert_eq!(counters.of(Operation::Read), 0);
+        // Only index files go through the page cache, and each is renamed into place.
+        assert_eq!(counters.page_cache_writes, counters.of(Operation::Rename));
+        [counters.of(Operation::Write), fsyncs(&counters)].map(|count| count * 1000 / duration_ms as u64)
+    });
+    println!("writes and fsyncs a second: {few:?} with 4 logs, {many:?} with 500");
+    assert!(few.iter().all(|count| (1000..1100).contains(count)), "{few:?}");
+    assert!(2 * many[0] <= 3 * few[0] && 2 * many[1] <= 3 * few[1], "{many:?} against {few:?}");
+}
+
+#[test]
+fn one_write_makes_the_appends_of_all_logs_durable() {
+    let mut core = Core::new(1000, Limits::default());
+    core.produce(1000, &batch(1, 100, NOW_MS));
+    let counters = core.disk.counters();
+    assert_eq!((counters.total(), counters.durable_writes), (1, 1));
+    assert_eq!(core.executor.waiting(), 1, "one task, however many logs");
+    assert!(core.commit_log.unwritten_bytes() < 1000 * 600, "{}", core.commit_log.unwritten_bytes());
+}
+
+#[test]
+fn large_appends_are_written_once() {
+    let mut core = Core::new(4, Limits::default());
+    let (batch, before) = (batch(1, 300_000, NOW_MS), core.commit_log.written());
+    (0..10).for_each(|_| core.produce(4, &batch));
+    assert_eq!(core.commit_log.written(), before);
+    assert!(core.disk.counters().bytes_written < 41 * batch.len() as u64);
+}
+
+#[test]
+fn higher_load_bypasses_the_commit_log() {
+    let committed = [2, 64].map(|batches| {
+        let mut core = Core::new(batches as i32, Limits::default());
+        let batch = batch(1, 50_000, NOW_MS);
+        (0..5).for_each(|_| core.produce(batches, &batch));
+        let before = core.commit_log.written().frames;
+        core.produce(batches, &batch);
+        core.commit_log.written().frames - before
+    });
+    assert_eq!(committed, [2, 0]);
+}
+
+#[test]
+fn tails_stay_within_budget_without_write_back() {
+    let core = Core::new(50, Limits { unwritten_bytes: 100_000, ..Limits::default() });
+    let batch = batch(1, 1000, NOW_MS);
+    let mut peak = 0;
+    for log in core.logs.iter().cycle().take(1000) {
+        log.append(&batch, stamp(), NOW_MS).unwrap();
+        core.group_commit.schedule(log, core.observer.clone());
+        core.executor.run();
+        assert_eq!(log.durable_offset(), log.end_offset());
+        peak = peak.max(core.commit_log.unwritten_bytes());
+    }
+    assert!((100_000..110_000).contains(&peak), "{peak}");
+}
+
+#[test]
+fn logs_wait_for_a_busy_commit_log_instead_of_flooding_the_device() {
+    let core = Core::on(MemoryDisk::new(1), 200, Limits { unwritten_bytes: 0, ..Limits::default() });
+    for log in &core.logs {
+        log.append(&batch(1, 100, NOW_MS), stamp(), NOW_MS).unwrap();
+        core.group_commit.schedule(log, core.observer.clone());
+    }
+    let mut peak = 0;
+    while core.executor.step() {
+        let is_writing = |log: &&Rc<Log>| log.durable_offset() < log.end_offset() && !log.needs_flush();
+        peak = peak.max(core.logs.iter().filter(is_writing).count());
+    }
+    assert_eq!(peak, 8);
+    assert!(core.logs.iter().all(|log| log.durable_offset() == log.end_offset()));
+}
+
+#[test]
+fn idle_tails_are_written_at_a_bounded_rate() {
+    let mut core = Core::new(40, Limits::default());
+    core.produce(40, &batch(1, 100, NOW_MS));
+    let writes = [0; 4].map(|_| {
+        core.disk.reset_counters();
+        core.commit_log.tick();
+        core.maintenance();
+        core.disk.counters().total()
+    });
+    assert_eq!((writes, core.commit_log.unwritten_bytes()), ([0, 32, 8, 0], 0));
+}

@@ -1,0 +1,18 @@
+//! Integration tests of `storage`, built as one test binary.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read files of the source tree")]
+
+mod append_read;
+mod arbitrary_bytes;
+mod commit_log;
+mod compaction;
+mod crash_recovery;
+mod faults;
+mod kafka_directories;
+mod kafka_files;
+mod lookups;
+mod random_compaction;
+mod random_operations;
+mod retention;
+mod support;
+mod torn_tail;
+mod truncation;

@@ -1,0 +1,4 @@
+//! Code that several test modules share.
+
+pub(crate) mod cleaning;
+pub(crate) mod world;

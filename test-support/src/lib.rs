@@ -1,0 +1,7 @@
+//! Code that the tests of several crates share.
+#![allow(clippy::disallowed_methods, reason = "tests use real files and sockets")]
+
+pub mod allocations;
+pub mod archive;
+pub mod test_dir;
+pub mod wire;
