@@ -11,20 +11,8 @@ use crate::support::codec;
 use crate::support::vectors::{self, Vector};
 
 #[test]
-fn the_oldest_and_newest_version_of_every_message_agree_with_kafka() {
-    let vectors = vectors::checked_in();
-    let covered: BTreeSet<_> = vectors.iter().map(|v| (v.message.as_str(), v.version)).collect();
-    for codec in codec::MESSAGES {
-        assert!(covered.contains(&(codec.name, codec.first)) && covered.contains(&(codec.name, codec.last)));
-    }
-    check(&vectors);
-}
-
-#[test]
 fn every_version_of_every_message_agrees_with_kafka() {
-    let Some(vectors) = vectors::all() else {
-        return eprintln!("skipped: the full set of vectors is not available");
-    };
+    let vectors = vectors::all();
     let covered: BTreeSet<_> = vectors.iter().map(|v| (v.message.as_str(), v.version)).collect();
     let wanted = codec::MESSAGES.iter().flat_map(|codec| (codec.first..=codec.last).map(|v| (codec.name, v)));
     assert_eq!(covered, wanted.collect());

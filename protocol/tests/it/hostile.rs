@@ -33,7 +33,7 @@ fn decode_within_bounds<M: Message>(input: &[u8], version: i16) -> Result<M, Dec
 
 #[test]
 fn mutated_messages_neither_panic_nor_exceed_the_budget() {
-    let vectors = vectors::all().unwrap_or_else(vectors::checked_in);
+    let vectors = vectors::all();
     let mut rng = Rng::new(SEED);
     let (mut accepted, mut worst) = (0, 0);
     for at in 0..MUTATIONS {
@@ -78,7 +78,7 @@ fn random_bytes_do_not_panic_any_decoder() {
 fn no_mutation_of_a_request_frame_panics() {
     let mut rng = Rng::new(SEED);
     let requests: Vec<_> =
-        vectors::checked_in().into_iter().filter(|vector| vector.message.ends_with("Request")).collect();
+        vectors::all().into_iter().filter(|vector| vector.message.ends_with("Request")).collect();
     for at in 0..MUTATIONS / 10 {
         let vector = &requests[at % requests.len()];
         let key = codec::find(&vector.message).key.expect("a request has a key");

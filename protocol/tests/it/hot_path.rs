@@ -26,7 +26,7 @@ const SEED: u64 = 20_261_121;
 #[test]
 fn kafka_vectors_decode_like_the_generated_messages() {
     let mut seen = 0;
-    for vector in vectors::all().unwrap_or_else(vectors::checked_in) {
+    for vector in vectors::all() {
         match vector.message.as_str() {
             "ProduceRequest" => check_produce_request(&vector.bytes, vector.version),
             "FetchRequest" => check_fetch_request(&vector.bytes, vector.version),
@@ -41,7 +41,7 @@ fn kafka_vectors_decode_like_the_generated_messages() {
 #[test]
 fn responses_encode_like_kafka_vectors() {
     let mut seen = 0;
-    for vector in vectors::all().unwrap_or_else(vectors::checked_in) {
+    for vector in vectors::all() {
         // We never write unknown tags, and no broker writes null records.
         if vector.variant == "unknowntags" || vector.variant.ends_with("null") {
             continue;

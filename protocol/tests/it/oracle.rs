@@ -72,7 +72,7 @@ fn another_implementation_reads_what_we_write_and_writes_what_we_read() {
     let mut rng = Rng::new(7);
     let (mut compared, mut mutated) = (0, 0);
     let mut wrong = Vec::new();
-    let vectors = vectors::all().unwrap_or_else(vectors::checked_in);
+    let vectors = vectors::all();
     for vector in &vectors {
         let codec = codec::find(&vector.message);
         for round in 0..=MUTATIONS / vectors.len() {

@@ -3,4 +3,5 @@
 pub(crate) mod codec;
 pub(crate) mod mutations;
 pub(crate) mod rows;
+pub(crate) mod tables;
 pub(crate) mod vectors;

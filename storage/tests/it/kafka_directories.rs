@@ -1,7 +1,7 @@
 //! Logs written by Apache Kafka 4.3.1 (cleanly stopped, killed or recovered) yield the same records here.
 //!
-//! The fixtures contain a few partition directories. Complete data directories, with the output of Kafka's
-//! dump tool, are read from `shared/kafka/disk` next to the checkout, if present.
+//! `fixtures/kafka-4.3` has a few partition directories. `fixtures/kafka-4.3-dumps` has complete data
+//! directories, with the output of Kafka's dump tool.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -283,17 +283,11 @@ fn check_producers_and_transactions(files: &Files, directory: &str, opened: &Ope
 
 #[test]
 fn data_directories_match_kafkas_dump_tool() {
-    let shared = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/kafka/disk");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/kafka-4.3-dumps");
+    let read = |name| decompress(Codec::Zstd, &fs::read(root.join(name)).unwrap(), 1 << 30).unwrap();
     for kind in ["clean", "killed", "recovered"] {
-        let (Ok(archive), Ok(listing)) = (
-            fs::read(shared.join(format!("{kind}.tar.zst"))),
-            fs::read_to_string(shared.join(format!("{kind}.txt"))),
-        ) else {
-            eprintln!("skipped: no {kind} data directory next to the checkout");
-            continue;
-        };
-        let files = extract(&decompress(Codec::Zstd, &archive, 1 << 30).unwrap());
-        let dumped = parse_dump(&listing);
+        let files = extract(&read(format!("{kind}.tar.zst")));
+        let dumped = parse_dump(str::from_utf8(&read(format!("{kind}.txt.zst"))).unwrap());
         let directories = partitions(&files);
         assert!(directories.len() >= 10);
         for directory in directories {

@@ -1,8 +1,8 @@
 //! Batches written by Apache Kafka 4.3.1, with Kafka's own decoding of them.
 
-use std::path::PathBuf;
-
 use serde_json::Value;
+
+use super::tables;
 
 pub(crate) struct Row {
     pub(crate) magic: i8,
@@ -19,20 +19,8 @@ impl Row {
     }
 }
 
-/// Returns all rows if the full recorded data is available, otherwise the checked-in ones, which omit the
-/// long rows.
 pub(crate) fn batches() -> Vec<Row> {
-    let text =
-        facts("batches/batches.tsv").unwrap_or_else(|| include_str!("../../fixtures/batches.tsv").to_owned());
-    text.lines().skip(1).map(row).collect()
-}
-
-/// Reads a file recorded from Kafka, from the directory in `MILLSTREAM_KAFKA_FACTS` or from next to the
-/// workspace.
-pub(crate) fn facts(file: &str) -> Option<String> {
-    let beside = || PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/kafka"));
-    let directory = std::env::var_os("MILLSTREAM_KAFKA_FACTS").map_or_else(beside, PathBuf::from);
-    std::fs::read_to_string(directory.join(file)).ok()
+    tables::parse(include_bytes!("../../fixtures/batches.tsv.zst"), row)
 }
 
 fn row(line: &str) -> Row {
@@ -59,9 +47,7 @@ pub(crate) struct Append {
 }
 
 pub(crate) fn appends() -> Vec<Append> {
-    let text =
-        facts("batches/append.tsv").unwrap_or_else(|| include_str!("../../fixtures/append.tsv").to_owned());
-    text.lines().skip(1).map(append).collect()
+    tables::parse(include_bytes!("../../fixtures/append.tsv.zst"), append)
 }
 
 fn append(line: &str) -> Append {
