@@ -3,5 +3,6 @@
 
 pub mod allocations;
 pub mod archive;
+pub mod isolation;
 pub mod test_dir;
 pub mod wire;

@@ -1,11 +1,15 @@
 //! Temporary directories that no two tests share.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, fs, process, thread};
 
-/// An initially empty directory. Dropping it removes the directory, unless the test is failing.
-pub struct TestDir(PathBuf);
+/// An initially empty directory. It is removed with its last clone, unless the test is failing.
+#[derive(Clone)]
+pub struct TestDir(Arc<RemoveOnDrop>);
+
+struct RemoveOnDrop(PathBuf);
 
 impl TestDir {
     /// Creates a directory in `target/tmp`, because `/tmp` may be a tmpfs. `name` need not be unique.
@@ -18,15 +22,15 @@ impl TestDir {
         let path = target.join(format!("tmp/{name}-{}-{number}", process::id()));
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).expect("target/tmp is writable");
-        Self(path)
+        Self(Arc::new(RemoveOnDrop(path)))
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
+        &self.0.0
     }
 
     pub fn join(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.path().join(name)
     }
 
     /// The data directory of a broker that runs in this directory.
@@ -35,10 +39,24 @@ impl TestDir {
     }
 }
 
-impl Drop for TestDir {
+impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
         if !thread::panicking() {
             let _ = fs::remove_dir_all(&self.0);
+        }
+    }
+}
+
+/// Copies a directory recursively.
+pub fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("the target directory can be created");
+    for entry in fs::read_dir(from).expect("the source is a directory") {
+        let entry = entry.expect("the source can be listed");
+        let to = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_dir(&entry.path(), &to);
+        } else {
+            fs::copy(entry.path(), to).expect("the file can be copied");
         }
     }
 }

@@ -16,9 +16,13 @@ use protocol::messages::{
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
+use test_support::isolation::run_alone;
+use test_support::test_dir::TestDir;
 use test_support::wire::{self, Received, Wire};
 
-use crate::support::commands::{self, free_address, run};
+use crate::support::commands::{self, run};
+use crate::support::polling::wait_until;
+use crate::support::ports::free_address;
 use crate::support::server::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -42,7 +46,7 @@ impl SaslBroker {
         let arguments: Vec<&str> = all.iter().flat_map(|it| ["--set", it]).collect();
         server.set_arguments(&[&["--shards", "2"], &arguments[..]].concat());
         server.start_again();
-        Self { server, address: address.parse().expect("an address") }
+        Self { server, address }
     }
 
     fn add_user(&self, name: &str, password: &str) {
@@ -162,6 +166,7 @@ fn old_clients_authenticate_with_raw_sasl_frames() {
 
 #[test]
 fn a_session_expires_unless_reauthenticated() {
+    run_alone();
     let broker = SaslBroker::start("logins-again", &["connections.max.reauth.ms=3000"]);
     let mut wire = broker.after_handshake();
     assert_eq!(authenticate(&mut wire, "carol", "c").session_lifetime_ms, 3000);
@@ -373,18 +378,10 @@ fn oauth_tokens_are_verified_with_keys_loaded_at_startup() {
     }
 }
 
-fn wait_for(what: &str, mut is_reached: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !is_reached() {
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
-
 #[test]
 fn withdrawn_jwks_keys_are_no_longer_accepted() {
-    let directory = commands::TestDir::new("logins-withdrawn-keys");
-    let file = directory.path().join("jwks.json");
+    let directory = TestDir::new("logins-withdrawn-keys");
+    let file = directory.join("jwks.json");
     std::fs::write(&file, include_str!("../fixtures/jwt/jwks.json")).unwrap();
     let settings = [
         "sasl.enabled.mechanisms=OAUTHBEARER",
@@ -406,13 +403,13 @@ fn withdrawn_jwks_keys_are_no_longer_accepted() {
     };
     assert!(is_accepted());
     std::fs::write(&file, r#"{"keys":[]}"#).unwrap();
-    wait_for("the token to be rejected", || !is_accepted());
+    wait_until(TIMEOUT, "the token to be rejected", || !is_accepted());
 }
 
 #[test]
 fn unreadable_trust_store_for_the_identity_provider_fails_the_configuration_check() {
-    let directory = commands::TestDir::new("logins-provider-store");
-    let file = directory.path().join("server.properties");
+    let directory = TestDir::new("logins-provider-store");
+    let file = directory.join("server.properties");
     for (store, is_valid) in [("ca.pem", true), ("missing.pem", false)] {
         let settings = format!(
             "listeners=SASL_PLAINTEXT://localhost:9092\nsasl.enabled.mechanisms=OAUTHBEARER\n\
@@ -429,7 +426,7 @@ fn unreadable_trust_store_for_the_identity_provider_fails_the_configuration_chec
 
 #[test]
 fn failed_authentications_are_all_counted_and_logged_once_per_cause() {
-    let http = free_address();
+    let http = free_address().to_string();
     let broker = SaslBroker::start("logins-refused", &["cores=1", &format!("http_listen={http}")]);
     for _ in 0..2 {
         authenticate(&mut broker.after_handshake(), "carol", "x");
@@ -437,7 +434,7 @@ fn failed_authentications_are_all_counted_and_logged_once_per_cause() {
         handshake(&mut Wire::connect(broker.address), 1, "GSSAPI");
         assert!(!is_served(&mut Wire::connect(broker.address)));
     }
-    wait_for("the metrics", || TcpStream::connect(&http).is_ok());
+    wait_until(TIMEOUT, "the metrics", || TcpStream::connect(&http).is_ok());
     let (mut stream, mut metrics) = (TcpStream::connect(&http).unwrap(), String::new());
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     stream.read_to_string(&mut metrics).unwrap();
@@ -454,15 +451,15 @@ fn failed_authentications_are_all_counted_and_logged_once_per_cause() {
 
 #[test]
 fn users_of_the_jaas_file_in_kafka_opts_can_authenticate() {
-    let directory = commands::TestDir::new("logins-jaas-file");
-    let file = directory.path().join("jaas.conf");
+    let directory = TestDir::new("logins-jaas-file");
+    let file = directory.join("jaas.conf");
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
     std::fs::write(&file, format!("KafkaServer {{\n {module} required user_erin=\"e\";\n}};\n")).unwrap();
     let options = format!("KAFKA_OPTS=-Djava.security.auth.login.config={}", file.display());
     let wrapper = ["env", &options, "sh", "-c", "exec \"$@\""].map(str::to_owned);
     let mut server = Server::start_wrapped("logins-jaas", &wrapper, &["--shards", "1"]);
     server.stop();
-    let address = free_address();
+    let address = free_address().to_string();
     let listeners = format!("listeners=PLAINTEXT://{},SASL_PLAINTEXT://{address}", server.address());
     server.set_arguments(&["--shards", "1", "--set", &listeners, "--set", "sasl.enabled.mechanisms=PLAIN"]);
     server.start_again();
@@ -473,8 +470,8 @@ fn users_of_the_jaas_file_in_kafka_opts_can_authenticate() {
 
 #[test]
 fn authentication_plugins_are_never_silently_ignored() {
-    let directory = commands::TestDir::new("logins-plug-ins");
-    let file = directory.path().join("server.properties");
+    let directory = TestDir::new("logins-plug-ins");
+    let file = directory.join("server.properties");
     for setting in [
         "principal.builder.class",
         "listener.name.sasl_plaintext.principal.builder.class",

@@ -11,10 +11,11 @@ use std::net::Ipv4Addr;
 
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
 use self::requests::{GROUP, Probe, TOPIC, TRANSACTION};
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 const SETTINGS: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -98,8 +99,8 @@ fn callers(probe: usize, permissions: &[Permission]) -> Vec<Caller> {
 #[test]
 fn every_documented_permission_is_enforced() {
     let directory = TestDir::new("access");
-    let broker = StartedBroker::on(&directory, SETTINGS);
-    let address = broker.listening()[0];
+    let broker = Server::with_config(&directory, SETTINGS);
+    let address = broker.address();
     let mut admin = Wire::connect(address);
     requests::prepare(&mut admin);
     let (permissions, probes) = (permissions(), requests::all());
@@ -157,7 +158,7 @@ fn summarize_response(address: std::net::SocketAddr, probe: &Probe, caller: &Cal
 }
 
 /// Checks the audit log, which has Kafka's format.
-fn check_audit(broker: &StartedBroker) {
+fn check_audit(broker: &Server) {
     let line = |verdict: &str, operation: &str, resource: &str, rule: &str| {
         let (log, start) = (
             broker.log(),

@@ -6,12 +6,15 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::time::Instant;
 
 use serde_json::Value;
+use test_support::test_dir::TestDir;
 
-use crate::support::commands::{Broker, TestDir, fails, free_address, offline, run};
+use crate::support::commands::{fails, offline, run};
+use crate::support::ports::free_address;
+use crate::support::server::Server;
 
 #[test]
 fn topics_are_created_described_and_deleted() {
-    let broker = Broker::start("topics");
+    let broker = Server::start("topics", &["--shards", "2"]);
     let create = ["topic", "create", "orders", "--partitions", "3", "--config", "retention.ms=86400000"];
     assert_eq!(broker.stdout_of(&create, ""), "orders created: 3 partitions, 1 replica\n");
     fails(&broker.run(&create, b""), 1, "cannot create topic orders: TOPIC_ALREADY_EXISTS");
@@ -55,8 +58,8 @@ fn topics_are_created_described_and_deleted() {
 
 #[test]
 fn cores_are_listed_with_their_cpu_usage() {
-    let broker = Broker::start("cores");
-    let pid = broker.pid();
+    let broker = Server::start("cores", &["--shards", "2"]);
+    let pid = broker.pid().to_string();
     let shown = run(&["cores", "--pid", &pid], b"").out;
     let lines: Vec<_> = shown.lines().map(|line| line.split('\t').collect::<Vec<_>>()).collect();
     assert_eq!((lines.len(), &lines[0][..3]), (3, &["CORE", "CPU", "MAY USE"][..]), "{shown}");
@@ -69,10 +72,10 @@ fn cores_are_listed_with_their_cpu_usage() {
 
 #[test]
 fn a_single_broker_cluster_is_healthy_and_has_nothing_to_move() {
-    let broker = Broker::start("cluster");
+    let broker = Server::start("cluster", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders", "--partitions", "3"], "");
     let shown = broker.stdout_of(&["cluster", "status"], "");
-    let row = format!("1\t{}\t-\tup\t3\t3\t", broker.address);
+    let row = format!("1\t{}\t-\tup\t3\t3\t", broker.bootstrap());
     assert!(shown.contains(&row) && shown.contains("1\tleader\t0\t"), "{shown}");
     assert!(shown.ends_with("\nNothing is wrong.\n"), "{shown}");
     let listing: Value =
@@ -102,7 +105,7 @@ fn a_single_broker_cluster_is_healthy_and_has_nothing_to_move() {
 
 #[test]
 fn dynamic_configs_are_shown_and_changed() {
-    let broker = Broker::start("settings");
+    let broker = Server::start("settings", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");
     let get = ["config", "get", "topic", "orders"];
     let at_first = broker.stdout_of(&get, "");
@@ -167,7 +170,7 @@ fn dynamic_configs_are_shown_and_changed() {
 
 #[test]
 fn records_round_trip() {
-    let broker = Broker::start("records");
+    let broker = Server::start("records", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");
     let produce = ["produce", "orders", "-K", ":", "-Z", "-H", "from=test", "-H", "mark"];
     broker.stdout_of(&produce, "alice:1\nbob:2:3\nno key\n\nalice:\n");
@@ -213,7 +216,7 @@ fn records_round_trip() {
 
 #[test]
 fn many_records_survive_every_codec_and_a_stop() {
-    let broker = Broker::start("many");
+    let broker = Server::start("many", &["--shards", "2"]);
     let mut lines: Vec<String> = (0..5000).map(|number| format!("record number {number}")).collect();
     broker.stdout_of(&["topic", "create", "many", "--partitions", "4"], "");
     for (codec, acks) in [("none", "all"), ("gzip", "1"), ("snappy", "all"), ("lz4", "1"), ("zstd", "all")] {
@@ -238,8 +241,9 @@ fn many_records_survive_every_codec_and_a_stop() {
         "a closed stdout is not an error"
     );
 
-    fails(&offline(&["log", "verify"], &broker.directory.data()), 1, "a broker runs on ");
-    let directory = broker.stop("TERM");
+    fails(&offline(&["log", "verify"], &broker.data()), 1, "a broker runs on ");
+    let directory = broker.directory();
+    broker.shut_down();
     let verified = offline(&["log", "verify", "--deep"], &directory.data());
     assert!(verified.code == 0 && verified.out.ends_with("nothing is damaged\n"), "{verified:?}");
     let dumped = offline(&["log", "dump", "--print-data-log"], &directory.data());
@@ -250,9 +254,11 @@ fn many_records_survive_every_codec_and_a_stop() {
 
 #[test]
 fn log_verify_passes_after_a_crash_and_detects_corruption() {
-    let broker = Broker::start("crash");
+    let broker = Server::start("crash", &["--shards", "2"]);
     broker.stdout_of(&["produce", "orders"], &"something to keep\n".repeat(500));
-    let directory = broker.stop("KILL");
+    let directory = broker.directory();
+    // Dropping the broker kills it with SIGKILL.
+    drop(broker);
     let verified = offline(&["log", "verify", "--deep"], &directory.data());
     assert_eq!(verified.code, 0, "{verified:?}");
     let log = directory.data().join("orders-0/00000000000000000000.log");
@@ -269,7 +275,7 @@ fn log_verify_passes_after_a_crash_and_detects_corruption() {
 
 #[test]
 fn exit_codes_identify_the_kind_of_failure() {
-    let unreachable = free_address();
+    let unreachable = free_address().to_string();
     for command in [&["topic", "list"][..], &["produce", "orders"], &["consume", "orders"]] {
         fails(
             &run(&[command, &["-b", &unreachable]].concat(), b""),
@@ -290,14 +296,14 @@ fn exit_codes_identify_the_kind_of_failure() {
         assert_eq!(run(wrong, b"").code, 2, "{wrong:?}");
     }
     let directory = TestDir::new("codes");
-    fails(&offline(&["log", "dump"], &directory.path().join("nothing")), 1, "does not exist");
+    fails(&offline(&["log", "dump"], &directory.join("nothing")), 1, "does not exist");
     fails(&offline(&["log", "verify"], directory.path()), 1, "holds neither partitions nor meta.properties");
 }
 
 #[test]
 fn config_errors_have_line_and_column() {
     let directory = TestDir::new("config");
-    let config = directory.path().join("broker.toml");
+    let config = directory.join("broker.toml");
     let check = |text: &str| {
         fs::write(&config, text).unwrap();
         offline(&["config", "check"], &config)
@@ -309,7 +315,7 @@ fn config_errors_have_line_and_column() {
     fails(&misspelt, 1, "num.partitions");
     fails(&check("num.partitions = 'many'\n"), 1, "broker.toml:1:18: ");
     fails(&check("num.partitions = \n"), 1, "broker.toml:1:");
-    fails(&offline(&["config", "check"], &directory.path().join("none.toml")), 1, "cannot read ");
+    fails(&offline(&["config", "check"], &directory.join("none.toml")), 1, "cannot read ");
     let path = config.to_str().unwrap();
     check("num.partitions = 3\n");
     fails(&run(&["config", "check", path, "--set", "num.partitions=x"], b""), 1, "num.partitions");
@@ -326,9 +332,10 @@ fn the_broker_accepts_a_formatted_directory() {
     );
     let facts = fs::read_to_string(directory.data().join("meta.properties")).unwrap();
     fails(&offline(&["format"], &directory.data()), 1, "formatted already: it belongs to node 1");
-    let broker = Broker::start_on(directory);
+    let broker = Server::start_in(&directory, &["--shards", "2"]);
     broker.stdout_of(&["produce", "orders"], "a\n");
-    let directory = broker.stop("TERM");
+    let directory = broker.directory();
+    broker.shut_down();
     assert_eq!(fs::read_to_string(directory.data().join("meta.properties")).unwrap(), facts);
 
     let metadata = directory.data().join("__cluster_metadata-0");
@@ -344,7 +351,7 @@ fn the_broker_accepts_a_formatted_directory() {
 
 #[test]
 fn produce_and_consume_stream_records() {
-    let broker = Broker::start("live");
+    let broker = Server::start("live", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "chat", "--partitions", "2"], "");
     let mut reading = broker.spawn_command(&["consume", "chat", "-f", "%s\n"]);
     let mut read = BufReader::new(reading.stdout.take().unwrap());
@@ -367,7 +374,8 @@ fn produce_and_consume_stream_records() {
 #[test]
 fn acls_are_added_listed_tested_and_removed() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let broker = Broker::start_with(TestDir::new("acls"), &[authorizer, "super.users=User:ANONYMOUS"]);
+    let broker =
+        Server::start("acls", &["--shards", "2", "--set", authorizer, "--set", "super.users=User:ANONYMOUS"]);
     let acl = ["--allow-principal", "User:shop", "--operation", "read", "--topic", "orders"];
     let added = broker.stdout_of(&[&["acl", "add"], &acl[..]].concat(), "");
     assert_eq!(added, "added ALLOW User:shop READ on TOPIC:LITERAL:orders\n");
@@ -421,7 +429,7 @@ fn every_command_has_completions_and_help() {
 
 #[test]
 fn groups_are_reset_shown_and_deleted() {
-    let broker = Broker::start("groups");
+    let broker = Server::start("groups", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders", "--partitions", "2"], "");
     broker.stdout_of(&["produce", "orders", "-p", "1"], "a\nb\nc\n");
     fails(&broker.run(&["group", "describe", "billing"], b""), 1, "there is no group billing\n  next: ");

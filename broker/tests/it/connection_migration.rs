@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use protocol::messages::{FetchRequest, FetchResponse, MetadataRequest, MetadataResponse};
 use protocol::records::compression::Codec;
+use test_support::test_dir::TestDir;
 use test_support::wire::{self, Wire, batch_of, fetch_request, frame, produce_request};
 
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 /// Adjacent partitions are on different cores.
 const TWO_CORES: &str = "
@@ -21,26 +22,15 @@ const TOPIC: &str = "t";
 const VERSION: i16 = 12;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn start(directory: &TestDir, listener: usize) -> (StartedBroker, Wire) {
-    let broker = StartedBroker::on(directory, TWO_CORES);
+fn start(directory: &TestDir, listener: usize) -> (Server, Wire) {
+    let broker = Server::with_config(directory, TWO_CORES);
     let mut producer = Wire::connect(broker.listening()[listener]);
     producer.create_topic(TOPIC, 2);
     (broker, producer)
 }
 
-/// Sums a metric over all cores.
-fn sum(broker: &StartedBroker, series: &str) -> u64 {
-    let (_, body) = broker.metrics();
-    let lines = body.lines().filter(|line| line.starts_with(series));
-    lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>().expect("a count")).sum()
-}
-
-fn core_hops(broker: &StartedBroker) -> u64 {
-    sum(broker, "millstream_core_hops_total{")
-}
-
-fn moves(broker: &StartedBroker) -> u64 {
-    sum(broker, "millstream_connections_moved_total{")
+fn moves(broker: &Server) -> u64 {
+    broker.sum("millstream_connections_moved_total")
 }
 
 /// Produces `times` records, waiting for each response.
@@ -60,9 +50,9 @@ fn a_synchronous_producer_migrates_to_the_core_of_its_partition() {
     for index in [0, 1, 0] {
         let started = Instant::now();
         loop {
-            let before = core_hops(&broker);
+            let before = broker.core_hops();
             produce(&mut producer, index, &mut next[index as usize], 8);
-            if core_hops(&broker) == before {
+            if broker.core_hops() == before {
                 break;
             }
             assert!(started.elapsed() < TIMEOUT, "partition {index}: requests still cross cores");
@@ -107,9 +97,9 @@ fn a_follower_is_served_by_the_core_of_its_partitions() {
         let mut request = first_fetch(&mut follower, index);
         let started = Instant::now();
         loop {
-            let before = core_hops(&broker);
+            let before = broker.core_hops();
             fetch_in_session(&mut follower, &mut request, 8);
-            if core_hops(&broker) == before {
+            if broker.core_hops() == before {
                 break;
             }
             assert!(started.elapsed() < TIMEOUT, "partition {index}: fetches still cross cores");
@@ -124,7 +114,7 @@ fn a_close_during_a_pending_migration_ends_the_fetch_wait() {
     let mut request = FetchRequest { replica_id: -1, ..first_fetch(&mut first, 0) };
     fetch_in_session(&mut first, &mut request, 1);
     // The second connection goes to the other core, and its fourth fetch migrates it to the session's core.
-    let mut second = Wire::connect(broker.listening()[0]);
+    let mut second = Wire::connect(broker.address());
     fetch_in_session(&mut second, &mut request, 3);
     let long_poll = FetchRequest { max_wait_ms: i32::MAX, min_bytes: 1, ..request };
     second.send(&frame(FETCH_VERSION, 1, &long_poll)).expect("sent");
@@ -143,7 +133,7 @@ fn a_connection_to_a_cores_own_listener_stays_there() {
         produce(&mut producer, index, &mut 0, 40);
     }
     assert_eq!((moves(&broker), broker.connections()), (0, vec![0, 1]));
-    assert!(core_hops(&broker) >= 40, "one of the partitions is owned by the other core");
+    assert!(broker.core_hops() >= 40, "one of the partitions is owned by the other core");
 }
 
 #[test]

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use test_support::test_dir::TestDir;
 
 use crate::support::librdkafka;
-use crate::support::started::{StartedBroker, TestDir, expect_refusal};
+use crate::support::server::{Server, expect_refusal};
 
 const TWO_CORES: &str = "
 node.id = 7
@@ -35,16 +36,10 @@ fn metadata(bootstrap: &str, topic: &str) -> (Vec<(i32, u16)>, Vec<i32>) {
     (nodes, found.topics()[0].partitions().iter().map(|it| it.leader()).collect())
 }
 
-fn core_hops(broker: &StartedBroker) -> u64 {
-    let (_, body) = broker.metrics();
-    let lines = body.lines().filter(|line| line.starts_with("millstream_core_hops_total{"));
-    lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>().expect("a count")).sum()
-}
-
 #[test]
 fn requests_come_to_the_core_of_their_partition() {
     let directory = TestDir::new("core-nodes");
-    let broker = StartedBroker::on(&directory, TWO_CORES);
+    let broker = Server::with_config(&directory, TWO_CORES);
     let listening = broker.listening();
     let [ordinary, first, second] = &listening[..] else { panic!("{listening:?}") };
     let bootstrap = second.to_string();
@@ -63,9 +58,9 @@ fn requests_come_to_the_core_of_their_partition() {
     let producer: BaseProducer =
         ClientConfig::new().set("bootstrap.servers", &bootstrap).create().expect("a producer");
     one_by_one(&producer, 0..100);
-    let before = core_hops(&broker);
+    let before = broker.core_hops();
     one_by_one(&producer, 100..400);
-    let hops = core_hops(&broker) - before;
+    let hops = broker.core_hops() - before;
     // Periodic tasks cause a few hops of their own.
     assert!(hops < 30, "{hops} messages between cores for 300 requests");
     let consumed = librdkafka::consume(&bootstrap, "t", &vec![Vec::new(); 4]);

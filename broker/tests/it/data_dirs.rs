@@ -26,8 +26,10 @@ use protocol::messages::{
 use protocol::partitioner::partition_of_coordinator;
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
+use test_support::test_dir::copy_dir;
 use test_support::wire::{Wire, batch_of, produce_request};
 
+use crate::support::ports::free_address;
 use crate::support::server::Server;
 
 const PARTITIONS: i32 = 4;
@@ -140,19 +142,6 @@ impl Disks {
 
     fn rename(&self, from: &str, to: &str) {
         fs::rename(self.path(from), self.path(to)).expect("the test's directories");
-    }
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a new directory");
-    for entry in fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("an entry");
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("a copy");
-        }
     }
 }
 
@@ -310,11 +299,11 @@ fn a_lost_disk_can_be_reformatted() {
 fn copied_directories_are_refused_and_missing_ids_are_restored() {
     let mut disks = Disks::new("disks-copied", &["a", "b"]);
     disks.stop(true);
-    copy(&disks.path("b"), &disks.path("c"));
+    copy_dir(&disks.path("b"), &disks.path("c"));
     assert!(disks.refused(&["a", "b", "c"]).contains("one is a copy of the other"));
     // A partition that was copied, not moved.
     let index = (0..PARTITIONS).find(|&index| disks.has("b", index)).expect("b has some");
-    copy(&disks.path(&format!("b/t-{index}")), &disks.path(&format!("a/t-{index}")));
+    copy_dir(&disks.path(&format!("b/t-{index}")), &disks.path(&format!("a/t-{index}")));
     let reason = disks.refused(&["a", "b"]);
     assert!(reason.contains(&format!("partition t-{index} is stored in two data directories")), "{reason}");
     fs::remove_dir_all(disks.path(&format!("a/t-{index}"))).expect("the test's directory");
@@ -357,8 +346,8 @@ fn the_metadata_log_can_have_a_directory_of_its_own() {
 fn a_new_topic_does_not_adopt_stray_directories() {
     let mut disks = Disks::new("disks-leftover", &["a"]);
     disks.stop(true);
-    copy(&disks.path("a/t-0"), &disks.path("a/new-0"));
-    copy(&disks.path("a/t-0"), &disks.path("a/new-1"));
+    copy_dir(&disks.path("a/t-0"), &disks.path("a/new-0"));
+    copy_dir(&disks.path("a/t-0"), &disks.path("a/new-1"));
     fs::remove_file(disks.path("a/new-1/partition.metadata")).expect("it was there");
     disks.start(&["a"]);
     assert!(disks.0.output().contains("belong to no partition"));
@@ -461,8 +450,7 @@ fn describe_log_dirs_lists_the_partitions_of_each_directory() {
 #[test]
 fn a_failed_directory_takes_only_its_own_partitions_offline() {
     let mut disks = Disks::new("disks-failing", &["a", "b"]);
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
-    let http = free.to_string();
+    let http = free_address().to_string();
     disks.stop(true);
     disks.configure(&["a", "b"], &[&format!("http_listen={http}")]);
     disks.0.start_again();

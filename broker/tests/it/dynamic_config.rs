@@ -23,9 +23,11 @@ use protocol::messages::{
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
+use test_support::isolation::run_alone;
 use test_support::wire::{Received, Wire, batch_of, frame, produce_request};
 
 use crate::support::commands;
+use crate::support::ports::free_address;
 use crate::support::server::Server;
 
 const TOPIC: i8 = 2;
@@ -367,6 +369,7 @@ fn a_shorter_assignment_interval_applies_to_a_waiting_group() {
 
 #[test]
 fn a_logger_level_can_be_raised_and_reset() {
+    run_alone();
     let server = Server::start("settings-loggers", &["--shards", "2"]);
     let wire = &mut Wire::connect(server.address());
     let logs_close = || {
@@ -521,7 +524,7 @@ fn an_unloadable_store_is_rejected_before_it_is_persisted() {
 
 #[test]
 fn http_denials_are_audited_at_any_log_level() {
-    let http = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
+    let http = free_address();
     let settings = [
         &format!("http_listen={http}"),
         "http_login=true",

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use protocol::messages::txn_offset_commit_request::{
@@ -23,9 +23,10 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use rdkafka::{Offset, TopicPartitionList};
+use storage::disk::memory::Random;
 use test_support::wire::Wire;
 
-use crate::support::random::Random;
+use crate::support::kill_schedule::{self, sleep_between_ms};
 use crate::support::server::Server;
 
 const INPUT: &str = "input";
@@ -44,8 +45,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn transactions_are_exactly_once_across_kills() {
-    let seed = from_environment("KILL_NINE_SEED").unwrap_or_else(seed_of_now);
-    let rounds = from_environment("KILL_NINE_ROUNDS").unwrap_or(ROUNDS);
+    let seed = kill_schedule::seed();
+    let rounds = kill_schedule::rounds(ROUNDS);
     println!("seed {seed}, {rounds} rounds");
     let mut random = Random::new(seed);
     let mut server = Server::start("exactly-once", &["--shards", "2"]);
@@ -57,16 +58,16 @@ fn transactions_are_exactly_once_across_kills() {
     let (stopping, committed) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let workers: Vec<_> = (0..PARTITIONS)
         .map(|partition| {
-            let random = Random::new(random.next());
+            let random = Random::new(random.any());
             let (bootstrap, stopping, committed) = (server.bootstrap(), stopping.clone(), committed.clone());
             thread::spawn(move || Worker { bootstrap, partition, random, committed }.run(&stopping))
         })
         .collect();
     for _ in 0..rounds {
         until_committed(&mut server, &committed);
-        thread::sleep(random.duration_ms(0, 400));
+        sleep_between_ms(&mut random, 0, 400);
         server.kill();
-        thread::sleep(random.duration_ms(0, 100));
+        sleep_between_ms(&mut random, 0, 100);
         server.spawn();
     }
     until_committed(&mut server, &committed);
@@ -323,14 +324,4 @@ fn check(bootstrap: &str, transactions: u64) {
     }
     println!("{transactions} transactions committed, {records} records");
     assert!(transactions > 50, "too few transactions were committed: {transactions}");
-}
-
-fn from_environment(name: &str) -> Option<u64> {
-    std::env::var(name)
-        .ok()
-        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text}: not a number")))
-}
-
-fn seed_of_now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_nanos() as u64 % 1_000_000_007
 }

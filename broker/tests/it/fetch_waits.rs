@@ -11,9 +11,10 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, FetchRequest, FetchResponse};
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
+use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame};
 
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 /// Adjacent partitions are on different cores. Connections are never moved between cores.
 const TWO_CORES: &str = "
@@ -70,24 +71,13 @@ fn count(partition: &PartitionData) -> i64 {
     batches(&records).map(|batch| i64::from(batch.expect("a batch").count())).sum()
 }
 
-fn start(directory: &TestDir) -> (StartedBroker, Wire, Consumer) {
-    let broker = StartedBroker::on(directory, TWO_CORES);
+fn start(directory: &TestDir) -> (Server, Wire, Consumer) {
+    let broker = Server::with_config(directory, TWO_CORES);
     let mut producer = Wire::connect(broker.listening()[1]);
     let consumer = Wire::connect(broker.listening()[2]);
     producer.create_topic(TOPIC, 2);
     assert_eq!(broker.connections(), [1, 1]);
     (broker, producer, Consumer { wire: consumer, offsets: [0; 2] })
-}
-
-fn core_hops(broker: &StartedBroker) -> u64 {
-    sum(broker, "millstream_core_hops_total{")
-}
-
-/// Sums a metric over all cores.
-fn sum(broker: &StartedBroker, series: &str) -> u64 {
-    let (_, body) = broker.metrics();
-    let lines = body.lines().filter(|line| line.starts_with(series));
-    lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>().expect("a count")).sum()
 }
 
 #[test]
@@ -163,9 +153,9 @@ fn a_waiting_fetch_sends_no_messages_to_an_idle_core() {
     };
     let hops = |index, round: &mut dyn FnMut(i32)| {
         round(index);
-        let before = core_hops(&broker);
+        let before = broker.core_hops();
         (0..ROUNDS).for_each(|_| round(index));
-        core_hops(&broker) - before
+        broker.core_hops() - before
     };
     // One partition is on the consumer's core and the other on the producer's. So each round costs one hop,
     // either for producing or for fetching.
@@ -204,7 +194,7 @@ fn a_waiting_fetch_is_canceled_on_disconnect() {
     let (broker, _producer, mut consumer) = start(&directory);
     let until = |count| {
         let started = Instant::now();
-        while sum(&broker, "millstream_fetches_waiting{") != count {
+        while broker.sum("millstream_fetches_waiting") != count {
             assert!(
                 started.elapsed() < WAIT / 2,
                 "the number of waiting fetch parts did not become {count} (max wait {WAIT:?})"
@@ -230,8 +220,8 @@ fn old_records_of_many_partitions_come_with_one_fetch() {
         let written = producer.produce("many", index, &batch_of(Codec::None, &[index as u8; 5000]));
         assert_eq!(written.error_code, 0);
     }
-    broker.stop();
-    let broker = StartedBroker::on(&directory, TWO_CORES);
+    broker.shut_down();
+    let broker = Server::with_config(&directory, TWO_CORES);
     let mut wire = Wire::connect(broker.listening()[2]);
     let mut fetch = |bytes_max: i32| {
         let mut request = fetch_request("many", 0, 0, bytes_max);
@@ -274,10 +264,10 @@ fn a_fetch_of_one_ready_partition_visits_no_more_among_10_000_than_among_10() {
             response.responses.iter().flat_map(|topic| &topic.partitions).map(count).sum::<i64>()
         };
         (0..3).for_each(|_| assert_eq!(fetch(&mut request), 0));
-        let before = sum(&broker, "millstream_fetch_partition_visits_total{");
+        let before = broker.sum("millstream_fetch_partition_visits_total");
         assert_eq!(producer.produce(&names[0], 3, &batch_of(Codec::None, b"x")).error_code, 0);
         assert_eq!(fetch(&mut request), 1);
-        sum(&broker, "millstream_fetch_partition_visits_total{") - before
+        broker.sum("millstream_fetch_partition_visits_total") - before
     };
     let (few, many) = (visits(5), visits(5000));
     assert!((1..=2 * few).contains(&many), "{many} visits against {few}");

@@ -7,27 +7,21 @@ use std::time::{Duration, Instant};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::*;
+use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire};
 
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 const SETTINGS: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\n";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn start(directory: &TestDir) -> (StartedBroker, Wire) {
-    let broker = StartedBroker::on(directory, SETTINGS);
-    let mut wire = Wire::connect(broker.listening()[0]);
+fn start(directory: &TestDir) -> (Server, Wire) {
+    let broker = Server::with_config(directory, SETTINGS);
+    let mut wire = Wire::connect(broker.address());
     let request = FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() };
     let found: FindCoordinatorResponse = wire.call(3, &request);
     assert_eq!(found.error_code, 0, "FindCoordinator responds once __consumer_offsets exists");
     (broker, wire)
-}
-
-/// Sums a metric over all cores.
-fn sum(broker: &StartedBroker, series: &str) -> u64 {
-    let (_, body) = broker.metrics();
-    let lines = body.lines().filter(|line| line.starts_with(&format!("{series}{{")));
-    lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>().expect("a count")).sum()
 }
 
 fn commit(wire: &mut Wire, topic: &str) {
@@ -53,17 +47,17 @@ fn deleting_a_topic_deletes_its_offsets_and_leaves_no_parked_requests() {
     let (broker, mut wire) = start(&directory);
     wire.create_topic("t", 1);
     commit(&mut wire, "t");
-    assert_eq!(sum(&broker, "millstream_group_offsets"), 1);
+    assert_eq!(broker.sum("millstream_group_offsets"), 1);
     let gone = DeleteTopicState { name: Some("t".to_owned()), ..Default::default() };
     let request = DeleteTopicsRequest { topics: vec![gone], timeout_ms: 10_000, ..Default::default() };
     let response: DeleteTopicsResponse = wire.call(6, &request);
     assert_eq!(response.responses[0].error_code, 0);
     let started = Instant::now();
-    while sum(&broker, "millstream_group_offsets") > 0 {
+    while broker.sum("millstream_group_offsets") > 0 {
         assert!(started.elapsed() < TIMEOUT, "the offset was not deleted");
         thread::sleep(Duration::from_millis(20));
     }
-    assert_eq!(sum(&broker, "millstream_group_requests_parked"), 0);
+    assert_eq!(broker.sum("millstream_group_requests_parked"), 0);
 }
 
 #[test]
@@ -92,13 +86,13 @@ fn a_group_with_very_many_offsets_is_deleted_completely_and_durably() {
         let response: OffsetCommitResponse = wire.call(8, &request);
         assert!(response.topics[0].partitions.iter().all(|partition| partition.error_code == 0));
     }
-    assert_eq!(sum(&broker, "millstream_group_offsets"), 27_000);
+    assert_eq!(broker.sum("millstream_group_offsets"), 27_000);
     let request = DeleteGroupsRequest { groups_names: vec!["g".to_owned()] };
     let response: DeleteGroupsResponse = wire.call(2, &request);
     assert_eq!(response.results[0].error_code, 0);
-    let nothing_is_left = |broker: &StartedBroker| {
-        assert_eq!(sum(broker, "millstream_group_offsets"), 0);
-        assert_eq!(sum(broker, "millstream_groups"), 0);
+    let nothing_is_left = |broker: &Server| {
+        assert_eq!(broker.sum("millstream_group_offsets"), 0);
+        assert_eq!(broker.sum("millstream_groups"), 0);
     };
     nothing_is_left(&broker);
     // Dropping the broker kills it.
@@ -119,7 +113,7 @@ fn the_number_of_groups_per_request_is_limited() {
     assert_eq!(response.groups.len(), 25_000);
     let rejected = wire.try_call::<_, DescribeGroupsResponse>(5, &named(25_001));
     assert!(matches!(rejected, Err(Received::Closed)));
-    let mut again = Wire::connect(broker.listening()[0]);
+    let mut again = Wire::connect(broker.address());
     let response: DescribeGroupsResponse = again.call(5, &named(1));
     assert_eq!(response.groups.len(), 1);
 }

@@ -11,8 +11,9 @@ mod records;
 mod tiny_elements;
 mod topics;
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use test_support::isolation::run_alone;
 
 use crate::support::healthy_client::HealthyClient;
 use crate::support::server::Server;
@@ -34,9 +35,7 @@ fn under_attack(name: &str, peak_bytes_max: u64, attack: impl FnOnce(&mut Server
 
 /// Like `under_attack`, with broker settings.
 fn under_attack_with(name: &str, settings: &[&str], peak_bytes_max: u64, attack: impl FnOnce(&mut Server)) {
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    // Ignore poisoning: a failed test reports its own failure.
-    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    run_alone();
     let mut server = Server::start(&format!("hostile-{name}"), &[&["--shards", "2"], settings].concat());
     let healthy = HealthyClient::start(server.address());
     let before = server.resident_bytes();

@@ -1,17 +1,16 @@
 //! The broker is repeatedly killed with SIGKILL while producers run at full speed. Afterwards every
 //! acknowledged record must be there, once and in order.
 //!
-//! KILL_NINE_ROUNDS and KILL_NINE_SEED repeat or prolong a run. The seed determines when kills happen, not
-//! what the kernel and the disk then do.
+//! `support/kill_schedule.rs` describes how to repeat or prolong a run.
 
 mod ledger;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
@@ -20,10 +19,12 @@ use protocol::records::compression::Decompressor;
 use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use storage::disk::memory::Random;
+use test_support::isolation::run_alone;
 use test_support::wire::Wire;
 
 use self::ledger::{Ledger, Payload};
-use crate::support::random::Random;
+use crate::support::kill_schedule::{self, sleep_between_ms};
 use crate::support::server::Server;
 
 const TOPIC: &str = "endures";
@@ -42,12 +43,14 @@ const FETCH_BYTES: i32 = 8 << 20;
 
 #[test]
 fn acknowledged_records_survive_kills_on_the_portable_reactor() {
+    run_alone();
     let server = Server::start("kill-nine-portable", &["--shards", "2", "--set", "reactor=portable"]);
     acknowledged_records_survive_kills(server, Duration::ZERO);
 }
 
 #[test]
 fn acknowledged_records_survive_kills_on_the_default_reactor() {
+    run_alone();
     let server = Server::start("kill-nine-auto", &["--shards", "2"]);
     if server.output().contains("portable") {
         println!("skipped: this host supports only the portable reactor, which has its own test");
@@ -58,6 +61,7 @@ fn acknowledged_records_survive_kills_on_the_default_reactor() {
 
 #[test]
 fn acknowledged_records_survive_kills_while_their_logs_move_between_disks() {
+    run_alone();
     let settings = ["--shards", "2", "--set", "log.segment.bytes=1048576"];
     let mut server = Server::start("kill-nine-moving", &settings);
     server.kill();
@@ -82,12 +86,12 @@ fn acknowledged_records_survive_kills_while_their_logs_move_between_disks() {
 
 /// Moves logs back and forth between the directories. Returns how many completed moves it observed.
 fn keep_moving(address: SocketAddr, disks: &[PathBuf; 2], stopping: &AtomicBool) -> usize {
-    let mut random = Random::new(seed_of_now());
+    let mut random = Random::new(kill_schedule::seed());
     let (mut moved, mut last_disk) = (0, vec![None; PARTITIONS as usize]);
     while !stopping.load(Ordering::Relaxed) {
-        thread::sleep(random.duration_ms(1, 40));
+        sleep_between_ms(&mut random, 1, 40);
         let (index, disk) =
-            ((random.next() % PARTITIONS as u64) as i32, &disks[usize::from(random.one_in(2))]);
+            ((random.any() % PARTITIONS as u64) as i32, &disks[usize::from(random.one_in(2))]);
         let topic = AlterReplicaLogDirTopic { name: TOPIC.to_owned(), partitions: vec![index] };
         let dir = AlterReplicaLogDir { path: disk.display().to_string(), topics: vec![topic] };
         let request = AlterReplicaLogDirsRequest { dirs: vec![dir] };
@@ -108,11 +112,8 @@ fn keep_moving(address: SocketAddr, disks: &[PathBuf; 2], stopping: &AtomicBool)
 
 /// Each producer waits for `pause` after each record.
 fn acknowledged_records_survive_kills(mut server: Server, pause: Duration) {
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    // Ignore poisoning: a failed test reports its own failure.
-    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let rounds = from_environment("KILL_NINE_ROUNDS").unwrap_or(ROUNDS);
-    let seed = from_environment("KILL_NINE_SEED").unwrap_or_else(seed_of_now);
+    let rounds = kill_schedule::rounds(ROUNDS);
+    let seed = kill_schedule::seed();
     println!("seed {seed}, {rounds} rounds");
     let mut random = Random::new(seed);
     Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
@@ -128,7 +129,7 @@ fn acknowledged_records_survive_kills(mut server: Server, pause: Duration) {
                 codec,
                 pause,
                 bootstrap: server.bootstrap(),
-                random: Random::new(random.next()),
+                random: Random::new(random.any()),
                 acked: acked.clone(),
                 stopping: stopping.clone(),
             };
@@ -157,15 +158,15 @@ fn acknowledged_records_survive_kills(mut server: Server, pause: Duration) {
 
 /// Lets the broker work, kills it and restarts it. Returns the time until the next acknowledgement.
 fn round(server: &mut Server, acked: &AtomicU64, random: &mut Random) -> Duration {
-    thread::sleep(random.duration_ms(50, 800));
+    sleep_between_ms(random, 50, 800);
     server.assert_alive();
     server.kill();
     // Let the producers receive earlier acknowledgements.
-    thread::sleep(random.duration_ms(50, 200));
+    sleep_between_ms(random, 50, 200);
     if random.one_in(4) {
         // Kill it again during startup or recovery.
         server.spawn();
-        thread::sleep(random.duration_ms(0, 150));
+        sleep_between_ms(random, 0, 150);
         server.kill();
     }
     let before = acked.load(Ordering::Relaxed);
@@ -282,14 +283,4 @@ fn check(server: &Server, ledgers: &[Ledger]) -> u64 {
         }
     }
     found
-}
-
-fn from_environment(name: &str) -> Option<u64> {
-    std::env::var(name)
-        .ok()
-        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text}: not a number")))
-}
-
-fn seed_of_now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_nanos() as u64 % 1_000_000_007
 }

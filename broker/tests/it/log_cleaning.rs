@@ -16,10 +16,11 @@ use protocol::messages::{
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::{Codec, Decompressor};
+use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
+use crate::support::polling::wait_until;
 use crate::support::server::Server;
-use crate::support::started::{StartedBroker, TestDir};
 
 /// The timeout for background work. Generous, because the host may be busy.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -81,14 +82,6 @@ fn record(codec: Codec, timestamp: i64, key: Option<&str>, value: Option<&str>) 
     builder.build().expect("it fits")
 }
 
-fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
-
 fn files(server: &Server, directory: &str, suffix: &str) -> Vec<(String, u64)> {
     let entries = fs::read_dir(server.data().join(directory)).expect("the partition's directory");
     let file = |entry: fs::DirEntry| {
@@ -146,8 +139,10 @@ fn retention_deletes_old_records_and_keeps_new_ones() {
         let found = Wire::connect(server.address()).fetch("fading", 0, 20, 1000);
         found.log_start_offset
     };
-    eventually("old segments are deleted", || files(&server, "fading-0", ".log").len() == 1);
-    eventually("the deleted files are removed", || files(&server, "fading-0", ".deleted").is_empty());
+    wait_until(TIMEOUT, "old segments are deleted", || files(&server, "fading-0", ".log").len() == 1);
+    wait_until(TIMEOUT, "the deleted files are removed", || {
+        files(&server, "fading-0", ".deleted").is_empty()
+    });
     assert_eq!(start(&server), 20);
     assert_eq!(Wire::connect(server.address()).fetch("fading", 0, 3, 1000).error_code, 1);
     let mut wire = Wire::connect(server.address());
@@ -203,7 +198,7 @@ fn compacted_topic_stays_small_whenever_the_broker_is_killed() {
         newest.retain(|_, value| value.is_some());
         (newest, count)
     };
-    eventually("the topic is compacted", || newest(&server).1 < 300);
+    wait_until(TIMEOUT, "the topic is compacted", || newest(&server).1 < 300);
     assert_eq!(newest(&server).0, expected);
     let bytes: u64 = files(&server, "table-0", ".log").iter().map(|(_, bytes)| bytes).sum();
     assert!(bytes < 200_000, "{bytes} bytes of about 600,000 are left");
@@ -246,20 +241,13 @@ fn overdue_records_are_compacted_however_clean_the_log() {
     // The active segment is never compacted, but it rolls when its first record exceeds the lag.
     fill("rolled", now_ms() - LAG_MS - 1_000, 20);
     fill("rolled", now_ms(), 1);
-    eventually("the rolled segment is compacted", || read_all(&server, "rolled").1 == 2);
-    eventually("the overdue log is compacted", || read_all(&server, "ageing").1 < 20);
+    wait_until(TIMEOUT, "the rolled segment is compacted", || read_all(&server, "rolled").1 == 2);
+    wait_until(TIMEOUT, "the overdue log is compacted", || read_all(&server, "ageing").1 < 20);
     assert!(now_ms() > due_ms, "compaction ran before the lag was exceeded");
     assert_eq!(read_all(&server, "young").1, 20);
     assert_eq!(read_all(&server, "timeless").1, 20);
     set(&mut wire, TOPIC, "young", "max.compaction.lag.ms", "1");
-    eventually("a shorter lag takes effect", || read_all(&server, "young").1 < 20);
-}
-
-/// Sums a metric over all cores.
-fn sum(broker: &StartedBroker, series: &str) -> u64 {
-    let (_, body) = broker.metrics();
-    let lines = body.lines().filter(|line| line.starts_with(&format!("{series}{{")));
-    lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>().expect("a count")).sum()
+    wait_until(TIMEOUT, "a shorter lag takes effect", || read_all(&server, "young").1 < 20);
 }
 
 /// Creates a topic with about 600 KB under ten keys, without enabling compaction.
@@ -284,16 +272,16 @@ fn compaction_obeys_its_io_limit_and_changes_to_it() {
         "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 1\n\
          log.cleaner.backoff.ms = 20\nlog.cleaner.io.max.bytes.per.second = {BYTES_PER_SECOND}\n"
     );
-    let broker = StartedBroker::on(&directory, &settings);
-    let mut wire = Wire::connect(broker.listening()[0]);
-    let runs = |broker: &StartedBroker| sum(broker, "millstream_cleaner_runs_total");
+    let broker = Server::with_config(&directory, &settings);
+    let mut wire = Wire::connect(broker.address());
+    let runs = |broker: &Server| broker.sum("millstream_cleaner_runs_total");
     create_filled_topic(&mut wire, "paced");
     let started = Instant::now();
     set(&mut wire, TOPIC, "paced", "cleanup.policy", "compact");
-    eventually("the topic is compacted", || runs(&broker) == 1);
+    wait_until(TIMEOUT, "the topic is compacted", || runs(&broker) == 1);
     let took = started.elapsed();
-    let read = sum(&broker, "millstream_cleaner_read_bytes_total");
-    let moved = read + sum(&broker, "millstream_cleaner_written_bytes_total");
+    let read = broker.sum("millstream_cleaner_read_bytes_total");
+    let moved = read + broker.sum("millstream_cleaner_written_bytes_total");
     assert!(read > 1_000_000, "all but the last segment is read twice: {read}");
     let min_duration = Duration::from_secs_f64(moved as f64 / BYTES_PER_SECOND as f64);
     assert!(took >= min_duration.mul_f64(0.95), "{moved} bytes in {took:?}");
@@ -305,7 +293,7 @@ fn compaction_obeys_its_io_limit_and_changes_to_it() {
     thread::sleep(Duration::from_millis(1_500));
     assert_eq!(runs(&broker), 1);
     set(&mut wire, BROKER, "1", RATE, "1e9");
-    eventually("the topic is compacted at the new rate", || runs(&broker) == 2);
+    wait_until(TIMEOUT, "the topic is compacted at the new rate", || runs(&broker) == 2);
     // Neither a topic deletion nor a shutdown waits for a throttled compaction.
     set(&mut wire, BROKER, "1", RATE, "1");
     for topic in ["gone", "left"] {
@@ -324,6 +312,6 @@ fn compaction_obeys_its_io_limit_and_changes_to_it() {
     }
     assert_eq!(runs(&broker), 2);
     let started = Instant::now();
-    broker.stop();
+    broker.shut_down();
     assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
 }

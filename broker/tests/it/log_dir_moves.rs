@@ -19,6 +19,7 @@ use protocol::messages::{
 };
 use protocol::records::batch::batches;
 use protocol::records::compression::Codec;
+use test_support::test_dir::{TestDir, copy_dir};
 use test_support::wire::{Wire, batch_of};
 
 use crate::support::server::{Server, own_disk};
@@ -228,7 +229,7 @@ fn a_restart_completes_a_move_interrupted_at_any_stage() {
         for old_is_there in [false, true] {
             stop(&mut disks);
             if old_is_there {
-                copy_directory(&log, &disks.path("a/t-0"));
+                copy_dir(&log, &disks.path("a/t-0"));
             }
             fs::rename(&log, &copy).expect("the test's directory");
             disks.0.start_again();
@@ -250,25 +251,20 @@ fn a_restart_completes_a_move_interrupted_at_any_stage() {
 
 #[test]
 fn a_move_is_abandoned_if_the_target_is_full() {
-    let mut server = Server::start("moves-full", &["--shards", "2"]);
-    server.kill();
     let small = own_disk(24);
     if !std::process::Command::new(&small[0]).args(["-Urm", "true"]).status().is_ok_and(|it| it.success()) {
         println!("skipped: no file system can be mounted here");
         return;
     }
-    fs::remove_dir_all(server.data()).expect("the test's directory");
-    drop(server);
-    let path =
-        |name: &str| format!("{}/moves-small-{}/{name}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
-    let dirs = format!("log.dirs={},{}", path("a"), path("data"));
+    let directory = TestDir::new("moves-full");
+    let dirs = format!("log.dirs={},{}", directory.join("a").display(), directory.data().display());
     let arguments = ["--shards", "2", "--set", &dirs, "--set", "reserve_bytes=1048576"];
-    let disks = Disks(Server::start_wrapped("moves-small", &small, &arguments));
+    let disks = Disks(Server::prepare(&directory, &small, &arguments).started());
     disks.wire().create_topic("t", 1);
     disks.write(40, 900_000);
     for _ in 0..3 {
         let failures = disks.0.output().matches("cannot be moved").count();
-        assert_eq!(disks.request_move(Path::new(&path("data")), "t", 0), 0);
+        assert_eq!(disks.request_move(&directory.data(), "t", 0), 0);
         let started = Instant::now();
         while disks.0.output().matches("cannot be moved").count() == failures {
             assert!(started.elapsed() < TIMEOUT, "the move was not abandoned");
@@ -277,14 +273,6 @@ fn a_move_is_abandoned_if_the_target_is_full() {
     }
     let read = disks.read(0);
     assert!(read.len() > 40 && read.iter().copied().eq(0..read.len() as i64));
-}
-
-fn copy_directory(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("a new directory");
-    for entry in fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("one");
-        fs::copy(entry.path(), to.join(entry.file_name())).expect("a copy");
-    }
 }
 
 #[test]

@@ -7,6 +7,7 @@
 
 mod authentication;
 mod authorization;
+mod bandwidth_quotas;
 mod cli;
 mod clients;
 mod connection_migration;

@@ -71,11 +71,7 @@ fn values(server: &Server) -> Vec<Vec<u8>> {
 /// Shuts down cleanly. Waits for startup to finish first, because until then a signal just terminates the
 /// process.
 fn stop(server: &mut Server) {
-    let started = Instant::now();
-    while server.output().rfind("listening") < server.output().rfind("became leader of the metadata log") {
-        assert!(started.elapsed() < TIMEOUT, "{}", server.output());
-        thread::sleep(Duration::from_millis(5));
-    }
+    server.until_banner();
     assert!(server.stop().success());
 }
 

@@ -1,56 +1,33 @@
 //! What operators rely on: Apache Kafka's configuration files, text files from other systems, and logs that
 //! explain failures.
 
+use std::ffi::OsStr;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::process::{Child, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::commands::{Broker, TestDir, fails, free_address, millstream, offline, run};
+use test_support::test_dir::TestDir;
 
-/// A broker started with only a configuration file. Dropping it kills the process.
-struct StartedBroker(Child);
+use crate::support::commands::{BINARY, fails, offline, run};
+use crate::support::ports::free_address;
+use crate::support::server::Server;
 
-impl StartedBroker {
-    fn with(directory: &TestDir, name: &str, content: &str) -> Self {
-        let file = directory.path().join(name);
-        fs::write(&file, content).unwrap();
-        let log = fs::File::create(directory.path().join("log")).unwrap();
-        let mut command = millstream();
-        command
-            .arg("start")
-            .arg("--config")
-            .arg(&file)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log);
-        let mut child = command.spawn().unwrap();
-        let mut stdout = BufReader::new(child.stdout.take().unwrap());
-        let mut output = String::new();
-        while !output.contains("Try:") {
-            assert!(stdout.read_line(&mut output).unwrap() > 0, "the broker exited: {}", directory.log());
-        }
-        child.stdout = Some(stdout.into_inner());
-        Self(child)
-    }
-}
-
-impl Drop for StartedBroker {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts a broker with only a configuration file.
+fn start_with_file(directory: &TestDir, name: &str, content: &str) -> Server {
+    let file = directory.join(name);
+    fs::write(&file, content).unwrap();
+    Server::new(directory, [BINARY, "start", "--config", file.to_str().unwrap()]).started()
 }
 
 /// The file is written for three brokers, and has a key that Kafka does not know either.
 #[test]
 fn apache_kafka_configuration_is_accepted_unchanged() {
     let directory = TestDir::new("properties");
-    let (address, data) = (free_address(), directory.data());
+    let (address, data) = (free_address().to_string(), directory.data());
     let content = format!(
         "# Kafka's own\r\nprocess.roles=broker,controller\r\nnode.id=4\r\ncontroller.quorum.voters=4@localhost:9093\r\n\
          listeners=PLAINTEXT://{address},CONTROLLER://:9093\r\ncontroller.listener.names=CONTROLLER\r\n\
@@ -58,21 +35,21 @@ fn apache_kafka_configuration_is_accepted_unchanged() {
          my.reporter.url=x\r\n",
         data.display()
     );
-    let broker = StartedBroker::with(&directory, "server.properties", &content);
+    let broker = start_with_file(&directory, "server.properties", &content);
     let on = |arguments: &[&str], input: &str| {
         let done = run(&[arguments, &["--bootstrap", &address]].concat(), input.as_bytes());
-        assert_eq!(done.code, 0, "{done:?}\n{}", directory.log());
+        assert_eq!(done.code, 0, "{done:?}\n{}", broker.log());
         done.out
     };
     on(&["produce", "orders"], "a\n");
     assert_eq!(on(&["consume", "orders", "-e"], ""), "a\n");
     assert!(fs::read_to_string(data.join("meta.properties")).unwrap().contains("node.id=4"));
-    let log = directory.log();
+    let log = broker.log();
     for part in ["num.io.threads", "my.reporter.url", "`offsets.topic.replication.factor` is 3"] {
         assert_eq!(log.matches(part).count(), 1, "{part}: {log}");
     }
     drop(broker);
-    let checked = offline(&["config", "check"], &directory.path().join("server.properties"));
+    let checked = offline(&["config", "check"], &directory.join("server.properties"));
     assert!(
         checked.code == 0 && checked.out.contains("note: ") && checked.out.ends_with(" is fine\n"),
         "{checked:?}"
@@ -81,18 +58,18 @@ fn apache_kafka_configuration_is_accepted_unchanged() {
 
 #[test]
 fn why_a_topic_cannot_be_created_is_logged_once() {
-    let broker = Broker::start("colliding");
+    let broker = Server::start("colliding", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "a.b"], "");
     let done = broker.run(&["produce", "a_b", "--timeout", "2"], b"x\n");
     assert_ne!(done.code, 0, "{done:?}");
-    let log = broker.directory.log();
+    let log = broker.log();
     assert_eq!(log.matches("collides with existing topic: a.b").count(), 1, "{log}");
 }
 
 #[test]
 fn produce_strips_byte_order_marks_and_carriage_returns() {
-    let broker = Broker::start("windows-text");
-    let file = broker.directory.path().join("users");
+    let broker = Server::start("windows-text", &["--shards", "2"]);
+    let file = broker.directory().join("users");
     let send = |options: &[&str], content: &[u8]| {
         fs::write(&file, content).unwrap();
         broker.stdout_of(&[&["produce", "users", "--file", file.to_str().unwrap()], options].concat(), "");
@@ -109,13 +86,13 @@ fn produce_strips_byte_order_marks_and_carriage_returns() {
 #[test]
 fn scrapers_that_know_only_plain_text_get_it() {
     let directory = TestDir::new("scraper");
-    let http = free_address();
+    let http = free_address().to_string();
     let content = format!(
         "listeners=PLAINTEXT://{}\nlog.dir={}\nhttp_listen={http}\n",
         free_address(),
         directory.data().display()
     );
-    let _broker = StartedBroker::with(&directory, "broker.conf", &content);
+    let _broker = start_with_file(&directory, "broker.conf", &content);
     let scrape = |accept: &str| {
         let mut stream = TcpStream::connect(&http).unwrap();
         write!(stream, "GET /metrics HTTP/1.0\r\nAccept: {accept}\r\n\r\n").unwrap();
@@ -140,15 +117,16 @@ fn scrapers_that_know_only_plain_text_get_it() {
 #[test]
 fn check_data_dir_reports_contents_and_problems() {
     let check = |arguments: &[&str], dir: &Path| offline(&[&["check-data-dir"], arguments].concat(), dir);
-    let broker = Broker::start("check-data-dir");
+    let broker = Server::start("check-data-dir", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders", "--partitions", "3"], "");
     broker.stdout_of(&["produce", "orders", "-p", "1"], "a\n");
     broker.stdout_of(
         &["group", "reset-offsets", "billing", "--topic", "orders", "--to", "beginning", "--execute"],
         "",
     );
-    fails(&check(&[], &broker.directory.data()), 1, "another broker runs on it");
-    let directory = broker.stop("TERM");
+    fails(&check(&[], &broker.data()), 1, "another broker runs on it");
+    let directory = broker.directory();
+    broker.shut_down();
     let data = directory.data();
     let before = listing(&data);
     let checked = check(&[], &data);
@@ -170,13 +148,13 @@ fn check_data_dir_reports_contents_and_problems() {
     fs::write(&log, corrupt).unwrap();
     assert!(check(&[], &data).out.contains("00000000000000000000.log is corrupt at byte "));
     fs::write(&log, intact).unwrap();
-    fs::rename(&metadata, directory.path().join("elsewhere")).unwrap();
+    fs::rename(&metadata, directory.join("elsewhere")).unwrap();
     let checked = check(&[], &data);
     fails(&checked, 1, "found 1 problem");
     assert!(checked.out.contains("problem: ") && checked.out.contains("metadata.log.dir"), "{checked:?}");
     fs::write(data.join("meta.properties"), "version=0\nbroker.id=1\ncluster.id=x\n").unwrap();
     assert!(check(&[], &data).out.contains("ZooKeeper"));
-    fails(&check(&[], &directory.path().join("none")), 1, "cannot read ");
+    fails(&check(&[], &directory.join("none")), 1, "cannot read ");
 }
 
 /// Every file with its size and modification time.
@@ -196,13 +174,12 @@ fn listing(directory: &Path) -> Vec<String> {
 #[test]
 fn a_non_utf8_environment_variable_does_not_prevent_startup() {
     let directory = TestDir::new("code-page");
-    let address = free_address();
-    let mut command = millstream();
-    command.args(["start", "--dev", "--listen", &address, "--data-dir"]).arg(directory.data());
-    command.env("LAST_USER", std::ffi::OsStr::from_bytes(b"M\xfcller"));
-    let _broker = StartedBroker(
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(),
-    );
+    let address = free_address().to_string();
+    let data = directory.data();
+    let start = [BINARY, "start", "--dev", "--listen", &address, "--data-dir", data.to_str().unwrap()];
+    let with_variable = [OsStr::new("env"), OsStr::from_bytes(b"LAST_USER=M\xfcller")];
+    let mut broker = Server::new(&directory, with_variable.into_iter().chain(start.map(OsStr::new)));
+    broker.spawn();
     let is_served = || run(&["topic", "list", "--bootstrap", &address], b"").code == 0;
     let started = Instant::now();
     while !is_served() {

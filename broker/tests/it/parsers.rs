@@ -5,6 +5,7 @@ use std::fs;
 
 use millstream::parsers;
 use storage::disk::memory::Random;
+use test_support::isolation::run_shared;
 
 const SEED: u64 = 1;
 const ROUNDS: usize = 1500;
@@ -13,6 +14,7 @@ const SPECIAL_TOKENS: &[&str] =
     &[",", "=", "\0", "\x01", "\n", ".", "\"", "\\", "/", "$", "-", "@", ";", "/*", "\u{20ac}"];
 
 fn check(name: &str, parser: fn(&[u8]) -> bool) {
+    run_shared();
     let (mut accepted, mut rejected) = (0, 0);
     for file in fs::read_dir(format!("{}/fuzz/seeds/{name}", env!("CARGO_MANIFEST_DIR"))).expect("seeds") {
         let original = fs::read(file.expect("a seed").path()).expect("a seed");

@@ -11,10 +11,11 @@ use protocol::messages::{
     JoinGroupRequest, JoinGroupResponse,
 };
 use protocol::records::compression::Codec;
+use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, fetch_request, frame};
 
+use crate::support::polling::wait_until;
 use crate::support::server::Server;
-use crate::support::started::{StartedBroker, TestDir};
 
 const SOON: Duration = Duration::from_secs(10);
 const AT_ONCE: Duration = Duration::from_millis(500);
@@ -23,8 +24,8 @@ const AT_ONCE: Duration = Duration::from_millis(500);
 fn connections_over_the_limit_wait_until_others_close() {
     let directory = TestDir::new("connections-max");
     let broker =
-        StartedBroker::on(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\nmax.connections = 5\n");
-    let mut crowd: Vec<_> = (0..12).map(|_| Wire::connect(broker.listening()[0])).collect();
+        Server::with_config(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\nmax.connections = 5\n");
+    let mut crowd: Vec<_> = (0..12).map(|_| Wire::connect(broker.address())).collect();
     for wire in &mut crowd {
         wire.send(&frame(0, 1, &ApiVersionsRequest::default())).expect("the kernel accepts the bytes");
     }
@@ -47,8 +48,8 @@ fn connections_over_the_limit_wait_until_others_close() {
 fn connections_per_address_are_limited() {
     let directory = TestDir::new("connections-per-ip");
     let limit = "listeners = 'PLAINTEXT://127.0.0.1:0'\nmax.connections.per.ip = 2\n";
-    let broker = StartedBroker::on(&directory, limit);
-    let mut crowd: Vec<_> = (0..3).map(|_| Wire::connect(broker.listening()[0])).collect();
+    let broker = Server::with_config(&directory, limit);
+    let mut crowd: Vec<_> = (0..3).map(|_| Wire::connect(broker.address())).collect();
     let served = crowd
         .iter_mut()
         .map(|wire| wire.try_call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).is_ok());
@@ -60,8 +61,8 @@ fn connections_per_address_are_limited() {
 fn disconnected_clients_are_released_within_seconds() {
     let directory = TestDir::new("left");
     let settings = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 2\n";
-    let broker = StartedBroker::on(&directory, settings);
-    let address = broker.listening()[0];
+    let broker = Server::with_config(&directory, settings);
+    let address = broker.address();
     let mut stays = Wire::connect(address);
     stays.create_topic("t", 2);
     assert_eq!(stays.produce("t", 0, &batch_of(Codec::None, b"x")).error_code, 0);
@@ -89,18 +90,10 @@ fn disconnected_clients_are_released_within_seconds() {
         })
         .collect();
     let open = || broker.connections().iter().sum::<u64>();
-    until("all clients are connected", || open() == 21);
+    wait_until(SOON, "all clients are connected", || open() == 21);
     thread::sleep(AT_ONCE);
     drop(leaving);
-    until("the closed connections are released", || open() == 1);
-}
-
-fn until(what: &str, condition: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < SOON, "not within {SOON:?}: {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_until(SOON, "the closed connections are released", || open() == 1);
 }
 
 fn join_request(group: &str) -> JoinGroupRequest {

@@ -17,10 +17,11 @@ use protocol::messages::{
 use protocol::records::batch::{BatchHeader, batches};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
+use test_support::test_dir::TestDir;
 use test_support::wire::{Received, Wire, batch_of, decode_response, fetch_request, frame, produce_request};
 
 use self::kafka_log::{COMMITTED, HIGH_WATERMARK, LAST_STABLE_OFFSET, TIME_STEP_MS, TOPIC};
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 const SETTINGS: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -59,8 +60,8 @@ fn offset_of(wire: &mut Wire, timestamp: i64, isolation_level: i8) -> i64 {
 }
 
 /// Checks that the responses match Apache Kafka's for the same log.
-fn check_committed(broker: &StartedBroker) {
-    let mut wire = Wire::connect(broker.listening()[0]);
+fn check_committed(broker: &Server) {
+    let mut wire = Wire::connect(broker.address());
     let all = fetch(&mut wire, 0, 0, Duration::ZERO);
     assert_eq!(base_offsets(&all), Vec::from_iter(0..HIGH_WATERMARK));
     assert_eq!((all.high_watermark, all.last_stable_offset), (HIGH_WATERMARK, LAST_STABLE_OFFSET));
@@ -90,22 +91,22 @@ fn check_committed(broker: &StartedBroker) {
 fn read_committed_fetches_match_kafka() {
     let directory = TestDir::new("answers-committed");
     kafka_log::create(&directory, SETTINGS);
-    let broker = StartedBroker::on(&directory, SETTINGS);
+    let broker = Server::with_config(&directory, SETTINGS);
     check_committed(&broker);
     assert_eq!(consumed(&broker), COMMITTED);
     // The broker is killed before and after the catalogue lists the log, and then shut down cleanly.
     drop(broker);
-    let broker = StartedBroker::on(&directory, SETTINGS);
+    let broker = Server::with_config(&directory, SETTINGS);
     check_committed(&broker);
-    broker.stop();
-    let broker = StartedBroker::on(&directory, SETTINGS);
+    broker.shut_down();
+    let broker = Server::with_config(&directory, SETTINGS);
     check_committed(&broker);
 }
 
 /// The lines that `millstream consume` prints.
-fn consumed(broker: &StartedBroker) -> Vec<String> {
+fn consumed(broker: &Server) -> Vec<String> {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_millstream"));
-    let bootstrap = broker.listening()[0].to_string();
+    let bootstrap = broker.address().to_string();
     let output =
         command.args(["consume", TOPIC, "-e", "--bootstrap", &bootstrap]).output().expect("the binary runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -116,8 +117,8 @@ fn consumed(broker: &StartedBroker) -> Vec<String> {
 fn a_batch_of_an_unknown_transaction_is_rejected() {
     let directory = TestDir::new("answers-transaction");
     kafka_log::create(&directory, SETTINGS);
-    let broker = StartedBroker::on(&directory, SETTINGS);
-    let mut wire = Wire::connect(broker.listening()[0]);
+    let broker = Server::with_config(&directory, SETTINGS);
+    let mut wire = Wire::connect(broker.address());
     let started = Instant::now();
     let producer_id = loop {
         let transactional_id = None;
@@ -160,8 +161,8 @@ fn check_in_transaction(wire: &mut Wire, producer_id: i64, base_sequence: i32, e
 #[test]
 fn highly_compressed_batches_are_accepted_in_order() {
     let directory = TestDir::new("answers-regular");
-    let broker = StartedBroker::on(&directory, SETTINGS);
-    let mut wire = Wire::connect(broker.listening()[0]);
+    let broker = Server::with_config(&directory, SETTINGS);
+    let mut wire = Wire::connect(broker.address());
     wire.create_topic(TOPIC, 1);
     let mut expected = 0;
     for codec in [Codec::Gzip, Codec::Lz4, Codec::Zstd] {
@@ -186,8 +187,8 @@ fn highly_compressed_batches_are_accepted_in_order() {
 #[test]
 fn a_fetch_of_old_records_never_waits() {
     let directory = TestDir::new("answers-behind");
-    let broker = StartedBroker::on(&directory, SETTINGS);
-    let mut wire = Wire::connect(broker.listening()[0]);
+    let broker = Server::with_config(&directory, SETTINGS);
+    let mut wire = Wire::connect(broker.address());
     wire.create_topic(TOPIC, 1);
     for _ in 0..30 {
         assert_eq!(wire.produce(TOPIC, 0, &batch_of(Codec::None, &[7; 100_000])).error_code, 0);
@@ -240,8 +241,8 @@ fn a_fetch_of_old_records_never_waits() {
 #[test]
 fn delete_records_is_rejected_for_internal_topics() {
     let directory = TestDir::new("answers-internal");
-    let broker = StartedBroker::on(&directory, SETTINGS);
-    let mut wire = Wire::connect(broker.listening()[0]);
+    let broker = Server::with_config(&directory, SETTINGS);
+    let mut wire = Wire::connect(broker.address());
     let delete = |wire: &mut Wire, name: &str| {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 0 }];
         let topics = vec![DeleteRecordsTopic { name: name.to_owned(), partitions }];

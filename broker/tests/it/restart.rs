@@ -9,6 +9,8 @@ mod graceful;
 mod lost_catalogue;
 mod recover;
 
+use test_support::isolation::run_alone;
+
 use crate::support::server::Server;
 
 /// Runs a check on both reactors, if the host supports both.
@@ -26,6 +28,7 @@ fn on_each_reactor(name: &str, check: fn(Server)) {
 
 #[test]
 fn a_shutdown_under_load_completes_requests_in_flight_and_is_clean() {
+    run_alone();
     on_each_reactor("stop", graceful::under_load);
 }
 
@@ -36,6 +39,7 @@ fn a_waiting_fetch_does_not_delay_shutdown() {
 
 #[test]
 fn a_second_signal_stops_at_once() {
+    run_alone();
     on_each_reactor("stop-twice", graceful::twice);
 }
 

@@ -8,9 +8,11 @@ use protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
 };
 use protocol::records::compression::Codec;
+use test_support::isolation::run_alone;
+use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of};
 
-use crate::support::started::{StartedBroker, TestDir, expect_refusal};
+use crate::support::server::{Server, expect_refusal};
 
 const OWN_LISTENER: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -24,16 +26,16 @@ listener = 'OWN://127.0.0.1:0'
 #[test]
 fn ephemeral_ports_are_advertised() {
     let directory = TestDir::new("free-ports");
-    let ports = StartedBroker::on(&directory, OWN_LISTENER).check_ports();
+    let ports = Server::with_config(&directory, OWN_LISTENER).check_ports();
     // After a restart, the registration has the new ports.
-    assert_eq!(StartedBroker::on(&directory, OWN_LISTENER).check_ports().len(), ports.len());
+    assert_eq!(Server::with_config(&directory, OWN_LISTENER).check_ports().len(), ports.len());
 }
 
-impl StartedBroker {
+impl Server {
     /// Checks that each listener advertises its own port to its clients.
     fn check_ports(&self) -> Vec<u16> {
         let listening = self.listening();
-        assert_eq!(listening.len(), 2, "{}", self.banner);
+        assert_eq!(listening.len(), 2, "{}", self.banner());
         for address in &listening {
             let mut wire = Wire::connect(*address);
             let metadata: MetadataResponse = wire.call(12, &MetadataRequest::default());
@@ -45,7 +47,7 @@ impl StartedBroker {
             assert_eq!(brokers, [("127.0.0.1", i32::from(address.port()))]);
         }
         let first = format!("kcat -P -b {} ", listening[0]);
-        assert!(self.banner.contains(&first), "{}", self.banner);
+        assert!(self.banner().contains(&first), "{}", self.banner());
         listening.iter().map(SocketAddr::port).collect()
     }
 }
@@ -53,9 +55,9 @@ impl StartedBroker {
 #[test]
 fn a_per_core_listener_is_served_by_its_core() {
     let directory = TestDir::new("own-listener");
-    let broker = StartedBroker::on(&directory, OWN_LISTENER);
+    let broker = Server::with_config(&directory, OWN_LISTENER);
     let listening = broker.listening();
-    assert!(broker.banner.contains("(OWN, core 1 alone)"), "{}", broker.banner);
+    assert!(broker.banner().contains("(OWN, core 1 alone)"), "{}", broker.banner());
     let metadata = |wire: &mut Wire| -> MetadataResponse { wire.call(12, &MetadataRequest::default()) };
     let mut own: Vec<_> = (0..5).map(|_| Wire::connect(listening[1])).collect();
     own.iter_mut().for_each(|wire| assert_eq!(metadata(wire).brokers.len(), 1));
@@ -69,8 +71,8 @@ fn a_per_core_listener_is_served_by_its_core() {
 #[test]
 fn a_listener_without_a_host_is_reached_by_both_families() {
     let directory = TestDir::new("no-host");
-    let broker = StartedBroker::on(&directory, "listeners = 'PLAINTEXT://:0'\n");
-    let [address] = broker.listening()[..] else { panic!("one listener: {}", broker.banner) };
+    let broker = Server::with_config(&directory, "listeners = 'PLAINTEXT://:0'\n");
+    let [address] = broker.listening()[..] else { panic!("one listener: {}", broker.banner()) };
     let here: &[&str] =
         if TcpListener::bind("[::1]:0").is_ok() { &["127.0.0.1", "::1"] } else { &["127.0.0.1"] };
     for host in here {
@@ -83,7 +85,7 @@ fn a_listener_without_a_host_is_reached_by_both_families() {
 #[test]
 fn metrics_are_served_as_openmetrics() {
     let directory = TestDir::new("metrics");
-    let broker = StartedBroker::on(&directory, OWN_LISTENER);
+    let broker = Server::with_config(&directory, OWN_LISTENER);
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic("t", 2);
     for index in [0, 1] {
@@ -113,8 +115,9 @@ fn metrics_are_served_as_openmetrics() {
 #[test]
 fn an_idle_broker_is_small_and_its_partitions_cost_little() {
     const PARTITIONS: i32 = 5000;
+    run_alone();
     let directory = TestDir::new("small");
-    let broker = StartedBroker::on(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\n");
+    let broker = Server::with_config(&directory, "listeners = 'PLAINTEXT://127.0.0.1:0'\n");
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic("one", 1);
     let idle = broker.resident_bytes();
@@ -132,30 +135,30 @@ fn leader_epochs_rise_only_where_records_may_be_gone() {
     let directory = TestDir::new("epochs");
     let settings =
         |durability| format!("listeners = 'PLAINTEXT://127.0.0.1:0'\ndurability = '{durability}'\n");
-    let epochs = |broker: &StartedBroker| -> Vec<i32> {
+    let epochs = |broker: &Server| -> Vec<i32> {
         let metadata: MetadataResponse = Wire::connect(broker.listening()[0])
             .call(12, &MetadataRequest { topics: None, ..Default::default() });
         metadata.topics[0].partitions.iter().map(|partition| partition.leader_epoch).collect()
     };
-    let broker = StartedBroker::on(&directory, &settings("written"));
+    let broker = Server::with_config(&directory, &settings("written"));
     let mut wire = Wire::connect(broker.listening()[0]);
     wire.create_topic("t", 3);
     assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, b"x")).error_code, 0);
     assert_eq!(epochs(&broker), [0; 3]);
-    broker.stop();
-    let broker = StartedBroker::on(&directory, &settings("written"));
+    broker.shut_down();
+    let broker = Server::with_config(&directory, &settings("written"));
     assert_eq!(epochs(&broker), [0; 3], "a clean shutdown has synced everything");
     drop(broker);
-    let broker = StartedBroker::on(&directory, &settings("written"));
+    let broker = Server::with_config(&directory, &settings("written"));
     assert_eq!(epochs(&broker), [1; 3], "killed");
     drop(broker);
-    let broker = StartedBroker::on(&directory, &settings("synced"));
+    let broker = Server::with_config(&directory, &settings("synced"));
     assert_eq!(epochs(&broker), [2; 3], "the previous run's durability setting counts, not this run's");
     let mut wire = Wire::connect(broker.listening()[0]);
     assert_eq!(wire.produce("t", 0, &batch_of(Codec::None, b"y")).base_offset, 1);
     assert_eq!(wire.fetch("t", 0, 0, 1 << 20).high_watermark, 2);
     drop(broker);
-    let broker = StartedBroker::on(&directory, &settings("synced"));
+    let broker = Server::with_config(&directory, &settings("synced"));
     assert_eq!(epochs(&broker), [2; 3], "killed, but no record can be lost");
 }
 
@@ -163,22 +166,22 @@ fn leader_epochs_rise_only_where_records_may_be_gone() {
 fn a_second_broker_on_a_directory_is_refused_with_the_first_pid() {
     let directory = TestDir::new("one-broker");
     let settings = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
-    let broker = StartedBroker::on(&directory, settings);
+    let broker = Server::with_config(&directory, settings);
     let output = expect_refusal(&directory, settings);
     assert!(output.contains(&format!("another broker runs on it, as process {}", broker.pid())), "{output}");
     assert!(output.contains(directory.data().to_str().expect("a name in UTF-8")), "{output}");
     drop(broker);
-    drop(StartedBroker::on(&directory, settings));
+    drop(Server::with_config(&directory, settings));
 }
 
 #[test]
 fn the_banner_describes_the_environment() {
     let directory = TestDir::new("banner");
-    let broker = StartedBroker::on(
+    let broker = Server::with_config(
         &directory,
         "listeners = 'PLAINTEXT://127.0.0.1:0'\ncores = 2\nreactor = 'portable'\n",
     );
-    let output = &broker.banner;
+    let output = &broker.banner();
     let line = |start: &str| {
         let found = output.lines().find(|line| line.trim_start().starts_with(start));
         found.unwrap_or_else(|| panic!("no line `{start}` in {output}"))

@@ -17,16 +17,17 @@ use std::{env, fs};
 
 use protocol::records::compression::{Codec, compress, decompress};
 use test_support::archive;
+use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 /// Far above the decompressed size of any fixture.
 const ARCHIVE_BYTES_MAX: usize = 256 << 20;
 
 /// Two data directories, two cores, and no expiration, so that the fixtures stay valid as they age.
 fn settings(directory: &TestDir) -> String {
-    let (a, b) = (directory.path("data/a"), directory.path("data/b"));
+    let (a, b) = (directory.join("data/a"), directory.join("data/b"));
     format!(
         "log.dirs = '{},{}'
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -69,13 +70,13 @@ fn check(name: &str) {
 }
 
 fn check_served(directory: &TestDir) {
-    let broker = StartedBroker::on(directory, &settings(directory));
-    contents::check(&mut Wire::connect(broker.listening()[0]));
+    let broker = Server::with_config(directory, &settings(directory));
+    contents::check(&mut Wire::connect(broker.address()));
     assert!(!broker.log().contains("ERROR"), "{}", broker.log());
     // The data also survives a restart.
-    broker.stop();
-    let broker = StartedBroker::on(directory, &settings(directory));
-    contents::check(&mut Wire::connect(broker.listening()[0]));
+    broker.shut_down();
+    let broker = Server::with_config(directory, &settings(directory));
+    contents::check(&mut Wire::connect(broker.address()));
 }
 
 #[test]
@@ -100,8 +101,8 @@ fn legacy_messages_written_by_apache_kafka_are_served() {
     let directory = extract("kafka-4.3-trimmed-and-old");
     let check_records = |directory: &TestDir| {
         let settings = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\n";
-        let broker = StartedBroker::on(directory, settings);
-        let mut wire = Wire::connect(broker.listening()[0]);
+        let broker = Server::with_config(directory, settings);
+        let mut wire = Wire::connect(broker.address());
         assert_eq!(contents::start_of(&mut wire, "trimmed", 0), 5);
         let found = wire.fetch("old", 0, 3, 1 << 20);
         assert_eq!((found.error_code, found.high_watermark), (0, 10));
@@ -109,7 +110,7 @@ fn legacy_messages_written_by_apache_kafka_are_served() {
         let stored = fs::read(directory.data().join("old-0/00000000000000000000.log")).expect("its log");
         assert!(stored.windows(records.len()).any(|part| part == records), "messages are served as stored");
         assert_eq!(records.windows(3).filter(|part| part == b"old").count(), 7);
-        broker.stop();
+        broker.shut_down();
     };
     check_records(&directory);
     check_records(&directory);
@@ -131,10 +132,10 @@ fn fixtures_are_generated_on_request() {
     let Some(binary) = env::var_os("MAKE_STORED_DATA") else { return };
     for name in ["format-1-stopped", "format-1-killed", "format-1-power-cut"] {
         let directory = TestDir::new(&format!("make-{name}"));
-        let broker = StartedBroker::with_binary(Path::new(&binary), &directory, &settings(&directory));
-        contents::write(&mut Wire::connect(broker.listening()[0]), &directory.data());
+        let broker = Server::prepare_config(Path::new(&binary), &directory, &settings(&directory)).started();
+        contents::write(&mut Wire::connect(broker.address()), &directory.data());
         if name.ends_with("stopped") {
-            broker.stop()
+            broker.shut_down()
         } else {
             drop(broker)
         }
@@ -142,7 +143,7 @@ fn fixtures_are_generated_on_request() {
             contents::lose_page_cache(&directory.data());
         }
         let mut tar = Command::new("tar");
-        tar.args(["-c", "--sort=name", "--owner=0", "--group=0", "-C"]).arg(directory.path("")).arg("data");
+        tar.args(["-c", "--sort=name", "--owner=0", "--group=0", "-C"]).arg(directory.path()).arg("data");
         let archive = tar.output().expect("tar is there").stdout;
         let mut compressed = Vec::new();
         compress(Codec::Zstd, Some(19), &archive, &mut compressed);

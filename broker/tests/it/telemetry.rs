@@ -13,9 +13,10 @@ use protocol::messages::{
 };
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 const TWO_CORES: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\nhttp_listen = '127.0.0.1:0'\ncores = 2\n";
 const WITHOUT_PAGE: &str = "listeners = 'PLAINTEXT://127.0.0.1:0'\n";
@@ -40,7 +41,7 @@ fn subscribe(wire: &mut Wire, settings: &[(&str, &str)]) {
 }
 
 /// Waits for a metric to appear on the page, and returns its lines.
-fn shown(broker: &StartedBroker, name: &str) -> Vec<String> {
+fn shown(broker: &Server, name: &str) -> Vec<String> {
     let started = Instant::now();
     loop {
         let (_, page) = broker.metrics();
@@ -57,13 +58,13 @@ fn shown(broker: &StartedBroker, name: &str) -> Vec<String> {
 #[test]
 fn librdkafka_pushes_the_subscribed_metrics() {
     let directory = TestDir::new("telemetry-librdkafka");
-    let broker = StartedBroker::on(&directory, TWO_CORES);
-    let wire = &mut Wire::connect(broker.listening()[0]);
+    let broker = Server::with_config(&directory, TWO_CORES);
+    let wire = &mut Wire::connect(broker.address());
     let wanted = "org.apache.kafka.producer.connection.,org.apache.kafka.producer.node.";
     subscribe(wire, &[("metrics", wanted), ("interval.ms", "200"), ("match", "client_id=told-.*")]);
     let producer = |client_id: &str| {
         let producer: BaseProducer = ClientConfig::new()
-            .set("bootstrap.servers", broker.listening()[0].to_string())
+            .set("bootstrap.servers", broker.address().to_string())
             .set("client.id", client_id)
             .create()
             .expect("a producer");
@@ -86,9 +87,9 @@ fn librdkafka_pushes_the_subscribed_metrics() {
 #[test]
 fn client_instances_are_shared_between_cores() {
     let directory = TestDir::new("telemetry-cores");
-    let broker = StartedBroker::on(&directory, TWO_CORES);
+    let broker = Server::with_config(&directory, TWO_CORES);
     let mut wires = [(); 4].map(|()| {
-        let mut wire = Wire::connect(broker.listening()[0]);
+        let mut wire = Wire::connect(broker.address());
         let _: ApiVersionsResponse = wire.call(0, &ApiVersionsRequest::default());
         wire
     });
@@ -125,13 +126,13 @@ fn client_instances_are_shared_between_cores() {
 fn telemetry_is_advertised_only_with_a_metrics_page() {
     let directory = TestDir::new("telemetry-page");
     for (settings, is_advertised) in [(TWO_CORES, true), (WITHOUT_PAGE, false)] {
-        let broker = StartedBroker::on(&directory, settings);
+        let broker = Server::with_config(&directory, settings);
         let response: ApiVersionsResponse =
-            Wire::connect(broker.listening()[0]).call(0, &ApiVersionsRequest::default());
+            Wire::connect(broker.address()).call(0, &ApiVersionsRequest::default());
         for key in [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry] {
             let is_there = response.api_keys.iter().any(|api| api.api_key == key as i16);
             assert_eq!(is_there, is_advertised, "{key:?}");
         }
-        broker.stop();
+        broker.shut_down();
     }
 }

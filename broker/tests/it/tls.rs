@@ -13,8 +13,11 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::commands::{self, fails, free_address, run};
+use test_support::test_dir::TestDir;
+
+use crate::support::commands::{self, fails, run};
 use crate::support::healthy_client::HealthyClient;
+use crate::support::ports::free_address;
 use crate::support::server::Server;
 
 /// The timeout for background work. Generous, because the host may be busy.
@@ -34,7 +37,7 @@ impl TlsBroker {
     fn start(name: &str, settings: &[(&str, &str)]) -> Self {
         let mut server = Server::start(name, &[]);
         server.stop();
-        let address = free_address();
+        let address = free_address().to_string();
         let listeners = format!("listeners=PLAINTEXT://{},SSL://{address}", server.address());
         let settings = settings.iter().map(|(name, value)| format!("{name}={value}"));
         let settings: Vec<String> = settings.chain([listeners]).collect();
@@ -113,7 +116,8 @@ fn only_clients_with_a_trusted_certificate_are_served() {
 
 #[test]
 fn keys_are_reloaded_and_invalid_ones_are_ignored() {
-    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("keys-{}.pem", std::process::id()));
+    let directory = TestDir::new("tls-key-file");
+    let path = directory.join("keys.pem");
     let put = |name: &str| fs::copy(key(name), &path).expect("a file of ours");
     put("server_encrypted.pem");
     let location = path.to_str().expect("a path of ours");
@@ -147,7 +151,6 @@ fn keys_are_reloaded_and_invalid_ones_are_ignored() {
     let set = run(&["config", "set", "broker", "1", &other, "-b", &bootstrap], b"");
     assert_eq!(set.code, 0, "{set:?}");
     until(&|| is_served(&ca));
-    fs::remove_file(&path).expect("a file of ours");
 }
 
 #[test]

@@ -10,9 +10,10 @@ use protocol::messages::{
 };
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
+use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, produce_request};
 
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 const ONE_CORE: &str = "
 listeners = 'PLAINTEXT://127.0.0.1:0'
@@ -29,8 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[test]
 fn partitions_are_added_and_get_their_markers_in_batches() {
     let directory = TestDir::new("transaction-costs");
-    let broker = StartedBroker::on(&directory, ONE_CORE);
-    let mut wire = Wire::connect(broker.listening()[0]);
+    let broker = Server::with_config(&directory, ONE_CORE);
+    let mut wire = Wire::connect(broker.address());
     wire.create_topic(TOPIC, PARTITIONS as i32);
     let mut producer = init_producer(&mut wire);
     let started = Instant::now();
@@ -84,9 +85,6 @@ fn transact(wire: &mut Wire, producer: &mut BatchHeader) {
     producer.producer_epoch = ended.producer_epoch;
 }
 
-fn commit_log_writes(broker: &StartedBroker) -> u64 {
-    let (_, page) = broker.metrics();
-    let count =
-        page.lines().find_map(|line| line.strip_prefix("millstream_commit_log_writes_total{core=\"0\"} "));
-    count.expect("they are counted").parse().expect("a count")
+fn commit_log_writes(broker: &Server) -> u64 {
+    broker.metric_values("millstream_commit_log_writes_total")[0]
 }

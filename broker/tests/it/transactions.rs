@@ -9,16 +9,18 @@ use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::Value;
 use test_support::archive;
+use test_support::test_dir::TestDir;
 
-use crate::support::commands::{Broker, TestDir, fails};
+use crate::support::commands::fails;
+use crate::support::server::Server;
 
 type TransactionalProducer = ThreadedProducer<DefaultProducerContext>;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn producer(broker: &Broker, id: &str) -> TransactionalProducer {
+fn producer(broker: &Server, id: &str) -> TransactionalProducer {
     let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", &broker.address).set("transactional.id", id).set("linger.ms", "0");
+    config.set("bootstrap.servers", broker.bootstrap()).set("transactional.id", id).set("linger.ms", "0");
     let producer: TransactionalProducer = config.create().unwrap();
     producer.init_transactions(TIMEOUT).unwrap();
     producer
@@ -30,14 +32,14 @@ fn send(producer: &TransactionalProducer, partition: i32, text: &str) {
 }
 
 /// Consumes a partition at the given isolation level.
-fn read(broker: &Broker, partition: &str, isolation: &str) -> String {
+fn read(broker: &Server, partition: &str, isolation: &str) -> String {
     let arguments = ["consume", "orders", "-p", partition, "-o", "beginning", "-e", "--isolation", isolation];
     broker.stdout_of(&arguments, "").replace('\n', " ").trim_end().to_owned()
 }
 
 #[test]
 fn transactions_are_atomic_for_read_committed_consumers() {
-    let broker = Broker::start("transactions");
+    let broker = Server::start("transactions", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders", "--partitions", "2"], "");
     let first = producer(&broker, "billing");
     first.begin_transaction().unwrap();
@@ -82,7 +84,7 @@ fn transactions_are_atomic_for_read_committed_consumers() {
 
 #[test]
 fn operators_find_and_end_transactions() {
-    let broker = Broker::start("transactions-ended");
+    let broker = Server::start("transactions-ended", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");
     fails(&broker.run(&["transaction", "describe", "nobody"], b""), 1, "there is no transactional id nobody");
     fails(&broker.run(&["transaction", "abort", "nobody"], b""), 1, "there is no transactional id nobody");
@@ -119,7 +121,7 @@ fn operators_find_and_end_transactions() {
 
 #[test]
 fn transactions_that_end_during_the_search_do_not_hang() {
-    let broker = Broker::start("transactions-busy");
+    let broker = Server::start("transactions-busy", &["--shards", "2"]);
     broker.stdout_of(&["topic", "create", "orders"], "");
     let busy = producer(&broker, "busy");
     let hanging = ["transaction", "list", "--hanging", "--silent-for", "0", "--topic", "orders"];
@@ -145,7 +147,7 @@ fn transactions_that_end_during_the_search_do_not_hang() {
 /// A fixture that version 0.1.0 left after a client used AddPartitionsToTxn 5 and EndTxn 4: no marker was
 /// written. `shop` committed three transactions in `orders` over two epochs, two of them with offsets of
 /// `billing`, and aborted one in `aborted`. `unsure` committed, aborted and committed in `mixed`.
-fn with_missing_markers() -> Broker {
+fn with_missing_markers() -> Server {
     let directory = TestDir::new("transactions-hanging");
     let compressed = include_bytes!("../fixtures/refused-markers.tar.zst");
     for (path, bytes) in archive::extract(&decompress(Codec::Zstd, compressed, 16 << 20).unwrap()) {
@@ -153,7 +155,7 @@ fn with_missing_markers() -> Broker {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, bytes).unwrap();
     }
-    Broker::start_on(directory)
+    Server::start_in(&directory, &["--shards", "2"])
 }
 
 #[test]

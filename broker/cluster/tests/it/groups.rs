@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::support::groups_under_test::GroupsUnderTest;
-use crate::support::random::Random;
+use crate::support::random::{Random, pick};
 use cluster::groups::{
     Client, Command, FetchOffsets, GroupRecord, GroupSettings, Groups, IncomingRequest, Reply,
 };
@@ -18,8 +18,8 @@ use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
 /// A random command that may or may not be valid.
 fn random_command(random: &mut Random) -> String {
-    let group = random.pick(&["g", "g", "h", "i"]);
-    let client = random.pick(&["a", "b", "c"]);
+    let group = pick(random, &["g", "g", "h", "i"]);
+    let client = pick(random, &["a", "b", "c"]);
     let instance = if client == "c" { " instance=i" } else { "" };
     let id = format!("{}-{}", if client == "c" { "i" } else { client }, 1 + random.below(4));
     let generation = 1 + random.below(8);
@@ -28,9 +28,9 @@ fn random_command(random: &mut Random) -> String {
         0..=4 => {
             let known = if random.below(3) > 0 { format!(" as={id}") } else { String::new() };
             let protocols =
-                random.pick(&["range:[t]", "range:[t] sticky:[t]", "sticky:[u] range:[u]", "range:x"]);
-            let version = if instance.is_empty() { random.pick(&["", " v=3", " v=8"]) } else { "" };
-            let times = random.pick(&["", " session=30", " rebalance=8"]);
+                pick(random, &["range:[t]", "range:[t] sticky:[t]", "sticky:[u] range:[u]", "range:x"]);
+            let version = if instance.is_empty() { pick(random, &["", " v=3", " v=8"]) } else { "" };
+            let times = pick(random, &["", " session=30", " rebalance=8"]);
             format!("{client} join {group} {protocols}{known}{instance}{version}{times}")
         }
         5..=8 => format!("{client} sync {group} {member} a-1:1 b-1:2 i-1:3"),
@@ -42,9 +42,9 @@ fn random_command(random: &mut Random) -> String {
         15 => format!("{client} forget {group} t-{} u-0", random.below(4)),
         16 => format!("{client} delete {group}"),
         17 if random.below(8) == 0 => {
-            random.pick(&["restart", "restart max-size=2", "gone t#7 u"]).to_owned()
+            pick(random, &["restart", "restart max-size=2", "gone t#7 u"]).to_owned()
         }
-        _ => format!("+{}", random.pick(&["0.5", "2", "3", "3", "9", "40", "400"])),
+        _ => format!("+{}", pick(random, &["0.5", "2", "3", "3", "9", "40", "400"])),
     }
 }
 
@@ -105,7 +105,7 @@ fn replayed(history: &[GroupRecord]) -> Groups {
 fn replay_gives_the_state_that_deciding_did() {
     let mut compared = 0;
     for seed in 0..300 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut groups = GroupsUnderTest::new();
         for step in 0..120 {
             let command = random_command(&mut random);
@@ -140,7 +140,7 @@ fn replay_gives_the_state_that_deciding_did() {
 #[test]
 fn every_request_gets_a_reply_and_all_groups_expire() {
     for seed in 0..100 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut groups = GroupsUnderTest::new();
         for _ in 0..150 {
             groups.command(&random_command(&mut random));

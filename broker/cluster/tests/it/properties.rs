@@ -9,31 +9,31 @@ use cluster::metadata::{Image, MetadataRecord, NO_LEADER};
 use cluster::quota::Mutations;
 
 use crate::support::cluster_under_test::{ClusterUnderTest, settings};
-use crate::support::random::Random;
+use crate::support::random::{Random, pick};
 
 /// A random command that may or may not be valid.
 fn random_command(random: &mut Random) -> String {
     let names = ["a", "b.c", "b_c", "d", "e", "x/y", ""];
-    let name = random.pick(&names);
+    let name = pick(random, &names);
     let number = random.below(4) as i64 - 1;
     let broker = random.below(4);
     match random.below(16) {
         0..=3 => {
-            let config = random.pick(&["", " retention.ms=5", " min.insync.replicas=2", " nope=1"]);
-            let manual = random.pick(&["", "", " a=0:1,2;1:2,1"]);
+            let config = pick(random, &["", " retention.ms=5", " min.insync.replicas=2", " nope=1"]);
+            let manual = pick(random, &["", "", " a=0:1,2;1:2,1"]);
             let counts =
                 if manual.is_empty() { format!(" p={number} r={}", random.below(4)) } else { String::new() };
             format!("create {name}{counts}{manual}{config} | other{}", random.below(3))
         }
         4 => format!("delete {name} #other{}", random.below(3)),
-        5 | 6 => format!("grow {}={} other1=2", random.pick(&["a", "d", "e"]), random.below(6)),
+        5 | 6 => format!("grow {}={} other1=2", pick(random, &["a", "d", "e"]), random.below(6)),
         7 | 8 => format!(
             "broker {broker} incarnation={} rack={} dir={}",
             random.below(3),
-            random.pick(&["x", "y"]),
+            pick(random, &["x", "y"]),
             broker + 1
         ),
-        9 => format!("unfence {broker}{}", random.pick(&["", " new-epochs"])),
+        9 => format!("unfence {broker}{}", pick(random, &["", " new-epochs"])),
         10 => format!("ids {broker} {}", random.below(20)),
         11..=14 => random_change(random, name),
         _ => "ids 1 9".to_owned(),
@@ -41,13 +41,13 @@ fn random_command(random: &mut Random) -> String {
 }
 
 fn random_change(random: &mut Random, topic: &str) -> String {
-    let verb = random.pick(&["alter", "alter", "replace"]);
+    let verb = pick(random, &["alter", "alter", "replace"]);
     let topics =
         ["retention.ms=7", "cleanup.policy=compact", "min.insync.replicas=2", "segment.ms=8", "nope=1"];
     let lists =
         ["cleanup.policy+=delete", "cleanup.policy-=compact", "-retention.ms", "-min.insync.replicas"];
     let resources = [
-        ("topic", if topic.is_empty() { "a" } else { topic }, random.pick(&topics), random.pick(&lists)),
+        ("topic", if topic.is_empty() { "a" } else { topic }, pick(random, &topics), pick(random, &lists)),
         ("group", "g", "consumer.session.timeout.ms=50000", "-consumer.heartbeat.interval.ms"),
         ("group", "h", "-consumer.session.timeout.ms", "consumer.heartbeat.interval.ms=6000"),
         ("broker", "1", "message.max.bytes=5", "-log.segment.bytes"),
@@ -55,7 +55,7 @@ fn random_change(random: &mut Random, topic: &str) -> String {
             "broker",
             "\"\"",
             "min.insync.replicas=1",
-            random.pick(&["-message.max.bytes", "message.max.bytes=9"]),
+            pick(random, &["-message.max.bytes", "message.max.bytes=9"]),
         ),
     ];
     let (kind, name, one, other) = resources[random.below(resources.len() as u64) as usize];
@@ -70,7 +70,7 @@ fn random_change(random: &mut Random, topic: &str) -> String {
 #[test]
 fn replay_gives_the_state_that_deciding_did() {
     for seed in 0..200 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut cluster = ClusterUnderTest::new();
         cluster.command("broker 1");
         cluster.command("unfence 1");

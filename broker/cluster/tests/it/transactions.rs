@@ -29,7 +29,7 @@ impl World {
         let versions = [vec![Versions::NEW], Versions::all(), vec![Versions::OLD]];
         let clients = versions.into_iter().enumerate().map(|(at, version)| Client::new(at, version));
         Self {
-            random: Random(seed),
+            random: Random::new(seed),
             broker: Broker::new(PARTITIONS),
             clients: clients.collect(),
             late: Vec::new(),
@@ -45,8 +45,8 @@ impl World {
             86..92 => self.broker.complete(),
             92..95 => self.broker.advance(self.random.below(300) as i64),
             95 => self.deliver_late(),
-            96 if self.random.once_in(4) => self.broker.kill(),
-            97 if self.random.once_in(4) => self.broker.advance(30_000),
+            96 if self.random.one_in(4) => self.broker.kill(),
+            97 if self.random.one_in(4) => self.broker.advance(30_000),
             98 => self.replace_client(),
             _ => {}
         }
@@ -58,7 +58,7 @@ impl World {
             match self.broker.responses.remove(&number) {
                 Some(outcome) => client.receive(&request, outcome, &mut self.random),
                 // The request or its response was lost.
-                None if self.random.once_in(30) => {
+                None if self.random.one_in(30) => {
                     client.in_flight = Some((self.broker.send(&request), request))
                 }
                 None => client.in_flight = Some((number, request)),
@@ -66,11 +66,11 @@ impl World {
             return;
         }
         let request = client.next_request();
-        if client.may_repeat() && self.random.once_in(10) {
+        if client.may_repeat() && self.random.one_in(10) {
             self.late.push(request.clone());
         }
         const LOST: u64 = 0;
-        let number = if self.random.once_in(20) { LOST } else { self.broker.send(&request) };
+        let number = if self.random.one_in(20) { LOST } else { self.broker.send(&request) };
         client.in_flight = Some((number, request));
     }
 

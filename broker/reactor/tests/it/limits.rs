@@ -17,8 +17,9 @@ use seccompiler::{
     apply_filter,
 };
 use storage::disk::{Class, Mode, Sync};
+use test_support::test_dir::TestDir;
 
-use super::{TestDir, child, disk, kinds};
+use super::{child, disk, kinds};
 
 #[test]
 fn runtime_works_under_real_world_limits() {
@@ -43,8 +44,8 @@ fn runtime_works_under_real_world_limits() {
 
 /// Runs a runtime that writes durably and reads back on every core. Returns the detected environment.
 fn smoke_test(kind: Kind, cores: usize) -> Environment {
-    let dir = TestDir::new();
-    let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![dir.0.clone()]) };
+    let dir = TestDir::new("reactor");
+    let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![dir.path().to_owned()]) };
     let main: Main = Arc::new(|| {
         Box::pin(async {
             let name = format!("log-{}", host().core());
@@ -131,8 +132,8 @@ fn no_thread_can_be_started() {
         })
     });
     for kind in kinds() {
-        let dir = TestDir::new();
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.0.clone()]) };
+        let dir = TestDir::new("reactor");
+        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.path().to_owned()]) };
         start(plan, main.clone()).unwrap().join().unwrap();
     }
 }
@@ -192,8 +193,8 @@ fn few_files_may_be_open() {
         })
     });
     for kind in kinds() {
-        let dir = TestDir::new();
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.0.clone()]) };
+        let dir = TestDir::new("reactor");
+        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.path().to_owned()]) };
         let runtime = start(plan, main.clone()).unwrap();
         assert_eq!(runtime.environment().open_files, 400);
         runtime.join().unwrap();
@@ -238,8 +239,8 @@ fn just_enough_memory() {
 #[ignore = "run by runtime_works_under_real_world_limits"]
 fn too_few_descriptors_for_the_rings() {
     let start_runtime = |kind| {
-        let dir = TestDir::new();
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(12, vec![dir.0.clone()]) };
+        let dir = TestDir::new("reactor");
+        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(12, vec![dir.path().to_owned()]) };
         start(plan, Arc::new(|| Box::pin(async {})))
     };
     setrlimit(Resource::Nofile, Rlimit { current: Some(72), maximum: Some(72) }).unwrap();

@@ -6,17 +6,16 @@ mod disk;
 mod limits;
 mod scheduling;
 
-use std::fs;
 use std::io;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use reactor::runtime::Main;
 use reactor::{Kind, Pin, Plan, host, start};
 use storage::disk::{Class, Disk, LocalFuture};
+use test_support::isolation::run_shared;
+use test_support::test_dir::TestDir;
 
 /// Runs `main` on every core, once for each kind of runtime.
 fn check<F>(cores: usize, main: impl Fn() -> F + Clone + Send + Sync + 'static)
@@ -31,13 +30,14 @@ where
 }
 
 fn run(kind: Kind, cores: usize, main: Main) -> io::Result<()> {
-    let dir = TestDir::new();
-    let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![dir.0.clone()]) };
+    let dir = TestDir::new("reactor");
+    let plan = Plan { kind, pin: Pin::Off, ..Plan::new(cores, vec![dir.path().to_owned()]) };
     start(plan, main)?.join()
 }
 
 /// Returns the kinds of runtime that work on this host, and prints the reason if one does not.
 fn kinds() -> Vec<Kind> {
+    run_shared();
     let mut kinds = vec![Kind::Portable];
     match reactor::probe::io_uring(1) {
         Ok(_) => kinds.push(Kind::Ring),
@@ -46,27 +46,9 @@ fn kinds() -> Vec<Kind> {
     kinds
 }
 
-/// A test's data directory. It is under `target`, since `/tmp` may be a tmpfs.
-struct TestDir(PathBuf);
-
-impl TestDir {
-    fn new() -> Self {
-        static NEXT: AtomicUsize = AtomicUsize::new(0);
-        let name = format!("data-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Runs one ignored test of this binary in a child process.
 fn child(test: &str, variables: &[(&str, &str)]) -> std::process::Output {
+    run_shared();
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
     command.args(["--ignored", "--exact", "--nocapture", test]);
     command.envs(variables.iter().copied()).output().unwrap()

@@ -7,8 +7,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use reactor::{Handle, Kind, Pin, Plan, host, start};
 use storage::disk::{Class, LocalFuture};
+use test_support::isolation::run_alone;
+use test_support::test_dir::TestDir;
 
-use super::{TestDir, check, kinds, run, sleep_ms, spawn};
+use super::{check, kinds, run, sleep_ms, spawn};
 
 #[test]
 fn every_core_runs_main_and_knows_its_number() {
@@ -85,8 +87,8 @@ fn a_core_can_send_to_itself_but_not_run_the_job_at_once() {
 #[test]
 fn other_threads_reach_a_core_through_the_handle() {
     for kind in kinds() {
-        let dir = TestDir::new();
-        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(2, vec![dir.0.clone()]) };
+        let dir = TestDir::new("reactor");
+        let plan = Plan { kind, pin: Pin::Off, ..Plan::new(2, vec![dir.path().to_owned()]) };
         let stop = Arc::new(tokio::sync::Notify::new());
         let shared = stop.clone();
         let main = move || {
@@ -124,6 +126,7 @@ fn offloaded_work_runs_elsewhere_and_is_waited_for() {
 
 #[test]
 fn sleep_is_never_early_and_not_very_late() {
+    run_alone();
     check(1, || async {
         sleep_ms(1).await; // The first one may be slow.
         let mut late_us: Vec<u64> = Vec::new();
@@ -142,6 +145,7 @@ fn sleep_is_never_early_and_not_very_late() {
 
 #[test]
 fn yielding_background_task_keeps_foreground_latency_low() {
+    run_alone();
     check(1, || async {
         let working = Rc::new(Cell::new(true));
         let chunks = Rc::new(Cell::new(0_u64));
@@ -200,6 +204,7 @@ async fn round_trips(count: usize) -> Vec<u64> {
 
 #[test]
 fn idle_runtime_uses_no_cpu() {
+    run_alone();
     // Use a child process, since other tests run concurrently in this one.
     for kind in kinds() {
         let output = super::child("scheduling::idle_for_a_second", &[("REACTOR_KIND", &format!("{kind:?}"))]);
@@ -278,6 +283,7 @@ fn panic_in_a_task_stops_the_runtime() {
 /// With `spin`, an idle core busy-polls, so senders need not wake it.
 #[test]
 fn a_core_that_spins_is_not_woken() {
+    run_alone();
     if !kinds().contains(&Kind::Ring) {
         return;
     }

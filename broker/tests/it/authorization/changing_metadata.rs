@@ -14,10 +14,11 @@ use protocol::messages::{
     DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse, FetchRequest, FetchResponse, Message,
 };
 use protocol::records::compression::Codec;
+use test_support::test_dir::TestDir;
 use test_support::wire::{self, Received, Wire};
 
 use super::{RESOURCES, SETTINGS, allow};
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 const APPLICATION: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const DENY: i8 = 2;
@@ -26,15 +27,15 @@ const DENY: i8 = 2;
 struct Setup {
     admin: Wire,
     application: Wire,
-    _broker: StartedBroker,
+    _broker: Server,
     _directory: TestDir,
 }
 
 impl Setup {
     fn new(name: &str, operations: &[&str]) -> Self {
         let directory = TestDir::new(name);
-        let broker = StartedBroker::on(&directory, SETTINGS);
-        let address = broker.listening()[0];
+        let broker = Server::with_config(&directory, SETTINGS);
+        let address = broker.address();
         let (admin, application) = (Wire::connect(address), Wire::connect_from(APPLICATION, address));
         let mut setup = Self { admin, application, _broker: broker, _directory: directory };
         let of_admin = RESOURCES[2..].iter().map(|of| allow(Ipv4Addr::LOCALHOST, ("ALL", of)));

@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use protocol::crc32c::crc32c;
 use rdkafka::ClientContext;
 use rdkafka::producer::{DeliveryResult, ProducerContext};
-
-use crate::support::random::Random;
+use storage::disk::memory::Random;
 
 /// Identifies a record: its producer, its partition and its sequence number there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +35,7 @@ impl Payload {
         out.extend_from_slice(&self.index.to_be_bytes());
         out.extend_from_slice(&self.sequence.to_be_bytes());
         while out.len() < bytes {
-            out.extend_from_slice(&random.next().to_be_bytes());
+            out.extend_from_slice(&random.any().to_be_bytes());
             out.extend_from_slice(b"the same");
         }
         let crc = crc32c(&out[CRC_BYTES..]);

@@ -7,9 +7,10 @@ use protocol::records::batch::{BatchHeader, stamp};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use protocol::records::control::ControlRecord;
+use test_support::test_dir::TestDir;
 use test_support::wire::{Wire, batch_of};
 
-use crate::support::started::{StartedBroker, TestDir};
+use crate::support::server::Server;
 
 pub(crate) const TOPIC: &str = "payments";
 /// The producer whose transaction is open.
@@ -45,11 +46,11 @@ const BATCHES: [Kind; 9] = [
 
 /// Creates the topic with Millstream, removes all its derived files, and appends the batches to the segment.
 pub(crate) fn create(directory: &TestDir, settings: &str) {
-    let broker = StartedBroker::on(directory, settings);
-    let mut wire = Wire::connect(broker.listening()[0]);
+    let broker = Server::with_config(directory, settings);
+    let mut wire = Wire::connect(broker.address());
     wire.create_topic(TOPIC, 1);
     assert_eq!(wire.produce(TOPIC, 0, &batch_of(Codec::None, b"0")).error_code, 0);
-    broker.stop();
+    broker.shut_down();
     let data = directory.data();
     for entry in fs::read_dir(&data).expect("the data directory") {
         let path = entry.expect("an entry").path();

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::records::compression::Codec;
+use test_support::test_dir::copy_dir;
 use test_support::wire::{Wire, batch_of, frame};
 
 use super::graceful::check_numbers;
@@ -52,14 +53,6 @@ fn until_directories_are(server: &Server, topic: &str, expected: &[&str]) {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("a new directory");
-    for entry in fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("an entry");
-        fs::copy(entry.path(), to.join(entry.file_name())).expect("a copy");
-    }
-}
-
 /// Recreates what a crash can leave: one directory not yet renamed, and one not yet emptied.
 pub(crate) fn leftovers(mut server: Server) {
     let mut wire = Wire::connect(server.address());
@@ -71,7 +64,7 @@ pub(crate) fn leftovers(mut server: Server) {
     let kept = data.join("kept");
     fs::create_dir(&kept).expect("a new directory");
     for index in 0..2 {
-        copy(&data.join(format!("gone-{index}")), &kept.join(index.to_string()));
+        copy_dir(&data.join(format!("gone-{index}")), &kept.join(index.to_string()));
     }
     server.start_again();
     delete(&mut Wire::connect(server.address()), "gone");

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use protocol::records::batch::batches;
 use storage::commit_log::MARKER;
+use test_support::test_dir::TestDir;
 
 use super::contents::{SMALL, SMALL_PARTITIONS};
 use super::{check_served, extract_as, settings};
-use crate::support::started::TestDir;
 
 const BOTH: &[&str] = &["recover", "--data-dir", "data/a", "--data-dir", "data/b"];
 
@@ -26,7 +26,7 @@ fn after_power_loss(name: &str) -> TestDir {
 /// Runs a command, checks its exit code, and returns standard output followed by standard error.
 fn run(directory: &TestDir, arguments: &[&str], code: i32) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
-    let done = command.args(arguments).current_dir(directory.path("")).output().expect("the binary runs");
+    let done = command.args(arguments).current_dir(directory.path()).output().expect("the binary runs");
     let output = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
     assert_eq!(done.status.code(), Some(code), "{output}");
     output
@@ -91,7 +91,7 @@ fn segments_are_complete_afterwards_and_the_shutdown_stays_unclean() {
     for (bytes, path) in commit_logs {
         fs::write(path, bytes).expect("a file of our own");
     }
-    fs::write(directory.path("broker.toml"), settings(&directory)).expect("a file of our own");
+    fs::write(directory.join("broker.toml"), settings(&directory)).expect("a file of our own");
     let output = run(&directory, &["recover", "--config", "broker.toml"], 0);
     assert!(output.contains("records added to their segments: 0\n"), "{output}");
     assert_eq!([left(&directory, "a"), left(&directory, "b")], [(false, false); 2]);

@@ -1,18 +1,23 @@
-//! Runs the real binary for a test: starts it in its own directory, waits until it is ready, and stops or
-//! kills it.
+//! The broker fixture: runs the real binary, waits until it is ready, and stops or kills it.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{self, Read};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::process::{Child, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
+use test_support::isolation::run_shared;
+use test_support::test_dir::{TestDir, copy_dir};
 use test_support::wire::Wire;
+
+use super::commands::{self, BINARY, Outcome};
+use super::ports::free_address;
 
 /// A broker that does not respond within this time is considered dead.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -20,29 +25,20 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Log lines shown when a test fails.
 const LOG_LINES_SHOWN: usize = 40;
 
-/// A broker with its own port and data directory. Dropping it kills the process and removes the data.
+/// A broker process. Dropping it kills the process.
 pub(crate) struct Server {
-    name: String,
-    dir: PathBuf,
-    port: u16,
+    directory: TestDir,
+    /// The program and the arguments of every start.
+    command_line: Vec<OsString>,
+    /// Further arguments, which a test may change between starts.
     arguments: Vec<String>,
-    /// An optional wrapper command that runs its remaining arguments as the broker. `{}` stands for the data
-    /// directory.
-    wrapper: Vec<String>,
+    /// The `--listen` address, or `None` if a configuration file has the listeners.
+    fixed_address: Option<SocketAddr>,
+    /// Standard output of the latest start.
+    banner_path: PathBuf,
+    /// Standard error of all starts.
+    log_path: PathBuf,
     child: Option<Child>,
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a new directory");
-    for entry in fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("an entry");
-        let to = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &to);
-        } else {
-            fs::copy(entry.path(), to).expect("a copy");
-        }
-    }
 }
 
 /// A wrapper command that mounts a private tmpfs at the data directory, for as long as the broker runs.
@@ -51,46 +47,102 @@ pub(crate) fn own_disk(mib: u64) -> [String; 5] {
     ["unshare", "-Urm", "sh", "-c", &script].map(str::to_owned)
 }
 
+/// Construction.
 impl Server {
-    /// `name` distinguishes the directory from those of other tests. The arguments follow `start --dev`.
+    /// Starts a broker in a new directory, on a port that it keeps across restarts. The arguments follow
+    /// `start --dev`.
     pub(crate) fn start(name: &str, arguments: &[&str]) -> Self {
         Self::start_wrapped(name, &[], arguments)
     }
 
-    /// Like `start`, with a wrapper command.
+    /// Like `start`, in an existing directory.
+    pub(crate) fn start_in(directory: &TestDir, arguments: &[&str]) -> Self {
+        Self::prepare(directory, &[], arguments).started()
+    }
+
+    /// Like `start`, under a wrapper: a shell command that runs its remaining arguments. `{}` in it stands
+    /// for the data directory.
     pub(crate) fn start_wrapped(name: &str, wrapper: &[String], arguments: &[&str]) -> Self {
-        let mut server = Self::prepare(name, wrapper, arguments);
-        server.start_again();
-        server
+        Self::prepare(&TestDir::new(name), wrapper, arguments).started()
+    }
+
+    /// Starts a broker with a TOML configuration file.
+    pub(crate) fn with_config(directory: &TestDir, settings: &str) -> Self {
+        Self::prepare_config(BINARY.as_ref(), directory, settings).started()
     }
 
     /// Prepares a broker on a copy of a data directory, without starting it.
     pub(crate) fn on_data(name: &str, data: &Path, arguments: &[&str]) -> Self {
-        let server = Self::prepare(name, &[], arguments);
-        copy(data, &server.data());
+        let server = Self::prepare(&TestDir::new(name), &[], arguments);
+        copy_dir(data, &server.data());
         server
     }
 
-    fn prepare(name: &str, wrapper: &[String], arguments: &[&str]) -> Self {
-        raise_open_files();
-        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).expect("a directory under target/tmp");
-        let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        let wrapper = wrapper.to_vec();
-        Self { name: name.to_owned(), dir, port: free_port(), arguments, wrapper, child: None }
+    /// Like `start_wrapped`, in an existing directory and without starting the broker.
+    pub(crate) fn prepare(directory: &TestDir, wrapper: &[String], arguments: &[&str]) -> Self {
+        let (address, data) = (free_address(), directory.data().display().to_string());
+        let mut words: Vec<_> = wrapper.iter().map(|word| word.replace("{}", &data)).collect();
+        if !wrapper.is_empty() {
+            // The shell's `$0`.
+            words.push("sh".to_owned());
+        }
+        let start = [BINARY, "start", "--dev", "--listen", &address.to_string(), "--data-dir", &data];
+        words.extend(start.map(str::to_owned));
+        let mut server = Self::new(directory, words);
+        server.fixed_address = Some(address);
+        server.set_arguments(arguments);
+        server
     }
 
-    /// Starts the broker, expects it to refuse and exit, and returns its output.
+    /// Like `with_config`, for any version's binary and without starting the broker. The data directory is
+    /// inside `directory`, unless the settings have `log.dirs`.
+    pub(crate) fn prepare_config(binary: &Path, directory: &TestDir, settings: &str) -> Self {
+        let file = directory.join("broker.toml");
+        fs::write(&file, settings).expect("the test's directory is writable");
+        let mut words = vec![binary.into(), "start".into(), "--dev".into(), "--config".into(), file];
+        if !settings.contains("log.dirs") {
+            words.extend(["--data-dir".into(), directory.data()]);
+        }
+        Self::new(directory, words)
+    }
+
+    /// Prepares a broker with exactly this command line, without starting it.
+    pub(crate) fn new(directory: &TestDir, command_line: impl IntoIterator<Item: Into<OsString>>) -> Self {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        run_shared();
+        raise_open_files();
+        // Several brokers may use one directory.
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        Self {
+            directory: directory.clone(),
+            command_line: command_line.into_iter().map(Into::into).collect(),
+            arguments: Vec::new(),
+            fixed_address: None,
+            banner_path: directory.join(&format!("stdout-{number}")),
+            log_path: directory.join(&format!("stderr-{number}")),
+            child: None,
+        }
+    }
+
+    pub(crate) fn started(mut self) -> Self {
+        self.start_again();
+        self
+    }
+}
+
+/// Starting and stopping.
+impl Server {
+    /// Starts the broker, expects it to refuse and exit, and returns its standard error.
     pub(crate) fn expect_refusal(&mut self) -> String {
         self.spawn();
         let started = Instant::now();
         while self.exit_status().is_none() {
-            assert!(started.elapsed() < START_TIMEOUT, "{} did not refuse to start", self.name);
+            assert!(started.elapsed() < START_TIMEOUT, "{} did not refuse to start", self.name());
             thread::sleep(Duration::from_millis(5));
         }
+        assert!(self.exit_status().is_some_and(|status| !status.success()), "{} exited with 0", self.name());
         self.child = None;
-        self.output()
+        self.log()
     }
 
     /// Starts the binary on the same data and port, and waits until it responds.
@@ -106,61 +158,40 @@ impl Server {
 
     /// Starts the binary and does not wait for it.
     pub(crate) fn spawn(&mut self) {
-        assert!(self.child.is_none(), "{} is already running", self.name);
-        let open = || File::options().create(true).append(true).open(self.log_path());
-        let log = open().expect("the log file of a test's broker");
-        let child = self
-            .command()
-            .args(["start", "--dev", "--listen", &self.address().to_string(), "--data-dir"])
-            .arg(self.data())
-            .args(&self.arguments)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle to the log file"))
-            .stderr(log)
-            .spawn();
-        self.child = Some(child.expect("the broker's binary starts"));
+        assert!(self.child.is_none(), "{} is already running", self.name());
+        let banner = File::create(&self.banner_path).expect("the test's directory is writable");
+        let log = File::options().create(true).append(true).open(&self.log_path);
+        let mut command = commands::command(&self.command_line[0]);
+        command.args(&self.command_line[1..]).args(&self.arguments);
+        command.stdin(Stdio::null()).stdout(banner).stderr(log.expect("the test's directory is writable"));
+        self.child = Some(command.spawn().expect("the broker's binary starts"));
     }
 
-    fn command(&self) -> Command {
-        let binary = env!("CARGO_BIN_EXE_millstream");
-        let Some((program, rest)) = self.wrapper.split_first() else { return Command::new(binary) };
-        let mut command = Command::new(program);
-        let data = self.data().display().to_string();
-        command.args(rest.iter().map(|part| part.replace("{}", &data))).args(["sh", binary]);
-        command
-    }
-
-    pub(crate) fn data(&self) -> PathBuf {
-        self.dir.join("data")
-    }
-
-    /// Waits until the broker responds to ApiVersions.
-    ///
-    /// # Panics
-    /// If the broker exits or does not respond in time.
+    /// Waits until the broker responds to ApiVersions. Without a fixed address, waits for the banner instead.
     pub(crate) fn until_ready(&mut self) {
+        let Some(address) = self.fixed_address else { return self.until_banner() };
+        let call =
+            |mut wire: Wire| wire.try_call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default());
+        self.until("respond", |_| Wire::try_connect(address).is_ok_and(|wire| call(wire).is_ok()));
+    }
+
+    /// Waits for the last line of the banner, which ends the startup.
+    pub(crate) fn until_banner(&mut self) {
+        let is_complete =
+            |banner: String| banner.split_once("Try:").is_some_and(|(_, rest)| rest.contains('\n'));
+        self.until("print its banner", |server| is_complete(server.banner()));
+    }
+
+    fn until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
         let started = Instant::now();
         loop {
-            if let Some(status) = self.exit_status() {
-                panic!("{} exited with {status} instead of serving", self.name);
-            }
-            if let Ok(mut wire) = Wire::try_connect(self.address())
-                && wire.try_call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).is_ok()
-            {
+            self.assert_alive();
+            if condition(self) {
                 return;
             }
-            assert!(started.elapsed() < START_TIMEOUT, "{} did not respond in time", self.name);
+            assert!(started.elapsed() < START_TIMEOUT, "{} did not {what} in time", self.name());
             thread::sleep(Duration::from_millis(2));
         }
-    }
-
-    pub(crate) fn address(&self) -> SocketAddr {
-        SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
-    }
-
-    /// The value for `bootstrap.servers`.
-    pub(crate) fn bootstrap(&self) -> String {
-        self.address().to_string()
     }
 
     /// Kills the broker with SIGKILL.
@@ -179,23 +210,21 @@ impl Server {
                 self.child = None;
                 return status;
             }
-            assert!(started.elapsed() < STOP_TIMEOUT, "{} did not stop in time", self.name);
+            assert!(started.elapsed() < STOP_TIMEOUT, "{} did not stop in time", self.name());
             thread::sleep(Duration::from_millis(5));
         }
+    }
+
+    /// Like `stop`, and requires a successful exit.
+    pub(crate) fn shut_down(mut self) {
+        let status = self.stop();
+        assert!(status.success(), "{} exited with {status}", self.name());
     }
 
     /// Sends SIGTERM without waiting.
     pub(crate) fn request_stop(&self) {
         let child = self.child.as_ref().expect("the broker is running");
         kill_process(Pid::from_child(child), Signal::TERM).expect("our own child can be signalled");
-    }
-
-    /// Translates a path in the broker's mount namespace into one that other processes can open.
-    pub(crate) fn path_in_namespace(&self, path: &Path) -> PathBuf {
-        let path = fs::canonicalize(self.data())
-            .expect("the data directory exists")
-            .join(path.file_name().expect("a file"));
-        PathBuf::from(format!("/proc/{}/root{}", self.pid(), path.display()))
     }
 
     /// Returns `None` while the broker is running.
@@ -211,12 +240,93 @@ impl Server {
     /// If the broker has exited.
     pub(crate) fn assert_alive(&mut self) {
         let status = self.exit_status();
-        assert!(status.is_none(), "{} exited with {status:?}", self.name);
+        assert!(status.is_none(), "{} exited with {status:?}", self.name());
+    }
+}
+
+/// Inspection.
+impl Server {
+    pub(crate) fn directory(&self) -> TestDir {
+        self.directory.clone()
     }
 
-    /// Everything that the broker has written to standard output and standard error.
+    pub(crate) fn data(&self) -> PathBuf {
+        self.directory.data()
+    }
+
+    /// Translates a path in the broker's mount namespace into one that other processes can open.
+    pub(crate) fn path_in_namespace(&self, path: &Path) -> PathBuf {
+        let path = fs::canonicalize(self.data())
+            .expect("the data directory exists")
+            .join(path.file_name().expect("a file"));
+        PathBuf::from(format!("/proc/{}/root{}", self.pid(), path.display()))
+    }
+
+    /// The address of the first listener.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.fixed_address.unwrap_or_else(|| self.listening()[0])
+    }
+
+    /// The value for `bootstrap.servers`.
+    pub(crate) fn bootstrap(&self) -> String {
+        self.address().to_string()
+    }
+
+    /// The listeners' addresses according to the banner, in their configured order.
+    pub(crate) fn listening(&self) -> Vec<SocketAddr> {
+        let banner = self.banner();
+        let lines = banner.lines().filter_map(|line| line.trim_start().strip_prefix("listening "));
+        lines.map(|line| line.split(' ').next().unwrap_or_default().parse().expect("address:port")).collect()
+    }
+
+    /// Standard output of the latest start.
+    pub(crate) fn banner(&self) -> String {
+        fs::read_to_string(&self.banner_path).unwrap_or_default()
+    }
+
+    /// Standard error of all starts.
+    pub(crate) fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.log_path).unwrap_or_default()).into_owned()
+    }
+
+    /// The banner, followed by the log.
     pub(crate) fn output(&self) -> String {
-        fs::read_to_string(self.log_path()).unwrap_or_default()
+        self.banner() + &self.log()
+    }
+
+    /// The head and the body of `/metrics`.
+    pub(crate) fn metrics(&self) -> (String, String) {
+        let banner = self.banner();
+        let url = banner.lines().find_map(|line| line.trim_start().strip_prefix("metrics   http://"));
+        let address = url.expect("metrics are served").trim_end_matches("/metrics");
+        let mut stream = TcpStream::connect(address).expect("the control thread listens");
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the request is sent");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("metrics are text");
+        let (head, body) = response.split_once("\r\n\r\n").expect("an HTTP response");
+        (head.to_owned(), body.to_owned())
+    }
+
+    /// The values of all series of a metric, in the order of the page.
+    pub(crate) fn metric_values(&self, name: &str) -> Vec<u64> {
+        let ((_, body), prefix) = (self.metrics(), format!("{name}{{"));
+        let lines = body.lines().filter(|line| line.starts_with(&prefix));
+        lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse().expect("a count")).collect()
+    }
+
+    /// Sums a metric over all cores and other labels.
+    pub(crate) fn sum(&self, name: &str) -> u64 {
+        self.metric_values(name).iter().sum()
+    }
+
+    /// Messages sent between cores.
+    pub(crate) fn core_hops(&self) -> u64 {
+        self.sum("millstream_core_hops_total")
+    }
+
+    /// Open connections by core.
+    pub(crate) fn connections(&self) -> Vec<u64> {
+        self.metric_values("millstream_connections")
     }
 
     /// The current resident set size.
@@ -239,23 +349,35 @@ impl Server {
             fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("our own child's /proc");
         let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
         let kib = line.trim().trim_end_matches(" kB").parse::<u64>();
-        kib.unwrap_or_else(|_| panic!("{} has no {field}; it has exited", self.name)) * 1024
+        kib.unwrap_or_else(|_| panic!("{} has no {field}; it has exited", self.name())) * 1024
     }
 
-    fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.child.as_ref().expect("the broker is running").id()
     }
 
-    fn log_path(&self) -> PathBuf {
-        self.dir.join("log")
+    fn name(&self) -> String {
+        format!("the broker in {}", self.directory.path().display())
+    }
+}
+
+/// CLI commands against this broker.
+impl Server {
+    pub(crate) fn run(&self, arguments: &[&str], input: &[u8]) -> Outcome {
+        commands::run(&[arguments, &["--bootstrap", &self.bootstrap()]].concat(), input)
     }
 
-    fn last_lines(&self) -> io::Result<String> {
-        let mut output = Vec::new();
-        File::open(self.log_path())?.read_to_end(&mut output)?;
-        let output = String::from_utf8_lossy(&output);
-        let lines: Vec<_> = output.lines().collect();
-        Ok(lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n"))
+    /// Spawns a command with all standard streams piped.
+    pub(crate) fn spawn_command(&self, arguments: &[&str]) -> Child {
+        commands::spawn_command(&[arguments, &["--bootstrap", &self.bootstrap()]].concat())
+    }
+
+    /// Runs a command that must succeed, and returns its standard output.
+    #[track_caller]
+    pub(crate) fn stdout_of(&self, arguments: &[&str], input: &str) -> String {
+        let outcome = self.run(arguments, input.as_bytes());
+        assert_eq!(outcome.code, 0, "{arguments:?}: {outcome:?}");
+        outcome.out
     }
 }
 
@@ -266,26 +388,17 @@ impl Drop for Server {
             let _ = child.wait();
         }
         if thread::panicking() {
-            let lines = self.last_lines().unwrap_or_default();
-            eprintln!("--- {}: last lines of {}\n{lines}\n---", self.name, self.log_path().display());
-        } else {
-            let _ = fs::remove_dir_all(&self.dir);
+            let log = self.log();
+            let lines: Vec<_> = log.lines().collect();
+            let lines = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
+            eprintln!("--- last lines of {}\n{lines}\n---", self.log_path.display());
         }
     }
 }
 
-/// An unused port below the kernel's ephemeral range, so that it is still free when the broker restarts.
-fn free_port() -> u16 {
-    const FIRST: u16 = 12_000;
-    const COUNT: u16 = 20_000;
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = (std::process::id().wrapping_mul(97) % u32::from(COUNT)) as u16;
-    loop {
-        let at = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT;
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, FIRST + at)).is_ok() {
-            return FIRST + at;
-        }
-    }
+/// Starts a broker whose TOML configuration it must reject, and returns its standard error.
+pub(crate) fn expect_refusal(directory: &TestDir, settings: &str) -> String {
+    Server::prepare_config(BINARY.as_ref(), directory, settings).expect_refusal()
 }
 
 /// Ten thousand connections need as many descriptors, here and in the broker.

@@ -10,7 +10,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{TIMEOUT, key, session};
-use crate::support::commands::{free_address, run};
+use crate::support::commands::run;
+use crate::support::ports::free_address;
 use crate::support::server::Server;
 
 /// HTTP opens after the other listeners.
@@ -39,7 +40,7 @@ fn status(mut stream: impl Read + Write, path: &str, credentials: &str) -> Strin
 
 #[test]
 fn metrics_require_permission_to_describe_the_cluster() {
-    let address = free_address();
+    let address = free_address().to_string();
     let settings = [
         &format!("http_listen={address}"),
         "http_tls=true",
@@ -68,7 +69,7 @@ fn metrics_require_permission_to_describe_the_cluster() {
 
 #[test]
 fn unfinished_requests_hold_up_neither_descriptors_nor_health_nor_a_stop() {
-    let address = free_address();
+    let address = free_address().to_string();
     let mut server = Server::start("http-limited", &["--http", &address]);
     let start_request = |_| {
         let mut socket = connect(&address);

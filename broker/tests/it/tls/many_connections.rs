@@ -4,6 +4,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use rustls::client::Resumption;
+use test_support::isolation::run_alone;
 
 use super::session::{self, Client, Stream, send_request, skip_response};
 use super::{TIMEOUT, TlsBroker, key};
@@ -29,6 +30,7 @@ fn start_handshake(broker: &TlsBroker, client: &Client) -> Stream {
 /// One test for both cases, so that only one set of connections holds file descriptors at a time.
 #[test]
 fn ten_thousand_clients_connect_at_once_and_use_little_memory_when_idle() {
+    run_alone();
     quiet();
     at_once();
 }

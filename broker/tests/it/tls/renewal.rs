@@ -9,19 +9,13 @@ use std::time::{Duration, Instant, SystemTime};
 use rustls::crypto::aws_lc_rs;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ServerConfig, ServerConnection};
+use test_support::test_dir::TestDir;
 
 use super::session::{certificate, client, private_key, roots, round_trip};
 use super::{TIMEOUT, TlsBroker, key};
-use crate::support::commands::{TestDir, run};
+use crate::support::commands::run;
+use crate::support::polling::wait_until;
 use crate::support::server::Server;
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
-}
 
 fn trusting(name: &str, store: &str) -> TlsBroker {
     let own = key("server.pem");
@@ -51,7 +45,7 @@ fn revoked_trust_stays_revoked_after_a_restart() {
 #[test]
 fn a_store_with_the_same_size_and_date_is_reloaded_without_closing_connections() {
     let directory = TestDir::new("tls-same");
-    let (path, next) = (directory.path().join("trusted.pem"), directory.path().join("next.pem"));
+    let (path, next) = (directory.join("trusted.pem"), directory.join("next.pem"));
     let put = |name: &str| {
         fs::write(&next, format!("{:8000}", fs::read_to_string(key(name)).unwrap())).unwrap();
         File::open(&next).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
@@ -62,14 +56,14 @@ fn a_store_with_the_same_size_and_date_is_reloaded_without_closing_connections()
     let alice = client(Some("alice.pem"));
     let mut open = broker.served(&alice).unwrap();
     put("stranger.pem");
-    until("alice is rejected", || broker.served(&alice).is_none());
+    wait_until(TIMEOUT, "alice is rejected", || broker.served(&alice).is_none());
     round_trip(&mut open).unwrap();
 }
 
 #[test]
 fn other_nodes_are_shown_a_renewed_certificate() {
     let directory = TestDir::new("tls-peers");
-    let path = directory.path().join("own.pem");
+    let path = directory.join("own.pem");
     fs::copy(key("stranger.pem"), &path).unwrap();
     let controller = TcpListener::bind("127.0.0.1:0").unwrap();
     controller.set_nonblocking(true).unwrap();
@@ -100,7 +94,7 @@ fn other_nodes_are_shown_a_renewed_certificate() {
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Some(ServerConnection::new(server_config.clone()).unwrap().complete_io(&mut socket).is_ok())
     };
-    until("the broker presents the untrusted certificate", || is_trusted() == Some(false));
+    wait_until(TIMEOUT, "the broker presents the untrusted certificate", || is_trusted() == Some(false));
     fs::copy(key("alice.pem"), &path).unwrap();
-    until("the broker presents the renewed certificate", || is_trusted() == Some(true));
+    wait_until(TIMEOUT, "the broker presents the renewed certificate", || is_trusted() == Some(true));
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{ClientConfig, NamedGroup};
+use test_support::test_dir::TestDir;
 
 use super::{TlsBroker, key, properties, requiring_certificates, session};
 use crate::support::commands::{Outcome, run};
@@ -15,13 +16,11 @@ fn text(name: &str) -> String {
 }
 
 fn config_check(name: &str, lines: &[&str]) -> Outcome {
-    let file = format!("check-{name}-{}.properties", std::process::id());
-    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(file);
+    let directory = TestDir::new(name);
+    let path = directory.join("server.properties");
     let common = "log.dirs=/nonexistent\nlisteners=PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.1:9093\n";
     fs::write(&path, format!("{common}{}\n", lines.join("\n"))).expect("a file of ours");
-    let done = run(&["config", "check", path.to_str().expect("a path of ours")], b"");
-    fs::remove_file(&path).expect("a file of ours");
-    done
+    run(&["config", "check", path.to_str().expect("a path of ours")], b"")
 }
 
 #[test]

@@ -169,7 +169,7 @@ impl Client {
         if !self.sequences.is_empty() {
             self.versions.add.get_or_insert(RaisesEpoch);
         }
-        self.is_commit = !random.once_in(3);
+        self.is_commit = !random.one_in(3);
         self.records = (0..1 + random.below(6)).map(|_| random.below(3) as usize).collect();
         self.sent = 0;
         self.added.clear();
