@@ -34,15 +34,15 @@ fn random_command(random: &mut Random) -> String {
             format!("{client} join {group} {protocols}{known}{instance}{version}{times}")
         }
         5..=8 => format!("{client} sync {group} {member} a-1:1 b-1:2 i-1:3"),
-        9 | 10 => format!("{client} beat {group} {member}"),
+        9 | 10 => format!("{client} heartbeat {group} {member}"),
         11 => format!("{client} leave {group} {id} @i"),
         12 => format!("{client} leave {group} {id}"),
         13 => format!("{client} commit {group} t-{}={} {member}", random.below(4), random.below(100)),
         14 => format!("{client} commit {group} u-0={}/m t#7-1=1", random.below(100)),
-        15 => format!("{client} forget {group} t-{} u-0", random.below(4)),
+        15 => format!("{client} delete-offsets {group} t-{} u-0", random.below(4)),
         16 => format!("{client} delete {group}"),
         17 if random.below(8) == 0 => {
-            pick(random, &["restart", "restart max-size=2", "gone t#7 u"]).to_owned()
+            pick(random, &["restart", "restart max-size=2", "delete-topics t#7 u"]).to_owned()
         }
         _ => format!("+{}", pick(random, &["0.5", "2", "3", "3", "9", "40", "400"])),
     }
@@ -244,8 +244,8 @@ fn requests_too_large_for_a_batch_are_rejected() {
     }
     let partitions: String = (0..2_000).map(|partition| format!(" t-{partition}")).collect();
     assert_eq!(
-        output(&mut groups, &format!("a forget {long}{partitions}")),
-        "a forgot: UNKNOWN_SERVER_ERROR"
+        output(&mut groups, &format!("a delete-offsets {long}{partitions}")),
+        "a deleted offsets: UNKNOWN_SERVER_ERROR"
     );
 }
 
@@ -325,7 +325,7 @@ fn group_metadata_is_limited_to_what_the_log_can_hold() {
     let mut expected: Vec<&str> = expected.lines().collect();
     expected.sort_unstable();
     assert_eq!(outputs, expected);
-    assert_eq!(output(&mut groups, "a beat g as=a-1 gen=1"), "a heard: REBALANCE_IN_PROGRESS");
+    assert_eq!(output(&mut groups, "a heartbeat g as=a-1 gen=1"), "a heartbeat: REBALANCE_IN_PROGRESS");
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn large_cleanups_are_split_into_batches() {
         groups.command("a commit h t#7-0=1 u-0=1");
         let before = groups.history.len();
         if forgotten {
-            assert_eq!(groups.command("gone t#7").len(), 2_000);
+            assert_eq!(groups.command("delete-topics t#7").len(), 2_000);
             groups.command("+0");
             assert_eq!(groups.command("a fetch h"), ["a fetched: NONE [u-0 = 1]"]);
             assert_eq!(groups.history.len() - before, 5_001);

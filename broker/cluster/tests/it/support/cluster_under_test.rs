@@ -1,19 +1,24 @@
 //! A controller that takes commands as lines of text.
 //!
 //! ```text
-//! broker ID [rack=R] [fenced] [epoch=E] [cluster=C] [live] [dir=N,N..] [without=FEATURE]   unfence ID [new-epochs]
-//! offline ID DIR[,DIR]
-//! create[?] TOPIC | TOPIC ...     TOPIC: NAME [p=N] [r=N] [a=0:1,2;1:2] [SETTING=VALUE ...], `_` stands for a space, `~` for null
-//! grow[?] NAME=COUNT[:1,2;2,1] ...          delete[@VERSION] NAME|#NAME(by id)|NAME#NAME(both)|- ...
-//! assign BROKER EPOCH DIR:TOPIC-N[,TOPIC-N] ..     DIR: a number, `lost`, `unassigned`     lead-anew BROKER EPOCH TOPIC-N
-//! reassign TOPIC-N=1,2 ..                   `~`: called off
-//! ids BROKER EPOCH                          describe TOPIC (if it were created)    overrides NAME
-//! alter[?] KIND NAME CHANGE .. | KIND NAME ...        CHANGE: S=V (set) -S (delete) S+=V (append) S-=V (subtract) S@9=V (9)
-//! replace[?] KIND NAME S=V .. | ...         KIND: topic, group, broker, client-metrics or a number
-//! describe-group NAME                       start SETTING=VALUE ... (with these in its file)
-//! elect preferred|unclean [TOPIC-N ..]      features[?] NAME=LEVEL[@TYPE] ..      unregister[-controller] NODE
-//! quota[?] KIND=NAME[,KIND=NAME] KEY=VALUE -KEY .. | ..      scram +USER:MECHANISM:ITERATIONS -USER:MECHANISM ..
-//! token NOW OWNER REQUESTER RENEWER ..     renew NOW MADE-AT BY FOR-MS     forget-tokens NOW
+//! broker ID [rack=R] [fenced] [epoch=E] [cluster=C] [live] [dir=N,N..] [without=FEATURE]
+//! unfence ID [new-epochs]      offline ID DIR[,DIR]      unregister[-controller] NODE      ids BROKER EPOCH
+//! create[?] TOPIC | TOPIC ...
+//!     TOPIC: NAME [p=N] [r=N] [a=0:1,2;1:2] [SETTING=VALUE ...]; `_` stands for a space, `~` for null
+//! grow[?] NAME=COUNT[:1,2;2,1] ...
+//! delete[@VERSION] NAME|#NAME(by id)|NAME#NAME(both)|- ...
+//! describe TOPIC  (as if it were created)      overrides NAME      describe-group NAME
+//! assign BROKER EPOCH DIR:TOPIC-N[,TOPIC-N] ..
+//!     DIR: a number, `lost` or `unassigned`
+//! bump-leader-epoch BROKER EPOCH TOPIC-N       elect preferred|unclean [TOPIC-N ..]
+//! reassign TOPIC-N=1,2 ..  (`~` cancels)       features[?] NAME=LEVEL[@TYPE] ..
+//! alter[?] KIND NAME CHANGE .. | ...           replace[?] KIND NAME S=V .. | ...
+//!     KIND: topic, group, broker, client-metrics or a number
+//!     CHANGE: S=V (set), -S (delete), S+=V (append), S-=V (subtract), S@9=V (operation 9)
+//! start SETTING=VALUE ...  (with this static configuration)
+//! quota[?] KIND=NAME[,KIND=NAME] KEY=VALUE -KEY .. | ..
+//! scram +USER:MECHANISM:ITERATIONS -USER:MECHANISM ..
+//! token NOW OWNER REQUESTER RENEWER ..         renew NOW CREATED-AT BY FOR-MS      expire-tokens NOW
 //! ```
 //! `?` is "validate only". A first word `timeout=N` sets the timeout of the request.
 
@@ -163,7 +168,7 @@ impl ClusterUnderTest {
                 (Command::CreatePartitions(CreatePartitions { request, random: 1 }), Vec::new())
             }
             "assign" => (Command::AssignReplicasToDirs(self.assigned(&words)), Vec::new()),
-            "lead-anew" => {
+            "bump-leader-epoch" => {
                 let (broker_id, broker_epoch) = (words[0].parse().unwrap(), words[1].parse().unwrap());
                 let (topic_id, partition) = self.partition(words[2]);
                 let command = StartLeaderEpoch { broker_id, broker_epoch, topic_id, partition };

@@ -1,22 +1,30 @@
 //! The groups of a partition, taking commands as lines of text.
 //!
 //! ```text
-//! WHO join GROUP PROTOCOL:METADATA ... [as=ID] [instance=I] [session=S] [rebalance=S] [type=T] [v=N]
-//! WHO sync GROUP as=ID gen=N [instance=I] [type=T] [protocol=P] ID:ASSIGNMENT ...
-//! WHO beat GROUP as=ID gen=N [instance=I]              WHO leave GROUP ID|@INSTANCE|ID@INSTANCE ... [v=N]
+//! CLIENT join GROUP PROTOCOL:METADATA ... [as=ID] [instance=I] [session=S] [rebalance=S] [type=T] [v=N]
+//! CLIENT sync GROUP as=ID gen=N [instance=I] [type=T] [protocol=P] ID:ASSIGNMENT ...
+//! CLIENT heartbeat GROUP as=ID gen=N [instance=I]
+//! CLIENT leave GROUP ID|@INSTANCE|ID@INSTANCE ... [v=N]
 //!
-//! WHO enter GROUP [topics=T,T] [regex=R] [instance=I] [rack=R] [assignor=A] [timeout=S] [owns=T:0,1;U:2] [as=ID] [v=N]
-//! WHO stay GROUP EPOCH ...         WHO exit GROUP ...         WHO pause GROUP ...         (all four are ConsumerGroupHeartbeat)
+//! ConsumerGroupHeartbeat:
+//! CLIENT consumer-join GROUP [topics=T,T] [regex=R] [instance=I] [rack=R] [assignor=A] [timeout=S]
+//!                            [owns=T:0,1;U:2] [as=ID] [v=N]
+//! CLIENT consumer-heartbeat GROUP EPOCH ...
+//! CLIENT consumer-leave GROUP ...           CLIENT consumer-leave-static GROUP ...  (epoch -2)
 //!
-//! WHO commit GROUP TOPIC-P=OFFSET[/METADATA] ... [as=ID] [gen=N] [instance=I] [retention=S] [v=N]
-//! WHO fetch GROUP [TOPIC-P ...] [stable] [as=ID] [gen=N]                        WHO forget GROUP TOPIC-P ...
-//! WHO list [state=S] [type=T]      WHO describe GROUP [v=N]      WHO describe-consumer GROUP      WHO delete GROUP
-//! topic NAME PARTITIONS (made, or grown)      gone TOPIC ...      config GROUP NAME=VALUE ...
-//! +N (seconds pass)       clock N (the wall's is set forward by N seconds)       restart [SETTING=VALUE ...]       counts
-//! pending PRODUCER GROUP TOPIC-P=OFFSET        commit-transaction PRODUCER       abort-transaction PRODUCER
+//! CLIENT commit GROUP TOPIC-P=OFFSET[/METADATA] ... [as=ID] [gen=N] [instance=I] [retention=S] [v=N]
+//! CLIENT fetch GROUP [TOPIC-P ...] [stable] [as=ID] [gen=N]
+//! CLIENT delete-offsets GROUP TOPIC-P ...   CLIENT delete GROUP
+//! CLIENT describe GROUP [v=N]               CLIENT describe-consumer GROUP
+//! CLIENT list [state=S] [type=T]
+//!
+//! topic NAME PARTITIONS  (create or grow)   delete-topics TOPIC ...
+//! config GROUP NAME=VALUE ...               restart [SETTING=VALUE ...]       counts
+//! +N  (N seconds pass)                      clock N  (sets the wall clock forward by N seconds)
+//! pending PRODUCER GROUP TOPIC-P=OFFSET     commit-transaction PRODUCER       abort-transaction PRODUCER
 //! ```
-//! WHO is a client; its responses, immediate or later, are printed under its name. A member of the consumer
-//! protocol uses its client's name as its id, unless `as` is given. `enter` reports no owned partitions and a
+//! A client's responses, immediate or later, are printed under its name. A member of the consumer protocol
+//! uses its client's name as its id, unless `as` is given. `consumer-join` reports no owned partitions and a
 //! rebalance timeout (omitted with `timeout=none`). Generated member ids are shortened to the client or
 //! instance name and a counter. `[a,b]` as metadata is a consumer's subscription to these topics, and
 //! `[a,b|a:0,1;b:2]` adds its owned partitions; `(a:0,1;b:2)` is an assignment. `TOPIC#N` has the topic id N.
@@ -98,7 +106,7 @@ impl GroupsUnderTest {
                     it.groups, it.members, it.offsets, it.tally.offsets_expired
                 )]
             }
-            "gone" => self.delete_topics(&words[1..]),
+            "delete-topics" => self.delete_topics(&words[1..]),
             "topic" => self.topic(words[1], words[2].parse().unwrap()),
             "clock" => {
                 self.wall_ahead_ms += words[1].parse::<i64>().unwrap() * 1_000;
@@ -318,14 +326,14 @@ impl GroupsUnderTest {
                 }
                 Command::JoinGroup(pending)
             }
-            "enter" | "stay" | "exit" | "pause" => {
+            "consumer-join" | "consumer-heartbeat" | "consumer-leave" | "consumer-leave-static" => {
                 let epoch = match verb {
-                    "enter" => 0,
-                    "stay" => line.plain[1].parse().unwrap(),
-                    "exit" => -1,
+                    "consumer-join" => 0,
+                    "consumer-heartbeat" => line.plain[1].parse().unwrap(),
+                    "consumer-leave" => -1,
                     _ => -2,
                 };
-                let request = line.consumer_heartbeat(client_id, epoch, verb == "enter", &self.image);
+                let request = line.consumer_heartbeat(client_id, epoch, verb == "consumer-join", &self.image);
                 let mut pending = self.pending(client_id, version(1), request);
                 if pending.request.member_id.is_empty() {
                     self.set_fresh_id(&mut pending, client_id);
@@ -337,11 +345,13 @@ impl GroupsUnderTest {
                 let newest = if names_protocol { 5 } else { 4 };
                 Command::SyncGroup(self.pending(client_id, version(newest), line.sync()))
             }
-            "beat" => Command::Heartbeat(self.pending(client_id, version(4), line.heartbeat())),
+            "heartbeat" => Command::Heartbeat(self.pending(client_id, version(4), line.heartbeat())),
             "leave" => Command::LeaveGroup(self.pending(client_id, version(5), line.leave(version(5)))),
             "commit" => Command::OffsetCommit(self.pending(client_id, version(9), line.commit())),
             "fetch" => Command::OffsetFetch(self.pending(client_id, version(9), line.fetch())),
-            "forget" => Command::OffsetDelete(self.pending(client_id, version(0), line.forget())),
+            "delete-offsets" => {
+                Command::OffsetDelete(self.pending(client_id, version(0), line.offset_delete()))
+            }
             "list" => {
                 let filter = |name| line.option(name).into_iter().map(str::to_owned).collect();
                 let request =

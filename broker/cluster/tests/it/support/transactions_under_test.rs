@@ -1,16 +1,17 @@
 //! The transactional ids of a partition, taking commands as lines of text.
 //!
 //! ```text
-//! WHO init ID [timeout=S] [as=PRODUCER/EPOCH]                    WHO end ID PRODUCER/EPOCH commit|abort [v1]
-//! WHO add ID PRODUCER/EPOCH TOPIC-P ... [v1]                     WHO verify ID PRODUCER/EPOCH TOPIC-P ...
-//! WHO describe ID          WHO list [state=S] [producer=P] [longer=S]
-//! written [ID ...]  (partitions have the markers of these; without ids, all that were given out)
-//! epoch ID EPOCH (as if it had been reached by now)       +N (seconds pass)       restart [SETTING=VALUE ...]       counts
+//! CLIENT init ID [timeout=S] [as=PRODUCER/EPOCH]     CLIENT end ID PRODUCER/EPOCH commit|abort [v1]
+//! CLIENT add ID PRODUCER/EPOCH TOPIC-P ... [v1]      CLIENT verify ID PRODUCER/EPOCH TOPIC-P ...
+//! CLIENT describe ID                                 CLIENT list [state=S] [producer=P] [longer=S]
+//! written [ID ...]  (the markers of these ids are written; without ids, all pending markers)
+//! epoch ID EPOCH  (sets the producer epoch)          +N  (N seconds pass)
+//! restart [SETTING=VALUE ...]                        counts
 //! ```
-//! WHO is a client; its responses, immediate or later, are printed under its name. `v1` is a client that
-//! keeps its epoch from one transaction to the next. Producer ids are allocated from 1000. A line that starts
-//! with `!` shows markers to be written to partitions. Times are in seconds from 0; a line with only a time
-//! shows when the following lines happened.
+//! A client's responses, immediate or later, are printed under its name. `v1` is a client that keeps its
+//! epoch from one transaction to the next. Producer ids are allocated from 1000. A line that starts with `!`
+//! shows markers to be written to partitions. Times are in seconds from 0; a line with only a time shows when
+//! the following lines happened.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -46,7 +46,7 @@ pub(super) fn parse(verb: &str, words: &[&str], validate_only: bool) -> Option<C
         }
         "token" => create_token(words),
         "renew" => renew_token(words),
-        "forget-tokens" => Command::RemoveExpiredTokens(words[0].parse().unwrap()),
+        "expire-tokens" => Command::RemoveExpiredTokens(words[0].parse().unwrap()),
         _ => return None,
     })
 }

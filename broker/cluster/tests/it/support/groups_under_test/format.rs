@@ -252,7 +252,7 @@ pub(super) fn reply(reply: &Reply, version: i16, client_id: &str, image: &Image)
         }
         Reply::Heartbeat(it) => {
             check(it, version);
-            vec![format!("heard: {}", error_name(it.error_code))]
+            vec![format!("heartbeat: {}", error_name(it.error_code))]
         }
         Reply::LeaveGroup(it) => {
             check(it, version);
@@ -282,7 +282,7 @@ pub(super) fn reply(reply: &Reply, version: i16, client_id: &str, image: &Image)
                 };
                 topic.partitions.iter().map(partition).collect::<Vec<_>>()
             });
-            vec![format!("forgot: {}{}", error_name(it.error_code), partitions.collect::<String>())]
+            vec![format!("deleted offsets: {}{}", error_name(it.error_code), partitions.collect::<String>())]
         }
         Reply::ListGroups(groups) => {
             let group = |it: &list_groups_response::ListedGroup| {
@@ -392,7 +392,7 @@ fn described_consumer(it: &DescribedConsumerGroup, image: &Image) -> Vec<String>
     )];
     lines.extend(it.members.iter().map(|it: &DescribedMember| {
         format!(
-            "  {} {}{} {}{} in {} has {} shall have {} subscribed {:?} {:?} rack={:?}",
+            "  {} {}{} {}{} in {} has {} target {} subscribed {:?} {:?} rack={:?}",
             if it.member_type == 1 { "consumer" } else { "classic" },
             short(&it.member_id),
             instance(it.instance_id.as_deref()),

@@ -202,7 +202,7 @@ impl<'a> Line<'a> {
         FetchOffsets { group, require_stable }
     }
 
-    pub(super) fn forget(&self) -> OffsetDeleteRequest {
+    pub(super) fn offset_delete(&self) -> OffsetDeleteRequest {
         let topics = self.plain[1..].iter().map(|word| {
             let (name, partition_index) = partition(word);
             let partitions = vec![OffsetDeleteRequestPartition { partition_index }];
