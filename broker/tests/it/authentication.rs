@@ -88,7 +88,7 @@ fn is_closed(wire: &mut Wire) -> bool {
 
 #[test]
 fn clients_authenticate_with_each_mechanism() {
-    let broker = SaslBroker::start("logins", &[]);
+    let broker = SaslBroker::start("sasl", &[]);
     broker.add_user("alice", "wonder=land,");
     let address = broker.address.to_string();
     let client = |password: &str| -> BaseConsumer {
@@ -115,7 +115,7 @@ fn clients_authenticate_with_each_mechanism() {
 
 #[test]
 fn requests_out_of_sasl_order_are_rejected() {
-    let broker = SaslBroker::start("logins-order", &[]);
+    let broker = SaslBroker::start("sasl-order", &[]);
     let mut eager = Wire::connect(broker.address);
     assert!(!is_served(&mut eager), "no request is served before the handshake");
 
@@ -148,7 +148,7 @@ fn requests_out_of_sasl_order_are_rejected() {
 
 #[test]
 fn old_clients_authenticate_with_raw_sasl_frames() {
-    let broker = SaslBroker::start("logins-old", &["sasl.server.max.receive.size=1000"]);
+    let broker = SaslBroker::start("sasl-old", &["sasl.server.max.receive.size=1000"]);
     let mut wire = Wire::connect(broker.address);
     assert_eq!(handshake(&mut wire, 0, "PLAIN").error_code, 0);
     wire.send_frame(b"\0carol\0c").expect("the connection is open");
@@ -167,7 +167,7 @@ fn old_clients_authenticate_with_raw_sasl_frames() {
 #[test]
 fn a_session_expires_unless_reauthenticated() {
     run_alone();
-    let broker = SaslBroker::start("logins-again", &["connections.max.reauth.ms=3000"]);
+    let broker = SaslBroker::start("sasl-again", &["connections.max.reauth.ms=3000"]);
     let mut wire = broker.after_handshake();
     assert_eq!(authenticate(&mut wire, "carol", "c").session_lifetime_ms, 3000);
     let mut idle = broker.authenticated("carol", "c");
@@ -196,7 +196,7 @@ fn a_session_expires_unless_reauthenticated() {
 
 #[test]
 fn a_delegation_token_authenticates_until_it_expires() {
-    let broker = SaslBroker::start("logins-tokens", &["delegation.token.secret.key=geheim"]);
+    let broker = SaslBroker::start("sasl-tokens", &["delegation.token.secret.key=geheim"]);
     let mut carol = broker.authenticated("carol", "c");
     let renewers = vec![CreatableRenewers { principal_type: "User".into(), principal_name: "dave".into() }];
     let request = CreateDelegationTokenRequest { renewers, max_lifetime_ms: -1, ..Default::default() };
@@ -241,7 +241,7 @@ fn a_delegation_token_authenticates_until_it_expires() {
 
 #[test]
 fn a_token_of_another_principal_type_is_not_the_user_of_that_name() {
-    let broker = SaslBroker::start("logins-token-types", &["delegation.token.secret.key=geheim"]);
+    let broker = SaslBroker::start("sasl-token-types", &["delegation.token.secret.key=geheim"]);
     let can_authenticate = |owner_type: &str| {
         let request = CreateDelegationTokenRequest {
             owner_principal_type: Some(owner_type.into()),
@@ -268,7 +268,7 @@ fn a_token_of_another_principal_type_is_not_the_user_of_that_name() {
 fn tokens_of_other_users_require_permission() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let settings = ["delegation.token.secret.key=geheim", authorizer, "super.users=User:ANONYMOUS"];
-    let broker = SaslBroker::start("logins-tokens-of-others", &settings);
+    let broker = SaslBroker::start("sasl-tokens-of-others", &settings);
     let (mut carol, mut dave) = (broker.authenticated("carol", "c"), broker.authenticated("dave", "d"));
     let of_carol = CreateDelegationTokenRequest {
         owner_principal_type: Some("User".into()),
@@ -300,7 +300,7 @@ fn tokens_of_other_users_require_permission() {
 
 #[test]
 fn an_unfinished_authentication_times_out() {
-    let broker = SaslBroker::start("logins-slow", &["connections.max.idle.ms=3000"]);
+    let broker = SaslBroker::start("sasl-slow", &["connections.max.idle.ms=3000"]);
     let (mut wire, started) = (Wire::connect(broker.address), Instant::now());
     wire.send(&100_000_i32.to_be_bytes()).unwrap();
     while wire.send(&[0]).is_ok() && !matches!(wire.receive(Duration::from_millis(200)), Received::Closed) {
@@ -310,7 +310,7 @@ fn an_unfinished_authentication_times_out() {
 
 #[test]
 fn an_unauthenticated_client_uses_no_quota() {
-    let broker = SaslBroker::start("logins-quota", &[]);
+    let broker = SaslBroker::start("sasl-quota", &[]);
     let set = run(
         &[
             "quota",
@@ -340,13 +340,13 @@ fn start_scram(broker: &SaslBroker, user: &str, nonce: &str) -> SaslAuthenticate
 
 #[test]
 fn an_oversized_scram_nonce_is_rejected() {
-    let broker = SaslBroker::start("logins-large", &[]);
+    let broker = SaslBroker::start("sasl-large", &[]);
     assert_eq!(start_scram(&broker, "alice", &"x".repeat(500_000)).error_code, 58);
 }
 
 #[test]
 fn salts_look_like_those_of_kafkas_tools_whether_a_user_exists_or_not() {
-    let broker = SaslBroker::start("logins-salts", &[]);
+    let broker = SaslBroker::start("sasl-salts", &[]);
     broker.add_user("alice", "x");
     for user in ["alice", "nobody"] {
         let challenge = String::from_utf8(start_scram(&broker, user, "abc").auth_bytes.to_vec()).unwrap();
@@ -366,7 +366,7 @@ fn oauth_tokens_are_verified_with_keys_loaded_at_startup() {
             "sasl.oauthbearer.expected.issuer=https://issuer.example",
             "sasl.oauthbearer.expected.audience=kafka",
         ];
-        let broker = SaslBroker::start("logins-bearer", &settings);
+        let broker = SaslBroker::start("sasl-bearer", &settings);
         let token = include_str!("../fixtures/jwt/tokens.tsv").split_whitespace().nth(1).unwrap();
         let mut wire = Wire::connect(broker.address);
         handshake(&mut wire, 1, "OAUTHBEARER");
@@ -380,7 +380,7 @@ fn oauth_tokens_are_verified_with_keys_loaded_at_startup() {
 
 #[test]
 fn withdrawn_jwks_keys_are_no_longer_accepted() {
-    let directory = TestDir::new("logins-withdrawn-keys");
+    let directory = TestDir::new("sasl-withdrawn-keys");
     let file = directory.join("jwks.json");
     std::fs::write(&file, include_str!("../fixtures/jwt/jwks.json")).unwrap();
     let settings = [
@@ -392,7 +392,7 @@ fn withdrawn_jwks_keys_are_no_longer_accepted() {
         // The token expired in 1970.
         "sasl.oauthbearer.clock.skew.seconds=2147483647",
     ];
-    let broker = SaslBroker::start("logins-withdrawn", &settings);
+    let broker = SaslBroker::start("sasl-withdrawn", &settings);
     let is_accepted = || {
         let token = include_str!("../fixtures/jwt/tokens.tsv").split_whitespace().nth(1).unwrap();
         let mut wire = Wire::connect(broker.address);
@@ -408,7 +408,7 @@ fn withdrawn_jwks_keys_are_no_longer_accepted() {
 
 #[test]
 fn unreadable_trust_store_for_the_identity_provider_fails_the_configuration_check() {
-    let directory = TestDir::new("logins-provider-store");
+    let directory = TestDir::new("sasl-provider-store");
     let file = directory.join("server.properties");
     for (store, is_valid) in [("ca.pem", true), ("missing.pem", false)] {
         let settings = format!(
@@ -427,7 +427,7 @@ fn unreadable_trust_store_for_the_identity_provider_fails_the_configuration_chec
 #[test]
 fn failed_authentications_are_all_counted_and_logged_once_per_cause() {
     let http = free_address().to_string();
-    let broker = SaslBroker::start("logins-refused", &["cores=1", &format!("http_listen={http}")]);
+    let broker = SaslBroker::start("sasl-refused", &["cores=1", &format!("http_listen={http}")]);
     for _ in 0..2 {
         authenticate(&mut broker.after_handshake(), "carol", "x");
         authenticate(&mut broker.after_handshake(), "geheim", "x");
@@ -451,13 +451,13 @@ fn failed_authentications_are_all_counted_and_logged_once_per_cause() {
 
 #[test]
 fn users_of_the_jaas_file_in_kafka_opts_can_authenticate() {
-    let directory = TestDir::new("logins-jaas-file");
+    let directory = TestDir::new("sasl-jaas-file");
     let file = directory.join("jaas.conf");
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
     std::fs::write(&file, format!("KafkaServer {{\n {module} required user_erin=\"e\";\n}};\n")).unwrap();
     let options = format!("KAFKA_OPTS=-Djava.security.auth.login.config={}", file.display());
     let wrapper = ["env", &options, "sh", "-c", "exec \"$@\""].map(str::to_owned);
-    let mut server = Server::start_wrapped("logins-jaas", &wrapper, &["--shards", "1"]);
+    let mut server = Server::start_wrapped("sasl-jaas", &wrapper, &["--shards", "1"]);
     server.stop();
     let address = free_address().to_string();
     let listeners = format!("listeners=PLAINTEXT://{},SASL_PLAINTEXT://{address}", server.address());
@@ -470,7 +470,7 @@ fn users_of_the_jaas_file_in_kafka_opts_can_authenticate() {
 
 #[test]
 fn authentication_plugins_are_never_silently_ignored() {
-    let directory = TestDir::new("logins-plug-ins");
+    let directory = TestDir::new("sasl-plug-ins");
     let file = directory.join("server.properties");
     for setting in [
         "principal.builder.class",
@@ -488,7 +488,7 @@ fn authentication_plugins_are_never_silently_ignored() {
 
 #[test]
 fn no_secret_is_in_an_error() {
-    let mut server = Server::start("logins-errors", &[]);
+    let mut server = Server::start("sasl-errors", &[]);
     server.stop();
     let key =
         format!("ssl.keystore.key=-----BEGIN PRIVATE KEY {} -----END PRIVATE KEY-----", "geheim".repeat(30));
@@ -506,10 +506,8 @@ fn no_secret_is_in_an_error() {
 
 #[test]
 fn no_secret_is_in_the_log_or_among_the_settings_shown() {
-    let broker = SaslBroker::start(
-        "logins-secrets",
-        &["delegation.token.secret.key=geheim", "ssl.key.password=geheim"],
-    );
+    let broker =
+        SaslBroker::start("sasl-secrets", &["delegation.token.secret.key=geheim", "ssl.key.password=geheim"]);
     let config = |words: &[&str]| {
         let done = run(&[&["config"], words, &["-b", &broker.server.bootstrap()]].concat(), b"");
         assert!(done.code == 0 && !format!("{done:?}").contains("geheim"), "{done:?}");
@@ -524,7 +522,7 @@ fn no_secret_is_in_the_log_or_among_the_settings_shown() {
 
 #[test]
 fn a_flood_of_client_ids_does_not_disable_user_quotas() {
-    let broker = SaslBroker::start("logins-ids", &["cores=1", "quota.window.size.seconds=60"]);
+    let broker = SaslBroker::start("sasl-ids", &["cores=1", "quota.window.size.seconds=60"]);
     let bootstrap = broker.server.bootstrap();
     for [entity, limit] in
         [["--client-defaults", "request_percentage=1000"], ["--user=carol", "producer_byte_rate=10"]]

@@ -44,7 +44,7 @@ fn produce(producer: &mut Wire, index: i32, next: &mut i64, times: usize) {
 
 #[test]
 fn a_synchronous_producer_migrates_to_the_core_of_its_partition() {
-    let directory = TestDir::new("follow");
+    let directory = TestDir::new("migration");
     let (broker, mut producer) = start(&directory, 0);
     let mut next = [0; 2];
     for index in [0, 1, 0] {
@@ -91,7 +91,7 @@ fn fetch_in_session(wire: &mut Wire, request: &mut FetchRequest, times: usize) {
 
 #[test]
 fn a_follower_is_served_by_the_core_of_its_partitions() {
-    let directory = TestDir::new("follow-follower");
+    let directory = TestDir::new("migration-follower");
     let (broker, mut follower) = start(&directory, 0);
     for index in [0, 1] {
         let mut request = first_fetch(&mut follower, index);
@@ -109,7 +109,7 @@ fn a_follower_is_served_by_the_core_of_its_partitions() {
 
 #[test]
 fn a_close_during_a_pending_migration_ends_the_fetch_wait() {
-    let directory = TestDir::new("follow-gone");
+    let directory = TestDir::new("migration-gone");
     let (broker, mut first) = start(&directory, 0);
     let mut request = FetchRequest { replica_id: -1, ..first_fetch(&mut first, 0) };
     fetch_in_session(&mut first, &mut request, 1);
@@ -127,7 +127,7 @@ fn a_close_during_a_pending_migration_ends_the_fetch_wait() {
 
 #[test]
 fn a_connection_to_a_cores_own_listener_stays_there() {
-    let directory = TestDir::new("follow-not");
+    let directory = TestDir::new("migration-not");
     let (broker, mut producer) = start(&directory, 1);
     for index in [0, 1] {
         produce(&mut producer, index, &mut 0, 40);
@@ -139,7 +139,7 @@ fn a_connection_to_a_cores_own_listener_stays_there() {
 #[test]
 fn sequential_and_pipelined_requests_keep_their_order_across_migrations() {
     const RUNS: usize = 60;
-    let directory = TestDir::new("follow-order");
+    let directory = TestDir::new("migration-order");
     let (_broker, mut producer) = start(&directory, 0);
     let mut next = [0; 2];
     for run in 0..RUNS {

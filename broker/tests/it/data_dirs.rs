@@ -277,7 +277,7 @@ fn a_topic_deleted_while_a_directory_was_away_leaves_nothing_to_a_new_one() {
 
 #[test]
 fn a_lost_disk_can_be_reformatted() {
-    let mut disks = Disks::new("disks-anew", &["a", "b"]);
+    let mut disks = Disks::new("disks-replaced", &["a", "b"]);
     disks.stop(true);
     fs::remove_dir_all(disks.path("b")).expect("the test's directory");
     let reason = disks.refused(&["a", "b"]);

@@ -47,7 +47,7 @@ fn has_to_wait(wire: &mut Wire, throttle_ms: i32) -> bool {
 #[test]
 fn a_throttled_producer_gets_its_response_at_once_and_is_then_muted() {
     run_alone();
-    let server = Server::start("quotas-told", &SHORT_WINDOW);
+    let server = Server::start("quotas-muted", &SHORT_WINDOW);
     let [wire, other] = &mut [(); 2].map(|()| Wire::connect(server.address()));
     wire.create_topic("t", 1);
     set_quota(other, "client-id", CLIENT, "producer_byte_rate", 1000.0);

@@ -89,7 +89,7 @@ fn check_committed(broker: &Server) {
 
 #[test]
 fn read_committed_fetches_match_kafka() {
-    let directory = TestDir::new("answers-committed");
+    let directory = TestDir::new("responses-committed");
     kafka_log::create(&directory, SETTINGS);
     let broker = Server::with_config(&directory, SETTINGS);
     check_committed(&broker);
@@ -115,7 +115,7 @@ fn consumed(broker: &Server) -> Vec<String> {
 
 #[test]
 fn a_batch_of_an_unknown_transaction_is_rejected() {
-    let directory = TestDir::new("answers-transaction");
+    let directory = TestDir::new("responses-transaction");
     kafka_log::create(&directory, SETTINGS);
     let broker = Server::with_config(&directory, SETTINGS);
     let mut wire = Wire::connect(broker.address());
@@ -160,7 +160,7 @@ fn check_in_transaction(wire: &mut Wire, producer_id: i64, base_sequence: i32, e
 
 #[test]
 fn highly_compressed_batches_are_accepted_in_order() {
-    let directory = TestDir::new("answers-regular");
+    let directory = TestDir::new("responses-regular");
     let broker = Server::with_config(&directory, SETTINGS);
     let mut wire = Wire::connect(broker.address());
     wire.create_topic(TOPIC, 1);
@@ -186,7 +186,7 @@ fn highly_compressed_batches_are_accepted_in_order() {
 
 #[test]
 fn a_fetch_of_old_records_never_waits() {
-    let directory = TestDir::new("answers-behind");
+    let directory = TestDir::new("responses-behind");
     let broker = Server::with_config(&directory, SETTINGS);
     let mut wire = Wire::connect(broker.address());
     wire.create_topic(TOPIC, 1);
@@ -240,7 +240,7 @@ fn a_fetch_of_old_records_never_waits() {
 
 #[test]
 fn delete_records_is_rejected_for_internal_topics() {
-    let directory = TestDir::new("answers-internal");
+    let directory = TestDir::new("responses-internal");
     let broker = Server::with_config(&directory, SETTINGS);
     let mut wire = Wire::connect(broker.address());
     let delete = |wire: &mut Wire, name: &str| {

@@ -91,7 +91,7 @@ fn format_1_data_after_a_kill_is_served() {
 
 #[test]
 fn format_1_data_after_a_power_loss_is_served() {
-    check("format-1-power-cut");
+    check("format-1-power-loss");
 }
 
 /// Apache Kafka 4.3.1 wrote this fixture: a topic with messages of magic 1, and one from which records were
@@ -130,7 +130,7 @@ fn legacy_messages_written_by_apache_kafka_are_served() {
 #[test]
 fn fixtures_are_generated_on_request() {
     let Some(binary) = env::var_os("MAKE_STORED_DATA") else { return };
-    for name in ["format-1-stopped", "format-1-killed", "format-1-power-cut"] {
+    for name in ["format-1-stopped", "format-1-killed", "format-1-power-loss"] {
         let directory = TestDir::new(&format!("make-{name}"));
         let broker = Server::prepare_config(Path::new(&binary), &directory, &settings(&directory)).started();
         contents::write(&mut Wire::connect(broker.address()), &directory.data());
@@ -139,7 +139,7 @@ fn fixtures_are_generated_on_request() {
         } else {
             drop(broker)
         }
-        if name.ends_with("power-cut") {
+        if name.ends_with("power-loss") {
             contents::lose_page_cache(&directory.data());
         }
         let mut tar = Command::new("tar");

@@ -61,7 +61,7 @@ fn librdkafka_pushes_the_subscribed_metrics() {
     let broker = Server::with_config(&directory, TWO_CORES);
     let wire = &mut Wire::connect(broker.address());
     let wanted = "org.apache.kafka.producer.connection.,org.apache.kafka.producer.node.";
-    subscribe(wire, &[("metrics", wanted), ("interval.ms", "200"), ("match", "client_id=told-.*")]);
+    subscribe(wire, &[("metrics", wanted), ("interval.ms", "200"), ("match", "client_id=matched-.*")]);
     let producer = |client_id: &str| {
         let producer: BaseProducer = ClientConfig::new()
             .set("bootstrap.servers", broker.address().to_string())
@@ -72,16 +72,16 @@ fn librdkafka_pushes_the_subscribed_metrics() {
         producer.flush(TIMEOUT).expect("it is acknowledged");
         producer
     };
-    let _running = [producer("told-\"1\""), producer("not-told")];
+    let _running = [producer("matched-\"1\""), producer("unmatched")];
     let lines = shown(&broker, "org_apache_kafka_producer_connection_creation_total{");
-    assert!(lines[0].contains("client_id=\"told-\\\"1\\\"\",client_instance_id=\""), "{lines:?}");
+    assert!(lines[0].contains("client_id=\"matched-\\\"1\\\"\",client_instance_id=\""), "{lines:?}");
     let value: f64 = lines[0].rsplit(' ').next().and_then(|text| text.parse().ok()).expect("a number");
     assert!(value >= 1.0, "{lines:?}");
     assert!(
         shown(&broker, "org_apache_kafka_producer_node_request_latency_avg{")[0].contains("node_id=\"1\"")
     );
     let (_, page) = broker.metrics();
-    assert!(!page.contains("not-told") && !page.contains("producer_record_queue"), "{page}");
+    assert!(!page.contains("unmatched") && !page.contains("producer_record_queue"), "{page}");
 }
 
 #[test]

@@ -277,7 +277,7 @@ fn sasl_ssl_requires_a_certificate_only_with_a_listener_setting() {
         ("listener.name.ssl.ssl.client.auth", "required"),
     ];
     let anonymous = session::client(None);
-    assert!(requiring_certificates("tls-login", &settings[..2]).served(&anonymous).is_some());
+    assert!(requiring_certificates("tls-sasl", &settings[..2]).served(&anonymous).is_some());
     assert!(requiring_certificates("tls-both", &settings).served(&anonymous).is_none());
 }
 

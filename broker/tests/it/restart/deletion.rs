@@ -129,18 +129,18 @@ pub(crate) fn never_opened(mut server: Server) {
 pub(crate) fn killed(mut server: Server) {
     for round in 0..8 {
         let mut wire = Wire::connect(server.address());
-        wire.create_topic("doomed", 4);
+        wire.create_topic("deleted", 4);
         for index in 0..4 {
-            produce_numbers(&mut wire, "doomed", index, 1);
+            produce_numbers(&mut wire, "deleted", index, 1);
         }
-        wire.send(&frame(5, 1, &delete_request("doomed"))).expect("sent");
+        wire.send(&frame(5, 1, &delete_request("deleted"))).expect("sent");
         thread::sleep(Duration::from_micros(300 * round * round));
         server.kill();
         server.start_again();
         let mut wire = Wire::connect(server.address());
         // The second deletion's result shows whether the first was committed.
-        let response: DeleteTopicsResponse = wire.call(5, &delete_request("doomed"));
+        let response: DeleteTopicsResponse = wire.call(5, &delete_request("deleted"));
         println!("round {round}: deleted again with {}", response.responses[0].error_code);
     }
-    until_directories_are(&server, "doomed", &[]);
+    until_directories_are(&server, "deleted", &[]);
 }

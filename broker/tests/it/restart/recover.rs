@@ -85,7 +85,8 @@ fn a_clean_shutdown_marker_beside_commit_logs_is_removed() {
 /// A blank sector looks like a torn write, unless it is known to be below the recovery point.
 #[test]
 fn old_corruption_truncates_nothing_when_the_metadata_log_is_not_named() {
-    let (mut server, mut acked) = (Server::start("recover-old-damage", &["--shards", "1"]), BTreeMap::new());
+    let (mut server, mut acked) =
+        (Server::start("recover-old-corruption", &["--shards", "1"]), BTreeMap::new());
     Wire::connect(server.address()).create_topic(TOPIC, PARTITIONS);
     produce(&server, 0, &mut acked);
     assert!(server.stop().success());

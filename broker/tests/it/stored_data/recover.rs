@@ -16,7 +16,7 @@ const BOTH: &[&str] = &["recover", "--data-dir", "data/a", "--data-dir", "data/b
 
 /// The power loss fixture, with the markers that this version would have left.
 fn after_power_loss(name: &str) -> TestDir {
-    let directory = extract_as("format-1-power-cut", name);
+    let directory = extract_as("format-1-power-loss", name);
     for dir in ["a", "b"] {
         fs::create_dir(directory.data().join(dir).join(MARKER)).expect("a new directory");
     }
@@ -100,7 +100,7 @@ fn segments_are_complete_afterwards_and_the_shutdown_stays_unclean() {
 
 #[test]
 fn a_corrupt_partition_is_named_and_keeps_the_commit_logs_of_its_directory() {
-    let directory = after_power_loss("recover-damaged");
+    let directory = after_power_loss("recover-corrupt");
     let name = small_in_b(&directory);
     let segment = directory.data().join(format!("b/{name}/00000000000000000000.log"));
     let intact = fs::read(&segment).expect("a segment");

@@ -49,8 +49,10 @@ fn metrics_require_permission_to_describe_the_cluster() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:ANONYMOUS;User:alice",
     ];
-    let server =
-        Server::start("http-login", &settings.iter().flat_map(|it| ["--set", it]).collect::<Vec<_>>());
+    let server = Server::start(
+        "http-authentication",
+        &settings.iter().flat_map(|it| ["--set", it]).collect::<Vec<_>>(),
+    );
     for user in ["alice", "eve"] {
         assert_eq!(run(&["user", "add", user, "-b", &server.bootstrap()], b"x").code, 0);
     }

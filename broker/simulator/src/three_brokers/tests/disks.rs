@@ -81,14 +81,14 @@ fn a_replaced_disk_never_leads_empty_and_is_filled_when_a_leader_appears() {
 
 #[test]
 fn a_missing_corrupt_or_diverged_metadata_log_is_fetched_again() {
-    for (seed, harm) in (0..).zip(["missing", "damaged", "diverged"]) {
+    for (seed, harm) in (0..).zip(["missing", "corrupt", "diverged"]) {
         let mut run = Run::with_one_record(seed);
         assert!(run.nodes[1].stop(TIMEOUT));
         let segment = run.nodes[1].disk.contents(METADATA_SEGMENT).unwrap();
         let last_batch = segment.len() - batches(&segment).last().unwrap().unwrap().batch_len();
         match harm {
             "missing" => run.nodes[1].remove_directory(METADATA_LOG),
-            "damaged" => run.nodes[1].disk.flip_bit(METADATA_SEGMENT, 70, 1),
+            "corrupt" => run.nodes[1].disk.flip_bit(METADATA_SEGMENT, 70, 1),
             // The leader epoch, which no checksum covers.
             _ => {
                 let leader_epochs = format!("{METADATA_LOG}/leader-epoch-checkpoint");
