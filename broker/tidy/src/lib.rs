@@ -1,6 +1,7 @@
 //! Checks of the source text that the compiler cannot make: layers, names, sizes and links.
 //!
 //! Every check returns its findings, so that one run shows all of them.
+#![cfg(test)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use source::{blanked, closing, imports, line_of, occurrences, without_tests};
 
-#[path = "tidy/source.rs"]
 mod source;
 
 /// The layers of broker/src, from the top. A layer may use those below it, never one above. Modules of one
@@ -20,7 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["shard"],
     &["partition", "coordinator", "controller"],
     &["peer", "metadata", "security", "quotas", "telemetry"],
-    &["transport", "config", "log_limit", "loggers", "metrics", "patience", "promise"],
+    &["transport", "config", "log_limit", "loggers", "metrics", "timeout", "promise"],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.
@@ -32,6 +32,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/reactor", "reactor", &["storage"]),
     ("broker", "broker", &["protocol", "storage", "cluster", "reactor"]),
     ("broker/simulator", "simulator", &["broker", "protocol", "storage", "cluster", "reactor"]),
+    ("broker/tidy", "tidy", &[]),
     ("bench-harness", "bench-harness", &["protocol"]),
 ];
 
@@ -126,8 +127,9 @@ struct Tree {
 impl Tree {
     fn read() -> Self {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .parent()
-            .expect("broker/ is inside the workspace")
+            .ancestors()
+            .nth(2)
+            .expect("broker/tidy is inside the workspace")
             .to_path_buf();
         let mut text = BTreeMap::new();
         walk(&root, &root, &mut text);
@@ -174,7 +176,7 @@ fn layers(tree: &Tree) -> Vec<String> {
     for (path, code) in tree.sources().filter(|(path, _)| path.starts_with("broker/src/")) {
         let own: Vec<&str> = path["broker/src/".len()..].trim_end_matches(".rs").split('/').collect();
         if rank(own[0]).is_none() {
-            found.push(format!("{path}: `{}` has no layer; name one in broker/tests/tidy.rs", own[0]));
+            found.push(format!("{path}: `{}` has no layer; name one in broker/tidy/src/lib.rs", own[0]));
         }
         for (at, used) in imports(code, &own) {
             if let Some(why) = misuse(tree, &own, &used) {
@@ -259,7 +261,7 @@ fn crates(tree: &Tree) -> Vec<String> {
     {
         let directory = path.trim_end_matches("/Cargo.toml");
         let Some((_, _, allowed)) = CRATES.iter().find(|(place, ..)| *place == directory) else {
-            found.push(format!("{path}: this crate is not listed in broker/tests/tidy.rs"));
+            found.push(format!("{path}: this crate is not listed in broker/tidy/src/lib.rs"));
             continue;
         };
         let mut section = "";
