@@ -7,7 +7,6 @@ mod cli;
 mod config;
 mod controller;
 mod coordinator;
-mod log_limit;
 mod loggers;
 mod metrics;
 mod net;
@@ -20,12 +19,12 @@ mod security;
 mod server;
 mod shard;
 mod telemetry;
-mod timeout;
 mod transport;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use reactor::{log_limit, timeout};
 pub use server::simulated;
 
 /// The entry point of the binary.

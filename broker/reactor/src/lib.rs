@@ -13,7 +13,9 @@ mod core_context;
 mod dir_ops;
 pub mod host;
 mod limits;
+pub mod log_limit;
 mod mailbox;
+pub mod offload;
 mod pool;
 mod portable;
 pub mod probe;
@@ -21,6 +23,7 @@ mod ring;
 pub mod runtime;
 mod socket;
 mod sys;
+pub mod timeout;
 
 pub use bytes_pool::BytesPool;
 pub use host::{Conn, Host, Job, Listener, Load, Socket, Stream, host};

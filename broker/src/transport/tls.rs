@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use reactor::offload::offload_promptly;
+use reactor::timeout::with_timeout;
 use reactor::{Conn, Socket, host};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::Acceptor;
@@ -20,8 +22,6 @@ use self::handshake::{Handshake, MESSAGE_BYTES_MAX};
 use self::records::{RECORD_BYTES_MAX, RecordLayer};
 use super::configs::ServerConfigs;
 use super::failure::explain;
-use crate::promise::offload_promptly;
-use crate::timeout::with_timeout;
 
 pub(crate) mod content;
 mod handshake;

@@ -6,11 +6,12 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use reactor::host;
 use storage::disk::LocalFuture;
 
+use crate::host::host;
+
 /// Awaits `future`; `None` if it does not complete within `timeout`.
-pub(crate) async fn with_timeout<T>(timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub async fn with_timeout<T>(timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
     let (mut future, mut timer) = (pin!(future), host().sleep(timeout));
     poll_fn(|context| match future.as_mut().poll(context) {
         Poll::Ready(value) => Poll::Ready(Some(value)),
@@ -19,9 +20,9 @@ pub(crate) async fn with_timeout<T>(timeout: Duration, future: impl Future<Outpu
     .await
 }
 
-/// Like [`with_timeout`], with a deadline on the clock of [`reactor::Host::now_ns`]. No timer is created if
+/// Like [`with_timeout`], with a deadline on the clock of [`crate::Host::now_ns`]. No timer is created if
 /// the future is already ready.
-pub(crate) async fn with_deadline<T>(deadline_ns: u64, future: impl Future<Output = T>) -> Option<T> {
+pub async fn with_deadline<T>(deadline_ns: u64, future: impl Future<Output = T>) -> Option<T> {
     let (mut future, mut timer) = (pin!(future), None);
     let sleep = || host().sleep(Duration::from_nanos(deadline_ns.saturating_sub(host().now_ns())));
     poll_fn(|context| match future.as_mut().poll(context) {
@@ -34,7 +35,7 @@ pub(crate) async fn with_deadline<T>(deadline_ns: u64, future: impl Future<Outpu
 /// One timer for a series of waits that rarely time out. It stays armed when a wait completes, and is rearmed
 /// only when it fires or an earlier deadline is needed.
 #[derive(Default)]
-pub(crate) struct Timer(RefCell<Option<Sleep>>);
+pub struct Timer(RefCell<Option<Sleep>>);
 
 struct Sleep {
     until_ns: u64,
@@ -42,8 +43,8 @@ struct Sleep {
 }
 
 impl Timer {
-    /// Ready once [`reactor::Host::now_ns`] has reached the deadline.
-    pub(crate) fn poll_until(&self, deadline_ns: u64, context: &mut Context<'_>) -> Poll<()> {
+    /// Ready once [`crate::Host::now_ns`] has reached the deadline.
+    pub fn poll_until(&self, deadline_ns: u64, context: &mut Context<'_>) -> Poll<()> {
         let mut set = self.0.borrow_mut();
         loop {
             if let Some(sleep) = set.as_mut().filter(|sleep| sleep.until_ns <= deadline_ns) {
@@ -60,6 +61,6 @@ impl Timer {
 }
 
 /// Milliseconds on the monotonic clock.
-pub(crate) fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     i64::try_from(host().now_ns() / 1_000_000).expect("uptime is less than 584 years")
 }

@@ -1,4 +1,4 @@
-//! Rate limits for log lines about repeated or lasting conditions. Times come from [`reactor::Host::now_ns`].
+//! Rate limits for log lines about repeated or lasting conditions. Times come from [`crate::Host::now_ns`].
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -11,7 +11,7 @@ const GRACE_NS: u64 = 2_000_000_000;
 /// Limits lines about an event that can occur at any rate, such as a rejected request. The first event is
 /// logged, then one per interval.
 #[derive(Debug, Default)]
-pub(crate) struct LogLimit {
+pub struct LogLimit {
     next_ns: Cell<u64>,
     suppressed: Cell<u64>,
 }
@@ -19,7 +19,7 @@ pub(crate) struct LogLimit {
 impl LogLimit {
     /// Returns `Some` if this event should be logged, with the number of events suppressed since the last
     /// line.
-    pub(crate) fn admit(&self, now_ns: u64) -> Option<u64> {
+    pub fn admit(&self, now_ns: u64) -> Option<u64> {
         if now_ns < self.next_ns.get() {
             self.suppressed.set(self.suppressed.get() + 1);
             return None;
@@ -32,7 +32,7 @@ impl LogLimit {
 /// Limits lines about an event that normally deserves a line each time, but can affect thousands of
 /// partitions at once.
 #[derive(Debug, Default)]
-pub(crate) struct LogBudget {
+pub struct LogBudget {
     renewal_ns: Cell<u64>,
     lines_left: Cell<u32>,
     suppressed: Cell<u64>,
@@ -43,7 +43,7 @@ impl LogBudget {
 
     /// Returns `Some` if this event should be logged, with the number of events suppressed since the last
     /// line.
-    pub(crate) fn admit(&self, now_ns: u64) -> Option<u64> {
+    pub fn admit(&self, now_ns: u64) -> Option<u64> {
         if now_ns >= self.renewal_ns.get() {
             self.renewal_ns.set(now_ns + INTERVAL_NS);
             self.lines_left.set(Self::LINES_PER_INTERVAL);
@@ -60,14 +60,14 @@ impl LogBudget {
 /// Limits lines about a retried operation: a warning after the grace period, then one per interval, and a
 /// line when the operation succeeds again.
 #[derive(Debug, Default)]
-pub(crate) struct FailureStreak {
+pub struct FailureStreak {
     since_ns: Cell<Option<u64>>,
     warned_ns: Cell<Option<u64>>,
 }
 
 impl FailureStreak {
     /// Records a failure. If a warning is due, returns how long the operation has been failing.
-    pub(crate) fn failed(&self, now_ns: u64) -> Option<Duration> {
+    pub fn failed(&self, now_ns: u64) -> Option<Duration> {
         let since_ns = self.since_ns.get().unwrap_or(now_ns);
         self.since_ns.set(Some(since_ns));
         let due_ns = self.warned_ns.get().map_or(since_ns + GRACE_NS, |warned_ns| warned_ns + INTERVAL_NS);
@@ -78,13 +78,13 @@ impl FailureStreak {
     }
 
     /// Records a success. If this ends a streak that was warned about, returns the streak's duration.
-    pub(crate) fn succeeded(&self, now_ns: u64) -> Option<Duration> {
+    pub fn succeeded(&self, now_ns: u64) -> Option<Duration> {
         let since_ns = self.since_ns.take()?;
         self.warned_ns.take().map(|_| Duration::from_nanos(now_ns - since_ns))
     }
 
     /// Whether the current streak has outlasted the grace period.
-    pub(crate) fn is_lasting(&self) -> bool {
+    pub fn is_lasting(&self) -> bool {
         self.warned_ns.get().is_some()
     }
 }

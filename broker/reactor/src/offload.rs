@@ -1,0 +1,70 @@
+//! Runs work on a helper thread, so that the core does not block.
+
+use std::sync::mpsc;
+
+use storage::disk::LocalFuture;
+
+use crate::host::{Job, host};
+
+/// Runs slow or blocking work on a helper thread and returns its result.
+pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_offloaded(work, |job| host().offload(job)).await
+}
+
+/// Like [`offload`], for a TLS handshake step, which is short, never blocks and has a client waiting.
+pub async fn offload_promptly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_offloaded(work, |job| host().offload_promptly(job)).await
+}
+
+async fn run_offloaded<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+    submit: impl FnOnce(Job) -> LocalFuture<'static, ()>,
+) -> T {
+    let (sender, receiver) = mpsc::channel();
+    // The receiver is gone if the caller has timed out.
+    submit(Box::new(move || _ = sender.send(work()))).await;
+    receiver.try_recv().expect("the work has completed")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::task::{Context, Waker};
+    use std::time::Duration;
+
+    use super::*;
+    use crate::runtime::{Pin, Plan, start};
+    use crate::timeout::with_timeout;
+
+    #[test]
+    fn abandoned_work_completes_without_a_panic() {
+        let mut waiting = None;
+        let mut pending = Box::pin(run_offloaded(
+            || 7,
+            |job| {
+                waiting = Some(job);
+                Box::pin(std::future::pending())
+            },
+        ));
+        assert!(pending.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        drop(pending);
+        waiting.unwrap()();
+    }
+
+    #[test]
+    fn handshakes_do_not_wait_behind_long_work() {
+        let main = || -> LocalFuture<'static, ()> {
+            Box::pin(async {
+                let occupy = |_| {
+                    let (held, released) = mpsc::channel::<()>();
+                    (held, host().offload(Box::new(move || _ = released.recv())))
+                };
+                let occupied: Vec<_> = (0..8).map(occupy).collect();
+                assert_eq!(with_timeout(Duration::from_secs(60), offload_promptly(|| 7)).await, Some(7));
+                drop(occupied);
+            })
+        };
+        let plan = Plan { pin: Pin::Off, ..Plan::new(1, Vec::new()) };
+        start(plan, Arc::new(main)).unwrap().join().unwrap();
+    }
+}
