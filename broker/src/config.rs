@@ -7,15 +7,11 @@
 
 pub(crate) mod access;
 pub(crate) mod broker_settings;
-pub(crate) mod client_properties;
 pub(crate) mod connections;
 mod cores;
 pub(crate) mod describe;
-mod encoding;
 mod file;
 pub(crate) mod groups;
-pub(crate) mod jaas;
-pub(crate) mod java_options;
 mod kafka_file;
 pub(crate) mod kafka_variables;
 mod layers;
@@ -23,7 +19,6 @@ mod listeners;
 pub(crate) mod membership;
 pub(crate) mod metadata_log;
 pub(crate) mod own_settings;
-mod properties;
 pub(crate) mod providers;
 pub(crate) mod quotas;
 #[cfg(test)]
@@ -49,6 +44,7 @@ use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::{CorePlan, Kind, Pin, Plan};
+pub(crate) use security::{client_properties, java_options};
 
 use cores::planned_cores;
 use layers::Layers;

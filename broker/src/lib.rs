@@ -1,5 +1,5 @@
-//! The broker and its command line as a library, used by the binary, the simulator (which supplies its own
-//! runtime) and the fuzzer.
+//! The broker and its command line as a library, used by the binary and by the simulator, which supplies its
+//! own runtime.
 
 mod admin;
 mod api;
@@ -10,22 +10,29 @@ mod coordinator;
 mod loggers;
 mod metrics;
 mod net;
-#[doc(hidden)]
-pub mod parsers;
 mod partition;
 mod peer;
 mod promise;
-mod security;
 mod server;
 mod shard;
 mod telemetry;
-mod transport;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use reactor::{log_limit, timeout};
 pub use server::simulated;
+
+mod security {
+    pub(crate) use ::security::sasl::*;
+    pub(crate) mod exchange {
+        pub(crate) use ::security::sasl::step::*;
+    }
+}
+mod transport {
+    pub(crate) use ::security::tls::{conn as tls, *};
+    pub(crate) use ::security::web;
+}
 
 /// The entry point of the binary.
 pub fn main() -> ExitCode {

@@ -3,5 +3,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    millstream::parsers::keys(bytes);
+    security::parsers::keys(bytes);
 });

@@ -3,5 +3,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    millstream::parsers::rules(bytes);
+    security::parsers::rules(bytes);
 });

@@ -3,11 +3,11 @@
 //! In TOML a dotted name creates nested tables. They are flattened again, so that `log.segment.bytes = 5`,
 //! `[log.segment]` with `bytes = 5`, and `"log.segment.bytes" = 5` are equivalent.
 
+use security::properties::encoding::{Decoded, decode, latin_1};
+use security::properties::{self, BAD_ESCAPE, Position, Property};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::encoding::{Decoded, decode, latin_1};
-use super::properties;
 use super::values::{Origin, Problem};
 
 /// The settings in a file, in no particular order.
@@ -48,21 +48,17 @@ pub(super) fn read(path: &str, bytes: &[u8]) -> Result<File, Vec<Problem>> {
         Decoded::Latin1(text) => (text, false),
     };
     let is_named = |extension: &str| path.to_ascii_lowercase().ends_with(extension);
-    let read_properties = || {
-        let entries = properties::read(path, &text)?;
-        Ok(File { is_properties: true, entries, cores: Vec::new() })
-    };
     if is_named(".properties") {
         if text.trim().is_empty() {
             // An empty file is an error, because the defaults would start a new cluster in another directory.
             let origin = TomlSource { path, text: &text }.origin(0);
             return Err(vec![Problem { origin, message: "the file is empty".to_owned() }]);
         }
-        return read_properties();
+        return read_properties(path, &text);
     }
     match read_toml(path, &text) {
-        Err(_) if !is_named(".toml") && properties::looks_like_properties(&text) => read_properties(),
-        Err(mut problems) if properties::looks_like_properties(&text) => {
+        Err(_) if !is_named(".toml") && looks_like_properties(&text) => read_properties(path, &text),
+        Err(mut problems) if looks_like_properties(&text) => {
             problems.iter_mut().for_each(|problem| problem.message.push_str(PROPERTIES_HINT));
             Err(problems)
         }
@@ -83,9 +79,32 @@ const PROPERTIES_HINT: &str =
 /// Returns the value that Apache Kafka would read for `entry`, if it differs. Kafka decodes every properties
 /// file as Latin-1.
 pub(super) fn misread_by_kafka(entry: &Entry, bytes: &[u8]) -> Option<String> {
-    let entries = properties::read("", &latin_1(bytes)).ok()?;
+    let entries = properties::read(&latin_1(bytes)).ok()?;
     let text = entries.into_iter().find(|it| it.name == entry.name)?.text;
     (text != entry.text).then_some(text)
+}
+
+fn read_properties(path: &str, text: &str) -> Result<File, Vec<Problem>> {
+    let origin = |Position { line, column }| Origin::File { path: path.to_owned(), line, column };
+    let entry = |Property { name, text, name_at, value_at }| Entry {
+        name,
+        text,
+        name_at: origin(name_at),
+        value_at: origin(value_at),
+    };
+    let problem = |at| Problem { origin: origin(at), message: BAD_ESCAPE.to_owned() };
+    let found =
+        properties::read(text).map_err(|positions| positions.into_iter().map(problem).collect::<Vec<_>>())?;
+    Ok(File { is_properties: true, entries: found.into_iter().map(entry).collect(), cores: Vec::new() })
+}
+
+/// Whether text that is not valid TOML looks like a properties file: it has no quotes, lists or tables.
+fn looks_like_properties(text: &str) -> bool {
+    let looks_like_toml = |text: &str| text.starts_with(['"', '\'', '[', '{']);
+    properties::read(text).is_ok_and(|entries| {
+        !entries.is_empty()
+            && entries.iter().all(|it| !looks_like_toml(&it.name) && !looks_like_toml(&it.text))
+    })
 }
 
 fn read_toml(path: &str, text: &str) -> Result<File, Vec<Problem>> {
@@ -282,5 +301,13 @@ mod tests {
             shown("\"max.connections\" = 5\nmax.connections.per.ip = 6"),
             "max.connections.per.ip=6 f:2:1 f:2:26\nmax.connections=5 f:1:1 f:1:21"
         );
+    }
+
+    #[test]
+    fn quoted_text_is_not_a_properties_file() {
+        assert!(looks_like_properties("log.dirs=/a\nlisteners=PLAINTEXT://:9092"));
+        for toml in ["a = 'b'\nc = d", "[kafka]\na = b", "a = [1\n", "", "# nothing"] {
+            assert!(!looks_like_properties(toml), "{toml}");
+        }
     }
 }

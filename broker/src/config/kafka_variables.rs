@@ -3,8 +3,9 @@
 
 use std::path::Path;
 
+use security::properties;
+
 use super::file::Entry;
-use super::properties;
 use super::providers::ExternalSources;
 use super::values::{Origin, Problem};
 use super::variables::IN_IMAGE;

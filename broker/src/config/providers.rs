@@ -11,9 +11,9 @@ use cluster::access::JavaRegex;
 use cluster::setting::has_reference;
 
 use super::file::Entry;
+use super::secrets;
 use super::values::{Origin, Problem, Values};
 use super::variables::to_variable_form;
-use super::{client_properties, secrets};
 
 /// Reads a file, or returns the reason for the failure.
 pub(crate) type ReadFile = fn(&Path) -> Result<Vec<u8>, String>;
@@ -202,7 +202,7 @@ impl Provider {
             return String::from_utf8(bytes).map_err(|_| "the file is not valid UTF-8".to_owned());
         }
         let bytes = self.read(Path::new(path), external)?;
-        let mut entries = client_properties::read(path, &bytes).map_err(|error| error.to_string())?;
+        let mut entries = security::client_properties::read(path, &bytes)?;
         entries.remove(key).ok_or_else(|| format!("the file has no `{key}`"))
     }
 

@@ -7,137 +7,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::access::KerberosNames;
+use security::Secret;
+use security::java_options::{JavaOptions, KRB5_FILE, KRB5_REALM};
+pub(crate) use security::sasl::Mechanism;
+use security::sasl::credentials::required_entry;
+pub(crate) use security::sasl::credentials::{ClientCredentials, client_entry};
+use security::sasl::settings::{Gssapi, Users};
+pub(crate) use security::sasl::settings::{OauthBearer, Sasl};
 
-use super::jaas::JaasEntry;
-use super::java_options::{JavaOptions, KRB5_FILE, KRB5_REALM};
 use super::listeners::Listener;
 use super::values::{Problem, Values};
-use crate::transport::settings::{Secret, SslSettings};
-pub(crate) use jaas_modules::client_entry;
-use jaas_modules::{JaasModules, required};
+use jaas_modules::JaasModules;
 
-/// Passwords by user name.
-pub(crate) type Users = BTreeMap<String, Secret>;
-
-/// A SASL mechanism.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Mechanism {
-    Plain,
-    ScramSha256,
-    ScramSha512,
-    OauthBearer,
-    Gssapi,
+/// Returns this node's credentials for connecting to other nodes through `listener`. `setting` is the setting
+/// that selects the mechanism.
+pub(crate) fn node_credentials(
+    values: &Values,
+    listener: &str,
+    setting: &str,
+) -> Result<ClientCredentials, String> {
+    credentials(&JaasModules { values, listener, java: &JavaOptions::of_process() }, setting)
 }
 
-const MECHANISMS: &[(Mechanism, &str, &str)] = &[
-    (Mechanism::Plain, "PLAIN", "PlainLoginModule"),
-    (Mechanism::ScramSha256, "SCRAM-SHA-256", "ScramLoginModule"),
-    (Mechanism::ScramSha512, "SCRAM-SHA-512", "ScramLoginModule"),
-    (Mechanism::OauthBearer, "OAUTHBEARER", "OAuthBearerLoginModule"),
-    (Mechanism::Gssapi, "GSSAPI", "Krb5LoginModule"),
-];
-
-impl Mechanism {
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
-        MECHANISMS.iter().find(|(_, known, _)| *known == name).map(|(mechanism, ..)| *mechanism)
-    }
-
-    fn row(self) -> &'static (Self, &'static str, &'static str) {
-        MECHANISMS
-            .iter()
-            .find(|(mechanism, ..)| *mechanism == self)
-            .expect("every mechanism is in MECHANISMS")
-    }
-
-    pub(crate) fn name(self) -> &'static str {
-        self.row().1
-    }
-
-    /// Returns the name of the mechanism's JAAS module class.
-    fn module(self) -> &'static str {
-        self.row().2
-    }
-}
-
-/// The SASL settings of one listener.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Sasl {
-    /// The enabled mechanisms, in the order in which they are advertised.
-    pub(crate) mechanisms: Vec<Mechanism>,
-    /// The users of the PLAIN mechanism.
-    pub(crate) users: Users,
-    pub(crate) oauthbearer: Option<OauthBearer>,
-    pub(crate) gssapi: Option<Arc<Gssapi>>,
-    /// The session lifetime by mechanism. Mechanisms without a limit have no entry.
-    max_reauth_ms: BTreeMap<Mechanism, i64>,
-}
-
-impl Sasl {
-    pub(crate) fn max_reauth_ms(&self, mechanism: Mechanism) -> Option<i64> {
-        self.max_reauth_ms.get(&mechanism).copied()
-    }
-
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.mechanisms.iter().map(|mechanism| mechanism.name().to_owned()).collect()
-    }
-}
-
-/// The credentials that a client authenticates with.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClientCredentials {
-    pub(crate) mechanism: Mechanism,
-    pub(crate) user: String,
-    pub(crate) password: Secret,
-    /// Whether the user and password are those of a delegation token.
-    pub(crate) is_delegation_token: bool,
-}
-
-impl ClientCredentials {
-    /// Returns this node's credentials for connecting to other nodes through `listener`. `setting` is the
-    /// setting that selects the mechanism.
-    pub(crate) fn of_node(values: &Values, listener: &str, setting: &str) -> Result<Self, String> {
-        Self::of_listener(&JaasModules { values, listener, java: &JavaOptions::of_process() }, setting)
-    }
-
-    fn of_listener(modules: &JaasModules<'_>, setting: &str) -> Result<Self, String> {
-        let name = modules.values.narrowed_to(modules.listener).text(setting).unwrap_or_default();
-        let mechanism = Self::supported(&name)?;
-        Self::with(mechanism, modules.find(mechanism)?)
-    }
-
-    /// Returns credentials for an OAuth bearer token.
-    pub(crate) fn bearer(token: String) -> Self {
-        let password = Secret(Some(token));
-        Self { mechanism: Mechanism::OauthBearer, user: String::new(), password, is_delegation_token: false }
-    }
-
-    /// Builds credentials from the values of `sasl.mechanism` and `sasl.jaas.config`.
-    pub(crate) fn of(mechanism: &str, jaas: Option<&str>) -> Result<Self, String> {
-        let mechanism = Self::supported(mechanism)?;
-        Self::with(mechanism, client_entry(mechanism, jaas, &JavaOptions::of_process())?)
-    }
-
-    fn supported(mechanism: &str) -> Result<Mechanism, String> {
-        let known = Mechanism::from_name(mechanism);
-        known.filter(|it| !matches!(it, Mechanism::Gssapi | Mechanism::OauthBearer)).ok_or_else(|| {
-            format!(
-                "SASL mechanism `{mechanism}` is not supported for outgoing connections; use PLAIN or SCRAM"
-            )
-        })
-    }
-
-    fn with(mechanism: Mechanism, entry: Option<JaasEntry>) -> Result<Self, String> {
-        let entry = required(entry, mechanism, "username and password")?;
-        let (Some(user), Some(password)) = (entry.option("username"), entry.option("password")) else {
-            return Err(format!("{} has no username, or no password", entry.source));
-        };
-        Ok(Self {
-            mechanism,
-            user: user.to_owned(),
-            password: Secret(Some(password.to_owned())),
-            is_delegation_token: entry.option("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true")),
-        })
-    }
+fn credentials(modules: &JaasModules<'_>, setting: &str) -> Result<ClientCredentials, String> {
+    let name = modules.values.narrowed_to(modules.listener).text(setting).unwrap_or_default();
+    let mechanism = ClientCredentials::supported(&name)?;
+    ClientCredentials::from_entry(mechanism, modules.find(mechanism)?)
 }
 
 /// The settings of delegation tokens, which the cluster itself issues.
@@ -161,37 +56,6 @@ pub(super) fn delegation_tokens(values: &Values) -> Option<DelegationTokens> {
         lifetime_ms: values.long("delegation.token.expiry.time.ms"),
         check_interval: Duration::from_millis(check_ms),
     })
-}
-
-/// The broker's Kerberos identity, and the rules that map client principals to user names.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Gssapi {
-    pub(crate) keytab: String,
-    /// If `None`, any principal with a key in the keytab is accepted.
-    pub(crate) principal: Option<String>,
-    /// The mapping rules. They use the realm of `principal` only if Kerberos has no default realm.
-    pub(crate) names: KerberosNames,
-    /// Overrides `default_realm` of krb5.conf.
-    pub(crate) default_realm: Option<String>,
-}
-
-/// The settings for validating OAuth bearer tokens.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct OauthBearer {
-    pub(crate) jwks_url: String,
-    /// The TLS settings for an `https:` URL.
-    pub(crate) https: SslSettings,
-    pub(crate) refresh_ms: u64,
-    pub(crate) retry_ms: u64,
-    pub(crate) retry_max_ms: u64,
-    pub(crate) issuer: String,
-    /// True only if no issuer is configured.
-    pub(crate) allows_any_issuer: bool,
-    /// The accepted audiences. If empty, any audience is accepted.
-    pub(crate) audience: Vec<String>,
-    /// The claim that contains the user name.
-    pub(crate) user_claim: String,
-    pub(crate) clock_skew_ms: i64,
 }
 
 const SERVICE: &str = "sasl.kerberos.service.name";
@@ -259,10 +123,10 @@ fn of(own: &Values, modules: &JaasModules<'_>) -> Result<Sasl, (&'static str, St
             sasl.users = users(modules).map_err(|cause| (JAAS, cause))?;
         }
         if mechanism == Mechanism::OauthBearer {
-            sasl.oauthbearer = Some(OauthBearer::of(&values, modules)?);
+            sasl.oauthbearer = Some(oauthbearer(&values, modules)?);
         }
         if mechanism == Mechanism::Gssapi {
-            sasl.gssapi = Some(Arc::new(Gssapi::of(&values, modules)?));
+            sasl.gssapi = Some(Arc::new(gssapi(&values, modules)?));
         }
         let max_reauth_ms = values.long(REAUTH);
         if max_reauth_ms > 0 {
@@ -288,86 +152,82 @@ fn reject_plug_in(values: &Values) -> Result<(), (&'static str, String)> {
     }
 }
 
-impl Gssapi {
-    fn of(values: &Values, modules: &JaasModules<'_>) -> Result<Self, (&'static str, String)> {
-        const NEEDED: &str = "keyTab=\"FILE\" principal=\"kafka/HOST@REALM\"";
-        let entry =
-            modules.find(Mechanism::Gssapi).and_then(|entry| required(entry, Mechanism::Gssapi, NEEDED));
-        let entry = entry.map_err(|cause| (JAAS, cause))?;
-        let (Some(keytab), Some(principal)) = (entry.option("keyTab"), entry.option("principal")) else {
-            return Err((JAAS, format!("GSSAPI needs {NEEDED} in {}", entry.source)));
-        };
-        // The Kerberos library silently ignores a configuration file that is missing.
-        if let Some(path) = modules.java.property(KRB5_FILE) {
-            modules.java.read(KRB5_FILE, path).map_err(|cause| (ENABLED, cause))?;
-        }
-        let default_realm = modules.java.property(KRB5_REALM);
-        // If the principal has no realm, the library adds the one from krb5.conf.
-        let principal = match default_realm {
-            Some(realm) if !principal.contains('@') => format!("{principal}@{realm}"),
-            _ => principal.to_owned(),
-        };
-        let (name, realm) = principal.rsplit_once('@').unwrap_or((&principal, ""));
-        // Kafka: clients request a ticket for this service name, for which the broker would have no key.
-        let service = values.text(SERVICE).or_else(|| entry.option("serviceName").map(str::to_owned));
-        if let Some(service) = service.filter(|it| name.split('/').next() != Some(it.as_str())) {
-            return Err((SERVICE, format!("`{SERVICE}` is {service}, but the key is that of {principal}")));
-        }
-        let rules = values.list(LOCAL_RULES).unwrap_or_default();
-        Ok(Self {
-            keytab: keytab.strip_prefix("file:").unwrap_or(keytab).to_owned(),
-            names: KerberosNames::parse(&rules, realm).map_err(|why| (LOCAL_RULES, why))?,
-            principal: Some(principal),
-            default_realm: default_realm.map(str::to_owned),
-        })
+fn gssapi(values: &Values, modules: &JaasModules<'_>) -> Result<Gssapi, (&'static str, String)> {
+    const NEEDED: &str = "keyTab=\"FILE\" principal=\"kafka/HOST@REALM\"";
+    let entry =
+        modules.find(Mechanism::Gssapi).and_then(|entry| required_entry(entry, Mechanism::Gssapi, NEEDED));
+    let entry = entry.map_err(|cause| (JAAS, cause))?;
+    let (Some(keytab), Some(principal)) = (entry.option("keyTab"), entry.option("principal")) else {
+        return Err((JAAS, format!("GSSAPI needs {NEEDED} in {}", entry.source)));
+    };
+    // The Kerberos library silently ignores a configuration file that is missing.
+    if let Some(path) = modules.java.property(KRB5_FILE) {
+        modules.java.read(KRB5_FILE, path).map_err(|cause| (ENABLED, cause))?;
     }
+    let default_realm = modules.java.property(KRB5_REALM);
+    // If the principal has no realm, the library adds the one from krb5.conf.
+    let principal = match default_realm {
+        Some(realm) if !principal.contains('@') => format!("{principal}@{realm}"),
+        _ => principal.to_owned(),
+    };
+    let (name, realm) = principal.rsplit_once('@').unwrap_or((&principal, ""));
+    // Kafka: clients request a ticket for this service name, for which the broker would have no key.
+    let service = values.text(SERVICE).or_else(|| entry.option("serviceName").map(str::to_owned));
+    if let Some(service) = service.filter(|it| name.split('/').next() != Some(it.as_str())) {
+        return Err((SERVICE, format!("`{SERVICE}` is {service}, but the key is that of {principal}")));
+    }
+    let rules = values.list(LOCAL_RULES).unwrap_or_default();
+    Ok(Gssapi {
+        keytab: keytab.strip_prefix("file:").unwrap_or(keytab).to_owned(),
+        names: KerberosNames::parse(&rules, realm).map_err(|why| (LOCAL_RULES, why))?,
+        principal: Some(principal),
+        default_realm: default_realm.map(str::to_owned),
+    })
 }
 
-impl OauthBearer {
-    fn of(values: &Values, modules: &JaasModules<'_>) -> Result<Self, (&'static str, String)> {
-        let needed = |name: &'static str, why: &str| {
-            let missing = || (name, format!("OAUTHBEARER needs `{name}`: {why}"));
-            values.text(name).filter(|text| !text.is_empty()).ok_or_else(missing)
-        };
-        let jwks_url = needed("sasl.oauthbearer.jwks.endpoint.url", "the URL of the keys that sign tokens")?;
-        if !["file:", "http://", "https://"].iter().any(|scheme| jwks_url.starts_with(scheme)) {
-            const JWKS: &str = "sasl.oauthbearer.jwks.endpoint.url";
-            return Err((JWKS, format!("`{JWKS}` is neither file:, http: nor https:")));
-        }
-        let issuer = needed("sasl.oauthbearer.expected.issuer", "the issuer whose tokens are accepted");
-        let allows_any_issuer = issuer.is_err() && values.boolean(ANY_ISSUER);
-        let issuer = if allows_any_issuer { String::new() } else { issuer? };
-        let audience = values.list(AUDIENCE).unwrap_or_default();
-        if audience.is_empty() && !values.boolean(ANY_AUDIENCE) {
-            let why = "the audience that tokens must be issued for; omit it only if no other service uses the \
-                 same identity provider";
-            return Err((
-                AUDIENCE,
-                format!("OAUTHBEARER needs `{AUDIENCE}`: {why}, and `{ANY_AUDIENCE}` is set"),
-            ));
-        }
-        let ms = |name: &str| u64::try_from(values.long(name)).unwrap_or(0);
-        // Only `ssl.` options are used, so the entry may be absent or for another mechanism.
-        let entry = modules.find(Mechanism::OauthBearer).map(Option::unwrap_or_default);
-        Ok(Self {
-            jwks_url,
-            https: entry.and_then(|it| it.https_settings(modules.java)).map_err(|cause| (JAAS, cause))?,
-            refresh_ms: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
-            retry_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
-            retry_max_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
-            issuer,
-            allows_any_issuer,
-            audience,
-            user_claim: values.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
-            clock_skew_ms: values.long("sasl.oauthbearer.clock.skew.seconds").max(0) * 1000,
-        })
+fn oauthbearer(values: &Values, modules: &JaasModules<'_>) -> Result<OauthBearer, (&'static str, String)> {
+    let needed = |name: &'static str, why: &str| {
+        let missing = || (name, format!("OAUTHBEARER needs `{name}`: {why}"));
+        values.text(name).filter(|text| !text.is_empty()).ok_or_else(missing)
+    };
+    let jwks_url = needed("sasl.oauthbearer.jwks.endpoint.url", "the URL of the keys that sign tokens")?;
+    if !["file:", "http://", "https://"].iter().any(|scheme| jwks_url.starts_with(scheme)) {
+        const JWKS: &str = "sasl.oauthbearer.jwks.endpoint.url";
+        return Err((JWKS, format!("`{JWKS}` is neither file:, http: nor https:")));
     }
+    let issuer = needed("sasl.oauthbearer.expected.issuer", "the issuer whose tokens are accepted");
+    let allows_any_issuer = issuer.is_err() && values.boolean(ANY_ISSUER);
+    let issuer = if allows_any_issuer { String::new() } else { issuer? };
+    let audience = values.list(AUDIENCE).unwrap_or_default();
+    if audience.is_empty() && !values.boolean(ANY_AUDIENCE) {
+        let why = "the audience that tokens must be issued for; omit it only if no other service uses the \
+             same identity provider";
+        return Err((
+            AUDIENCE,
+            format!("OAUTHBEARER needs `{AUDIENCE}`: {why}, and `{ANY_AUDIENCE}` is set"),
+        ));
+    }
+    let ms = |name: &str| u64::try_from(values.long(name)).unwrap_or(0);
+    // Only `ssl.` options are used, so the entry may be absent or for another mechanism.
+    let entry = modules.find(Mechanism::OauthBearer).map(Option::unwrap_or_default);
+    Ok(OauthBearer {
+        jwks_url,
+        https: entry.and_then(|it| it.https_settings(modules.java)).map_err(|cause| (JAAS, cause))?,
+        refresh_ms: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
+        retry_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
+        retry_max_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
+        issuer,
+        allows_any_issuer,
+        audience,
+        user_claim: values.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
+        clock_skew_ms: values.long("sasl.oauthbearer.clock.skew.seconds").max(0) * 1000,
+    })
 }
 
 fn users(modules: &JaasModules<'_>) -> Result<Users, String> {
     const NEEDED: &str = "user_alice=\"PASSWORD\"";
     let entry =
-        required(modules.find(Mechanism::Plain)?, Mechanism::Plain, &format!("users, as in {NEEDED}"))?;
+        required_entry(modules.find(Mechanism::Plain)?, Mechanism::Plain, &format!("users, as in {NEEDED}"))?;
     let users: Users =
         entry.options_with_prefix("user_").map(|(name, it)| (name.to_owned(), it.clone())).collect();
     if users.is_empty() {

@@ -4,7 +4,7 @@
 use cluster::metadata::SecurityProtocol;
 
 use super::ServerError;
-use crate::config::sasl::ClientCredentials;
+use crate::config::sasl::node_credentials;
 use crate::config::values::Values;
 use crate::config::{Config, HTTP, Listener};
 use crate::peer::{ClientKey, Credentials};
@@ -137,7 +137,7 @@ fn credentials(
         ClientKey::read(listener, settings)
     });
     let key_error = |source| ServerError::Keys { listener: listener.to_owned(), source };
-    let sasl = protocol.uses_sasl().then(|| ClientCredentials::of_node(&config.values, listener, mechanism));
+    let sasl = protocol.uses_sasl().then(|| node_credentials(&config.values, listener, mechanism));
     let sasl = sasl.transpose().map_err(|why| StoreError::Setting(mechanism, why));
     Ok(Credentials { tls: tls.transpose().map_err(key_error)?, sasl: sasl.map_err(key_error)? })
 }

@@ -23,7 +23,6 @@ mod log_cleaning;
 mod log_dir_moves;
 mod metadata;
 mod operators;
-mod parsers;
 mod quotas;
 mod resource_limits;
 mod responses;

@@ -1,8 +1,10 @@
 //! Finds the JAAS entry for a SASL mechanism, in `sasl.jaas.config` or in the JAAS file.
 
-use super::{JAAS, Mechanism};
-use crate::config::jaas::{JaasEntry, JaasFile};
-use crate::config::java_options::JavaOptions;
+use security::jaas::{JaasEntry, JaasFile};
+use security::java_options::JavaOptions;
+use security::sasl::Mechanism;
+
+use super::JAAS;
 use crate::config::values::Values;
 
 /// The JAAS configuration of one listener.
@@ -31,32 +33,3 @@ impl JaasModules<'_> {
 }
 
 const SERVER: &str = "KafkaServer";
-
-/// Returns a client's entry: `sasl.jaas.config`, or else section `KafkaClient` of the JAAS file.
-pub(crate) fn client_entry(
-    mechanism: Mechanism,
-    setting: Option<&str>,
-    java: &JavaOptions,
-) -> Result<Option<JaasEntry>, String> {
-    match setting {
-        Some(text) => JaasEntry::parse(text).map(Some),
-        None => Ok(JaasFile::read(java)?.and_then(|file| file.entry(&["KafkaClient"], mechanism.module()))),
-    }
-}
-
-/// Fails unless there is an entry for this mechanism's module.
-pub(super) fn required(
-    entry: Option<JaasEntry>,
-    mechanism: Mechanism,
-    example: &str,
-) -> Result<JaasEntry, String> {
-    let (name, module) = (mechanism.name(), mechanism.module());
-    match entry {
-        Some(entry) if entry.module == module => Ok(entry),
-        Some(entry) => Err(format!("{} of {name} is for {}, not {module}", entry.source, entry.module)),
-        None => Err(format!(
-            "{name} needs a {module} with {example}: set `{JAAS}`, or add it to a JAAS file that \
-             `-Djava.security.auth.login.config` in KAFKA_OPTS names"
-        )),
-    }
-}

@@ -1,3 +1,5 @@
+use security::sasl::credentials::client_entry;
+
 use super::*;
 use crate::config::values::Origin;
 
@@ -70,7 +72,7 @@ fn nodes_and_tools_authenticate_with_the_jaas_file() {
     let setting = "sasl.mechanism.inter.broker.protocol";
     let credentials = |listener, mechanism| {
         let (values, java) = (&values(&[(setting, mechanism)]), &java(OPTIONS));
-        let credentials = ClientCredentials::of_listener(&JaasModules { values, listener, java }, setting)?;
+        let credentials = credentials(&JaasModules { values, listener, java }, setting)?;
         Ok::<_, String>(format!("{}:{}", credentials.user, credentials.password.0.unwrap()))
     };
     assert_eq!(credentials("OUTER", "PLAIN").unwrap(), "admin:a");

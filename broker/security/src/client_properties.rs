@@ -1,0 +1,15 @@
+//! Reads a Kafka client's properties file, which the command line accepts as Kafka's own tools do.
+
+use std::collections::BTreeMap;
+
+use crate::properties::encoding::{Decoded, decode};
+use crate::properties::{self, BAD_ESCAPE};
+
+/// Returns the properties by name. The error has one line for each invalid property.
+pub fn read(path: &str, bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    let (Decoded::Unicode(text) | Decoded::Latin1(text)) = decode(bytes);
+    let entries = properties::read(&text).map_err(|positions| {
+        positions.iter().map(|at| format!("{path}:{at}: {BAD_ESCAPE}")).collect::<Vec<_>>().join("\n")
+    })?;
+    Ok(entries.into_iter().map(|entry| (entry.name, entry.text)).collect())
+}

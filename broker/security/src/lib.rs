@@ -1,0 +1,17 @@
+//! TLS, SASL authentication and their settings, for both servers and clients.
+//!
+//! Settings use Kafka's names and formats: `ssl.*` and `sasl.*` properties, JAAS entries, and the Java system
+//! properties in `KAFKA_OPTS`. Authorization is in `cluster::access`.
+
+pub mod client_properties;
+pub mod jaas;
+pub mod java_options;
+#[doc(hidden)]
+pub mod parsers;
+pub mod properties;
+pub mod sasl;
+mod secret;
+pub mod tls;
+pub mod web;
+
+pub use secret::Secret;

@@ -1,0 +1,141 @@
+//! The fixture tokens were signed with OpenSSL. Each is valid from second 1000 to 2000, except for the defect
+//! in its name.
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING,
+    EcdsaKeyPair, Ed25519KeyPair, KeyPair,
+};
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+
+use super::*;
+
+const JWKS: &[u8] = include_bytes!("../../../../tests/fixtures/jwt/jwks.json");
+const TOKENS: &str = include_str!("../../../../tests/fixtures/jwt/tokens.tsv");
+
+fn config() -> OauthBearer {
+    OauthBearer {
+        issuer: "https://issuer.example".to_owned(),
+        audience: vec!["kafka".to_owned()],
+        user_claim: "sub".to_owned(),
+        clock_skew_ms: 30_000,
+        ..OauthBearer::default()
+    }
+}
+
+fn validated(token: &str, now_s: i64) -> Result<Bearer, TokenError> {
+    validate(token, &Jwks::parse(JWKS).unwrap(), &config(), now_s * 1000)
+}
+
+#[test]
+fn fixture_tokens_have_the_expected_results() {
+    for (name, token) in TOKENS.lines().map(|line| line.split_once('\t').unwrap()) {
+        let validated = validated(token, 1500);
+        if name.starts_with("good") {
+            assert_eq!(validated, Ok(Bearer { user: "alice".to_owned(), expires_ms: 2_000_000 }), "{name}");
+        } else {
+            assert_eq!(format!("{:?}", validated.unwrap_err()), name);
+        }
+    }
+}
+
+#[test]
+fn clock_skew_is_tolerated_and_tampering_is_detected() {
+    let good = TOKENS.lines().next().unwrap().split_once('\t').unwrap().1;
+    for (now_s, is_good) in [(900, true), (2029, true), (2031, false)] {
+        assert_eq!(validated(good, now_s).is_ok(), is_good, "{now_s}");
+    }
+    let (_, from_1900) = TOKENS.rsplit_once("Early\t").unwrap();
+    for (now_s, is_good) in [(1869, false), (1871, true)] {
+        assert_eq!(validated(from_1900.lines().next().unwrap(), now_s).is_ok(), is_good, "{now_s}");
+    }
+    for at in 0..good.len() {
+        let mut bytes = good.as_bytes().to_vec();
+        bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
+        let changed = String::from_utf8(bytes).unwrap();
+        // This includes the last character, which has some unused bits.
+        assert!(validated(&changed, 1500).is_err(), "{at}");
+    }
+    for bad in ["", ".", "..", "a.b.c", "....", "e30.e30."] {
+        assert!(validated(bad, 1500).is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn key_sets_without_a_usable_key_are_rejected() {
+    for bad in [
+        "",
+        "{}",
+        "[]",
+        r#"{"keys":[]}"#,
+        r#"{"keys":[{"kty":"oct","k":"AAAA"}]}"#,
+        r#"{"keys":[{"kty":"RSA"}]}"#,
+    ] {
+        assert!(Jwks::parse(bad.as_bytes()).and_then(|keys| keys.check_usable()).is_err(), "{bad}");
+    }
+}
+
+/// Generates a key pair. Returns the public key as a JWK, and the signature of `signed`.
+fn sign(algorithm: &str, signed: &str) -> (Value, Vec<u8>) {
+    let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+    let (curve, signing) = match algorithm {
+        "ES256" => ("P-256", &ECDSA_P256_SHA256_FIXED_SIGNING),
+        "ES384" => ("P-384", &ECDSA_P384_SHA384_FIXED_SIGNING),
+        "ES512" => ("P-521", &ECDSA_P521_SHA512_FIXED_SIGNING),
+        _ => {
+            let pair = Ed25519KeyPair::generate().unwrap();
+            let key = json!({"kty": "OKP", "crv": "Ed25519", "x": encode(pair.public_key().as_ref())});
+            return (key, pair.sign(signed.as_bytes()).as_ref().to_vec());
+        }
+    };
+    let pair = EcdsaKeyPair::generate(signing).unwrap();
+    let point = &pair.public_key().as_ref()[1..];
+    let (x, y) = point.split_at(point.len() / 2);
+    let key = json!({"kty": "EC", "crv": curve, "x": encode(x), "y": encode(y)});
+    (key, pair.sign(&SystemRandom::new(), signed.as_bytes()).unwrap().as_ref().to_vec())
+}
+
+/// Merges `changes` into `base` as text, so that it can contain duplicate members.
+fn changed(mut base: Value, changes: &str) -> String {
+    base.as_object_mut().unwrap().retain(|name, _| !changes.contains(&format!("\"{name}\":")));
+    let texts = [base.to_string(), changes.to_owned()];
+    let members = texts.iter().map(|text| &text[1..text.len() - 1]).filter(|it| !it.is_empty());
+    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+}
+
+#[test]
+fn keys_headers_and_claims_are_validated_as_in_kafka() {
+    let table = include_str!("../../../../tests/fixtures/jwt/kafka_results.tsv");
+    let config = OauthBearer { issuer: "issuer".to_owned(), ..config() };
+    let rows: Vec<_> = table.lines().filter(|line| !line.starts_with('#')).collect();
+    assert!(rows.len() > 100, "the table is incomplete");
+    for row in rows {
+        let columns: Vec<_> = row.split('\t').collect();
+        let [algorithm, key, header, claims, .., expected] = columns[..] else { panic!("{row}") };
+        let valid =
+            json!({"iss": "issuer", "aud": "kafka", "sub": "alice", "iat": 1000, "exp": 4_000_000_000u32});
+        let parts = [changed(json!({"alg": algorithm}), header), changed(valid, claims)];
+        let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
+        let (public, signature) = sign(algorithm, &signed);
+        let keys = Jwks::parse(format!(r#"{{"keys":[{}]}}"#, changed(public, key)).as_bytes()).unwrap();
+        let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
+        let user = validate(&token, &keys, &config, 1_800_000_000_000).ok().map(|bearer| bearer.user);
+        assert_eq!(user, serde_json::from_str::<Option<String>>(expected).unwrap(), "{row}");
+    }
+}
+
+#[test]
+fn numbers_of_keys_may_have_leading_zeros_and_padding() {
+    let mut set: Value = serde_json::from_slice(JWKS).unwrap();
+    for key in set["keys"].as_array_mut().unwrap() {
+        for name in ["n", "e", "x", "y"] {
+            let Some(number) = key[name].as_str() else { continue };
+            key[name] = STANDARD.encode([vec![0], URL_SAFE_NO_PAD.decode(number).unwrap()].concat()).into();
+        }
+    }
+    let keys = Jwks::parse(set.to_string().as_bytes()).unwrap();
+    for line in TOKENS.lines().filter(|line| line.starts_with("good")) {
+        assert!(validate(line.split_once('\t').unwrap().1, &keys, &config(), 1_500_000).is_ok(), "{line}");
+    }
+}

@@ -1,0 +1,290 @@
+//! A TLS connection on top of a plain connection.
+//!
+//! An idle connection holds no buffer. Handshakes are computed on helper threads, so that thousands of new
+//! clients do not delay established ones.
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, IoSlice};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use reactor::offload::offload_promptly;
+use reactor::timeout::with_timeout;
+use reactor::{Conn, Socket, host};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::Acceptor;
+use rustls::{ClientConfig, ContentType, ServerConfig};
+use storage::disk::{Class, LocalFuture};
+
+use self::handshake::{Handshake, MESSAGE_BYTES_MAX};
+use self::records::{RECORD_BYTES_MAX, RecordLayer};
+use super::configs::ServerConfigs;
+use super::failure::explain;
+
+pub(crate) mod content;
+mod handshake;
+mod records;
+
+/// Most bytes read before they are decrypted.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Most records encrypted before they are sent, which amounts to the same size.
+const CHUNK_RECORDS: usize = 16;
+/// The timeout for sending the closing alert in the background.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub struct Tls {
+    inner: Rc<dyn Conn>,
+    /// `None` once the connection is closed or has migrated to another core.
+    session: RefCell<Option<Session>>,
+    is_sending: Cell<bool>,
+}
+
+/// A connection's keys and buffered input: everything that another core needs to take it over.
+pub struct Session {
+    records: Box<RecordLayer>,
+    certificate: Option<CertificateDer<'static>>,
+    /// Encrypted input: an incomplete record, or records that did not fit into the reader's buffer.
+    received: BytesMut,
+    /// The rest of a decrypted record that fit only partly into the reader's buffer.
+    plain: Bytes,
+}
+
+impl Tls {
+    /// Performs the server side of the handshake.
+    pub async fn accept(inner: Rc<dyn Conn>, configs: Arc<ServerConfigs>) -> io::Result<Rc<Self>> {
+        let mut received = BytesMut::new();
+        read_more(&*inner, &mut received).await?;
+        if ContentType::from(received[0]) != ContentType::Handshake {
+            return Err(io::Error::other(
+                "the client does not speak TLS: set its `security.protocol` to SSL or SASL_SSL",
+            ));
+        }
+        let config = choose_config(&*inner, &configs, &mut received).await?;
+        let handshake = Handshake::server(config).map_err(io::Error::other)?;
+        Self::run_handshake(inner, Box::new(handshake), received).await
+    }
+
+    /// Performs the client side of the handshake. `name` is the expected server name.
+    pub async fn connect(inner: Rc<dyn Conn>, config: Arc<ClientConfig>, name: &str) -> io::Result<Rc<Self>> {
+        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+        let handshake = Handshake::client(config, name).map_err(io::Error::other)?;
+        Self::run_handshake(inner, Box::new(handshake), BytesMut::new()).await
+    }
+
+    async fn run_handshake(
+        inner: Rc<dyn Conn>,
+        mut handshake: Box<Handshake>,
+        mut received: BytesMut,
+    ) -> io::Result<Rc<Self>> {
+        loop {
+            let (output, outcome);
+            (handshake, received, output, outcome) = offload_promptly(move || {
+                let mut output = Vec::new();
+                let outcome = handshake.process(&mut received, &mut output);
+                (handshake, received, output, outcome)
+            })
+            .await;
+            let written = inner.write(&[output.into()]).await;
+            outcome.map_err(|error| io::Error::other(explain(&error))).and(written)?;
+            if handshake.is_complete() {
+                break;
+            }
+            read_more(&*inner, &mut received).await?;
+        }
+        let certificate = handshake.certificate();
+        let records = Box::new(handshake.into_records().map_err(io::Error::other)?);
+        Ok(Rc::new(Self::resume(inner, Session { records, certificate, received, plain: Bytes::new() })))
+    }
+
+    /// Continues an established session, such as one from another core.
+    pub fn resume(inner: Rc<dyn Conn>, session: Session) -> Self {
+        Self { inner, session: RefCell::new(Some(session)), is_sending: Cell::new(false) }
+    }
+
+    /// Releases the socket and session for migration to another core. No read or write may be in progress or
+    /// follow.
+    pub fn detach(&self) -> io::Result<(Socket, Session)> {
+        let socket = self.inner.release()?;
+        Ok((socket, self.session.take().ok_or(io::ErrorKind::NotConnected)?))
+    }
+
+    /// The peer's certificate, if it presented one.
+    pub fn certificate(&self) -> Option<CertificateDer<'static>> {
+        self.session.borrow().as_ref()?.certificate.clone()
+    }
+
+    async fn read_some(&self, into: &mut BytesMut) -> io::Result<usize> {
+        let before = into.len();
+        loop {
+            let mut received = {
+                let mut session = self.session.borrow_mut();
+                let Some(session) = session.as_mut() else { return Ok(0) };
+                session.decrypt(into);
+                // Data that was decrypted before an error is still valid, so return it first.
+                if into.len() > before || session.records.has_ended().map_err(io::Error::other)? {
+                    return Ok(into.len() - before);
+                }
+                BorrowedBuffer { bytes: session.take_read_buffer(into.capacity() - before), from: self }
+            };
+            if self.inner.read(&mut received.bytes).await? == 0 {
+                return Ok(0);
+            }
+        }
+    }
+
+    /// Encrypts up to `CHUNK_RECORDS` records from the front of `plain`.
+    fn encrypt(&self, plain: &mut &mut [IoSlice<'_>]) -> io::Result<Vec<Bytes>> {
+        let mut session = self.session.borrow_mut();
+        let session = session.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        let mut sealed = Vec::new();
+        while !plain.is_empty() && sealed.len() < CHUNK_RECORDS {
+            session.records.seal(plain, &mut sealed).map_err(io::Error::other)?;
+        }
+        Ok(sealed)
+    }
+}
+
+/// Reads until the ClientHello is complete, and leaves it in `received`. A malformed one is left to the
+/// handshake, which sends the alert.
+async fn choose_config(
+    inner: &dyn Conn,
+    configs: &ServerConfigs,
+    received: &mut BytesMut,
+) -> io::Result<Arc<ServerConfig>> {
+    let mut acceptor = Box::<Acceptor>::default();
+    let mut fed_bytes = 0;
+    while fed_bytes <= MESSAGE_BYTES_MAX {
+        if fed_bytes == received.len() {
+            read_more(inner, received).await?;
+        }
+        let Ok(bytes @ 1..) = acceptor.read_tls(&mut &received[fed_bytes..]) else { break };
+        fed_bytes += bytes;
+        match acceptor.accept() {
+            Ok(Some(accepted)) => return Ok(configs.config_for(&accepted.client_hello())),
+            Ok(None) => {}
+            Err(_) => break,
+        }
+    }
+    Ok(configs.usual.clone())
+}
+
+async fn read_more(inner: &dyn Conn, received: &mut BytesMut) -> io::Result<()> {
+    let mut more = BytesMut::new();
+    if inner.read(&mut more).await? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    received.unsplit(more);
+    Ok(())
+}
+
+impl Session {
+    /// Decrypts buffered records into `into`, as far as its capacity allows.
+    fn decrypt(&mut self, into: &mut BytesMut) {
+        // Never grow the reader's buffer, which would copy it. A reader without spare capacity gets
+        // everything.
+        let len_max = if into.capacity() > into.len() { into.capacity() } else { usize::MAX };
+        into.extend_from_slice(&self.plain.split_to(self.plain.len().min(len_max - into.len())));
+        while into.len() < len_max
+            && let Some((record_bytes, plain)) = self.records.open(&mut self.received)
+        {
+            let (fits, rest) = plain.split_at(plain.len().min(len_max - into.len()));
+            into.extend_from_slice(fits);
+            self.plain = Bytes::copy_from_slice(rest);
+            self.received.advance(record_bytes);
+        }
+        if self.received.is_empty() {
+            self.received = BytesMut::new();
+        }
+    }
+
+    /// Takes the input buffer, sized for enough complete records to fill the reader's capacity. If the reader
+    /// has no capacity, nothing is allocated until a record starts to arrive.
+    fn take_read_buffer(&mut self, reader_capacity: usize) -> BytesMut {
+        let partial = std::mem::take(&mut self.received);
+        let is_idle = partial.is_empty() && reader_capacity == 0;
+        let wanted = (reader_capacity + RECORD_BYTES_MAX).min(CHUNK_BYTES);
+        if is_idle || partial.capacity() >= wanted {
+            return partial;
+        }
+        let mut received = BytesMut::with_capacity(wanted);
+        received.extend_from_slice(&partial);
+        received
+    }
+}
+
+/// The session's input buffer, borrowed during a read. It is returned on drop, so a cancelled read loses
+/// nothing.
+struct BorrowedBuffer<'a> {
+    bytes: BytesMut,
+    from: &'a Tls,
+}
+
+impl Drop for BorrowedBuffer<'_> {
+    fn drop(&mut self) {
+        if let Some(session) = self.from.session.borrow_mut().as_mut() {
+            session.received = std::mem::take(&mut self.bytes);
+        }
+    }
+}
+
+impl Conn for Tls {
+    fn read<'a>(&'a self, into: &'a mut BytesMut) -> LocalFuture<'a, io::Result<usize>> {
+        Box::pin(self.read_some(into))
+    }
+
+    /// Waits for `bytes` minus those already buffered. Ciphertext is longer than plaintext, so this may
+    /// complete early.
+    fn arrived(&self, bytes: usize) -> LocalFuture<'_, ()> {
+        let buffered = self.session.borrow().as_ref().map_or(bytes, |it| it.received.len() + it.plain.len());
+        match bytes.saturating_sub(buffered) {
+            0 => Box::pin(std::future::ready(())),
+            bytes => self.inner.arrived(bytes),
+        }
+    }
+
+    fn write<'a>(&'a self, gather: &'a [Bytes]) -> LocalFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let mut slices: Vec<IoSlice<'_>> = gather.iter().map(|part| IoSlice::new(part)).collect();
+            let mut slices = &mut slices[..];
+            IoSlice::advance_slices(&mut slices, 0);
+            self.is_sending.set(true);
+            while !slices.is_empty() {
+                self.inner.write(&self.encrypt(&mut slices)?).await?;
+            }
+            self.is_sending.set(false);
+            Ok(())
+        })
+    }
+
+    fn peer_is_done(&self) -> bool {
+        self.inner.peer_is_done()
+    }
+
+    /// Sends a closing alert first, because some clients otherwise suspect a truncation attack.
+    fn close(&self) {
+        let Some(session) = self.session.take() else { return };
+        let mut alert =
+            session.records.into_closing_alert().filter(|_| !self.is_sending.get()).unwrap_or_default();
+        if !alert.is_empty() {
+            alert.advance(self.inner.write_now(&[IoSlice::new(&alert)]).unwrap_or(alert.len()));
+        }
+        if alert.is_empty() {
+            return self.inner.close();
+        }
+        let inner = self.inner.clone();
+        host().spawn(
+            Class::Append,
+            Box::pin(async move {
+                let _ = with_timeout(CLOSE_TIMEOUT, inner.write(&[alert])).await;
+                inner.close();
+            }),
+        );
+    }
+
+    /// Unsupported; use [`Tls::detach`].
+    fn release(&self) -> io::Result<Socket> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
