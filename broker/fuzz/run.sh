@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Searches with each target, beginning at its seeds.   run.sh [SECONDS]     What breaks one is left in artifacts/.
+# Usage: run.sh [SECONDS]
+# Runs each fuzz target, starting from its seeds. Inputs that crash a target are saved in artifacts/.
 # The parsers are safe Rust, so there is no sanitizer, and the stable compiler will do.
 set -euo pipefail
 cd "$(dirname "$0")"
 host=$(rustc --print host-tuple)
 counters=(-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares})
-# The versions that the broker is built with.
+# Use the dependency versions that the broker is built with.
 cp ../../Cargo.lock .
 RUSTFLAGS="${counters[*]}" cargo build --target "$host" --target-dir target
 for seeds in seeds/*; do

@@ -24,11 +24,11 @@ use crate::tls::jks::JavaStore;
 use crate::tls::{pem, subject};
 
 /// Feeds SASL messages, one per line, to each mechanism of a broker without users, and to a SCRAM client.
-pub fn login(bytes: &[u8]) -> bool {
+pub fn sasl(bytes: &[u8]) -> bool {
     let messages = || bytes.split(|byte| *byte == b'\n');
     let (mut sasl, security) = (Sasl::default(), Security::default());
     sasl.oauthbearer = Some(OauthBearer::default());
-    let known = AuthContext {
+    let context = AuthContext {
         sasl: &sasl,
         security: &security,
         token: &|_, _| None,
@@ -40,7 +40,7 @@ pub fn login(bytes: &[u8]) -> bool {
     let mut has_response = false;
     for mechanism in [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::OauthBearer] {
         let mut exchange = Exchange::new(mechanism);
-        for step in messages().map_while(|message| exchange.step(message, &known).ok()) {
+        for step in messages().map_while(|message| exchange.step(message, &context).ok()) {
             assert!(
                 matches!(step, Step::Continue(_)),
                 "a client authenticated with {mechanism:?} although there are no users"

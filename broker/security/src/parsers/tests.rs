@@ -41,7 +41,7 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
 
 #[test]
 fn no_mutated_sasl_message_authenticates() {
-    check("login", parsers::login);
+    check("sasl", parsers::sasl);
 }
 
 #[test]

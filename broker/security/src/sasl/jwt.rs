@@ -2,6 +2,10 @@
 //!
 //! Only asymmetric signatures are accepted. A token's `alg` must match the type of the key that it names, so
 //! neither `none` nor a public key used as an HMAC secret can authenticate a client.
+//!
+//! The signatures are verified by AWS-LC. The `jsonwebtoken` crate is not used, because it differs from Kafka:
+//! it lacks ES512, accepts a list as the issuer, and ignores a key's `use` and `key_ops`. It also reads the
+//! system clock.
 
 mod keys;
 mod object;
@@ -47,13 +51,13 @@ pub enum TokenError {
     #[error("the token has expired, or has no `exp` claim")]
     Expired,
     #[error("the token is not valid yet, or has no `iat` claim")]
-    Early,
+    NotYetValid,
     #[error("the token is from another issuer")]
     Issuer,
     #[error("the token is for another audience")]
     Audience,
     #[error("the token has no user name in the configured claim")]
-    Nobody,
+    NoUser,
 }
 
 impl From<WrongType> for TokenError {
@@ -85,7 +89,7 @@ pub(crate) fn validate(
     let user = claims.get(&config.user_claim).and_then(Value::as_str).unwrap_or_default();
     // Kafka: Java trims only ASCII, so `admin` followed by a no-break space is a different user from `admin`.
     let user = user.trim_matches(|char| char <= ' ');
-    if user.is_empty() { Err(TokenError::Nobody) } else { Ok(Bearer { user: user.to_owned(), expires_ms }) }
+    if user.is_empty() { Err(TokenError::NoUser) } else { Ok(Bearer { user: user.to_owned(), expires_ms }) }
 }
 
 /// Verifies the token's signature with one of the keys and returns its claims (RFC 7515, 5.2).
@@ -120,12 +124,12 @@ fn expiry_ms(claims: &Object, skew_ms: i64, now_ms: i64) -> Result<i64, TokenErr
     let expires_ms = claims.time_ms("exp")?.filter(|expires_ms| now_ms.saturating_sub(skew_ms) < *expires_ms);
     let expires_ms = expires_ms.ok_or(TokenError::Expired)?;
     // Kafka: `iat` is required, but not compared with the clock.
-    if !(0..=expires_ms).contains(&claims.time_ms("iat")?.ok_or(TokenError::Early)?) {
+    if !(0..=expires_ms).contains(&claims.time_ms("iat")?.ok_or(TokenError::NotYetValid)?) {
         return Err(TokenError::Invalid("iat"));
     }
     let latest_ms = now_ms.saturating_add(skew_ms).min(expires_ms);
     if claims.time_ms("nbf")?.is_some_and(|from_ms| from_ms > latest_ms) {
-        return Err(TokenError::Early);
+        return Err(TokenError::NotYetValid);
     }
     Ok(expires_ms)
 }

@@ -8,7 +8,8 @@ use x509_parser::der_parser::asn1_rs::{Any, FromDer, Tag};
 
 use super::libcrypto::{self, DecryptError, oid_name};
 
-/// An EncryptedPrivateKeyInfo.
+/// An EncryptedPrivateKeyInfo with any scheme. The `pkcs8` crate parses only PKCS#5 schemes, which excludes
+/// those of PKCS#12 and JKS.
 pub(super) struct EncryptedKey<'a> {
     /// The AlgorithmIdentifier, in DER.
     scheme: &'a [u8],

@@ -46,7 +46,7 @@ fn clock_skew_is_tolerated_and_tampering_is_detected() {
     for (now_s, is_good) in [(900, true), (2029, true), (2031, false)] {
         assert_eq!(validated(good, now_s).is_ok(), is_good, "{now_s}");
     }
-    let (_, from_1900) = TOKENS.rsplit_once("Early\t").unwrap();
+    let (_, from_1900) = TOKENS.rsplit_once("NotYetValid\t").unwrap();
     for (now_s, is_good) in [(1869, false), (1871, true)] {
         assert_eq!(validated(from_1900.lines().next().unwrap(), now_s).is_ok(), is_good, "{now_s}");
     }

@@ -3,5 +3,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    security::parsers::login(bytes);
+    security::parsers::sasl(bytes);
 });
