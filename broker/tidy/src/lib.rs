@@ -14,13 +14,13 @@ mod source;
 /// The layers of broker/src, from the top. A layer may use those below it, never one above. Modules of one
 /// row may use each other as long as they form no cycle.
 const LAYERS: &[&[&str]] = &[
-    &["main", "lib", "cli", "server", "parsers"],
+    &["main", "lib", "cli", "server"],
     &["net", "admin"],
     &["api"],
     &["shard"],
     &["partition", "coordinator", "controller"],
-    &["peer", "metadata", "security", "quotas", "telemetry"],
-    &["transport", "config", "log_limit", "loggers", "metrics", "timeout", "promise"],
+    &["peer", "metadata", "quotas", "telemetry"],
+    &["config", "loggers", "metrics", "promise"],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.
@@ -30,7 +30,8 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("storage", "storage", &["protocol"]),
     ("broker/cluster", "cluster", &["protocol"]),
     ("broker/reactor", "reactor", &["storage"]),
-    ("broker", "broker", &["protocol", "storage", "cluster", "reactor"]),
+    ("broker/security", "security", &["protocol", "storage", "cluster", "reactor"]),
+    ("broker", "broker", &["protocol", "storage", "cluster", "reactor", "security"]),
     ("broker/simulator", "simulator", &["broker", "protocol", "storage", "cluster", "reactor"]),
     ("broker/tidy", "tidy", &[]),
     ("bench-harness", "bench-harness", &["protocol"]),
