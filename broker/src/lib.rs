@@ -7,6 +7,8 @@ mod cli;
 mod config;
 mod controller;
 mod coordinator;
+#[cfg(test)]
+mod generated_docs;
 mod loggers;
 mod metrics;
 mod net;

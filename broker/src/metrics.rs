@@ -1,4 +1,5 @@
 //! Per-core metrics. They are plain numbers owned by the core; a scrape collects a snapshot from each core.
+//! [`registry`] declares the name, type, labels and help text under which each is exported.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -13,8 +14,13 @@ pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod histogram;
 pub(crate) mod membership;
+pub(crate) mod metric;
 pub(crate) mod quotas;
+#[cfg(test)]
+mod reference;
+pub(crate) mod registry;
 pub(crate) mod replication;
+pub(crate) mod state;
 
 use auth::AuthMetrics;
 use clients::ClientMetrics;
@@ -22,8 +28,10 @@ use coordinators::CoordinatorMetrics;
 use groups::GroupMetrics;
 use histogram::Histogram;
 use membership::MembershipMetrics;
+use metric::{Core, Source};
 use quotas::QuotaMetrics;
 use replication::ReplicationMetrics;
+use state::CoreState;
 
 /// The key under which requests with an unknown API key are counted.
 const UNKNOWN_API: i16 = -1;
@@ -138,112 +146,35 @@ impl Metrics {
         }
     }
 
-    fn values(&self) -> Vec<Value> {
-        vec![
-            Value::counter(
-                "connections_refused",
-                "Connections refused because of a connection limit",
-                &self.connections_refused,
-            ),
-            Value::counter("tls_handshakes_failed", "TLS handshakes that failed", &self.handshakes_failed),
-            Value::counter(
-                "connections_moved",
-                "Connections migrated to the core that owns their partitions or groups",
-                &self.connections_moved,
-            ),
-            Value::counter("core_hops", "Units of request work sent to another core", &self.hops),
-            Value::counter("produced_batches", "Batches appended for producers", &self.produced_batches),
-            Value::counter("produced_records", "Records appended for producers", &self.produced_records),
-            Value::counter("produced_bytes", "Bytes appended for producers", &self.produced_bytes),
-            Value::counter("fetched_bytes", "Record bytes returned in Fetch responses", &self.fetched_bytes),
-            Value::counter(
-                "fetch_partition_visits",
-                "Partitions visited by fetches, on the owning core and on the connection's core",
-                &self.fetch_partition_visits,
-            ),
-            Value::counter("replicated_bytes", "Record bytes fetched from leaders", &self.replicated_bytes),
-            Value::counter("deleted_segments", "Segments deleted by retention", &self.deleted_segments),
-            Value::counter("deleted_bytes", "Bytes of segments deleted by retention", &self.deleted_bytes),
-            Value::counter("cleaner_runs", "Log compaction runs", &self.cleaner_runs),
-            Value::counter("cleaner_read_bytes", "Bytes read by compaction", &self.cleaner_read_bytes),
-            Value::counter(
-                "cleaner_written_bytes",
-                "Bytes written by compaction",
-                &self.cleaner_written_bytes,
-            ),
-            Value::counter(
-                "cleaner_removed_bytes",
-                "Bytes removed by compaction",
-                &self.cleaner_removed_bytes,
-            ),
-            Value::counter(
-                "controller_request_failures",
-                "Requests to the controller that timed out or were rejected",
-                &self.controller_request_failures,
-            ),
-            Value::counter("received_bytes", "Bytes received from clients", &self.received_bytes),
-            Value::counter("sent_bytes", "Bytes sent to clients", &self.sent_bytes),
-            Value::counter(
-                "audit_lines_dropped",
-                "Audit log lines dropped because there were too many",
-                &self.audit_lines_dropped,
-            ),
-        ]
-    }
-
     /// Copies the current values for the control thread.
-    pub(crate) fn snapshot(&self) -> Snapshot {
+    pub(crate) fn snapshot(&self, state: CoreState) -> Snapshot {
+        let core = Core { metrics: self, state: &state };
+        let values = registry::all().filter_map(|metric| match metric.source {
+            Source::Core(read) => Some((metric.name, read(&core))),
+            _ => None,
+        });
+        let values = values.collect();
         Snapshot {
+            values,
             apis: self.apis.borrow().clone(),
-            values: [
-                self.values(),
-                self.coordinators.values(),
-                self.auth.values(),
-                self.membership.values(),
-                self.replication.values(),
-            ]
-            .concat(),
             durable_ns: self.durable_ns.borrow().clone(),
             flushes: self.flushes.borrow().clone(),
-            groups: GroupMetrics::default(),
-            clients: ClientMetrics::default(),
-            quotas: QuotaMetrics::default(),
+            groups: state.groups,
+            clients: state.clients,
+            quotas: state.quotas,
         }
     }
 }
 
 /// A point-in-time copy of one core's metrics.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Snapshot {
+    /// The value of every [`Source::Core`] metric, by name.
+    pub(crate) values: BTreeMap<&'static str, u64>,
     pub(crate) apis: BTreeMap<i16, ApiMetrics>,
-    pub(crate) values: Vec<Value>,
     pub(crate) durable_ns: Histogram,
     pub(crate) flushes: FlushMetrics,
     pub(crate) groups: GroupMetrics,
     pub(crate) clients: ClientMetrics,
     pub(crate) quotas: QuotaMetrics,
-}
-
-/// One counter or gauge in a snapshot.
-#[derive(Clone, Debug)]
-pub(crate) struct Value {
-    pub(crate) name: &'static str,
-    pub(crate) help: &'static str,
-    /// True for a counter, false for a gauge.
-    pub(crate) is_counter: bool,
-    pub(crate) value: u64,
-}
-
-impl Value {
-    fn counter(name: &'static str, help: &'static str, counter: &Counter) -> Self {
-        Self::count(name, help, counter.get())
-    }
-
-    pub(crate) fn count(name: &'static str, help: &'static str, value: u64) -> Self {
-        Self { name, help, is_counter: true, value }
-    }
-
-    pub(crate) fn gauge(name: &'static str, help: &'static str, value: u64) -> Self {
-        Self { name, help, is_counter: false, value }
-    }
 }

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use super::Value;
-
 /// A snapshot of one core's client telemetry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientMetrics {
@@ -12,23 +10,6 @@ pub(crate) struct ClientMetrics {
     pub(crate) pushed: Vec<Arc<[Series]>>,
     /// Data points that were pushed but are not exported.
     pub(crate) dropped: u64,
-}
-
-impl ClientMetrics {
-    pub(crate) fn values(&self) -> [Value; 2] {
-        [
-            Value::gauge(
-                "client_instances",
-                "Client instances that push their metrics",
-                self.instances as u64,
-            ),
-            Value::count(
-                "client_series_left_out",
-                "Data points pushed by clients that are not exported",
-                self.dropped,
-            ),
-        ]
-    }
 }
 
 /// A data point pushed by a client, formatted for `/metrics`.

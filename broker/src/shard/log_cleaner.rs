@@ -25,7 +25,7 @@ use storage::log::Log;
 
 use super::{PartitionId, Shard};
 use crate::config::LogCleaner;
-use crate::metrics::Value;
+use crate::metrics::state::CleanerMetrics;
 use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
 use crate::partition::settings::TopicSettings;
@@ -92,17 +92,9 @@ impl CleanerState {
         .await;
     }
 
-    pub(super) fn metrics(&self) -> [Value; 2] {
-        let failed = self.failed.borrow().len() as u64;
-        let percent = (self.dirty_ratio_max.get() * 100.0) as u64;
-        [
-            Value::gauge("cleaner_failed_logs", "Logs that could not be compacted", failed),
-            Value::gauge(
-                "cleaner_dirty_percent_max",
-                "Dirty ratio of the dirtiest compacted log, in percent",
-                percent,
-            ),
-        ]
+    pub(super) fn metrics(&self) -> CleanerMetrics {
+        let failed_logs = self.failed.borrow().len();
+        CleanerMetrics { failed_logs, dirty_ratio_max: self.dirty_ratio_max.get() }
     }
 }
 

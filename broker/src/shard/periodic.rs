@@ -9,8 +9,8 @@ use storage::commit_log::CommitLog;
 use storage::disk::Class;
 
 use super::Shard;
-use crate::metrics::groups::GroupMetrics;
-use crate::metrics::{Snapshot, Value};
+use crate::metrics::Snapshot;
+use crate::metrics::state::{CommitLogMetrics, CoreState};
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Below this much free space writes fail, however small the reserve is.
@@ -221,124 +221,36 @@ fn close_stalled(shard: &Shard) {
     }
 }
 
-fn group_values(groups: &GroupMetrics) -> [Value; 6] {
-    [
-        Value::gauge(
-            "group_members",
-            "Members of the groups that this core coordinates",
-            groups.members as u64,
-        ),
-        Value::gauge("group_offsets", "Offsets that groups have committed", groups.offsets as u64),
-        Value::count("group_rebalances", "Rebalances of groups", groups.rebalances),
-        Value::count(
-            "group_offsets_expired",
-            "Committed offsets that expired after their retention time",
-            groups.offsets_expired,
-        ),
-        Value::gauge(
-            "group_requests_parked",
-            "Requests that wait for other members of their group",
-            groups.parked as u64,
-        ),
-        Value::gauge(
-            "group_partitions_loading",
-            "Partitions of __consumer_offsets that are being loaded",
-            groups.loading as u64,
-        ),
-    ]
-}
-
-fn replica_values(shard: &Shard) -> [Value; 4] {
-    let counts = shard.count_replicas();
-    [
-        Value::gauge(
-            "led_partitions",
-            "Partitions of this core that this broker leads",
-            counts.leaders as u64,
-        ),
-        Value::gauge(
-            "followed_partitions",
-            "Partitions of this core for which this broker is a follower",
-            counts.followers as u64,
-        ),
-        Value::gauge(
-            "under_replicated_partitions",
-            "Partitions led by this broker with replicas outside the ISR",
-            counts.under_replicated as u64,
-        ),
-        Value::gauge(
-            "under_min_isr_partitions",
-            "Partitions led by this broker whose ISR is below min.insync.replicas, so that acks=all is \
-             rejected",
-            counts.under_min_isr as u64,
-        ),
-    ]
-}
-
-fn commit_log_values(shard: &Shard) -> [Value; 4] {
+fn commit_log_metrics(shard: &Shard) -> CommitLogMetrics {
     let sum = |value: fn(&CommitLog) -> u64| {
         shard.log_dirs.iter().filter_map(|log_dir| log_dir.commit_log.borrow().as_deref().map(value)).sum()
     };
-    [
-        Value::count("commit_log_writes", "Durable writes to commit logs", sum(|it| it.written().rounds)),
-        Value::count(
-            "commit_log_flushes",
-            "Log flushes included in those writes",
-            sum(|it| it.written().frames),
-        ),
-        Value::count(
-            "commit_log_written_bytes",
-            "Bytes written to commit logs, in whole blocks",
-            sum(|it| it.written().bytes),
-        ),
-        Value::gauge(
-            "unwritten_bytes",
-            "Memory for records that are in a commit log and not yet in their segments",
-            sum(|it| it.unwritten_bytes() as u64),
-        ),
-    ]
+    CommitLogMetrics {
+        writes: sum(|it| it.written().rounds),
+        flushes: sum(|it| it.written().frames),
+        written_bytes: sum(|it| it.written().bytes),
+        unwritten_bytes: sum(|it| it.unwritten_bytes() as u64),
+    }
 }
 
 /// Returns a core's metrics, including the gauges that are computed on demand.
 pub(crate) fn collect_metrics(shard: &Shard) -> Snapshot {
-    let mut snapshot = shard.metrics.snapshot();
     let open = shard.partitions.borrow().values().filter_map(|partition| partition.log()).collect::<Vec<_>>();
-    let load = host().load();
-    let groups = shard.group_metrics();
-    snapshot.values.extend(group_values(&groups));
-    snapshot.values.extend(shard.transaction_metrics());
-    snapshot.values.extend(replica_values(shard));
-    snapshot.values.extend(commit_log_values(shard));
-    snapshot.values.extend([
-        Value::gauge("mailbox_jobs", "Jobs sent to this core that have not run", load.mailbox as u64),
-        Value::gauge("disk_transfers", "File reads and writes in flight", load.transfers as u64),
-        Value::gauge(
-            "disk_transfers_waiting",
-            "File reads and writes that are queued",
-            load.transfers_waiting as u64,
-        ),
-        Value::gauge(
-            "fetches_waiting",
-            "Fetches that wait for records, counted once per core that they read from",
-            shard.fetches.waiting() as u64,
-        ),
-        Value::gauge("connections", "Open connections", shard.connections.len() as u64),
-        Value::gauge(
-            "offline_partitions",
-            "Partitions of this core without a leader",
-            shard.offline_partitions() as u64,
-        ),
-        Value::gauge("open_logs", "Logs that are open", open.len() as u64),
-        Value::gauge("log_bytes", "Bytes of the open logs", open.iter().map(|log| log.size_bytes()).sum()),
-        Value::gauge(
-            "disk_full",
-            "1 while appends are rejected because the disk is full",
-            u64::from(shard.log_dirs.iter().any(|log_dir| log_dir.is_full.get())),
-        ),
-    ]);
-    snapshot.groups = groups;
-    snapshot.quotas = shard.quotas.metrics();
-    shard.collect_client_metrics(&mut snapshot);
-    snapshot.values.extend(shard.log_cleaner.metrics());
-    snapshot
+    let clients = shard.telemetry.borrow().snapshot();
+    shard.metrics.snapshot(CoreState {
+        load: host().load(),
+        connections: shard.connections.len(),
+        fetches_waiting: shard.fetches.waiting(),
+        offline_partitions: shard.offline_partitions(),
+        open_logs: open.len(),
+        log_bytes: open.iter().map(|log| log.size_bytes()).sum(),
+        is_disk_full: shard.log_dirs.iter().any(|log_dir| log_dir.is_full.get()),
+        replicas: shard.count_replicas(),
+        commit_logs: commit_log_metrics(shard),
+        cleaner: shard.log_cleaner.metrics(),
+        transactions: shard.transaction_metrics(),
+        groups: shard.group_metrics(),
+        clients,
+        quotas: shard.quotas.metrics(),
+    })
 }

@@ -9,16 +9,8 @@ use cluster::transactions::Transactions;
 use super::{PartitionId, Shard};
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
+use crate::metrics::state::ReplicaCounts;
 use crate::partition::Partition;
-
-/// Counts of this broker's replicas by role and health.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ReplicaCounts {
-    pub(super) leaders: usize,
-    pub(super) followers: usize,
-    pub(super) under_replicated: usize,
-    pub(super) under_min_isr: usize,
-}
 
 impl Shard {
     /// Starts replication once the logs are available: every replica of this core becomes a leader or a

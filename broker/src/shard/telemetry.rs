@@ -13,7 +13,6 @@ use storage::disk::LocalFuture;
 
 use super::Shard;
 use super::connections::Caller;
-use crate::metrics::Snapshot;
 use crate::promise::offload;
 use crate::telemetry;
 
@@ -64,11 +63,6 @@ impl Shard {
                 move || super::current_shard().telemetry.borrow_mut().on_disconnect(id, peer, now_ms());
             host().send(self.core_of_client(id), Box::new(notify));
         }
-    }
-
-    pub(super) fn collect_client_metrics(&self, snapshot: &mut Snapshot) {
-        snapshot.clients = self.telemetry.borrow().snapshot();
-        snapshot.values.extend(snapshot.clients.values());
     }
 
     fn core_of_client(&self, instance_id: Uuid) -> usize {

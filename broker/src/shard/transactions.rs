@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
 use crate::coordinator::Coordinator;
-use crate::metrics::Value;
+use crate::metrics::state::TransactionMetrics;
 use crate::partition::transactions::Marker;
 
 mod health;
@@ -89,7 +89,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn transaction_metrics(&self) -> [Value; 7] {
+    pub(super) fn transaction_metrics(&self) -> TransactionMetrics {
         let (mut counts, mut loading) = (Counts::default(), 0);
         for coordinator in self.transactions.all() {
             let stats = coordinator.stats();
@@ -103,28 +103,7 @@ impl Shard {
             counts.tally.aborted += tally.aborted;
             counts.tally.timed_out += tally.timed_out;
         }
-        let Counts { ids, open, ending, tally } = counts;
-        [
-            Value::gauge("transactional_ids", "Transactional ids that this core coordinates", ids as u64),
-            Value::gauge("transactions_open", "Transactions in progress", open as u64),
-            Value::gauge(
-                "transactions_ending",
-                "Transactions whose markers are being written",
-                ending as u64,
-            ),
-            Value::count("transactions_committed", "Committed transactions", tally.committed),
-            Value::count("transactions_aborted", "Aborted transactions", tally.aborted),
-            Value::count(
-                "transactions_timed_out",
-                "Transactions that were aborted because they took too long",
-                tally.timed_out,
-            ),
-            Value::gauge(
-                "transaction_partitions_loading",
-                "Partitions of __transaction_state that are being loaded",
-                loading,
-            ),
-        ]
+        TransactionMetrics { counts, loading }
     }
 
     /// Handles InitProducerId for a transactional id.

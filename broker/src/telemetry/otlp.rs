@@ -10,6 +10,7 @@ use protocol::primitives::{DecodeError, Reader};
 
 use crate::metrics::clients::Series;
 use crate::metrics::exposition::{escape_label_value, name};
+use crate::metrics::metric::PREFIX;
 
 /// The decoded result of one push.
 #[derive(Debug, Default)]
@@ -36,8 +37,6 @@ pub(super) const BYTES_MAX: usize = 4 << 20;
 const SERIES_BYTES_MAX: usize = 8 << 10;
 const LABELS_MAX: usize = 32;
 
-/// The prefix of the broker's own metric names, which clients may not use.
-const RESERVED_PREFIX: &str = "millstream_";
 /// The suffix of a counter's name.
 const TOTAL: &str = "_total";
 
@@ -188,7 +187,7 @@ impl<'a> Decoder<'a> {
 
 fn is_exportable(metric_name: &str, value: f64) -> bool {
     let is_a_total = !metric_name.ends_with(TOTAL) || value >= 0.0;
-    !metric_name.is_empty() && !metric_name.starts_with(RESERVED_PREFIX) && is_a_total
+    !metric_name.is_empty() && !metric_name.starts_with(PREFIX) && is_a_total
 }
 
 /// Reads a message's `KeyValue` fields, stopping at one more than `LABELS_MAX`.

@@ -20,7 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["shard"],
     &["partition", "coordinator", "controller"],
     &["peer", "metadata", "quotas", "telemetry"],
-    &["config", "loggers", "metrics", "promise"],
+    &["config", "generated_docs", "loggers", "metrics", "promise"],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.

@@ -4,7 +4,10 @@ use cluster::quota::{Holder, QuotaType};
 use storage::log::Flushed;
 
 use super::*;
-use crate::metrics::{Metrics, Value};
+use crate::metrics::Metrics;
+use crate::metrics::groups::CommittedOffset;
+use crate::metrics::quotas::Throttled;
+use crate::metrics::state::CoreState;
 
 /// A parsed metric family with its samples: name suffix, labels and value.
 #[derive(Debug, Default)]
@@ -136,9 +139,7 @@ fn busy_snapshot() -> Snapshot {
     metrics.flushed(Flushed { batches: 1, bytes: 4096 }, 400_000);
     metrics.flushed(Flushed::default(), 1);
     metrics.received_bytes.add(77);
-    let mut snapshot = metrics.snapshot();
-    snapshot.values.push(Value::gauge("log_bytes", "Bytes", 5));
-    snapshot
+    metrics.snapshot(CoreState { log_bytes: 5, ..CoreState::default() })
 }
 
 #[test]

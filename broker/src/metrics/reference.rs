@@ -1,0 +1,54 @@
+//! Generates `docs/metrics.md` from the registry, and checks the registry's rows.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use super::exposition;
+use super::metric::{Kind, PREFIX, Source};
+use super::registry::{self, SECTIONS};
+
+const INTRODUCTION: &str = "# Metrics
+
+<!-- Generated from broker/src/metrics/registry.rs by `UPDATE_DOCS=1 cargo test -p broker`. -->
+
+A broker started with `--http HOST:PORT` serves these metrics at `/metrics`: in the OpenMetrics 1.0 text
+format, or in the Prometheus text format 0.0.4 if the request prefers `text/plain`. Metrics that clients
+push (KIP-714) follow under their own names.
+
+Most metrics have one series per core, so that uneven load is visible. Sum over the label `core` to get the
+broker's total, or take the maximum for a percentage or a 0/1 flag. A core that does not respond within five
+seconds is missing from that scrape.
+
+[Monitoring](monitoring.md) covers alerts, health checks and client metrics.
+";
+
+fn document() -> String {
+    let mut out = INTRODUCTION.to_owned();
+    for (heading, metrics) in SECTIONS {
+        let _ = write!(out, "\n## {heading}\n\n| Name | Type | Labels | Description |\n|--|--|--|--|\n");
+        for metric in *metrics {
+            let name = format!("{PREFIX}{}{}", metric.name, metric.kind.suffix());
+            let labels = metric.source.labels().join("`, `");
+            let _ = writeln!(out, "| `{name}` | {} | `{labels}` | {} |", metric.kind.name(), metric.help);
+        }
+    }
+    out
+}
+
+#[test]
+fn metrics_reference_is_up_to_date() {
+    crate::generated_docs::check("metrics.md", &document());
+}
+
+#[test]
+fn rows_are_unique_and_need_no_escaping() {
+    let mut names = BTreeSet::new();
+    for metric in registry::all() {
+        let name = metric.name;
+        assert!(names.insert(name), "{name} is declared twice");
+        assert_eq!(exposition::name(name), name);
+        assert!(metric.help.ends_with('.') && !metric.help.contains(['"', '\\', '\n', '|']), "{name}");
+        let has_buckets = matches!(metric.source, Source::CoreHistogram(..) | Source::ApiHistogram(..));
+        assert_eq!(metric.kind == Kind::Histogram, has_buckets, "{name}");
+    }
+}

@@ -1,0 +1,290 @@
+//! Every metric that the broker exports. Both `/metrics` and `docs/metrics.md` are generated from this table.
+//!
+//! To add a metric, add a row here and the value that it reads: a field of [`Metrics`](super::Metrics) if it
+//! is counted as the core works, or of [`CoreState`](super::state::CoreState) if it is computed on a scrape.
+
+use super::metric::Number::{Float, Integer};
+use super::metric::Source::{self, Api, ApiHistogram, Core, CoreHistogram, GroupState, Offset, Quota};
+use super::metric::{Buckets, Kind, Metric};
+
+/// The metrics under their headings in `docs/metrics.md`.
+pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
+    ("Requests", REQUESTS),
+    ("Connections and security", CONNECTIONS),
+    ("Quotas", QUOTAS),
+    ("Storage", STORAGE),
+    ("Retention and compaction", CLEANUP),
+    ("Replication", REPLICATION),
+    ("Cluster membership", MEMBERSHIP),
+    ("Consumer groups", GROUPS),
+    ("Transactions", TRANSACTIONS),
+    ("Group and transaction coordinators", COORDINATORS),
+    ("Client telemetry", TELEMETRY),
+];
+
+pub(crate) fn all() -> impl Iterator<Item = &'static Metric> {
+    SECTIONS.iter().flat_map(|(_, metrics)| *metrics)
+}
+
+const fn counter(name: &'static str, source: Source, help: &'static str) -> Metric {
+    Metric { name, kind: Kind::Counter, source, help }
+}
+
+const fn gauge(name: &'static str, source: Source, help: &'static str) -> Metric {
+    Metric { name, kind: Kind::Gauge, source, help }
+}
+
+const fn histogram(name: &'static str, source: Source, help: &'static str) -> Metric {
+    Metric { name, kind: Kind::Histogram, source, help }
+}
+
+/// 50 µs to 5 s, recorded in nanoseconds.
+#[rustfmt::skip]
+const LATENCY: Buckets = Buckets {
+    bounds: &[
+        50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 20_000_000,
+        50_000_000, 100_000_000, 500_000_000, 1_000_000_000, 5_000_000_000,
+    ],
+    scale: 1e9,
+};
+/// These bounds coincide with the histogram's own bucket edges, so the cumulative counts are exact.
+const BATCHES: Buckets = Buckets { bounds: &[1, 3, 7, 15, 31, 63, 127, 255, 511, 1023], scale: 1.0 };
+/// Also on bucket edges: a 4 KiB write counts under 8191, an 8 KiB write under 16383.
+#[rustfmt::skip]
+const BYTES: Buckets = Buckets {
+    bounds: &[
+        8191, 16_383, 32_767, 65_535, 131_071, 262_143, 524_287, 1_048_575, 2_097_151, 4_194_303, 8_388_607,
+    ],
+    scale: 1.0,
+};
+
+#[rustfmt::skip]
+const REQUESTS: &[Metric] = &[
+    counter("requests", Api(|api| api.requests),
+        "Requests completed. Requests with an unknown API key are counted as `unknown`."),
+    counter("request_bytes", Api(|api| api.request_bytes),
+        "Bytes of requests."),
+    counter("response_bytes", Api(|api| api.response_bytes),
+        "Bytes of responses."),
+    histogram("request_latency_seconds", ApiHistogram(&LATENCY, |api| &api.latency_ns),
+        "Time from reading a complete request until its response is written."),
+    counter("produced_batches", Core(|it| it.metrics.produced_batches.get()),
+        "Record batches appended for producers."),
+    counter("produced_records", Core(|it| it.metrics.produced_records.get()),
+        "Records appended for producers."),
+    counter("produced_bytes", Core(|it| it.metrics.produced_bytes.get()),
+        "Bytes appended for producers."),
+    counter("fetched_bytes", Core(|it| it.metrics.fetched_bytes.get()),
+        "Record bytes returned in Fetch responses."),
+    gauge("fetches_waiting", Core(|it| it.state.fetches_waiting as u64),
+        "Fetches that wait for records, each counted once per core that it reads from."),
+    counter("fetch_partition_visits", Core(|it| it.metrics.fetch_partition_visits.get()),
+        "Partitions visited by fetches, on the owning core and on the connection's core. Idle partitions \
+         are skipped."),
+    counter("core_hops", Core(|it| it.metrics.hops.get()),
+        "Units of request work sent to another core."),
+    gauge("mailbox_jobs", Core(|it| it.state.load.mailbox as u64),
+        "Jobs sent to this core that have not run yet."),
+];
+
+#[rustfmt::skip]
+const CONNECTIONS: &[Metric] = &[
+    gauge("connections", Core(|it| it.state.connections as u64),
+        "Open client connections."),
+    counter("connections_refused", Core(|it| it.metrics.connections_refused.get()),
+        "Connections refused because of a connection limit."),
+    counter("connections_moved", Core(|it| it.metrics.connections_moved.get()),
+        "Connections migrated from this core to the one that owns their partitions or groups."),
+    counter("received_bytes", Core(|it| it.metrics.received_bytes.get()),
+        "Bytes received on client connections."),
+    counter("sent_bytes", Core(|it| it.metrics.sent_bytes.get()),
+        "Bytes sent on client connections."),
+    counter("tls_handshakes_failed", Core(|it| it.metrics.handshakes_failed.get()),
+        "TLS handshakes that failed."),
+    counter("logins_refused", Core(|it| it.metrics.auth.failures.get()),
+        "Failed SASL and HTTP authentications, and connections closed because the client did not \
+         authenticate or its session expired."),
+    counter("jwks_fetch_failures", Core(|it| it.metrics.auth.jwks_failures.get()),
+        "Fetches of an identity provider's keys (JWKS) that failed or returned no usable key."),
+    counter("audit_lines_dropped", Core(|it| it.metrics.audit_lines_dropped.get()),
+        "Audit log lines dropped because there were too many."),
+];
+
+#[rustfmt::skip]
+const QUOTAS: &[Metric] = &[
+    counter("throttled_requests", Quota(|it| Integer(it.times)),
+        "Responses that throttled a client. Beyond 1,000 series per core, further clients are summed under \
+         an empty `user` and `client_id`."),
+    counter("throttled_seconds", Quota(|it| Float(it.time_ms as f64 / 1000.0)),
+        "Throttle time imposed on clients."),
+];
+
+#[rustfmt::skip]
+const STORAGE: &[Metric] = &[
+    histogram("durable_seconds", CoreHistogram(&LATENCY, |it| &it.durable_ns),
+        "Time from appending a batch to a log until it is on stable storage."),
+    histogram("flush_seconds", CoreHistogram(&LATENCY, |it| &it.flushes.duration_ns),
+        "Duration of a flush: the write that puts one log's pending batches on stable storage."),
+    histogram("flush_batches", CoreHistogram(&BATCHES, |it| &it.flushes.batches),
+        "Batches per flush."),
+    histogram("flush_bytes", CoreHistogram(&BYTES, |it| &it.flushes.bytes),
+        "Bytes per flush, rounded up to full blocks if the flush wrote directly to the segment."),
+    counter("commit_log_writes", Core(|it| it.state.commit_logs.writes),
+        "Durable writes to the core's commit logs (its write-ahead logs)."),
+    counter("commit_log_flushes", Core(|it| it.state.commit_logs.flushes),
+        "Flushes of partition logs that were part of a commit log write."),
+    counter("commit_log_written_bytes", Core(|it| it.state.commit_logs.written_bytes),
+        "Bytes written to commit logs, in full blocks."),
+    gauge("unwritten_bytes", Core(|it| it.state.commit_logs.unwritten_bytes),
+        "Memory for records that are in a commit log and not yet in their segments. Producers are slowed \
+         down when it reaches the setting `unwritten_bytes`."),
+    gauge("disk_transfers", Core(|it| it.state.load.transfers as u64),
+        "File reads and writes in flight in the core's io_uring. With the portable reactor, core 0 reports \
+         the helper threads, which serve all cores."),
+    gauge("disk_transfers_waiting", Core(|it| it.state.load.transfers_waiting as u64),
+        "File reads and writes that are queued and not started yet."),
+    gauge("disk_full", Core(|it| it.state.is_disk_full.into()),
+        "1 while appends are rejected because a disk is full."),
+    gauge("open_logs", Core(|it| it.state.open_logs as u64),
+        "Partition logs that are open."),
+    gauge("log_bytes", Core(|it| it.state.log_bytes),
+        "Size of the open partition logs."),
+];
+
+#[rustfmt::skip]
+const CLEANUP: &[Metric] = &[
+    counter("deleted_segments", Core(|it| it.metrics.deleted_segments.get()),
+        "Segments deleted by retention."),
+    counter("deleted_bytes", Core(|it| it.metrics.deleted_bytes.get()),
+        "Bytes of segments deleted by retention."),
+    counter("cleaner_runs", Core(|it| it.metrics.cleaner_runs.get()),
+        "Log compaction runs."),
+    counter("cleaner_read_bytes", Core(|it| it.metrics.cleaner_read_bytes.get()),
+        "Bytes read by compaction."),
+    counter("cleaner_written_bytes", Core(|it| it.metrics.cleaner_written_bytes.get()),
+        "Bytes written by compaction."),
+    counter("cleaner_removed_bytes", Core(|it| it.metrics.cleaner_removed_bytes.get()),
+        "Bytes by which compaction shrank logs."),
+    gauge("cleaner_dirty_percent_max", Core(|it| (it.state.cleaner.dirty_ratio_max * 100.0) as u64),
+        "Dirty ratio of the dirtiest compacted log, in percent. If it stays near 100, compaction is not \
+         keeping up."),
+    gauge("cleaner_failed_logs", Core(|it| it.state.cleaner.failed_logs as u64),
+        "Logs that could not be compacted; an `ERROR` log line has the cause. They are retried after a \
+         restart."),
+];
+
+#[rustfmt::skip]
+const REPLICATION: &[Metric] = &[
+    gauge("offline_partitions", Core(|it| it.state.offline_partitions as u64),
+        "Partitions without a leader (Apache Kafka's `OfflinePartitionsCount`)."),
+    gauge("led_partitions", Core(|it| it.state.replicas.leaders as u64),
+        "Partitions for which this broker is the leader."),
+    gauge("followed_partitions", Core(|it| it.state.replicas.followers as u64),
+        "Partitions for which this broker is a follower."),
+    gauge("under_replicated_partitions", Core(|it| it.state.replicas.under_replicated as u64),
+        "Partitions led by this broker that have replicas outside the ISR."),
+    gauge("under_min_isr_partitions", Core(|it| it.state.replicas.under_min_isr as u64),
+        "Partitions led by this broker whose ISR is smaller than `min.insync.replicas`, so that `acks=all` \
+         is rejected."),
+    counter("isr_shrinks", Core(|it| it.metrics.replication.isr_shrinks.get()),
+        "ISR shrinks of partitions that this broker leads."),
+    counter("isr_expansions", Core(|it| it.metrics.replication.isr_expansions.get()),
+        "ISR expansions of partitions that this broker leads."),
+    counter("isr_update_failures", Core(|it| it.metrics.replication.isr_update_failures.get()),
+        "ISR changes that the controller rejected or did not respond to."),
+    counter("replicated_bytes", Core(|it| it.metrics.replicated_bytes.get()),
+        "Record bytes fetched from leaders."),
+    counter("replica_fetch_failures", Core(|it| it.metrics.replication.fetch_failures.get()),
+        "Replica fetches that failed, entirely or for one partition."),
+    gauge("stuck_replicas", Core(|it| it.metrics.replication.stuck_replicas.get()),
+        "Replicas on this broker whose fetches keep failing, or that are corrupt and not yet replaced."),
+    counter("replica_repairs", Core(|it| it.metrics.replication.repairs.get()),
+        "Corrupt replicas discarded to be fetched again from the leader."),
+];
+
+#[rustfmt::skip]
+const MEMBERSHIP: &[Metric] = &[
+    gauge("broker_fenced", Core(|it| it.metrics.membership.is_fenced.get().into()),
+        "1 while the controller has fenced this broker."),
+    counter("broker_fencings", Core(|it| it.metrics.membership.fencings.get()),
+        "Times that the controller fenced this broker."),
+    counter("broker_heartbeat_failures", Core(|it| it.metrics.membership.heartbeat_failures.get()),
+        "Broker heartbeats that failed or were rejected; a `WARN` log line has the cause."),
+    gauge("metadata_fetch_failing", Core(|it| it.metrics.membership.metadata_fetch_failing.get().into()),
+        "1 while the metadata log cannot be fetched from the controllers; a `WARN` log line has the cause."),
+    counter("metadata_fetch_failures", Core(|it| it.metrics.membership.metadata_fetch_failures.get()),
+        "Fetches of the metadata log that failed or were rejected."),
+    gauge("metadata_unwritten_bytes", Core(|it| it.metrics.membership.metadata_unwritten_bytes.get()),
+        "Fetched metadata that is only in memory, because the local metadata log cannot be written."),
+    counter("controller_request_failures", Core(|it| it.metrics.controller_request_failures.get()),
+        "Requests to the controller that timed out or were rejected: forwarded requests, topic creation, \
+         producer id allocation and directory assignments."),
+    gauge("directory_assignments_pending", Core(|it| it.metrics.membership.pending_assignments.get()),
+        "Replicas whose log directory the controller has not recorded yet."),
+    counter("full_disk_handovers", Core(|it| it.metrics.membership.full_disk_handovers.get()),
+        "Requests to give up a leadership or leave an ISR because a disk is full."),
+];
+
+#[rustfmt::skip]
+const GROUPS: &[Metric] = &[
+    gauge("groups", GroupState,
+        "Groups that this core coordinates. Types and states are named as in ListGroups; share and \
+         streams groups that Apache Kafka stored have the state `Unserved`."),
+    gauge("group_members", Core(|it| it.state.groups.members as u64),
+        "Members of the groups that this core coordinates."),
+    counter("group_rebalances", Core(|it| it.state.groups.rebalances),
+        "Group rebalances."),
+    gauge("group_requests_parked", Core(|it| it.state.groups.parked as u64),
+        "JoinGroup and SyncGroup requests that wait for other members of their group."),
+    gauge("group_partitions_loading", Core(|it| it.state.groups.loading as u64),
+        "Partitions of `__consumer_offsets` that are being loaded. Their groups wait meanwhile."),
+    gauge("group_offsets", Core(|it| it.state.groups.offsets as u64),
+        "Committed offsets that the coordinators hold."),
+    counter("group_offsets_expired", Core(|it| it.state.groups.offsets_expired),
+        "Committed offsets that expired after their retention time."),
+    gauge("group_committed_offset", Offset(|it, _| Some(it.offset)),
+        "A group's committed offset for a partition. At most 10,000 are exported per core."),
+    gauge("group_lag", Offset(|it, end| Some(end?.saturating_sub(it.offset).max(0))),
+        "Consumer lag: the partition's end offset minus the group's committed offset. Absent while the end \
+         offset is unknown."),
+];
+
+#[rustfmt::skip]
+const TRANSACTIONS: &[Metric] = &[
+    gauge("transactional_ids", Core(|it| it.state.transactions.counts.ids as u64),
+        "Transactional ids that this core coordinates."),
+    gauge("transactions_open", Core(|it| it.state.transactions.counts.open as u64),
+        "Transactions in progress."),
+    gauge("transactions_ending", Core(|it| it.state.transactions.counts.ending as u64),
+        "Committed or aborted transactions whose markers are being written. If it stays above 0, a \
+         partition cannot be written to."),
+    counter("transactions_committed", Core(|it| it.state.transactions.counts.tally.committed),
+        "Committed transactions."),
+    counter("transactions_aborted", Core(|it| it.state.transactions.counts.tally.aborted),
+        "Aborted transactions, including those that timed out."),
+    counter("transactions_timed_out", Core(|it| it.state.transactions.counts.tally.timed_out),
+        "Transactions aborted because they exceeded their timeout."),
+    gauge("transaction_partitions_loading", Core(|it| it.state.transactions.loading),
+        "Partitions of `__transaction_state` that are being loaded. Their transactions wait meanwhile."),
+    counter("transaction_markers_refused", Core(|it| it.metrics.coordinators.markers_rejected.get()),
+        "Transaction markers that a partition on this broker rejected or could not replicate in time."),
+    counter("transaction_markers_retried", Core(|it| it.metrics.coordinators.markers_retried.get()),
+        "Transaction markers that a coordinator on this broker had to send again."),
+];
+
+#[rustfmt::skip]
+const COORDINATORS: &[Metric] = &[
+    counter("coordinator_writes_refused", Core(|it| it.metrics.coordinators.writes_rejected.get()),
+        "Group and transaction requests rejected because the ISR was smaller than `min.insync.replicas`."),
+    counter("coordinator_timeouts", Core(|it| it.metrics.coordinators.timeouts.get()),
+        "Group and transaction requests that timed out waiting for replicas or for a partition to load."),
+];
+
+#[rustfmt::skip]
+const TELEMETRY: &[Metric] = &[
+    gauge("client_instances", Core(|it| it.state.clients.instances as u64),
+        "Client instances that push their metrics to this broker (KIP-714)."),
+    counter("client_series_left_out", Core(|it| it.state.clients.dropped),
+        "Data points pushed by clients that are not exported, because they exceed a limit or have an \
+         unsupported type, such as histogram."),
+];
