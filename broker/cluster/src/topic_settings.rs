@@ -1,6 +1,8 @@
 //! Every topic config, in the order in which Kafka validates them.
 //!
 //! A topic inherits unset configs from its broker, where they have another name and possibly another unit.
+//!
+//! To add a config, add a row to the table. The part after `=>` declares its field in [`TopicConfig`].
 
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::Medium;
@@ -9,7 +11,12 @@ use crate::setting::SupportLevel::{self, Accepted, Honoured, NotYet};
 use crate::setting::Validator::{
     Any, AtLeast, Between, ElementsOneOf, GzipLevel, OneOf, ThrottledReplicas, UpTo,
 };
-use crate::setting::{Default, Setting, Validator};
+use crate::setting::{Default, Setting, Validator, Value};
+
+mod fields;
+
+pub use fields::{CompressionType, TimestampType};
+use fields::{FieldType, read_field, topic_table};
 
 /// A topic config and the broker settings that it defaults to.
 #[derive(Clone, Copy, Debug)]
@@ -82,89 +89,158 @@ const TIMESTAMPS: Validator = OneOf(&["CreateTime", "LogAppendTime"]);
 const ALWAYS_PREALLOCATED: SupportLevel =
     Accepted("segments are always preallocated; appends never extend a file");
 const ALWAYS_SYNCED: SupportLevel = Accepted("the broker's `durability` setting applies to every write");
+const CONTROLLER_ONLY: SupportLevel =
+    Accepted("only the controller uses it, and a single node's replica cannot be out of sync");
 
-/// In Kafka's validation order, so that the first of several invalid values is the one reported.
-#[rustfmt::skip]
-pub const TOPIC_SETTINGS: &[TopicSetting] = &[
-    topic("segment.bytes", Int, Text("1073741824"), AtLeast(1_048_576), Honoured, &[same("log.segment.bytes", "1073741824")],
-        "The size at which a segment is rolled."),
-    topic("segment.ms", Long, Text("604800000"), AtLeast(1), Honoured, &[unset("log.roll.ms", 1), in_hours("log.roll.hours", "168")],
-        "The age at which a segment is rolled even if it is not full, so that retention and compaction \
-         can process it."),
-    topic("segment.jitter.ms", Long, Text("0"), AtLeast(0), Honoured, &[unset("log.roll.jitter.ms", 1), in_hours("log.roll.jitter.hours", "0")],
-        "The maximum random time subtracted from segment.ms, so that segments do not all roll at once."),
-    topic("segment.index.bytes", Int, Text("10485760"), AtLeast(4), Honoured, &[same("log.index.size.max.bytes", "10485760")],
-        "The maximum size of a segment's offset index. A full index rolls the segment."),
-    topic("flush.messages", Long, Text(FOREVER), AtLeast(1), ALWAYS_SYNCED, &[same("log.flush.interval.messages", FOREVER)],
-        "The number of records after which an fsync is forced."),
-    topic("flush.ms", Long, Text(FOREVER), AtLeast(0), ALWAYS_SYNCED, &[unset("log.flush.interval.ms", 1), same("log.flush.scheduler.interval.ms", FOREVER)],
-        "The time after which an fsync is forced."),
+topic_table! {
+    topic("segment.bytes", Int, Text("1073741824"), AtLeast(1_048_576), Honoured,
+        &[same("log.segment.bytes", "1073741824")],
+        "The size at which a segment is rolled.")
+        => segment_bytes: i32;
+    topic("segment.ms", Long, Text("604800000"), AtLeast(1), Honoured,
+        &[unset("log.roll.ms", 1), in_hours("log.roll.hours", "168")],
+        "The age at which a segment is rolled even if it is not full, so that retention and compaction can \
+         process it.")
+        => segment_ms: i64;
+    topic("segment.jitter.ms", Long, Text("0"), AtLeast(0), Honoured,
+        &[unset("log.roll.jitter.ms", 1), in_hours("log.roll.jitter.hours", "0")],
+        "The maximum random time subtracted from segment.ms, so that segments do not all roll at once.")
+        => segment_jitter_ms: i64;
+    topic("segment.index.bytes", Int, Text("10485760"), AtLeast(4), Honoured,
+        &[same("log.index.size.max.bytes", "10485760")],
+        "The maximum size of a segment's offset index. A full index rolls the segment.")
+        => segment_index_bytes: i32;
+    topic("flush.messages", Long, Text(FOREVER), AtLeast(1), ALWAYS_SYNCED,
+        &[same("log.flush.interval.messages", FOREVER)],
+        "The number of records after which an fsync is forced.")
+        => flush_messages: i64;
+    topic("flush.ms", Long, Text(FOREVER), AtLeast(0), ALWAYS_SYNCED,
+        &[unset("log.flush.interval.ms", 1), same("log.flush.scheduler.interval.ms", FOREVER)],
+        "The time after which an fsync is forced.")
+        => flush_ms: i64;
     topic("retention.bytes", Long, Text("-1"), Any, Honoured, &[same("log.retention.bytes", "-1")],
-        "How much of a partition is kept before its oldest segments are deleted; -1 keeps all."),
+        "How much of a partition is kept before its oldest segments are deleted; -1 keeps all.")
+        => retention_bytes: i64;
     topic("retention.ms", Long, Text("604800000"), AtLeast(-1), Honoured,
-        &[unset("log.retention.ms", 1), unset("log.retention.minutes", MINUTE_MS), in_hours("log.retention.hours", "168")],
-        "How long a segment is kept after its newest record; -1 keeps it forever."),
-    topic("max.message.bytes", Int, Text("1048588"), AtLeast(0), Honoured, &[same("message.max.bytes", "1048588")],
-        "The largest record batch accepted, measured after compression."),
-    topic("max.decompressed.message.bytes", Int, Text("2147483639"), Between(1, 2_147_483_639), Honoured, &[same("max.decompressed.message.bytes", "2147483639")],
-        "The largest record accepted in a compressed batch, measured after decompression."),
-    topic("index.interval.bytes", Int, Text("4096"), AtLeast(0), Honoured, &[same("log.index.interval.bytes", "4096")],
-        "Bytes of log between two entries of the offset index."),
-    topic("delete.retention.ms", Long, Text("86400000"), AtLeast(0), Honoured, &[same("log.cleaner.delete.retention.ms", "86400000")],
-        "How long a compacted topic keeps a tombstone. This bounds the time in which a consumer must \
-         read the entire log."),
-    topic("min.compaction.lag.ms", Long, Text("0"), AtLeast(0), Honoured, &[same("log.cleaner.min.compaction.lag.ms", "0")],
-        "How long a record stays untouched by compaction."),
-    topic("max.compaction.lag.ms", Long, Text(FOREVER), AtLeast(1), Honoured, &[same("log.cleaner.max.compaction.lag.ms", FOREVER)],
-        "How long a record may wait until compaction considers it."),
-    topic("file.delete.delay.ms", Long, Text("60000"), AtLeast(0), Honoured, &[same("log.segment.delete.delay.ms", "60000")],
-        "How long the files of a deleted segment stay on disk under another name."),
-    topic("min.cleanable.dirty.ratio", Double, Text("0.5"), UpTo(1.0), Honoured, &[same("log.cleaner.min.cleanable.ratio", "0.5")],
-        "The fraction of a log that must be uncompacted before it is compacted."),
+        &[unset("log.retention.ms", 1), unset("log.retention.minutes", MINUTE_MS),
+          in_hours("log.retention.hours", "168")],
+        "How long a segment is kept after its newest record; -1 keeps it forever.")
+        => retention_ms: i64;
+    topic("max.message.bytes", Int, Text("1048588"), AtLeast(0), Honoured,
+        &[same("message.max.bytes", "1048588")],
+        "The largest record batch accepted, measured after compression.")
+        => max_message_bytes: i32;
+    topic("max.decompressed.message.bytes", Int, Text("2147483639"), Between(1, 2_147_483_639), Honoured,
+        &[same("max.decompressed.message.bytes", "2147483639")],
+        "The largest record accepted in a compressed batch, measured after decompression.")
+        => max_decompressed_message_bytes: i32;
+    topic("index.interval.bytes", Int, Text("4096"), AtLeast(0), Honoured,
+        &[same("log.index.interval.bytes", "4096")],
+        "Bytes of log between two entries of the offset index.")
+        => index_interval_bytes: i32;
+    topic("delete.retention.ms", Long, Text("86400000"), AtLeast(0), Honoured,
+        &[same("log.cleaner.delete.retention.ms", "86400000")],
+        "How long a compacted topic keeps a tombstone. This bounds the time in which a consumer must read \
+         the entire log.")
+        => delete_retention_ms: i64;
+    topic("min.compaction.lag.ms", Long, Text("0"), AtLeast(0), Honoured,
+        &[same("log.cleaner.min.compaction.lag.ms", "0")],
+        "How long a record stays untouched by compaction.")
+        => min_compaction_lag_ms: i64;
+    topic("max.compaction.lag.ms", Long, Text(FOREVER), AtLeast(1), Honoured,
+        &[same("log.cleaner.max.compaction.lag.ms", FOREVER)],
+        "How long a record may wait until compaction considers it.")
+        => max_compaction_lag_ms: i64;
+    topic("file.delete.delay.ms", Long, Text("60000"), AtLeast(0), Honoured,
+        &[same("log.segment.delete.delay.ms", "60000")],
+        "How long the files of a deleted segment stay on disk under another name.")
+        => file_delete_delay_ms: i64;
+    topic("min.cleanable.dirty.ratio", Double, Text("0.5"), UpTo(1.0), Honoured,
+        &[same("log.cleaner.min.cleanable.ratio", "0.5")],
+        "The fraction of a log that must be uncompacted before it is compacted.")
+        => min_cleanable_dirty_ratio: f64;
     topic("cleanup.policy", List, Text("delete"), CLEANUP, Honoured, &[same("log.cleanup.policy", "delete")],
-        "What happens to old records: delete them by age and size, compact them by key, both, or (empty) nothing."),
-    topic("unclean.leader.election.enable", Boolean, Text("false"), Any, Accepted("only the controller uses it, and a single node's replica cannot be out of sync"), &[same("unclean.leader.election.enable", "false")],
-        "Whether a replica that lacks acknowledged records may lead when no other is left."),
+        "What happens to old records: delete them by age and size, compact them by key, both, or (empty) \
+         nothing.")
+        => cleanup_delete: bool = "delete", cleanup_compact: bool = "compact";
+    topic("unclean.leader.election.enable", Boolean, Text("false"), Any, CONTROLLER_ONLY,
+        &[same("unclean.leader.election.enable", "false")],
+        "Whether a replica that lacks acknowledged records may lead when no other is left.")
+        => unclean_leader_election_enable: bool;
     topic("min.insync.replicas", Int, Text("1"), AtLeast(1), Honoured, &[same("min.insync.replicas", "1")],
-        "How many replicas must have a batch before acks=all is acknowledged; capped by the replica count."),
-    topic("compression.type", String, Text("producer"), CODECS, Honoured, &[same("compression.type", "producer")],
-        "Codec in which batches are stored; `producer` keeps what the producer chose."),
-    topic("compression.gzip.level", Int, Text("-1"), GzipLevel, Honoured, &[same("compression.gzip.level", "-1")],
-        "The gzip level used when the broker compresses."),
-    topic("compression.lz4.level", Int, Text("9"), Between(1, 17), Honoured, &[same("compression.lz4.level", "9")],
-        "The lz4 level used when the broker compresses."),
-    topic("compression.zstd.level", Int, Text("3"), Between(-131_072, 22), Honoured, &[same("compression.zstd.level", "3")],
-        "The zstd level used when the broker compresses."),
-    topic("preallocate", Boolean, Text("false"), Any, ALWAYS_PREALLOCATED, &[same("log.preallocate", "false")],
-        "Whether a new segment's file is preallocated in full."),
-    topic("message.timestamp.type", String, Text("CreateTime"), TIMESTAMPS, Honoured, &[same("log.message.timestamp.type", "CreateTime")],
-        "Whether a record keeps its producer's timestamp or gets the time at which it was appended."),
-    topic("message.timestamp.before.max.ms", Long, Text(FOREVER), AtLeast(0), Honoured, &[same("log.message.timestamp.before.max.ms", FOREVER)],
-        "How far behind the broker's clock a producer's timestamp may be."),
-    topic("message.timestamp.after.max.ms", Long, Text("3600000"), AtLeast(0), Honoured, &[same("log.message.timestamp.after.max.ms", "3600000")],
-        "How far ahead of the broker's clock a producer's timestamp may be."),
+        "How many replicas must have a batch before acks=all is acknowledged; capped by the replica count.")
+        => min_insync_replicas: i32;
+    topic("compression.type", String, Text("producer"), CODECS, Honoured,
+        &[same("compression.type", "producer")],
+        "Codec in which batches are stored; `producer` keeps what the producer chose.")
+        => compression_type: CompressionType;
+    topic("compression.gzip.level", Int, Text("-1"), GzipLevel, Honoured,
+        &[same("compression.gzip.level", "-1")],
+        "The gzip level used when the broker compresses.")
+        => compression_gzip_level: i32;
+    topic("compression.lz4.level", Int, Text("9"), Between(1, 17), Honoured,
+        &[same("compression.lz4.level", "9")],
+        "The lz4 level used when the broker compresses.")
+        => compression_lz4_level: i32;
+    topic("compression.zstd.level", Int, Text("3"), Between(-131_072, 22), Honoured,
+        &[same("compression.zstd.level", "3")],
+        "The zstd level used when the broker compresses.")
+        => compression_zstd_level: i32;
+    topic("preallocate", Boolean, Text("false"), Any, ALWAYS_PREALLOCATED,
+        &[same("log.preallocate", "false")],
+        "Whether a new segment's file is preallocated in full.")
+        => preallocate: bool;
+    topic("message.timestamp.type", String, Text("CreateTime"), TIMESTAMPS, Honoured,
+        &[same("log.message.timestamp.type", "CreateTime")],
+        "Whether a record keeps its producer's timestamp or gets the time at which it was appended.")
+        => message_timestamp_type: TimestampType;
+    topic("message.timestamp.before.max.ms", Long, Text(FOREVER), AtLeast(0), Honoured,
+        &[same("log.message.timestamp.before.max.ms", FOREVER)],
+        "How far behind the broker's clock a producer's timestamp may be.")
+        => message_timestamp_before_max_ms: i64;
+    topic("message.timestamp.after.max.ms", Long, Text("3600000"), AtLeast(0), Honoured,
+        &[same("log.message.timestamp.after.max.ms", "3600000")],
+        "How far ahead of the broker's clock a producer's timestamp may be.")
+        => message_timestamp_after_max_ms: i64;
     topic("leader.replication.throttled.replicas", List, Text(""), ThrottledReplicas, Honoured, &[],
-        "Replicas to throttle on the leader side, as partition:broker pairs, or * for all."),
+        "Replicas to throttle on the leader side, as partition:broker pairs, or * for all.");
     topic("follower.replication.throttled.replicas", List, Text(""), ThrottledReplicas, Honoured, &[],
-        "Replicas to throttle on the follower side, as partition:broker pairs, or * for all."),
+        "Replicas to throttle on the follower side, as partition:broker pairs, or * for all.");
     topic("remote.storage.enable", Boolean, Text("false"), Any, NotYet, &[],
-        "Whether closed segments move to an object store."),
-    topic("local.retention.ms", Long, Text("-2"), AtLeast(-2), NotYet, &[same("log.local.retention.ms", "-2")],
-        "How long a segment stays on local disk once it is in the object store; -2 follows retention.ms."),
-    topic("local.retention.bytes", Long, Text("-2"), AtLeast(-2), NotYet, &[same("log.local.retention.bytes", "-2")],
-        "How much of a partition stays on local disk once it is in the object store; -2 follows retention.bytes."),
+        "Whether closed segments move to an object store.");
+    topic("local.retention.ms", Long, Text("-2"), AtLeast(-2), NotYet,
+        &[same("log.local.retention.ms", "-2")],
+        "How long a segment stays on local disk once it is in the object store; -2 follows retention.ms.");
+    topic("local.retention.bytes", Long, Text("-2"), AtLeast(-2), NotYet,
+        &[same("log.local.retention.bytes", "-2")],
+        "How much of a partition stays on local disk once it is in the object store; -2 follows \
+         retention.bytes.");
     topic("remote.log.copy.disable", Boolean, Text("false"), Any, NotYet, &[],
-        "Whether a tiered topic stops copying new segments to the object store."),
+        "Whether a tiered topic stops copying new segments to the object store.");
     topic("remote.log.delete.on.disable", Boolean, Text("false"), Any, NotYet, &[],
-        "Whether turning tiering off deletes what was moved."),
+        "Whether turning tiering off deletes what was moved.");
     topic("remote.copy.lag.ms", Long, Text("0"), AtLeast(-1), NotYet, &[same("log.remote.copy.lag.ms", "0")],
-        "How long a closed segment stays on local disk alone before it is copied to the object store; -1 waits as long as it may."),
-    topic("remote.copy.lag.bytes", Long, Text("-1"), AtLeast(-1), NotYet, &[same("log.remote.copy.lag.bytes", "-1")],
-        "How much of a partition stays on local disk alone before it is copied to the object store; -1 leaves it to the time."),
+        "How long a closed segment stays on local disk alone before it is copied to the object store; -1 \
+         waits as long as it may.");
+    topic("remote.copy.lag.bytes", Long, Text("-1"), AtLeast(-1), NotYet,
+        &[same("log.remote.copy.lag.bytes", "-1")],
+        "How much of a partition stays on local disk alone before it is copied to the object store; -1 \
+         leaves it to the time.");
     topic("errors.deadletterqueue.group.enable", Boolean, Text("false"), Any, NotYet, &[],
-        "Whether share groups may use this topic as a dead-letter topic."),
-    INTERNAL_SEGMENT_BYTES,
-];
+        "Whether share groups may use this topic as a dead-letter topic.");
+    INTERNAL_SEGMENT_BYTES;
+}
+
+impl TopicConfig {
+    /// Builds the config from each row's effective value, which is `None` if it is unset and has no default.
+    pub(crate) fn from_values(value_of: impl Fn(&TopicSetting) -> Option<Value>) -> Self {
+        let mut config = Self::read_fields(|row| value_of(row).expect("a config with a field has a default"));
+        if let Some(bytes) = value_of(&INTERNAL_SEGMENT_BYTES).as_ref().and_then(i32::from_value) {
+            config.segment_bytes = bytes;
+        }
+        config
+    }
+}
 
 /// Kafka: allows small segments in tests.
 const INTERNAL_SEGMENT_BYTES: TopicSetting = TopicSetting {
