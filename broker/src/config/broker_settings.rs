@@ -1,6 +1,6 @@
 //! The table of all broker settings of Apache Kafka 4.4, and how Millstream supports each.
 //!
-//! Types, defaults, bounds and update modes are Kafka's. Each setting's [`Standing`] gives its support level:
+//! Types, defaults, bounds and update modes are Kafka's. Each setting's [`SupportLevel`] states what it does here:
 //! a setting without effect is either accepted, with a documented reason, or rejected.
 
 mod groups;
@@ -61,9 +61,9 @@ impl UpdateMode {
 
 /// The settings by area, with each area's title.
 pub(crate) const AREAS: &[(&str, &[BrokerSetting])] = &[
-    ("The node and its controller", node::SETTINGS),
+    ("Node, controller and metadata log", node::SETTINGS),
     ("Listeners, connections and requests", network::SETTINGS),
-    ("Topics", topics::SETTINGS),
+    ("Topic creation and deletion", topics::SETTINGS),
     ("Logs", log::SETTINGS),
     ("Replication", replication::SETTINGS),
     ("Groups", groups::SETTINGS),
@@ -143,21 +143,21 @@ pub(crate) const REPLICATION_FACTORS: [&str; 2] =
 pub(crate) const AUTHORIZER_SETTINGS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 // Reasons why a setting is accepted but has no effect.
-const EMBEDDED: &str = "it configures controllers, and the embedded controller is standalone while external ones have their \
-     own configuration";
+const EMBEDDED: &str =
+    "the embedded controller has no quorum, and external controllers have their own configuration";
 const PER_SECOND_THROTTLE: &str = "replication throttles are enforced per second";
 const PER_REQUEST_TIMEOUT: &str = "each request to another node has its own timeout";
-const CORES: &str = "cores take the place of thread pools and their queues";
+const CORES: &str = "the broker runs one thread per core and has no thread pools or request queue";
 const KERNEL: &str = "the kernel sizes socket buffers";
 const NO_PURGATORY: &str = "delayed operations are not kept in a purgatory";
 const FORMATS: &str = "PEM, PKCS12 and JKS are detected from the content";
 const RUSTLS: &str = "TLS is not implemented with Java";
 const JMX: &str = "all metrics are always served over HTTP";
-const CATALOGUE: &str = "a catalogue of all logs is kept up to date instead";
+const CATALOGUE: &str = "these offsets are checkpointed in Millstream's own catalogue of logs";
 const DIRECT: &str = "the storage layer chooses its own read sizes";
-const ASSIGNED_AT_ONCE: &str =
+const ASSIGNED_INLINE: &str =
     "assignments are computed on the coordinator's core, too quickly to need another thread";
-const KERBEROS: &str = "a server needs only its key, not a ticket";
+const KERBEROS: &str = "the broker needs only its keytab, not a ticket";
 const SCOPES: &str = "only a token's subject is used, not its scope";
 const RENEWED: &str = "this node authenticates to others with a password, which does not expire";
 const LAZY: &str = "an expired producer is detected when it is next accessed";

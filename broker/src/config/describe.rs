@@ -146,7 +146,7 @@ mod tests {
     use crate::config::values::Origin;
 
     /// The DescribeConfigs response of Apache Kafka 4.3.1. The synonyms show how that broker was configured.
-    const KAFKA_RESPONSE: &str = include_str!("describe/kafka_answers.tsv");
+    const KAFKA_RESPONSE: &str = include_str!("describe/kafka_response.tsv");
 
     fn line(described: &DescribedConfig) -> String {
         let text = |value: &Option<String>| value.clone().unwrap_or("null".to_owned());

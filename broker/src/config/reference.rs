@@ -59,27 +59,27 @@ An Apache Kafka `server.properties` file can be used unchanged: see [below](#fro
   resolves prevents startup.
 - **Topics** and groups inherit their settings from the broker and can override them (see the last two sections).
 - **Dynamic changes.** Topic and group settings can be changed at runtime with `millstream config set` or any Kafka client, as can
-  broker settings marked *while running*, for one broker or for all. Dynamic values take precedence over the file. Other broker
-  settings are read at startup. A listener's key store, trust store and connection limits can also be changed, with the prefix
+  broker settings marked *dynamic*, for one broker or for all. Dynamic values take precedence over the file. Broker settings
+  marked *static* are read at startup. A listener's key store, trust store and connection limits can also be changed, with the prefix
   `listener.name.NAME.`; a store that cannot be loaded is rejected. A setting that is dynamic in Kafka, restricts
   nothing and has no effect here (`num.io.threads`) is validated, stored and described, and the broker logs that it has no effect.
 
 The *Support* column has one of three values:
 
-- *honoured*: the setting works as described.
+- *supported*: the setting works as described.
 - *accepted*: the setting is parsed, validated and shown, but has no effect, for the reason given.
-- *not yet*: not implemented. The broker refuses to start with any value but the default. On a topic it may be set, as clients do:
+- *not yet*: not implemented. The broker refuses to start with any value but the default. On a topic it may be set, because clients set it:
   the value is stored but has no effect yet. On a group it is rejected.
 
 ## From Apache Kafka
 
-`millstream start --config server.properties` starts with Kafka's own file, and `millstream config check` shows
+`millstream start --config server.properties` starts with Kafka's own configuration file, and `millstream config check` shows
 the result beforehand. A file is read as Kafka's if its name ends with `.properties`, or if it is not valid TOML
 and contains nothing quoted. It may also contain Millstream's own settings.
 
 - Settings that have no effect here, are not supported yet, or are unknown are ignored and logged at startup. A line
   that does not look like a setting is reported by its number only, because it may be part of a secret.
-- Protective settings are not ignored. With an authorizer, policy or quota plug-in, or with tiered storage, the broker does not start until
+- Settings that protect data or restrict access are never ignored. With an authorizer, policy or quota plug-in, or with tiered storage, the broker does not start until
   the setting is overridden on the command line. Kafka's standard authorizer is built in.
 - Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JCEKS store, a
   plug-in that checks passwords) stays closed. If it is the only listener or the inter-broker listener, the broker refuses to start. A plug-in that builds principals,
@@ -91,32 +91,36 @@ and contains nothing quoted. It may also contain Millstream's own settings.
 /// Returns the complete document.
 pub(super) fn document() -> String {
     let mut out = INTRODUCTION.replace("{quoted}", &quoted().join(", "));
-    out.push_str("\n## This broker's own settings\n\n");
-    out.push_str("Settings marked *per core* may also appear in a `[[core]]` table.\n\n");
-    table(&mut out, OWN_SETTINGS.iter().map(|own| (&own.setting, own_scope(own))));
+    out.push_str("\n## Millstream-specific settings\n\n");
+    out.push_str(
+        "All are read at startup. Those marked *per core* may also appear in a `[[core]]` table.\n\n",
+    );
+    table(&mut out, "Scope", OWN_SETTINGS.iter().map(|own| (&own.setting, own_scope(own))));
     for (area, settings) in AREAS {
         let _ = write!(out, "\n## {area}\n\n");
         let shown = settings.iter().filter(|row| !row.is_internal);
-        table(&mut out, shown.map(|row| (&row.setting, scope(row).to_owned())));
+        table(&mut out, "Update mode", shown.map(|row| (&row.setting, update_mode(row).to_owned())));
     }
     out.push_str(
-        "\n## Topics' own settings\n\nThe last column names the broker setting that applies if the topic \
+        "\n## Topic configs\n\nThe last column names the broker setting that applies if the topic \
          does not override it.\n\n",
     );
     let shown = TOPIC_SETTINGS.iter().filter(|topic| !topic.is_internal);
     table(
         &mut out,
+        "Broker default",
         shown.map(|topic| {
             let synonyms: Vec<String> = topic.synonyms.iter().map(|one| format!("`{}`", one.name)).collect();
             (&topic.setting, synonyms.join(", "))
         }),
     );
     out.push_str(
-        "\n## Groups' own settings\n\nThe last column names the broker setting that applies if the group \
+        "\n## Group configs\n\nThe last column names the broker setting that applies if the group \
          does not override it.\n\n",
     );
     table(
         &mut out,
+        "Broker default",
         GROUP_SETTINGS.iter().map(|group| {
             let synonyms = group.synonyms.iter().filter(|one| one.name != group.setting.name);
             (&group.setting, synonyms.map(|one| format!("`{}`", one.name)).collect())
@@ -125,18 +129,17 @@ pub(super) fn document() -> String {
     out
 }
 
-fn table<'a>(out: &mut String, rows: impl Iterator<Item = (&'a Setting, String)>) {
-    out.push_str(
-        "| Name | Type | Default | Valid values | Support | Description | Scope |\n|--|--|--|--|--|--|--|\n",
-    );
-    for (setting, scope) in rows {
+fn table<'a>(out: &mut String, last_column: &str, rows: impl Iterator<Item = (&'a Setting, String)>) {
+    let _ = writeln!(out, "| Name | Type | Default | Valid values | Support | Description | {last_column} |");
+    out.push_str("|--|--|--|--|--|--|--|\n");
+    for (setting, last_cell) in rows {
         let default = match (default_of(setting), on_a_single_node(setting.name)) {
             (default, None) => default,
             (default, Some(here)) => format!("{default}; `{here}` on a single node"),
         };
         let _ = writeln!(
             out,
-            "| `{}` | {} | {default} | {} | {} | {} | {scope} |",
+            "| `{}` | {} | {default} | {} | {} | {} | {last_cell} |",
             setting.name,
             setting.kind.name(),
             valid_values(setting),
@@ -147,15 +150,15 @@ fn table<'a>(out: &mut String, rows: impl Iterator<Item = (&'a Setting, String)>
 }
 
 /// Returns when a change takes effect. Kafka can change more settings at runtime than Millstream.
-fn scope(row: &BrokerSetting) -> &'static str {
-    if live_settings::find(row.setting.name).is_some() { "while running" } else { "at start" }
+fn update_mode(row: &BrokerSetting) -> &'static str {
+    if live_settings::find(row.setting.name).is_some() { "dynamic" } else { "static" }
 }
 
 fn own_scope(own: &OwnSetting) -> String {
     match (own.per_core, own.only_per_core) {
         (_, true) => "only in `[[core]]`".to_owned(),
         (true, false) => "per core".to_owned(),
-        (false, false) => "at start".to_owned(),
+        (false, false) => "node".to_owned(),
     }
 }
 
@@ -213,7 +216,7 @@ fn valid_values(setting: &Setting) -> String {
 
 fn support_level(standing: SupportLevel) -> String {
     match standing {
-        SupportLevel::Honoured => "honoured".to_owned(),
+        SupportLevel::Honoured => "supported".to_owned(),
         SupportLevel::Accepted(why) => format!("accepted: {why}"),
         SupportLevel::NotYet => "not yet".to_owned(),
     }
@@ -251,19 +254,7 @@ fn example_of_the_introduction_is_a_configuration() {
 
 #[test]
 fn configuration_reference_is_up_to_date() {
-    #![allow(
-        clippy::disallowed_methods,
-        reason = "reads, and on request writes, a document of this repository"
-    )]
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/configuration.md");
-    let expected = document();
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::write(&path, &expected).unwrap();
-    }
-    let found = std::fs::read_to_string(&path).unwrap_or_default();
-    let first = found.lines().zip(expected.lines()).find(|(found, expected)| found != expected);
-    assert!(found == expected, "docs/configuration.md is not current (UPDATE_DOCS=1 writes it): {first:?}");
+    crate::generated_docs::check("configuration.md", &document());
     assert_eq!(
         to_variable_form("log.segment.bytes"),
         "LOG_SEGMENT_BYTES",

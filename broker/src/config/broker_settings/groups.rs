@@ -47,7 +47,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Maximum assignment interval of a consumer group."),
     row("group.consumer.min.assignment.interval.ms", Int, Text("0"), AtLeast(0), Medium, ReadOnly, Honoured,
         "Minimum assignment interval of a consumer group."),
-    internal("group.consumer.assignor.offload.enable", Boolean, Text("true"), Any, Medium, ClusterWide, Accepted(ASSIGNED_AT_ONCE),
+    internal("group.consumer.assignor.offload.enable", Boolean, Text("true"), Any, Medium, ClusterWide, Accepted(ASSIGNED_INLINE),
         "Whether consumer group assignments are computed on a background thread."),
     row("group.consumer.heartbeat.interval.ms", Int, Text("5000"), AtLeast(1), Medium, ReadOnly, Honoured,
         "Heartbeat interval of consumer group members."),
