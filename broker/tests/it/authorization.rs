@@ -1,4 +1,4 @@
-//! Each API requires the permissions that `docs/rights.md` lists, and each of them affects the response.
+//! Each API requires the permissions that `docs/permissions.md` lists, and each of them affects the response.
 //!
 //! No client authenticates here. Callers are distinguished by their loopback source address, and each has its
 //! own ACLs.
@@ -65,7 +65,7 @@ fn allow(host: Ipv4Addr, (operation, resource): (&str, &str)) -> AclCreation {
 
 /// The documented permissions, by API.
 fn permissions() -> BTreeMap<String, Vec<Permission>> {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/rights.md"))
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/permissions.md"))
         .expect("the page of permissions is readable");
     let mut permissions: BTreeMap<String, Vec<Permission>> = BTreeMap::new();
     for row in page.lines().skip_while(|line| !line.starts_with("|--")).skip(1) {

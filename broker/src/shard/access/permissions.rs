@@ -157,7 +157,7 @@ mod tests {
     #[test]
     #[allow(clippy::disallowed_methods, reason = "a test of a file in the source tree")]
     fn permissions_page_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/rights.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/permissions.md");
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, document()).unwrap();
         }
