@@ -19,6 +19,7 @@ use crate::support::server::Server;
 
 /// Usage older than this does not count. A client at its limit bursts once per window.
 const WINDOW: Duration = Duration::from_secs(11);
+const FLOODED_FOR: Duration = Duration::from_secs(5 + 2 * 11 + 1);
 const PARTITIONS: i32 = 4;
 const RECORD_BYTES: usize = 1000;
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -16,7 +16,6 @@ use test_support::wire::{Wire, batch_of, fetch_request, produce_request};
 
 use crate::support::server::Server;
 
-const FLOODED_FOR: Duration = Duration::from_secs(5 + 2 * 11 + 1);
 /// Allows a burst of two seconds' worth instead of ten.
 const SHORT_WINDOW: [&str; 4] = ["--shards", "2", "--set", "quota.window.num=3"];
 

@@ -1,7 +1,6 @@
 //! Key stores and trust stores from an operator's view: in `config check`, at startup and in the log.
 
 use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs};

@@ -14,7 +14,6 @@ pub(crate) struct Codec {
     pub(crate) key: Option<i16>,
     pub(crate) first: i16,
     pub(crate) last: i16,
-    pub(crate) flexible_from: Option<i16>,
     /// Decodes a message and discards it.
     pub(crate) accepts: fn(&mut Reader<'_>, i16) -> Result<(), DecodeError>,
     pub(crate) decode: Decode,
@@ -48,7 +47,6 @@ const fn codec<M: Message + 'static>() -> Codec {
         key: M::KEY,
         first: *M::VERSIONS.start(),
         last: *M::VERSIONS.end(),
-        flexible_from: M::FLEXIBLE_FROM,
         accepts: |r, version| M::decode(r, version).map(drop),
         decode: |r, version| Ok(Box::new(M::decode(r, version)?)),
         default: || Box::new(M::default()),
