@@ -98,6 +98,16 @@ pub(crate) fn imports(code: &str, own: &[&str]) -> Vec<(usize, Vec<String>)> {
     out
 }
 
+/// The paths of the code's `use` declarations, without a leading `crate` or `self`.
+pub(crate) fn use_paths(code: &str) -> Vec<Vec<String>> {
+    let mut out = Vec::new();
+    for at in occurrences(code, "use ") {
+        let tree = code[at + 4..].trim_start_matches("crate::").trim_start_matches("self::");
+        expand(tree, &[], &mut |path| out.push(path));
+    }
+    out
+}
+
 /// Expands a use tree, `a::{b::c, d}` into a::b::c and a::d; returns what is left of the text.
 fn expand<'a>(text: &'a str, stem: &[String], out: &mut dyn FnMut(Vec<String>)) -> &'a str {
     let text = text.trim_start();
@@ -111,8 +121,9 @@ fn expand<'a>(text: &'a str, stem: &[String], out: &mut dyn FnMut(Vec<String>)) 
     }
     let word = text.bytes().take_while(|byte| is_word(*byte)).count();
     if word == 0 {
+        let Some(rest) = text.strip_prefix('*') else { return text };
         out(stem.to_vec());
-        return text.strip_prefix('*').unwrap_or(text);
+        return rest;
     }
     let mut path = stem.to_vec();
     path.push(text[..word].to_owned());

@@ -1,0 +1,85 @@
+//! The repository as text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use crate::GENERATED;
+use crate::source::{blanked, without_tests};
+
+#[derive(Default)]
+pub(crate) struct Tree {
+    /// The path from the root of every file and directory.
+    pub(crate) paths: BTreeSet<String>,
+    /// The contents of every text file.
+    pub(crate) text: BTreeMap<String, String>,
+    /// Every .rs file with comments and strings blanked, up to its inline tests.
+    pub(crate) code: BTreeMap<String, String>,
+}
+
+impl Tree {
+    pub(crate) fn read() -> Self {
+        let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let root = here.ancestors().nth(2).expect("broker/tidy is inside the workspace");
+        let mut tree = Self::default();
+        tree.walk(root, root);
+        tree
+    }
+
+    /// A tree of the given paths and contents, for testing a check.
+    pub(crate) fn of(files: &[(&str, &str)]) -> Self {
+        let mut tree = Self::default();
+        for (path, text) in files {
+            tree.insert(path, (*text).to_owned());
+        }
+        tree
+    }
+
+    fn walk(&mut self, root: &Path, directory: &Path) {
+        for entry in fs::read_dir(directory).expect("the tree can be listed") {
+            let path = entry.expect("the tree can be listed").path();
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let is_build_output = name == "target" && !directory.ends_with("src");
+            if is_build_output || matches!(name, ".git" | "node_modules" | "millstream-data" | "__pycache__")
+            {
+                continue;
+            }
+            let name = path.strip_prefix(root).expect("found under the root").to_string_lossy();
+            self.paths.insert(name.to_string());
+            if path.is_symlink() {
+                continue;
+            }
+            if path.is_dir() {
+                self.walk(root, &path);
+            } else if let Ok(text) = fs::read_to_string(&path) {
+                self.insert(&name, text);
+            }
+        }
+    }
+
+    fn insert(&mut self, path: &str, text: String) {
+        if path.ends_with(".rs") {
+            self.code.insert(path.to_owned(), without_tests(&blanked(&text)).to_owned());
+        }
+        self.paths.insert(path.to_owned());
+        self.text.insert(path.to_owned(), text);
+    }
+
+    pub(crate) fn hand_written(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.code
+            .iter()
+            .filter(|(path, _)| !path.starts_with(GENERATED))
+            .map(|(path, code)| (path.as_str(), code.as_str()))
+    }
+
+    /// The files in the crates' `src` directories.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.hand_written().filter(|(path, _)| path.contains("/src/"))
+    }
+
+    /// The directory and the manifest of each crate of the workspace.
+    pub(crate) fn crates(&self) -> impl Iterator<Item = (&str, &str)> {
+        let members = self.text.iter().filter(|(path, _)| !path.contains("/fuzz/"));
+        members.filter_map(|(path, text)| Some((path.strip_suffix("/Cargo.toml")?, text.as_str())))
+    }
+}
