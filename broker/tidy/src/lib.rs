@@ -38,6 +38,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker", "broker", &["protocol", "storage", "cluster", "reactor", "security"]),
     ("broker/simulator", "simulator", &["broker", "protocol", "storage", "cluster", "reactor"]),
     ("broker/tidy", "tidy", &[]),
+    ("test-support", "test-support", &["protocol"]),
     ("bench-harness", "bench-harness", &["protocol"]),
 ];
 

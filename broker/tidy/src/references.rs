@@ -43,14 +43,28 @@ pub(crate) fn links(tree: &Tree) -> Vec<String> {
     for (path, text) in tree.text.iter().filter(|(path, _)| path.ends_with(".md")) {
         let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
         for (at, _) in text.match_indices("](") {
-            let target = text[at + 2..].split([')', ' ', '\n', '#']).next().unwrap_or_default();
-            let is_local = !target.is_empty() && !target.contains("://") && !target.starts_with("mailto:");
-            if is_local && !tree.paths.contains(&resolve(directory, target)) {
+            let link = text[at + 2..].split([')', ' ', '\n']).next().unwrap_or_default();
+            if link.is_empty() || link.contains("://") || link.starts_with("mailto:") {
+                continue;
+            }
+            let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let file = if target.is_empty() { path.clone() } else { resolve(directory, target) };
+            if !tree.paths.contains(&file) {
                 found.push(format!("{path}:{}: no file `{target}`", line_of(text, at)));
+            } else if file.ends_with(".md") && !anchor.is_empty() && !has_heading(&tree.text[&file], anchor) {
+                found.push(format!("{path}:{}: no heading `{link}`", line_of(text, at)));
             }
         }
     }
     found
+}
+
+/// Whether GitHub gives one of the document's headings this anchor.
+fn has_heading(text: &str, anchor: &str) -> bool {
+    text.lines().filter(|line| line.starts_with('#')).any(|line| {
+        let title = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        title.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).eq(anchor.chars())
+    })
 }
 
 /// The path from the root of `relative`, which starts at `directory`.
@@ -81,8 +95,9 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_link_is_found() {
-        let tree = Tree::of(&[("README.md", ""), ("docs/a.md", "[a](../README.md#top) [b](README.md)")]);
-        assert_eq!(links(&tree), ["docs/a.md:1: no file `README.md`"]);
+    fn broken_links_are_found() {
+        let page = "[a](../README.md#the-v1-api) [b](README.md) [c](#top)";
+        let tree = Tree::of(&[("README.md", "## The `/v1` API"), ("docs/a.md", page)]);
+        assert_eq!(links(&tree), ["docs/a.md:1: no file `README.md`", "docs/a.md:1: no heading `#top`"]);
     }
 }

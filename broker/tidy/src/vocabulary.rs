@@ -39,8 +39,19 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     // Kafka, Java and Linux.
     ("", &["sasl.login.", "LoginModule", "auth.login.config", "`Login`"]),
     ("", &["HOME", "/home/", "user.home", "ProtectHome", "cut -"]),
-    // Settings, metrics, public items and output.
-    ("", &["http_login", "logins_refused", "parsers::login", ".folders", "folders:", "::Damaged"]),
+    // Settings, metrics and public items.
+    ("", &["http_login", "logins_refused", "parsers::login", "fn login(bytes"]),
+    (".rs", &[".folders", "folders:", "::Damaged", "Damaged(String)"]),
+    ("storage/src/catalogue", &[".damage", "damage:"]),
+    // Log lines and output that operators match on.
+    ("", &["folders that belong", "room on the data directory", "is missing or damaged", "login refused"]),
+    ("", &["nothing is damaged", "LAST HEARD"]),
+    ("/log/", &["\"Damaged ", "\"damaged", "} damaged"]),
+    // The harness's flags and keys.
+    ("", &["--patience", "patience_s", "asked_per_s", "_answer_ms"]),
+    ("bench-harness/", &["answers:", ".answers", "answer_bytes", "asked:", ".asked", "\"asked\""]),
+    ("bench-harness/src/run.rs", &["patience:", ".patience"]),
+    ("bench-harness/src/raw/disk.rs", &["folder:", ".folder"]),
 ];
 
 /// Parts of the paths of files that are generated, recorded or written by others, or that list old names.
