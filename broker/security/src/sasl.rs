@@ -4,7 +4,7 @@
 pub mod auth_state;
 pub mod client;
 pub mod credentials;
-pub mod exchange;
+pub(crate) mod exchange;
 pub mod gssapi;
 pub mod jwt;
 mod mechanism;

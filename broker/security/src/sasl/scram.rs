@@ -5,8 +5,8 @@ mod message;
 mod server;
 
 pub use super::scram_credential::{Credential, Hash, ITERATIONS_MIN, salt, salted_password};
-pub use client::Client;
-pub use server::Server;
+pub(crate) use client::Client;
+pub(super) use server::Server;
 
 #[cfg(test)]
 mod tests;

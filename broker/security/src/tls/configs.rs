@@ -66,7 +66,7 @@ pub fn server(settings: &SslSettings) -> Result<Arc<ServerConfigs>, StoreError> 
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.ticketer = ticketer.clone();
         config.send_tls13_tickets = 1;
-        // `tls/records.rs` needs the traffic secrets.
+        // `conn/records.rs` needs the traffic secrets.
         config.enable_secret_extraction = true;
         Ok(Arc::new(config))
     };
