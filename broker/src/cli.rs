@@ -1,52 +1,26 @@
-//! The command line interface. One binary is both the server and the client tools.
+//! The command tree of the binary, and the commands that need the broker's configuration or files. The other
+//! commands are in the `cli` crate.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
+use cli::failure::Failure;
+use cli::output::Output;
+use cli::{acl, cluster, consume, cores, group, produce, quota, topic, transaction, user};
 
-use failure::Failure;
-use output::Output;
-
-mod acl;
-mod bounds;
 mod check_data_dir;
-mod client;
-mod cluster;
 mod commit_logs;
 mod config;
-mod consume;
-mod cores;
-mod envelope;
-mod escapes;
-mod failure;
 mod format;
-mod group;
 mod log;
 mod logging;
 mod man_pages;
-mod output;
-mod produce;
-mod progress;
-mod quota;
 mod recover;
 #[cfg(test)]
 mod scratch;
 mod start;
-mod topic;
-mod transaction;
-mod user;
-
-/// Exit codes scripts may rely on.
-pub(crate) mod exit {
-    pub(crate) const FAILED: u8 = 1;
-    pub(crate) const USAGE: u8 = 2;
-    pub(crate) const UNREACHABLE: u8 = 4;
-}
-
-/// The maximum decompressed size of a record batch.
-const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 #[derive(Parser)]
 #[command(

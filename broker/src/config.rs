@@ -44,7 +44,7 @@ use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::{CorePlan, Kind, Pin, Plan};
-pub(crate) use security::{client_properties, java_options};
+pub(crate) use security::java_options;
 
 use cores::planned_cores;
 use layers::Layers;

@@ -13,7 +13,6 @@ mod loggers;
 mod metrics;
 mod net;
 mod partition;
-mod peer;
 mod promise;
 mod server;
 mod shard;
@@ -22,6 +21,7 @@ mod telemetry;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use client::peer;
 use reactor::{log_limit, timeout};
 pub use server::simulated;
 

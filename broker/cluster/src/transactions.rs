@@ -41,6 +41,9 @@ use transaction::partition_bytes;
 pub use transaction::{ClientVersion, Partitions, Transaction, TransactionState};
 use waiting::ParkedCommands;
 
+/// The topic that stores the state of transactional ids.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
 /// The transaction coordinator's settings.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionSettings {

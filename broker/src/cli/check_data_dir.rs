@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use cli::failure::Failure;
+use cli::output::{JSON_VERSION, Output, Table};
 use indicatif::HumanBytes;
 use serde::Serialize;
 
@@ -11,8 +13,6 @@ use self::directory::Directory;
 use self::findings::Findings;
 use self::groups::Groups;
 use self::metadata::Metadata;
-use super::failure::Failure;
-use super::output::{JSON_VERSION, Output, Table};
 
 mod directory;
 mod findings;

@@ -1,14 +1,12 @@
 //! `millstream config`: validates a broker's configuration file, and shows and changes the settings of a
 //! running cluster.
 
-use std::fmt;
+use cli::config::{alter, get};
+use cli::failure::Failure;
 
-use super::client::{Client, ClientError, Resource, ResourceKind};
-use super::failure::Failure;
+use crate::config::broker_settings;
 
-mod alter;
 mod check;
-mod get;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -32,80 +30,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     match &arguments.command {
         Command::Check(arguments) => check::run(arguments),
         Command::Get(arguments) => get::run(arguments),
-        Command::Set(arguments) => alter::set(arguments),
-        Command::Unset(arguments) => alter::unset(arguments),
+        Command::Set(arguments) => alter::set(arguments, is_secret),
+        Command::Unset(arguments) => alter::unset(arguments, is_secret),
     }
 }
 
-/// The resource whose settings are shown or changed.
-#[derive(clap::Args, Clone, Debug)]
-struct ResourceSelector {
-    kind: Kind,
-    /// The name of the topic, group or client metrics subscription (which need not exist yet), or the broker
-    /// ID; `all` for all brokers
-    name: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Kind {
-    Topic,
-    Group,
-    Broker,
-    BrokerLoggers,
-    ClientMetrics,
-}
-
-/// The name that selects the cluster-wide broker defaults.
-const ALL_BROKERS: &str = "all";
-
-impl ResourceSelector {
-    fn resource(&self) -> Result<Resource, Failure> {
-        let (kind, name) = match (self.kind, self.name.as_str()) {
-            (Kind::Topic, name) => (ResourceKind::Topic, name),
-            (Kind::Group, name) => (ResourceKind::Group, name),
-            (Kind::ClientMetrics, name) => (ResourceKind::ClientMetrics, name),
-            (Kind::Broker, ALL_BROKERS) => (ResourceKind::Broker, ""),
-            (Kind::Broker, name) if name.parse::<i32>().is_ok() => (ResourceKind::Broker, name),
-            (Kind::BrokerLoggers, name) if name.parse::<i32>().is_ok() => (ResourceKind::BrokerLogger, name),
-            (Kind::Broker | Kind::BrokerLoggers, name) => {
-                let text = format!("{name} is not a broker ID");
-                return Err(
-                    Failure::usage(text).hint("use for example `broker 1`, or `broker all` for all brokers")
-                );
-            }
-        };
-        Ok(Resource { kind, name: name.to_owned() })
-    }
-
-    /// Converts a client error to a failure, with a clearer message for an unknown topic.
-    fn failed(&self, error: ClientError) -> Failure {
-        match error.code() {
-            Some(protocol::error_code::ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-                ClientError::NoSuchTopic(self.name.clone()).into()
-            }
-            _ => error.into(),
-        }
-    }
-}
-
-impl fmt::Display for ResourceSelector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.kind, self.name.as_str()) {
-            (Kind::Topic, name) => write!(f, "topic {name}"),
-            (Kind::Group, name) => write!(f, "group {name}"),
-            (Kind::ClientMetrics, name) => write!(f, "client metrics {name}"),
-            (Kind::Broker, ALL_BROKERS) => f.write_str("all brokers"),
-            (Kind::Broker, name) => write!(f, "broker {name}"),
-            (Kind::BrokerLoggers, name) => write!(f, "loggers of broker {name}"),
-        }
-    }
-}
-
-/// Connects, and fetches the list of brokers if the request must go to a specific one.
-fn connect(brokers: &super::client::Brokers, resource: &Resource) -> Result<Client, Failure> {
-    let mut client = Client::connect(brokers)?;
-    if resource.node().is_some() {
-        client.retry(Client::refresh_brokers)?;
-    }
-    Ok(client)
+/// Whether the value of a setting must not be printed. Its name may have a listener prefix.
+fn is_secret(name: &str) -> bool {
+    broker_settings::all().any(|row| row.setting.kind.is_sensitive() && name.ends_with(row.setting.name))
 }

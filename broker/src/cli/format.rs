@@ -7,13 +7,13 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use cli::failure::Failure;
+use cli::output::Output;
 use cluster::metadata::topics::directory;
 use protocol::ids::Uuid;
 use storage::checkpoint::{MetaProperties, parse_meta_properties, print_meta_properties};
 use storage::format::{META_PROPERTIES, TEMP_SUFFIX};
 
-use super::failure::Failure;
-use super::output::Output;
 use crate::server::data_dirs::OWNER_ONLY;
 
 mod bootstrap_snapshot;

@@ -6,15 +6,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use cli::failure::Failure;
+use cli::log::{dirs, move_partitions};
 use storage::format::META_PROPERTIES;
 
 use super::commit_logs::CommitLogs;
-use super::failure::Failure;
 
 pub(super) mod batches;
-mod dirs;
 mod dump;
-mod move_partitions;
 mod plain_file;
 mod verify;
 

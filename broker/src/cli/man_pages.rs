@@ -5,8 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use clap_mangen::Man;
-
-use super::failure::Failure;
+use cli::failure::Failure;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use cli::failure::Failure;
+use cli::output::Output;
 use cluster::metadata::Overrides;
 use reactor::Kind;
 use storage::checkpoint::{MetaProperties, parse_meta_properties};
@@ -12,9 +14,7 @@ use storage::format::{META_PROPERTIES, METADATA_LOG};
 
 use super::check_data_dir::metadata::Metadata;
 use super::commit_logs::CommitLogs;
-use super::failure::Failure;
 use super::logging::{self, LogFormat};
-use super::output::Output;
 use super::start;
 use crate::config::CommandLine;
 use crate::server::dir_lock::{DirLock, LockError};

@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use super::failure::Failure;
+use cli::failure::Failure;
+
 use super::logging::{self, LogFormat};
 use crate::config::{CommandLine, Config, Sources, kafka_variables};
 use crate::server;

@@ -1,27 +1,11 @@
 //! The settings for `process.roles=broker`: a broker in a cluster with external controllers.
 
-use std::fmt;
+pub(crate) use client::peer::Address;
 
 use cluster::metadata::SecurityProtocol;
 
 use super::listeners::{PROTOCOLS, protocols};
 use super::values::{Problem, Values};
-
-/// The address of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Address {
-    pub(crate) host: String,
-    pub(crate) port: u16,
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
-        }
-    }
-}
 
 /// The settings for joining a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use cluster::access::KerberosNames;
 use security::Secret;
 use security::java_options::{JavaOptions, KRB5_FILE, KRB5_REALM};
 pub(crate) use security::sasl::Mechanism;
+pub(crate) use security::sasl::credentials::ClientCredentials;
 use security::sasl::credentials::required_entry;
-pub(crate) use security::sasl::credentials::{ClientCredentials, client_entry};
 use security::sasl::settings::{Gssapi, Users};
 pub(crate) use security::sasl::settings::{OauthBearer, Sasl};
 

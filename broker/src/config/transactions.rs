@@ -1,13 +1,11 @@
 //! The transaction coordinator's settings and the definition of the transaction state topic.
 
+pub(crate) use cluster::transactions::TRANSACTIONS_TOPIC;
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::internal_replication_factor;
 use super::values::Values;
-
-/// The topic that stores the state of transactional IDs.
-pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub(super) fn settings(values: &Values) -> TransactionSettings {
     TransactionSettings {

@@ -23,7 +23,7 @@ const LAYERS: &[&[&str]] = &[
     &["api"],
     &["shard"],
     &["partition", "coordinator", "controller"],
-    &["peer", "metadata", "quotas", "telemetry"],
+    &["metadata", "quotas", "telemetry"],
     &["config", "generated_docs", "loggers", "metrics", "promise"],
 ];
 
@@ -35,7 +35,9 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/cluster", "cluster", &["protocol"]),
     ("broker/reactor", "reactor", &["storage"]),
     ("broker/security", "security", &["protocol", "storage", "cluster", "reactor"]),
-    ("broker", "broker", &["protocol", "storage", "cluster", "reactor", "security"]),
+    ("broker/client", "client", &["protocol", "cluster", "reactor", "security"]),
+    ("broker/cli", "cli", &["protocol", "cluster", "security", "client"]),
+    ("broker", "broker", &["protocol", "storage", "cluster", "reactor", "security", "client", "cli"]),
     ("broker/simulator", "simulator", &["broker", "protocol", "storage", "cluster", "reactor"]),
     ("broker/tidy", "tidy", &[]),
     ("test-support", "test-support", &["protocol"]),
@@ -56,6 +58,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("eprint!", PRINTERS),
 ];
 const PRINTERS: &[&str] = &[
+    "broker/cli/",
     "broker/src/cli",
     "broker/src/main.rs",
     "broker/src/server/banner.rs",

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use cli::failure::Failure;
 use indicatif::HumanBytes;
 use protocol::ids::Uuid;
 use storage::catalogue;
@@ -18,7 +19,6 @@ use storage::format::{
 };
 
 use crate::cli::commit_logs::CommitLogs;
-use crate::cli::failure::Failure;
 use crate::server::dir_lock::{DirLock, LockError};
 
 #[derive(Debug, Default)]

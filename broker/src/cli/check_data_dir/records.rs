@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use cli::DECOMPRESSED_BYTES_MAX;
 use protocol::records::compression::Decompressor;
 
-use crate::cli::DECOMPRESSED_BYTES_MAX;
 use crate::cli::log::batches::{BatchFile, Next};
 
 pub(super) struct Record<'a> {

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
+use cli::failure::Failure;
+use cli::output::Output;
+
 use crate::cli::start;
 use crate::config::CommandLine;
 use crate::server::keys;

@@ -12,6 +12,7 @@ use std::time::SystemTime;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use cli::failure::Failure;
 use cluster::metadata::MetadataRecord;
 use cluster::metadata::control::{ControlRecord, Quorum, snapshot_footer, snapshot_header};
 use cluster::metadata::features::{FEATURES, METADATA_VERSION, level_record};
@@ -19,11 +20,10 @@ use protocol::messages::UserScramCredentialRecord;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
 use rustix::rand::{GetRandomFlags, getrandom};
+use security::sasl::scram::{Credential, Hash, ITERATIONS_MIN, salt};
 use storage::format::METADATA_LOG;
 
-use crate::cli::failure::Failure;
 use crate::controller::snapshot::BOOTSTRAP_SNAPSHOT;
-use crate::security::scram::{Credential, Hash, ITERATIONS_MIN, salt};
 use crate::server::data_dirs::OWNER_ONLY;
 
 /// A user from `--add-scram`, such as `SCRAM-SHA-256=[name=alice,password=secret]`.

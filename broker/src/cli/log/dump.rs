@@ -4,6 +4,10 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use cli::DECOMPRESSED_BYTES_MAX;
+use cli::failure::Failure;
+use cli::output::Output;
+use cli::progress::{Progress, Unit};
 use cluster::metadata::MetadataRecord;
 use protocol::primitives::DecodeError;
 use protocol::records::batch::{BatchView, NO_SEQUENCE, sequence_after};
@@ -15,10 +19,6 @@ use storage::format::{self, SegmentFile, parse_segment_file_name};
 
 use super::batches::{BatchFile, Next};
 use super::{commit_log_notices, file_name, list_dir, unreadable};
-use crate::cli::DECOMPRESSED_BYTES_MAX;
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
-use crate::cli::progress::{Progress, Unit};
 
 mod small_files;
 

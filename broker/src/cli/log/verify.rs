@@ -6,13 +6,13 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use cli::failure::Failure;
+use cli::output::Output;
+use cli::progress::{Progress, Unit};
 use indicatif::HumanBytes;
 
 use self::directory::Directory;
 use super::{commit_log_notices, file_name, list_dir, unreadable};
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
-use crate::cli::progress::{Progress, Unit};
 use crate::server::dir_lock::{DirLock, LockError};
 
 mod directory;

@@ -7,10 +7,9 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use cli::failure::Failure;
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{self, CapabilitySet, CapabilitySets};
-
-use crate::cli::failure::Failure;
 
 /// Switches to the owner of `files`, which the broker created. Call it before any thread starts: credentials
 /// are per thread, and only later threads inherit them.

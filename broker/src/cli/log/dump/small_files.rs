@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use cli::failure::Failure;
+use cli::output::Output;
 use storage::checkpoint;
 use storage::format::{self, Corruption};
 use storage::producers::{SnapshotEntry, decode_snapshot, decrement};
@@ -10,9 +12,7 @@ use storage::segment::offset_index::OffsetIndex;
 use storage::segment::time_index::TimeIndex;
 
 use super::optional;
-use crate::cli::failure::Failure;
 use crate::cli::log::{file_name, read};
-use crate::cli::output::Output;
 
 /// The file type, with the base offset for files whose contents are relative to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use cli::failure::Failure;
 use protocol::ids::Uuid;
 use storage::catalogue::{self, MergedCatalogue};
 use storage::checkpoint;
@@ -13,7 +14,6 @@ use storage::format::{self, Corruption, SegmentFile, parse_segment_file_name};
 use super::partition::{Durability, Partition};
 use super::{Findings, file_name, list_dir, lock_shared, unreadable};
 use crate::cli::check_data_dir::metadata::Metadata;
-use crate::cli::failure::Failure;
 use crate::cli::log::read;
 use crate::controller::Epochs;
 use crate::server::dir_lock::DirLock;

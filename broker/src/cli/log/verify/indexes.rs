@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
+use cli::failure::Failure;
 use protocol::records::batch::BatchView;
 use protocol::records::control::{ControlRecord, only_record};
 use storage::format::{
@@ -15,7 +16,6 @@ use storage::segment::time_index::TimeIndex;
 
 use super::segment::{Scan, Segment};
 use super::{Findings, Severity};
-use crate::cli::failure::Failure;
 use crate::cli::log::read;
 
 /// The index entries that have not been matched to a batch yet, each with its position in the index file.

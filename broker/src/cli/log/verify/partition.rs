@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cli::failure::Failure;
 use protocol::ids::Uuid;
 use storage::checkpoint;
 use storage::data_dir::parse_partition_dir_name;
@@ -11,7 +12,6 @@ use storage::producers::decode_snapshot;
 
 use super::segment::{Scan, Segment};
 use super::{Findings, Severity, file_name, list_dir};
-use crate::cli::failure::Failure;
 use crate::cli::log::read;
 
 pub(super) struct Partition {

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::rc::Rc;
 
+use cli::DECOMPRESSED_BYTES_MAX;
+use cli::failure::Failure;
 use protocol::records::batch::BatchView;
 use protocol::records::compression::Decompressor;
 use storage::disk::File;
@@ -13,8 +15,6 @@ use storage::recovery::{BatchBoundary, TailVerdict, classify_tail};
 use super::indexes::Indexes;
 use super::partition::Durability;
 use super::{Findings, Severity, unreadable};
-use crate::cli::DECOMPRESSED_BYTES_MAX;
-use crate::cli::failure::Failure;
 use crate::cli::log::batches::{BatchFile, Next, Stopped};
 use crate::cli::log::plain_file::{PlainFile, poll_ready};
 

@@ -1,0 +1,83 @@
+//! Command line options that select the resources of ACLs.
+
+use client::admin::acls::any_acl;
+use cluster::access::{ANY, CLUSTER_NAME, MATCH, PatternType, ResourceType};
+use protocol::messages::delete_acls_request::DeleteAclsFilter;
+
+#[derive(clap::Args)]
+pub(super) struct Resources {
+    /// A topic, or '*' for all topics
+    #[arg(long, value_name = "TOPIC")]
+    topic: Vec<String>,
+    /// A consumer group, or '*' for all groups
+    #[arg(long, value_name = "GROUP")]
+    group: Vec<String>,
+    /// The cluster resource
+    #[arg(long)]
+    cluster: bool,
+    /// A transactional ID, or '*' for all
+    #[arg(long, value_name = "ID")]
+    transactional_id: Vec<String>,
+    /// A delegation token, or '*' for all
+    #[arg(long, value_name = "TOKEN")]
+    delegation_token: Vec<String>,
+    /// A user principal, for ACLs on that user's delegation tokens
+    #[arg(long, value_name = "PRINCIPAL")]
+    user_principal: Vec<String>,
+    /// How resource names are matched: `literal` for the exact name, `prefixed` for all names with that
+    /// prefix. To list and remove, also `any` for either type, and `match` for all ACLs that apply to a
+    /// resource of that name
+    #[arg(long, value_enum, default_value_t = Pattern::Literal, value_name = "TYPE")]
+    pub(super) resource_pattern_type: Pattern,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Pattern {
+    Literal,
+    Prefixed,
+    Any,
+    Match,
+}
+
+impl Pattern {
+    pub(super) fn code(self) -> i8 {
+        match self {
+            Self::Literal => PatternType::Literal.code(),
+            Self::Prefixed => PatternType::Prefixed.code(),
+            Self::Any => ANY,
+            Self::Match => MATCH,
+        }
+    }
+}
+
+impl Resources {
+    /// Returns the type and name of each selected resource.
+    pub(super) fn all(&self) -> Vec<(ResourceType, &str)> {
+        let named = [
+            (ResourceType::Topic, &self.topic),
+            (ResourceType::Group, &self.group),
+            (ResourceType::TransactionalId, &self.transactional_id),
+            (ResourceType::DelegationToken, &self.delegation_token),
+            (ResourceType::User, &self.user_principal),
+        ];
+        let named =
+            named.into_iter().flat_map(|(kind, names)| names.iter().map(move |it| (kind, it.as_str())));
+        named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
+    }
+
+    /// Returns one filter per selected resource, or a filter that matches everything if none is selected.
+    pub(super) fn filters(&self) -> Vec<DeleteAclsFilter> {
+        let filters = self.all().into_iter().map(|(kind, name)| DeleteAclsFilter {
+            resource_type_filter: kind.code(),
+            resource_name_filter: Some(name.to_owned()),
+            // The cluster resource has only one name, so its pattern type does not matter.
+            pattern_type_filter: match kind {
+                ResourceType::Cluster => ANY,
+                _ => self.resource_pattern_type.code(),
+            },
+            ..any_acl()
+        });
+        let filters: Vec<_> = filters.collect();
+        if filters.is_empty() { vec![any_acl()] } else { filters }
+    }
+}

@@ -1,0 +1,68 @@
+//! `millstream acl test`: runs the broker's authorizer locally on the ACLs fetched from the cluster.
+
+use client::admin::acls::any_acl;
+use cluster::access::{Acls, Authorizer, Operation, Principal, RequestIdentity, Resource, Rule};
+use core::net::IpAddr;
+use protocol::ids::Uuid;
+use protocol::messages::AccessControlEntryRecord;
+
+use super::resources::Resources;
+use super::{format_acl, operation};
+use crate::brokers::Brokers;
+use crate::failure::Failure;
+use crate::output::Output;
+
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  millstream acl test --principal User:alice --operation read --topic orders\n  \
+     millstream acl test --principal User:alice --host 10.0.0.7 --operation alter --cluster\n\nExits \
+     with 1 if any operation is denied. The check ignores super.users (who may do everything) and \
+     allow.everyone.if.no.acl.found, because brokers do not expose these settings."
+)]
+pub(crate) struct Arguments {
+    /// The principal to check, such as User:alice
+    #[arg(long)]
+    principal: Principal,
+    /// The IP address that the principal connects from
+    #[arg(long, default_value = "127.0.0.1")]
+    host: IpAddr,
+    /// The operation to check: read, write, create, delete, alter, describe ...
+    #[arg(long, value_parser = operation)]
+    operation: Operation,
+    #[command(flatten)]
+    resources: Resources,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let resources = arguments.resources.all();
+    if resources.is_empty() {
+        return Err(Failure::usage("no resource was specified")
+            .hint("specify one with --topic, --group, --cluster or --transactional-id"));
+    }
+    let mut client = arguments.brokers.connect()?;
+    let acls = client.retry(|client| client.acls(&any_acl()))?;
+    let numbered = |(at, acl)| AccessControlEntryRecord { id: Uuid::from_u64_pair(0, at), ..acl };
+    let acls: Acls = (1..).zip(acls).map(numbered).collect();
+    let caller = RequestIdentity { principal: &arguments.principal, address: arguments.host };
+    let mut output = Output::stdout();
+    let mut denied = Vec::new();
+    for (kind, name) in resources {
+        let resource = Resource { kind, name };
+        let decision = Authorizer::default().decide(&acls, caller, arguments.operation, resource);
+        let access =
+            format!("{} {} on {}:{name}", arguments.principal, arguments.operation.name(), kind.name());
+        let reason = match decision {
+            Rule::Allowed { by } | Rule::Denied { by } => acls.get(by).map(format_acl),
+            _ => None,
+        };
+        let reason = reason.unwrap_or_else(|| "no ACL allows it".to_owned());
+        match decision.allows() {
+            true => output.line(&format!("allowed: {access}: {reason}"))?,
+            false => denied.push(format!("denied: {access}: {reason}")),
+        }
+    }
+    output.flush()?;
+    if denied.is_empty() { Ok(()) } else { Err(Failure::failed(denied.join("\n"))) }
+}

@@ -1,0 +1,282 @@
+//! `millstream cluster status`.
+
+use std::collections::BTreeMap;
+
+use client::admin::Client;
+use client::admin::cluster::{Quorum, QuorumReplica};
+use serde::Serialize;
+
+use super::survey::{Broker, Survey};
+use super::{format_size, ids};
+use crate::brokers::Brokers;
+use crate::failure::Failure;
+use crate::output::{JSON_VERSION, Output, Table};
+use findings::{Finding, MoveStatus};
+use progress::Progress;
+
+mod findings;
+mod progress;
+
+#[derive(clap::Args)]
+#[command(
+    after_help = "Exits with 1 if there is a problem: a partition that has no leader, is under-replicated or is \
+         under its min.insync.replicas; an offline replica; an unresponsive broker or controller; or a \
+         stalled reassignment. Reassignments are observed for up to six seconds. One that makes \
+         progress, or waits for a throttle or for other reassignments, is not a problem.\n\nExamples:\n  \
+         millstream cluster status\n  millstream cluster status --bootstrap broker-1,broker-2 || echo \
+         'the cluster needs attention'\n  millstream cluster status --json | jq '.partitions[] | \
+         select(.is_without_leader)'"
+)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Serialize)]
+struct Listing {
+    version: u32,
+    cluster_id: String,
+    /// A description of each problem. Empty if the cluster is healthy.
+    wrong: Vec<String>,
+    brokers: Vec<Row>,
+    /// Null if the quorum could not be described.
+    controllers: Option<Controllers>,
+    /// Only the partitions with a problem.
+    partitions: Vec<Finding>,
+    moving: Vec<MoveStatus>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    id: i32,
+    address: String,
+    rack: Option<String>,
+    is_fenced: bool,
+    leads: usize,
+    holds: usize,
+    /// Null if the broker did not report its log directories.
+    bytes: Option<u64>,
+    free_bytes: Option<u64>,
+    trouble: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Controllers {
+    leader: i32,
+    epoch: i32,
+    voters: Vec<Controller>,
+    observers: Vec<Controller>,
+}
+
+#[derive(Serialize)]
+struct Controller {
+    id: i32,
+    /// The number of metadata records that this node is behind the leader.
+    behind: i64,
+    /// The time since this node last fetched from the leader. Null if it never did.
+    silent_ms: Option<i64>,
+}
+
+/// A controller that has not fetched for this long is reported. A healthy one fetches every half second.
+const FETCH_AGE_MAX_MS: i64 = 10_000;
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let mut client = arguments.brokers.connect()?;
+    // Brokers keep running without controllers, so show them even if the quorum is unavailable.
+    let (quorum, reassignments) = match client.quorum() {
+        Ok(quorum) => (Ok(quorum), client.retry(Client::reassignments)?),
+        Err(error) => (Err(error), BTreeMap::new()),
+    };
+    let survey = Survey::collect(&mut client, reassignments)?;
+    let partitions = findings::find(&mut client, &survey)?;
+    let progress = progress::watch(&mut client, &survey)?;
+    let mut listing = Listing {
+        version: JSON_VERSION,
+        wrong: Vec::new(),
+        brokers: survey.brokers.iter().map(|broker| row(&survey, broker)).collect(),
+        controllers: quorum.as_ref().ok().map(controllers),
+        partitions,
+        moving: findings::moving(&survey, &progress),
+        cluster_id: survey.cluster_id,
+    };
+    listing.wrong.extend(quorum.err().map(|error| format!("the controller quorum is unavailable: {error}")));
+    listing.wrong.extend(problems(&listing));
+    let mut output = Output::stdout();
+    if arguments.json {
+        output.json(&listing)?
+    } else {
+        print(&mut output, &listing)?
+    }
+    output.flush()?;
+    if listing.wrong.is_empty() { Ok(()) } else { Err(Failure::failed(listing.wrong.join("; "))) }
+}
+
+fn row(survey: &Survey, broker: &Broker) -> Row {
+    let id = broker.node.id;
+    let partitions = survey.partitions.values();
+    Row {
+        id,
+        address: broker.node.address.clone(),
+        rack: broker.node.rack.clone(),
+        is_fenced: broker.node.is_fenced,
+        leads: partitions.clone().filter(|partition| partition.leader == Some(id)).count(),
+        holds: partitions.filter(|partition| partition.replicas.contains(&id)).count(),
+        bytes: broker.free_bytes.map(|_| broker.replica_bytes.values().sum()),
+        free_bytes: broker.free_bytes,
+        trouble: broker.trouble.clone(),
+    }
+}
+
+fn controllers(quorum: &Quorum) -> Controllers {
+    let controller =
+        |it: &QuorumReplica| Controller { id: it.id, behind: it.lag, silent_ms: it.since_last_fetch_ms };
+    Controllers {
+        leader: quorum.leader,
+        epoch: quorum.epoch,
+        voters: quorum.voters.iter().map(controller).collect(),
+        observers: quorum.observers.iter().map(controller).collect(),
+    }
+}
+
+fn problems(listing: &Listing) -> Vec<String> {
+    let mut problems = Vec::new();
+    for broker in &listing.brokers {
+        problems.extend(broker.trouble.as_ref().map(|trouble| format!("broker {}: {trouble}", broker.id)));
+        if broker.is_fenced && broker.holds > 0 {
+            problems.push(format!("broker {} is down", broker.id));
+        }
+    }
+    if let Some(controllers) = &listing.controllers {
+        let others = controllers.voters.iter().filter(|voter| voter.id != controllers.leader);
+        let silent = others.filter(|voter| voter.silent_ms.is_none_or(|silent| silent > FETCH_AGE_MAX_MS));
+        problems.extend(
+            silent.map(|voter| format!("controller {} is not fetching from the quorum leader", voter.id)),
+        );
+    }
+    let mut count = |applies: fn(&Finding) -> bool, what: &str| {
+        let count = listing.partitions.iter().filter(|partition| applies(partition)).count();
+        if count > 0 {
+            let s = if count == 1 { "" } else { "s" };
+            problems.push(format!("{count} partition{s} {what}"));
+        }
+    };
+    count(|partition| partition.is_without_leader, "without leader");
+    count(|partition| partition.is_under_replicated, "under-replicated");
+    count(|partition| partition.is_under_min_isr, "under min.insync.replicas");
+    count(|partition| !partition.offline.is_empty(), "with an offline replica");
+    match listing.moving.iter().filter(|it| it.progress == Progress::Stalled).count() {
+        0 => {}
+        1 => problems.push("1 move is stalled; see the log of its target broker".to_owned()),
+        count => problems.push(format!("{count} moves are stalled; see the logs of their target brokers")),
+    }
+    problems
+}
+
+fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
+    let or_unknown = |bytes: Option<u64>| bytes.map_or_else(|| "?".to_owned(), format_size);
+    let mut table = Table::new(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "SIZE", "FREE"]);
+    for broker in &listing.brokers {
+        let state = match (broker.is_fenced, &broker.trouble) {
+            (true, _) => "fenced",
+            (_, Some(_)) => "in trouble",
+            _ => "up",
+        };
+        table.row(vec![
+            broker.id.to_string(),
+            broker.address.clone(),
+            broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            state.to_owned(),
+            broker.leads.to_string(),
+            broker.holds.to_string(),
+            or_unknown(broker.bytes),
+            or_unknown(broker.free_bytes),
+        ]);
+    }
+    output.table(&table)?;
+    if let Some(controllers) = &listing.controllers {
+        output.line("")?;
+        print_controllers(output, controllers)?;
+    }
+    if !listing.partitions.is_empty() {
+        output.line("")?;
+        print_partitions(output, &listing.partitions)?;
+    }
+    if !listing.moving.is_empty() {
+        output.line("")?;
+        print_moving(output, &listing.moving)?;
+    }
+    if listing.wrong.is_empty() {
+        output.line("")?;
+        output.line(if listing.moving.iter().any(|it| it.progress == Progress::Waiting) {
+            "Some moves made no progress while they were watched. A throttle or other moves may explain \
+             that; check again later."
+        } else {
+            "Nothing is wrong."
+        })?;
+    }
+    Ok(())
+}
+
+fn print_controllers(output: &mut Output<'_>, controllers: &Controllers) -> Result<(), Failure> {
+    let mut table = Table::new(&["METADATA", "ROLE", "BEHIND", "LAST HEARD"]);
+    let voters = controllers.voters.iter().map(|it| (it, "voter"));
+    for (it, role) in voters.chain(controllers.observers.iter().map(|it| (it, "observer"))) {
+        let format_age = |ms: i64| format!("{}.{} s ago", ms / 1000, ms % 1000 / 100);
+        table.row(vec![
+            it.id.to_string(),
+            if it.id == controllers.leader && role == "voter" { "leader" } else { role }.to_owned(),
+            it.behind.to_string(),
+            it.silent_ms.map_or_else(|| "never".to_owned(), format_age),
+        ]);
+    }
+    output.table(&table)
+}
+
+fn print_partitions(output: &mut Output<'_>, partitions: &[Finding]) -> Result<(), Failure> {
+    let mut table = Table::new(&["PARTITION", "WRONG", "LEADER", "REPLICAS", "IN SYNC", "BEHIND"]);
+    for it in partitions {
+        let wrong = [
+            (it.is_without_leader, "no leader"),
+            (it.is_under_replicated, "under-replicated"),
+            (it.is_under_min_isr, "under min.insync.replicas"),
+            (!it.offline.is_empty(), "offline replica"),
+        ];
+        let wrong = wrong.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what);
+        let behind = it.behind.iter().map(|behind| match behind.offsets {
+            Some(offsets) => format!("{} by {offsets}", behind.broker),
+            None => format!("{} by ?", behind.broker),
+        });
+        table.row(vec![
+            super::format_partition(&(it.topic.clone(), it.partition)),
+            wrong.collect::<Vec<_>>().join(", "),
+            it.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+            ids(&it.replicas),
+            ids(&it.isr),
+            behind.collect::<Vec<_>>().join(", "),
+        ]);
+    }
+    output.table(&table)
+}
+
+fn print_moving(output: &mut Output<'_>, moving: &[MoveStatus]) -> Result<(), Failure> {
+    let mut table = Table::new(&["MOVING", "TO", "FROM", "COPIED", "OF", "PROGRESS"]);
+    for it in moving {
+        table.row(vec![
+            super::format_partition(&(it.topic.clone(), it.partition)),
+            ids(&it.adding),
+            ids(&it.removing),
+            format_size(it.bytes_copied),
+            format_size(it.bytes),
+            match it.progress {
+                Progress::Copying => "copying",
+                Progress::Waiting => "waiting",
+                Progress::Stalled => "stalled",
+            }
+            .to_owned(),
+        ]);
+    }
+    output.table(&table)
+}

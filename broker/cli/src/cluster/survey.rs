@@ -1,0 +1,103 @@
+//! A snapshot of the cluster's brokers, partitions and reassignments.
+
+use std::collections::BTreeMap;
+
+use client::admin::cluster::{Node, TopicPartition};
+use client::admin::reassignments::Reassignment;
+use client::admin::{Client, Partition};
+use client::error::ClientError;
+use protocol::error_code::ErrorCode;
+use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+
+pub(super) struct Survey {
+    pub(super) cluster_id: String,
+    /// Sorted by ID.
+    pub(super) brokers: Vec<Broker>,
+    pub(super) partitions: BTreeMap<TopicPartition, Partition>,
+    pub(super) reassignments: BTreeMap<TopicPartition, Reassignment>,
+    /// Write rates in bytes per second. Empty unless they were measured.
+    pub(super) traffic: BTreeMap<TopicPartition, u64>,
+}
+
+pub(super) struct Broker {
+    pub(super) node: Node,
+    /// The size in bytes of each replica on this broker.
+    pub(super) replica_bytes: BTreeMap<TopicPartition, u64>,
+    /// The free space in all log directories. `None` if the broker did not report it.
+    pub(super) free_bytes: Option<u64>,
+    /// Why the broker, or one of its log directories, is unusable.
+    pub(super) trouble: Option<String>,
+}
+
+impl Survey {
+    /// Takes a snapshot, including the reassignments in progress.
+    pub(super) fn collect_with_reassignments(client: &mut Client) -> Result<Self, ClientError> {
+        let reassignments = client.retry(Client::reassignments)?;
+        Self::collect(client, reassignments)
+    }
+
+    /// Takes a snapshot with the given reassignments. Listing them requires the controllers, so the caller
+    /// decides whether to do that.
+    pub(super) fn collect(
+        client: &mut Client,
+        reassignments: BTreeMap<TopicPartition, Reassignment>,
+    ) -> Result<Self, ClientError> {
+        let (cluster_id, nodes) = client.retry(Client::nodes)?;
+        let mut partitions = BTreeMap::new();
+        for topic in client.retry(Client::topics)? {
+            let name = topic.name;
+            partitions.extend(topic.partitions.into_iter().map(|it| ((name.clone(), it.index), it)));
+        }
+        let brokers = nodes.into_iter().map(|node| Broker::query(client, node)).collect();
+        Ok(Self { cluster_id, brokers, partitions, reassignments, traffic: BTreeMap::new() })
+    }
+
+    pub(super) fn broker(&self, id: i32) -> Option<&Broker> {
+        self.brokers.iter().find(|broker| broker.node.id == id)
+    }
+
+    pub(super) fn traffic_of(&self, topic_partition: &TopicPartition) -> u64 {
+        self.traffic.get(topic_partition).copied().unwrap_or(0)
+    }
+
+    /// Returns the size of the leader's replica, or of the largest replica if the leader did not report it.
+    pub(super) fn bytes(&self, topic_partition: &TopicPartition) -> u64 {
+        let leader = self.partitions.get(topic_partition).and_then(|partition| partition.leader);
+        let on_leader = leader.and_then(|leader| self.broker(leader)?.replica_bytes.get(topic_partition));
+        let largest =
+            || self.brokers.iter().filter_map(|broker| broker.replica_bytes.get(topic_partition)).max();
+        on_leader.or_else(largest).copied().unwrap_or(0)
+    }
+}
+
+impl Broker {
+    /// Queries the broker's log directories. A failure is recorded in `trouble`, so that the other brokers
+    /// can still be shown.
+    fn query(client: &mut Client, node: Node) -> Self {
+        let mut broker = Self { node, replica_bytes: BTreeMap::new(), free_bytes: None, trouble: None };
+        if broker.node.is_fenced {
+            return broker;
+        }
+        match client.log_dirs_of(broker.node.id, None) {
+            Ok(dirs) => dirs.into_iter().for_each(|dir| broker.add(dir)),
+            Err(error) => broker.trouble = Some(error.to_string()),
+        }
+        broker
+    }
+
+    fn add(&mut self, dir: DescribeLogDirsResult) {
+        if dir.error_code != 0 {
+            self.trouble = Some(format!("{}: {}", dir.log_dir, ErrorCode(dir.error_code).name()));
+            return;
+        }
+        if let Ok(free) = u64::try_from(dir.usable_bytes) {
+            *self.free_bytes.get_or_insert(0) += free;
+        }
+        for topic in dir.topics {
+            for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
+                let bytes = it.partition_size.try_into().unwrap_or(0);
+                self.replica_bytes.insert((topic.name.clone(), it.partition_index), bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! The failure of a command: an error message, an optional hint and an exit code.
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use client::error::ClientError;
+use protocol::error_code::ErrorCode;
+
+/// Exit codes that scripts may rely on.
+const EXIT_FAILED: u8 = 1;
+const EXIT_USAGE: u8 = 2;
+const EXIT_UNREACHABLE: u8 = 4;
+
+#[derive(Debug)]
+pub enum Failure {
+    /// The reader of standard output closed the pipe (`millstream consume orders | head`). This is not
+    /// reported as an error.
+    BrokenPipe,
+    Error {
+        code: u8,
+        text: String,
+        hint: Option<String>,
+    },
+}
+
+impl Failure {
+    pub fn failed(text: impl Into<String>) -> Self {
+        Self::Error { code: EXIT_FAILED, text: text.into(), hint: None }
+    }
+
+    pub fn usage(text: impl Into<String>) -> Self {
+        Self::Error { code: EXIT_USAGE, text: text.into(), hint: None }
+    }
+
+    pub(crate) fn unreachable(text: impl Into<String>) -> Self {
+        Self::Error { code: EXIT_UNREACHABLE, text: text.into(), hint: None }
+    }
+
+    /// Adds a hint on what to do next.
+    pub fn hint(self, step: impl Into<String>) -> Self {
+        match self {
+            Self::BrokenPipe => Self::BrokenPipe,
+            Self::Error { code, text, .. } => Self::Error { code, text, hint: Some(step.into()) },
+        }
+    }
+
+    /// Converts an error from writing to standard output.
+    pub(crate) fn from_output_error(error: &io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Self::BrokenPipe,
+            _ => Self::failed(format!("cannot write the output: {error}")),
+        }
+    }
+
+    /// Prints the failure to standard error and returns the exit code.
+    pub fn report(self) -> ExitCode {
+        let Self::Error { code, text, hint } = self else { return ExitCode::SUCCESS };
+        let hint = hint.map_or_else(String::new, |step| format!("  next: {step}\n"));
+        // A failure to write to standard error cannot be reported anywhere.
+        let _ = write!(io::stderr().lock(), "millstream: {text}\n{hint}");
+        ExitCode::from(code)
+    }
+}
+
+/// Reports the errors of independent operations. Prints all but the last, which is returned.
+pub(crate) fn report_all(failures: Vec<ClientError>) -> Result<(), Failure> {
+    let mut failures = failures.into_iter().map(Failure::from);
+    let Some(last) = failures.next_back() else { return Ok(()) };
+    for failure in failures {
+        failure.report();
+    }
+    Err(last)
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        let text = error.to_string();
+        let (failure, hint) = match error {
+            ClientError::Unreachable { .. } => (
+                Self::unreachable(text),
+                "start a broker with `millstream start --dev`, or specify one with --bootstrap HOST:PORT"
+                    .to_owned(),
+            ),
+            ClientError::Disconnected { .. } => (
+                Self::unreachable(text),
+                "if the listener requires TLS or SASL, pass the client settings with --command-config \
+                 FILE; the broker's log has details"
+                    .to_owned(),
+            ),
+            ClientError::TimedOut { .. } => {
+                (Self::unreachable(text), "check the broker's log, or increase --timeout SECONDS".to_owned())
+            }
+            ClientError::NoSuchTopic(name) => (
+                Self::failed(text),
+                format!(
+                    "list the topics with `millstream topic list`, or create this one with `millstream \
+                     topic create {name}`"
+                ),
+            ),
+            ClientError::Rejected { code, .. } => match hint_for(code) {
+                Some(hint) => (Self::failed(text), hint.to_owned()),
+                None => return Self::failed(text),
+            },
+            ClientError::Properties { .. } => return Self::usage(text),
+            ClientError::Unsupported { .. } | ClientError::Malformed { .. } => return Self::failed(text),
+        };
+        failure.hint(hint)
+    }
+}
+
+/// Returns a hint for the most common error codes.
+fn hint_for(code: ErrorCode) -> Option<&'static str> {
+    Some(match code {
+        ErrorCode::TOPIC_ALREADY_EXISTS => {
+            "inspect it with `millstream topic describe`, or ignore this error with --if-not-exists"
+        }
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            "create it with `millstream topic create`; if automatic topic creation is enabled, the \
+             broker's log shows why it failed"
+        }
+        ErrorCode::INVALID_REPLICATION_FACTOR => {
+            "a topic cannot have more replicas than there are brokers; omit --replication-factor to use \
+             the default"
+        }
+        ErrorCode::INVALID_CONFIG => "list the valid settings with `millstream config get` and --all",
+        ErrorCode::INVALID_TOPIC_EXCEPTION => "use up to 249 of the characters a-z A-Z 0-9 . _ -",
+        ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE => {
+            "reduce --batch-bytes, or raise the topic's max.message.bytes"
+        }
+        ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND => {
+            "the ISR is too small for acks=all; restart the missing brokers or check the topic's \
+             min.insync.replicas"
+        }
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+            "an administrator must add an ACL that allows this operation"
+        }
+        ErrorCode::KAFKA_STORAGE_ERROR => "the disk has failed or is full; see the broker's log",
+        ErrorCode::LEADER_NOT_AVAILABLE => {
+            "`millstream topic describe` shows which partitions have no leader"
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,28 @@
+//! The commands of `millstream` that need neither a broker's configuration nor its files, and what all
+//! commands share: output, failures and progress bars.
+//!
+//! Each command is a module with its `Arguments` and a function `run`. The `broker` crate assembles them into
+//! the binary.
+
+pub mod acl;
+mod bounds;
+mod brokers;
+pub mod cluster;
+pub mod config;
+pub mod consume;
+pub mod cores;
+mod envelope;
+mod escapes;
+pub mod failure;
+pub mod group;
+pub mod log;
+pub mod output;
+pub mod produce;
+pub mod progress;
+pub mod quota;
+pub mod topic;
+pub mod transaction;
+pub mod user;
+
+/// The maximum decompressed size of a record batch.
+pub const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;

@@ -1,0 +1,87 @@
+//! Converts an input line to a record.
+
+use crate::envelope::ProducerRecord;
+
+#[derive(Default)]
+pub(super) struct LineFormat {
+    pub(super) is_json: bool,
+    pub(super) key_delimiter: Option<Vec<u8>>,
+    /// The key for records that have none.
+    pub(super) key: Option<Vec<u8>>,
+    /// Appended after the record's own headers.
+    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    /// Overrides the record's own partition.
+    pub(super) partition: Option<i32>,
+    pub(super) is_empty_null: bool,
+}
+
+impl LineFormat {
+    /// Parses `line`, which must not include its line ending.
+    pub(super) fn record(&self, line: &[u8]) -> Result<ProducerRecord, String> {
+        let mut record = if self.is_json { ProducerRecord::from_json(line)? } else { self.split(line) };
+        record.key = record.key.or_else(|| self.key.clone());
+        record.partition = self.partition.or(record.partition);
+        record.headers.extend_from_slice(&self.headers);
+        Ok(record)
+    }
+
+    fn split(&self, line: &[u8]) -> ProducerRecord {
+        let delimiter = self.key_delimiter.as_deref();
+        let found = delimiter.and_then(|delimiter| {
+            let at = line.windows(delimiter.len()).position(|window| window == delimiter)?;
+            Some((&line[..at], &line[at + delimiter.len()..]))
+        });
+        let (key, payload) = found.map_or((None, line), |(key, payload)| (Some(key), payload));
+        let or_null = |bytes: &[u8]| (!(self.is_empty_null && bytes.is_empty())).then(|| bytes.to_vec());
+        ProducerRecord { key: key.and_then(or_null), payload: or_null(payload), ..ProducerRecord::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bytes(text: &str) -> Option<Vec<u8>> {
+        Some(text.as_bytes().to_vec())
+    }
+
+    #[test]
+    fn key_ends_at_the_first_delimiter() {
+        let format = LineFormat { key_delimiter: bytes("::"), ..LineFormat::default() };
+        let is = |line: &str, key: Option<&str>, payload: &str| {
+            let record = format.record(line.as_bytes()).unwrap();
+            assert_eq!((record.key, record.payload), (key.and_then(bytes), bytes(payload)), "{line}");
+        };
+        is("alice::1::2", Some("alice"), "1::2");
+        is("::1", Some(""), "1");
+        is("alice::", Some("alice"), "");
+        is("alice:1", None, "alice:1");
+        is("", None, "");
+    }
+
+    #[test]
+    fn empty_is_null_if_requested() {
+        let format = LineFormat { key_delimiter: bytes(":"), is_empty_null: true, ..LineFormat::default() };
+        let tombstone = format.record(b"alice:").unwrap();
+        assert_eq!((tombstone.key, tombstone.payload), (bytes("alice"), None));
+        let unkeyed = format.record(b":v").unwrap();
+        assert_eq!((unkeyed.key, unkeyed.payload), (None, bytes("v")));
+    }
+
+    #[test]
+    fn options_are_merged_into_json_records() {
+        let format = LineFormat {
+            is_json: true,
+            key: bytes("fallback"),
+            headers: vec![(b"from".to_vec(), bytes("here"))],
+            partition: Some(2),
+            ..LineFormat::default()
+        };
+        let record = format.record(br#"{"payload":"v","headers":["a","1"],"partition":0}"#).unwrap();
+        assert_eq!(record.key, bytes("fallback"));
+        assert_eq!(record.headers, [(b"a".to_vec(), bytes("1")), (b"from".to_vec(), bytes("here"))]);
+        assert_eq!(record.partition, Some(2));
+        assert_eq!(format.record(br#"{"key":"own"}"#).unwrap().key, bytes("own"));
+        assert!(format.record(b"hello").is_err());
+    }
+}

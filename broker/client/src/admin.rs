@@ -1,0 +1,236 @@
+//! A blocking client for a cluster. It discovers brokers, routes requests to them and retries. Its submodules
+//! add the admin operations, such as describing topics, groups and ACLs.
+#![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may block and read the clock")]
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+use protocol::messages::Message;
+
+use crate::blocking::{BlockingConnection, Pending};
+use crate::error::ClientError;
+use crate::settings::SecuritySettings;
+
+pub use configs::{Alteration, Operation, Resource, ResourceKind, Setting};
+pub use topics::{EARLIEST, IfMissing, Isolation, LATEST, Offsets, Partition, Topic};
+
+pub mod acls;
+pub mod cluster;
+mod configs;
+pub mod groups;
+mod log_dirs;
+pub mod quotas;
+pub mod reassignments;
+mod topics;
+pub mod transactions;
+mod users;
+
+/// A client with at most one connection to each broker.
+pub struct Client {
+    bootstrap: Vec<String>,
+    timeout: Duration,
+    security: SecuritySettings,
+    /// Broker addresses by node ID, from the latest Metadata response.
+    brokers: BTreeMap<i32, String>,
+    /// Keyed by address, so that the bootstrap connection is reused once its broker's node ID is known.
+    connections: BTreeMap<String, BlockingConnection>,
+}
+
+/// The destination of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    Any,
+    Node(i32),
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Any => f.write_str("any node"),
+            Self::Node(id) => write!(f, "node {id}"),
+        }
+    }
+}
+
+const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const KAFKA_PORT: u16 = 9092;
+
+impl Client {
+    /// Connects to the first bootstrap broker that responds.
+    pub fn connect(
+        bootstrap: &[String],
+        timeout: Duration,
+        security: SecuritySettings,
+    ) -> Result<Self, ClientError> {
+        let bootstrap = bootstrap.iter().map(|address| with_port(address)).collect();
+        let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
+        let mut client = Self { bootstrap, timeout, security, brokers, connections };
+        client.ensure_connected(Target::Any)?;
+        Ok(client)
+    }
+
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Sends a request, in version `version_max` at most, and waits for the response.
+    pub fn request<Q: Message, A: Message>(
+        &mut self,
+        target: Target,
+        request: &Q,
+        version_max: i16,
+    ) -> Result<A, ClientError> {
+        let address = self.ensure_connected(target)?;
+        self.with_connection(&address, |connection| {
+            let pending = connection.send(request, version_max)?;
+            connection.receive(&pending)
+        })
+    }
+
+    /// Sends a request without waiting. Read the responses with [`Self::receive`], in the order of the
+    /// requests.
+    pub fn send<Q: Message>(
+        &mut self,
+        node: i32,
+        request: &Q,
+        version_max: i16,
+    ) -> Result<Pending, ClientError> {
+        let address = self.ensure_connected(Target::Node(node))?;
+        self.with_connection(&address, |connection| connection.send(request, version_max))
+    }
+
+    pub fn receive<A: Message>(&mut self, node: i32, pending: &Pending) -> Result<A, ClientError> {
+        // Do not reconnect, because the response to a request on the old connection would never arrive on a
+        // new one.
+        let address =
+            self.brokers.get(&node).filter(|address| self.connections.contains_key(*address)).cloned();
+        let gone = || ClientError::Disconnected {
+            address: Target::Node(node).to_string(),
+            source: io::ErrorKind::ConnectionAborted.into(),
+        };
+        self.with_connection(&address.ok_or_else(gone)?, |connection| connection.receive(pending))
+    }
+
+    /// Repeats `attempt` until it succeeds, fails with a non-retriable error, or the timeout expires.
+    pub fn retry<T>(
+        &mut self,
+        mut attempt: impl FnMut(&mut Self) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let mut backoff = Backoff::new(self.timeout);
+        loop {
+            match attempt(self) {
+                Err(error) if error.is_retriable() && backoff.wait() => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Opens a connection to `target` unless one is open, and returns its address.
+    fn ensure_connected(&mut self, target: Target) -> Result<String, ClientError> {
+        let candidates: Vec<String> = match target {
+            Target::Node(node) => self.brokers.get(&node).cloned().into_iter().collect(),
+            Target::Any => {
+                let open = self.connections.keys().next();
+                open.into_iter().chain(&self.bootstrap).chain(self.brokers.values()).cloned().collect()
+            }
+        };
+        let mut failed = None;
+        for address in candidates {
+            if self.connections.contains_key(&address) {
+                return Ok(address);
+            }
+            match BlockingConnection::open(&address, self.timeout, &self.security) {
+                Ok(connection) => {
+                    self.connections.insert(address.clone(), connection);
+                    return Ok(address);
+                }
+                Err(error) => failed = failed.or(Some(error)),
+            }
+        }
+        Err(failed.unwrap_or_else(|| ClientError::Unreachable {
+            address: format!("{target}"),
+            source: io::Error::other("the broker is not in the cluster metadata"),
+        }))
+    }
+
+    fn with_connection<T>(
+        &mut self,
+        address: &str,
+        action: impl FnOnce(&mut BlockingConnection) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let connection = self
+            .connections
+            .get_mut(address)
+            .expect("the caller has just checked that the connection is open");
+        let result = action(connection);
+        if result.as_ref().is_err_and(ClientError::breaks_connection) {
+            self.connections.remove(address);
+        }
+        result
+    }
+}
+
+/// Exponential backoff between retries, with a deadline.
+pub struct Backoff {
+    deadline: Instant,
+    delay: Duration,
+}
+
+impl Backoff {
+    pub fn new(timeout: Duration) -> Self {
+        Self { deadline: Instant::now() + timeout, delay: BACKOFF_INITIAL }
+    }
+
+    /// Sleeps before the next attempt. Returns false if there is no time left for another one.
+    pub fn wait(&mut self) -> bool {
+        if Instant::now() + self.delay >= self.deadline {
+            return false;
+        }
+        thread::sleep(self.delay);
+        self.delay = (self.delay * 2).min(BACKOFF_MAX);
+        true
+    }
+}
+
+/// Returns `HOST:PORT`, adding Kafka's default port if the address has none.
+fn with_port(address: &str) -> String {
+    let address = address.trim();
+    let after_host = address.rfind(']').map_or(address, |end| &address[end..]);
+    let is_bare_v6 = !address.starts_with('[') && address.matches(':').count() > 1;
+    if is_bare_v6 {
+        format!("[{address}]:{KAFKA_PORT}")
+    } else if after_host.contains(':') {
+        address.to_owned()
+    } else {
+        format!("{address}:{KAFKA_PORT}")
+    }
+}
+
+/// Formats an advertised host and port as an address.
+fn address_of(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_default_to_port_9092() {
+        for (given, expected) in [
+            ("localhost", "localhost:9092"),
+            ("localhost:9192", "localhost:9192"),
+            (" 10.0.0.1:1 ", "10.0.0.1:1"),
+            ("[::1]:9192", "[::1]:9192"),
+            ("[::1]", "[::1]:9092"),
+            ("::1", "[::1]:9092"),
+        ] {
+            assert_eq!(with_port(given), expected);
+        }
+        assert_eq!(address_of("::1", 9092), "[::1]:9092");
+        assert_eq!(address_of("broker", 9092), "broker:9092");
+    }
+}

@@ -1,0 +1,178 @@
+//! Queries the cluster's brokers, the controller quorum and the log end offsets of replicas.
+
+use std::collections::BTreeMap;
+
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_quorum_request::{self, TopicData};
+use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{
+    DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse,
+    DescribeQuorumRequest, DescribeQuorumResponse, ListOffsetsRequest, ListOffsetsResponse,
+};
+
+use super::{Client, LATEST, ResourceKind, Target, address_of};
+use crate::error::ClientError;
+
+/// A topic name and a partition index.
+pub type TopicPartition = (String, i32);
+
+#[derive(Clone, Debug)]
+pub struct Node {
+    pub id: i32,
+    pub address: String,
+    pub rack: Option<String>,
+    /// Whether the controller has fenced the broker because it is down, unreachable or not ready yet.
+    pub is_fenced: bool,
+}
+
+/// The state of the metadata quorum.
+#[derive(Debug)]
+pub struct Quorum {
+    pub leader: i32,
+    pub epoch: i32,
+    pub voters: Vec<QuorumReplica>,
+    pub observers: Vec<QuorumReplica>,
+}
+
+#[derive(Debug)]
+pub struct QuorumReplica {
+    pub id: i32,
+    /// The number of records that this replica is behind the leader.
+    pub lag: i64,
+    /// The time since this replica last fetched from the leader. `None` if it never did or the time is
+    /// unknown.
+    pub since_last_fetch_ms: Option<i64>,
+}
+
+const METADATA_TOPIC: &str = "__cluster_metadata";
+const BROKER_ENDPOINT_TYPE: i8 = 1;
+/// The last DescribeCluster version that cannot include fenced brokers.
+const WITHOUT_FENCED: i16 = 1;
+// Kafka: followers also respond to a ListOffsets request with this replica ID.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
+impl Client {
+    /// Returns the cluster ID and the brokers sorted by ID, including fenced brokers if the cluster reports
+    /// them.
+    pub fn nodes(&mut self) -> Result<(String, Vec<Node>), ClientError> {
+        let request = DescribeClusterRequest {
+            endpoint_type: BROKER_ENDPOINT_TYPE,
+            include_fenced_brokers: true,
+            ..DescribeClusterRequest::default()
+        };
+        let response: DescribeClusterResponse = match self.request(Target::Any, &request, i16::MAX) {
+            // An older broker, whose DescribeCluster version has no `include_fenced_brokers` field.
+            Err(ClientError::Malformed { .. }) => {
+                let request = DescribeClusterRequest { include_fenced_brokers: false, ..request };
+                self.request(Target::Any, &request, WITHOUT_FENCED)?
+            }
+            response => response?,
+        };
+        ClientError::check(response.error_code, response.error_message.as_deref(), || {
+            "cannot list the brokers".to_owned()
+        })?;
+        let brokers = response.brokers.into_iter().map(|broker| Node {
+            id: broker.broker_id,
+            address: address_of(&broker.host, broker.port),
+            rack: broker.rack,
+            is_fenced: broker.is_fenced,
+        });
+        let mut nodes: Vec<Node> = brokers.collect();
+        nodes.sort_by_key(|node| node.id);
+        Ok((response.cluster_id, nodes))
+    }
+
+    pub fn quorum(&mut self) -> Result<Quorum, ClientError> {
+        let partition = describe_quorum_request::PartitionData { partition_index: 0 };
+        let topic = TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions: vec![partition] };
+        let request = DescribeQuorumRequest { topics: vec![topic] };
+        let response: DescribeQuorumResponse = self.request(Target::Any, &request, i16::MAX)?;
+        let what = || "cannot describe the controllers".to_owned();
+        ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let partition = partition.unwrap_or_default();
+        ClientError::check(partition.error_code, partition.error_message.as_deref(), what)?;
+        Ok(Quorum::of(&partition))
+    }
+
+    /// Returns the log end offset of each partition that `node` hosts, as leader or follower.
+    pub fn log_end_offsets(
+        &mut self,
+        node: i32,
+        topic_partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for (topic, index) in topic_partitions {
+            topics.entry(topic).or_default().push(ListOffsetsPartition {
+                partition_index: *index,
+                current_leader_epoch: -1,
+                timestamp: LATEST,
+            });
+        }
+        let topics = topics
+            .into_iter()
+            .map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions });
+        let request = ListOffsetsRequest {
+            replica_id: DEBUGGING_REPLICA_ID,
+            topics: topics.collect(),
+            ..ListOffsetsRequest::default()
+        };
+        let response: ListOffsetsResponse = self.request(Target::Node(node), &request, i16::MAX)?;
+        let mut ends = BTreeMap::new();
+        for topic in response.topics {
+            let succeeded = topic.partitions.iter().filter(|partition| partition.error_code == 0);
+            ends.extend(succeeded.map(|it| ((topic.name.clone(), it.partition_index), it.offset)));
+        }
+        Ok(ends)
+    }
+
+    /// Returns each topic's `min.insync.replicas`.
+    pub fn min_insync_replicas(
+        &mut self,
+        topics: impl Iterator<Item = String>,
+    ) -> Result<BTreeMap<String, usize>, ClientError> {
+        let values = self.topic_setting("min.insync.replicas", topics)?;
+        Ok(values.into_iter().filter_map(|(topic, value)| Some((topic, value.parse().ok()?))).collect())
+    }
+
+    /// The value of one setting, by topic.
+    pub fn topic_setting(
+        &mut self,
+        setting: &str,
+        topics: impl Iterator<Item = String>,
+    ) -> Result<BTreeMap<String, String>, ClientError> {
+        let requested = topics.map(|resource_name| DescribeConfigsResource {
+            resource_type: ResourceKind::Topic.code(),
+            resource_name,
+            configuration_keys: Some(vec![setting.to_owned()]),
+        });
+        let request = DescribeConfigsRequest { resources: requested.collect(), ..Default::default() };
+        let response: DescribeConfigsResponse = self.request(Target::Any, &request, i16::MAX)?;
+        let mut values = BTreeMap::new();
+        for topic in response.results {
+            let value = topic.configs.into_iter().find(|config| config.name == setting);
+            values.extend(value.and_then(|config| config.value).map(|value| (topic.resource_name, value)));
+        }
+        Ok(values)
+    }
+}
+
+impl Quorum {
+    fn of(log: &PartitionData) -> Self {
+        let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
+        let (end, now_ms) = leader.map_or((0, -1), |it| (it.log_end_offset, it.last_fetch_timestamp));
+        let replica = |it: &ReplicaState| QuorumReplica {
+            id: it.replica_id,
+            lag: (end - it.log_end_offset.max(0)).max(0),
+            since_last_fetch_ms: (it.last_fetch_timestamp >= 0 && now_ms >= 0)
+                .then(|| (now_ms - it.last_fetch_timestamp).max(0)),
+        };
+        Self {
+            leader: log.leader_id,
+            epoch: log.leader_epoch,
+            voters: log.current_voters.iter().map(replica).collect(),
+            observers: log.observers.iter().map(replica).collect(),
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Requests to group coordinators: list, describe and delete groups, and fetch and commit offsets.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use protocol::error_code::ErrorCode;
+use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::*;
+use protocol::primitives::Reader;
+
+use super::{Client, Target};
+use crate::error::ClientError;
+
+/// One entry of a ListGroups response.
+#[derive(Clone, Debug)]
+pub struct GroupListing {
+    pub name: String,
+    /// The group type, such as `classic` or `consumer`. Empty if the broker is too old to report it.
+    pub kind: String,
+    pub protocol_type: String,
+    pub state: String,
+    pub coordinator: i32,
+}
+
+/// A group with its members.
+#[derive(Clone, Debug)]
+pub struct Group {
+    pub kind: &'static str,
+    pub state: String,
+    /// The protocol that the members selected, or the server-side assignor.
+    pub assignor: String,
+    pub coordinator: i32,
+    pub members: Vec<Member>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Member {
+    pub id: String,
+    pub instance: Option<String>,
+    pub client_id: String,
+    pub host: String,
+    /// `None` if the assignment is not in the consumer protocol's format.
+    pub partitions: Option<PartitionsByTopic>,
+}
+
+/// Partitions by topic.
+pub type PartitionsByTopic = BTreeMap<String, Vec<i32>>;
+
+/// A group's committed offsets, by topic and partition.
+pub type CommittedOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
+
+const GROUP_KEY_TYPE: i8 = 0;
+
+/// The highest API versions that address a single group and identify topics by name.
+const FIND_ONE_MAX: i16 = 3;
+const FETCH_ONE_MAX: i16 = 7;
+const COMMIT_BY_NAME_MAX: i16 = 9;
+
+/// The generation for a commit by a non-member, which succeeds only if the group is empty.
+const NO_GENERATION: i32 = -1;
+
+impl Client {
+    /// Returns the node ID of the group's coordinator.
+    pub fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
+        self.find_coordinator(group, GROUP_KEY_TYPE)
+    }
+
+    /// Returns the node ID of the coordinator for a group or transactional ID, depending on `key_type`.
+    pub(super) fn find_coordinator(&mut self, name: &str, key_type: i8) -> Result<i32, ClientError> {
+        let request = FindCoordinatorRequest { key: name.to_owned(), key_type, ..Default::default() };
+        let found: FindCoordinatorResponse = self.request(Target::Any, &request, FIND_ONE_MAX)?;
+        let what = || format!("cannot find the coordinator of {name}");
+        ClientError::check(found.error_code, found.error_message.as_deref(), what)?;
+        self.brokers.insert(found.node_id, super::address_of(&found.host, found.port));
+        Ok(found.node_id)
+    }
+
+    /// Lists the groups of all brokers, sorted by name.
+    pub fn groups(&mut self) -> Result<Vec<GroupListing>, ClientError> {
+        // Refresh the list of brokers.
+        self.topics()?;
+        let nodes: Vec<i32> = self.brokers.keys().copied().collect();
+        let mut groups = Vec::new();
+        for node in nodes {
+            let response: ListGroupsResponse =
+                self.request(Target::Node(node), &ListGroupsRequest::default(), i16::MAX)?;
+            ClientError::check(response.error_code, None, || {
+                format!("cannot list the groups of node {node}")
+            })?;
+            groups.extend(response.groups.into_iter().map(|group| GroupListing {
+                name: group.group_id,
+                kind: group.group_type.to_lowercase(),
+                protocol_type: group.protocol_type,
+                state: group.group_state,
+                coordinator: node,
+            }));
+        }
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(groups)
+    }
+
+    /// Describes a classic or consumer group. Returns `None` if it does not exist.
+    pub fn group(&mut self, name: &str) -> Result<Option<Group>, ClientError> {
+        let coordinator = self.coordinator(name)?;
+        match self.consumer_group(name, coordinator) {
+            Ok(Some(group)) => Ok(Some(group)),
+            Ok(None) | Err(ClientError::Unsupported { .. }) => self.classic_group(name, coordinator),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn consumer_group(&mut self, name: &str, coordinator: i32) -> Result<Option<Group>, ClientError> {
+        let request = ConsumerGroupDescribeRequest { group_ids: vec![name.to_owned()], ..Default::default() };
+        let response: ConsumerGroupDescribeResponse =
+            self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        let Some(group) = response.groups.into_iter().next() else { return Ok(None) };
+        if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND {
+            return Ok(None);
+        }
+        let what = || format!("group {name}");
+        ClientError::check(group.error_code, group.error_message.as_deref(), what)?;
+        let member = |member: consumer_group_describe_response::Member| Member {
+            id: member.member_id,
+            instance: member.instance_id,
+            client_id: member.client_id,
+            host: member.client_host,
+            partitions: Some(
+                member
+                    .assignment
+                    .topic_partitions
+                    .into_iter()
+                    .map(|it| (it.topic_name, it.partitions))
+                    .collect(),
+            ),
+        };
+        Ok(Some(Group {
+            kind: "consumer",
+            state: group.group_state,
+            assignor: group.assignor_name,
+            coordinator,
+            members: group.members.into_iter().map(member).collect(),
+        }))
+    }
+
+    fn classic_group(&mut self, name: &str, coordinator: i32) -> Result<Option<Group>, ClientError> {
+        let request = DescribeGroupsRequest { groups: vec![name.to_owned()], ..Default::default() };
+        let response: DescribeGroupsResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        let Some(group) = response.groups.into_iter().next() else { return Ok(None) };
+        // Before version 6, a group that does not exist is described as Dead.
+        if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND || group.group_state == "Dead" {
+            return Ok(None);
+        }
+        let what = || format!("group {name}");
+        ClientError::check(group.error_code, group.error_message.as_deref(), what)?;
+        let is_consumer_protocol = group.protocol_type == "consumer";
+        let member = |member: describe_groups_response::DescribedGroupMember| Member {
+            id: member.member_id,
+            instance: member.group_instance_id,
+            client_id: member.client_id,
+            host: member.client_host,
+            partitions: if is_consumer_protocol {
+                decode_assignment(&member.member_assignment)
+            } else {
+                None
+            },
+        };
+        Ok(Some(Group {
+            kind: "classic",
+            state: group.group_state,
+            assignor: group.protocol_data,
+            coordinator,
+            members: group.members.into_iter().map(member).collect(),
+        }))
+    }
+
+    /// Fetches all committed offsets of a group.
+    pub fn committed(&mut self, group: &str) -> Result<CommittedOffsets, ClientError> {
+        let coordinator = self.coordinator(group)?;
+        let request = OffsetFetchRequest { group_id: group.to_owned(), topics: None, ..Default::default() };
+        let response: OffsetFetchResponse =
+            self.request(Target::Node(coordinator), &request, FETCH_ONE_MAX)?;
+        let what = || format!("offsets of group {group}");
+        ClientError::check(response.error_code, None, what)?;
+        let mut committed = CommittedOffsets::new();
+        for topic in response.topics {
+            let of_topic: &mut BTreeMap<i32, i64> = committed.entry(topic.name).or_default();
+            for partition in topic.partitions {
+                ClientError::check(partition.error_code, None, what)?;
+                of_topic.insert(partition.partition_index, partition.committed_offset);
+            }
+        }
+        Ok(committed)
+    }
+
+    /// Commits offsets as a non-member. The group must be empty.
+    pub fn commit(&mut self, group: &str, offsets: &CommittedOffsets) -> Result<(), ClientError> {
+        let coordinator = self.coordinator(group)?;
+        let partition = |(index, offset): (&i32, &i64)| OffsetCommitRequestPartition {
+            partition_index: *index,
+            committed_offset: *offset,
+            committed_metadata: Some(String::new()),
+            ..Default::default()
+        };
+        let topics = offsets.iter().map(|(name, partitions)| OffsetCommitRequestTopic {
+            name: name.clone(),
+            partitions: partitions.iter().map(partition).collect(),
+            ..Default::default()
+        });
+        let request = OffsetCommitRequest {
+            group_id: group.to_owned(),
+            generation_id_or_member_epoch: NO_GENERATION,
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        let response: OffsetCommitResponse =
+            self.request(Target::Node(coordinator), &request, COMMIT_BY_NAME_MAX)?;
+        for topic in &response.topics {
+            for partition in &topic.partitions {
+                let what =
+                    || format!("offset of group {group} for {} [{}]", topic.name, partition.partition_index);
+                ClientError::check(partition.error_code, None, what)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes an empty group and its offsets.
+    pub fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
+        let coordinator = self.coordinator(group)?;
+        let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
+        let response: DeleteGroupsResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        let what = || format!("cannot delete group {group}");
+        response.results.iter().try_for_each(|result| ClientError::check(result.error_code, None, what))
+    }
+}
+
+/// Decodes a member's assignment. Returns `None` if it is not in the consumer protocol's format.
+fn decode_assignment(assignment: &Bytes) -> Option<PartitionsByTopic> {
+    if assignment.is_empty() {
+        return Some(PartitionsByTopic::new());
+    }
+    let mut r = Reader::new(assignment);
+    let version = r.i16().ok()?;
+    let newest = *ConsumerProtocolAssignment::VERSIONS.end();
+    let assignment = ConsumerProtocolAssignment::decode(&mut r, version.clamp(0, newest)).ok()?;
+    Some(assignment.assigned_partitions.into_iter().map(|topic| (topic.topic, topic.partitions)).collect())
+}

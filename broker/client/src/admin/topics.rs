@@ -1,0 +1,244 @@
+//! Queries topic metadata and partition offsets.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
+use protocol::messages::metadata_request::MetadataRequestTopic;
+use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse};
+
+use super::{Client, Target, address_of};
+use crate::error::ClientError;
+
+/// The special ListOffsets timestamps for the end and the start of the log.
+pub const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+
+/// How long to wait for the metadata of a newly created topic to reach the broker.
+const METADATA_PROPAGATION_TIMEOUT: Duration = Duration::from_millis(500);
+const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What to do if a topic does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfMissing {
+    Fail,
+    /// The broker creates the topic, if automatic creation is enabled.
+    Create,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    ReadUncommitted,
+    ReadCommitted,
+}
+
+impl Isolation {
+    pub fn level(self) -> i8 {
+        match self {
+            Self::ReadUncommitted => 0,
+            Self::ReadCommitted => 1,
+        }
+    }
+}
+
+/// Offsets by partition. Each partition succeeds or fails independently.
+pub type Offsets = BTreeMap<i32, Result<i64, ClientError>>;
+
+#[derive(Clone, Debug)]
+pub struct Topic {
+    pub name: String,
+    /// Zero if the broker is too old to support topic IDs.
+    pub id: Uuid,
+    pub is_internal: bool,
+    /// Sorted by index.
+    pub partitions: Vec<Partition>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Partition {
+    pub index: i32,
+    pub leader: Option<i32>,
+    pub leader_epoch: i32,
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+    pub offline: Vec<i32>,
+}
+
+impl Topic {
+    pub fn partition(&self, index: i32) -> Option<&Partition> {
+        self.partitions.iter().find(|partition| partition.index == index)
+    }
+
+    /// Returns the partition's leader, or a retriable error if it has none.
+    pub fn leader(&self, index: i32) -> Result<i32, ClientError> {
+        let rejected =
+            |code| ClientError::Rejected { what: format!("{} [{index}]", self.name), code, message: None };
+        let partition =
+            self.partition(index).ok_or_else(|| rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
+        partition.leader.ok_or_else(|| rejected(ErrorCode::LEADER_NOT_AVAILABLE))
+    }
+
+    /// Returns the highest API version that can address this topic. Versions from `ids_from` on require a
+    /// topic ID.
+    pub fn version_max(&self, ids_from: i16) -> i16 {
+        if self.id.is_zero() { ids_from - 1 } else { i16::MAX }
+    }
+}
+
+impl Client {
+    /// Returns all topics, sorted by name.
+    pub fn topics(&mut self) -> Result<Vec<Topic>, ClientError> {
+        let response = self.metadata(None, IfMissing::Fail)?;
+        // A topic that is being deleted is listed with an error and no partitions.
+        let valid = response.topics.into_iter().filter(|topic| topic.error_code == 0);
+        let mut topics: Vec<Topic> = valid.filter_map(Topic::of).collect();
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(topics)
+    }
+
+    /// Returns one topic, waiting briefly if the broker does not know it yet.
+    pub fn topic(&mut self, name: &str, if_missing: IfMissing) -> Result<Topic, ClientError> {
+        let started = Instant::now();
+        let timeout = match if_missing {
+            IfMissing::Fail => METADATA_PROPAGATION_TIMEOUT,
+            IfMissing::Create => AUTO_CREATE_TIMEOUT.min(self.timeout()),
+        };
+        self.retry(|client| match client.look_up(name, if_missing) {
+            Err(error)
+                if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                    && started.elapsed() >= timeout =>
+            {
+                Err(ClientError::NoSuchTopic(name.to_owned()))
+            }
+            other => other,
+        })
+    }
+
+    fn look_up(&mut self, name: &str, if_missing: IfMissing) -> Result<Topic, ClientError> {
+        let response = self.metadata(Some(name), if_missing)?;
+        let found = response.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name));
+        let unknown = || ClientError::NoSuchTopic(name.to_owned());
+        let found = found.ok_or_else(unknown)?;
+        ClientError::check(found.error_code, None, || format!("topic {name}"))?;
+        Topic::of(found).ok_or_else(unknown)
+    }
+
+    /// Refreshes the list of brokers.
+    pub fn refresh_brokers(&mut self) -> Result<(), ClientError> {
+        self.request_metadata(Some(Vec::new()), IfMissing::Fail).map(|_| ())
+    }
+
+    fn metadata(
+        &mut self,
+        topic: Option<&str>,
+        if_missing: IfMissing,
+    ) -> Result<MetadataResponse, ClientError> {
+        let named = |name: &str| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
+        self.request_metadata(topic.map(|name| vec![named(name)]), if_missing)
+    }
+
+    fn request_metadata(
+        &mut self,
+        topics: Option<Vec<MetadataRequestTopic>>,
+        if_missing: IfMissing,
+    ) -> Result<MetadataResponse, ClientError> {
+        let request = MetadataRequest {
+            topics,
+            allow_auto_topic_creation: if_missing == IfMissing::Create,
+            ..Default::default()
+        };
+        let response: MetadataResponse = self.request(Target::Any, &request, i16::MAX)?;
+        ClientError::check(response.error_code, None, || "cluster metadata".to_owned())?;
+        let brokers = response.brokers.iter();
+        self.brokers =
+            brokers.map(|broker| (broker.node_id, address_of(&broker.host, broker.port))).collect();
+        Ok(response)
+    }
+
+    /// Returns, for each partition, the offset of the first record at or after its timestamp, or the start or
+    /// end of the log. The offset is -1 if no record is that recent.
+    pub fn offsets(&mut self, topic: &Topic, timestamps: &[(i32, i64)], isolation: Isolation) -> Offsets {
+        let mut found = Offsets::new();
+        let mut by_leader: BTreeMap<i32, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for (index, timestamp) in timestamps {
+            match topic.leader(*index) {
+                Ok(leader) => by_leader.entry(leader).or_default().push(ListOffsetsPartition {
+                    partition_index: *index,
+                    current_leader_epoch: -1,
+                    timestamp: *timestamp,
+                }),
+                Err(error) => {
+                    found.insert(*index, Err(error));
+                }
+            }
+        }
+        for (leader, partitions) in by_leader {
+            let requested: Vec<i32> = partitions.iter().map(|partition| partition.partition_index).collect();
+            match self.request_offsets(topic, leader, partitions, isolation) {
+                Ok(offsets) => found.extend(offsets),
+                // Report the error once per leader, because the other partitions depend on the same broker.
+                Err(error) => found.extend(requested.first().map(|index| (*index, Err(error)))),
+            }
+        }
+        for (index, _) in timestamps {
+            found.entry(*index).or_insert_with(|| {
+                let what = format!("{} [{index}]", topic.name);
+                Err(ClientError::Rejected { what, code: ErrorCode::NETWORK_EXCEPTION, message: None })
+            });
+        }
+        found
+    }
+
+    fn request_offsets(
+        &mut self,
+        topic: &Topic,
+        leader: i32,
+        partitions: Vec<ListOffsetsPartition>,
+        isolation: Isolation,
+    ) -> Result<Offsets, ClientError> {
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: isolation.level(),
+            topics: vec![ListOffsetsTopic { name: topic.name.clone(), partitions }],
+            timeout_ms: self.timeout().as_millis().try_into().unwrap_or(i32::MAX),
+        };
+        let response: ListOffsetsResponse = self.request(Target::Node(leader), &request, i16::MAX)?;
+        let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+        let offset = |partition: ListOffsetsPartitionResponse| {
+            let index = partition.partition_index;
+            let what = || format!("offsets of {} [{index}]", topic.name);
+            (index, ClientError::check(partition.error_code, None, what).map(|()| partition.offset))
+        };
+        Ok(partitions.map(offset).collect())
+    }
+}
+
+impl Topic {
+    fn of(response: MetadataResponseTopic) -> Option<Self> {
+        let mut partitions: Vec<Partition> = response.partitions.into_iter().map(Partition::of).collect();
+        partitions.sort_by_key(|partition| partition.index);
+        Some(Self {
+            name: response.name?,
+            id: response.topic_id,
+            is_internal: response.is_internal,
+            partitions,
+        })
+    }
+}
+
+impl Partition {
+    fn of(response: MetadataResponsePartition) -> Self {
+        Self {
+            index: response.partition_index,
+            leader: (response.leader_id >= 0).then_some(response.leader_id),
+            leader_epoch: response.leader_epoch,
+            replicas: response.replica_nodes,
+            isr: response.isr_nodes,
+            offline: response.offline_replicas,
+        }
+    }
+}

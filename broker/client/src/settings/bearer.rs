@@ -1,0 +1,48 @@
+//! Obtains an OAUTHBEARER token, configured by Kafka's client properties.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use security::java_options::JavaOptions;
+use security::sasl::Mechanism;
+use security::sasl::credentials::client_entry;
+use security::tls::settings::SslSettings;
+use security::web;
+
+const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Fetches the token, blocking. A `file:` URL names a file that contains the token. Any other URL is called
+/// with the client credentials grant (RFC 6749, 4.4).
+pub(super) fn token(properties: &BTreeMap<String, String>) -> Result<String, String> {
+    let url = properties
+        .get(URL)
+        .ok_or_else(|| format!("`{URL}` is not set; OAUTHBEARER needs it to obtain a token"))?;
+    if url.starts_with("file:") {
+        let token = web::read(url, &SslSettings::default(), TIMEOUT)?;
+        return String::from_utf8(token)
+            .map_err(|_| format!("`{URL}`: the file does not contain a token (invalid UTF-8)"));
+    }
+    let java = JavaOptions::of_process();
+    let setting = properties.get("sasl.jaas.config").map(String::as_str);
+    let entry = client_entry(Mechanism::OauthBearer, setting, &java)?.unwrap_or_default();
+    // Kafka: the new property names take precedence over the JAAS options that they replace.
+    let find = |name: &str, old: &str| {
+        let new = properties.get(&format!("sasl.oauthbearer.{name}")).map(String::as_str);
+        new.or_else(|| entry.option(old)).map(str::to_owned)
+    };
+    let needed = |name: &str, old| {
+        find(name, old)
+            .ok_or_else(|| format!("`sasl.oauthbearer.{name}` is missing; it is required to request a token"))
+    };
+    let id = needed("client.credentials.client.id", "clientId")?;
+    let secret = needed("client.credentials.client.secret", "clientSecret")?;
+    let mut form = vec![("grant_type", "client_credentials".to_owned())];
+    form.extend(find("scope", "scope").map(|scope| ("scope", scope)));
+    let response = web::post_form(url, &entry.https_settings(&java)?, (&id, &secret), &form, TIMEOUT)?;
+    let url = web::without_secrets(url);
+    let response: serde_json::Value =
+        serde_json::from_slice(&response).map_err(|error| format!("{url}: {error}"))?;
+    let token = response.get("access_token").and_then(serde_json::Value::as_str);
+    token.map(str::to_owned).ok_or_else(|| format!("{url}: the response contains no access_token"))
+}
