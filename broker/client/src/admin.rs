@@ -9,7 +9,8 @@ use std::{fmt, io};
 
 use protocol::messages::Message;
 
-use crate::blocking::{BlockingConnection, Pending};
+use crate::blocking::BlockingConnection;
+use crate::connection::Pending;
 use crate::error::ClientError;
 use crate::settings::SecuritySettings;
 

@@ -1,7 +1,14 @@
-//! A Kafka client for the command line and for connections between nodes.
+//! A Kafka client for the command line, for connections between nodes and for tests.
+//!
+//! From the bottom:
+//! - [`connection`] is the protocol of one connection without I/O: framing, correlation ids, API version
+//!   negotiation and SASL.
+//! - [`blocking`] drives it on a blocking socket, and [`peer`] on a core's reactor.
+//! - [`admin`] routes requests over blocking connections to the brokers of a cluster, and retries them.
 
 pub mod admin;
 pub mod blocking;
+pub mod connection;
 pub mod error;
 pub mod peer;
 pub mod settings;

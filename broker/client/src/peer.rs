@@ -1,29 +1,27 @@
-//! A client connection to another node, with one request in flight at a time. As in Kafka, each purpose has
-//! its own connection, so that a slow request does not block unrelated ones.
+//! Drives a [`Connection`] to another node on a core's reactor, with one request in flight at a time. As in
+//! Kafka, each purpose has its own connection, so that a slow request does not block unrelated ones.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use protocol::api_key::ApiKey;
-use protocol::frame::{self, LENGTH_BYTES, RequestHead};
-use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
-use protocol::primitives::Reader;
+use protocol::messages::Message;
 use reactor::offload::offload;
 use reactor::timeout::with_timeout;
 use reactor::{Conn, host};
 use security::sasl::credentials::ClientCredentials;
+use security::sasl::nonce;
 use security::tls::conn::Tls;
+
+use crate::connection::{Connection, Pending, ProtocolError, Received, Response, Step, api_of};
 
 mod address;
 mod client_key;
-mod sasl;
 
+pub use crate::connection::api_versions_request;
 pub use address::Address;
 pub use client_key::ClientKey;
 
@@ -63,30 +61,23 @@ pub struct Peer {
 }
 
 struct OpenConnection {
-    conn: Rc<dyn Conn>,
-    /// Highest version of each API that the node serves.
-    max_versions: BTreeMap<i16, i16>,
-    correlation_id: i32,
-    read_buffer: BytesMut,
-    /// When the SASL session is about to expire and the connection must be replaced.
-    expires_ns: Option<u64>,
+    socket: Rc<dyn Conn>,
+    connection: Connection,
 }
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
-        self.conn.close();
+        self.socket.close();
     }
 }
 
 /// The memory budget for decoding a response: bytes per response byte, and a base amount.
-const WEIGHT: usize = 16;
-const WEIGHT_BASE: usize = 1 << 20;
+const BUDGET_PER_BYTE: usize = 16;
+const BUDGET_BASE_BYTES: usize = 1 << 20;
 /// The size limit of a response; no valid one is larger.
 const RESPONSE_BYTES_MAX: usize = 512 << 20;
 /// The most buffer space reserved for a response ahead of its arrival.
 const READ_BYTES: usize = 256 << 10;
-/// The ApiVersions version to send, which every KRaft-based Kafka supports.
-const API_VERSIONS: i16 = 3;
 /// The minimum connect timeout for each of a name's addresses, so that a slow handshake can complete.
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
@@ -105,8 +96,9 @@ impl Peer {
         request: &Q,
         timeout: Duration,
     ) -> Result<A, PeerError> {
-        let (version, body) = self.send_raw(request, timeout).await?;
-        self.decode(&body, version)
+        let response = self.request(request, timeout).await?;
+        let budget = BUDGET_BASE_BYTES + response.body.len().saturating_mul(BUDGET_PER_BYTE);
+        response.decode_with_budget(budget).map_err(|error| self.failed(error))
     }
 
     /// Like `send`, but returns the response's version and undecoded body.
@@ -115,29 +107,31 @@ impl Peer {
         request: &Q,
         timeout: Duration,
     ) -> Result<(i16, Bytes), PeerError> {
-        let api = Q::KEY.and_then(ApiKey::from_i16).expect("a request has an API key");
+        self.request(request, timeout).await.map(|response| (response.version, response.body))
+    }
+
+    async fn request<Q: Message>(&mut self, request: &Q, timeout: Duration) -> Result<Response, PeerError> {
+        let api = api_of::<Q>();
         // Take the connection out until the response arrives, so that a cancelled request closes it instead
         // of leaving it half-used.
         let open = self.open.take();
         let sending = async {
-            let is_due = |open: &OpenConnection| {
-                open.expires_ns.is_some_and(|expires_ns| host().now_ns() >= expires_ns)
-            };
-            let mut open = match open.filter(|open| !is_due(open)) {
+            // A connection whose SASL session is about to expire is replaced, not re-authenticated.
+            let open = open.filter(|open| !open.connection.needs_reauthentication(|| host().now_ns()));
+            let mut open = match open {
                 Some(open) => open,
                 None => self.connect(timeout).await?,
             };
-            let version =
-                open.max_versions.get(&api.as_i16()).map(|max_versions| api.versions().1.min(*max_versions));
-            let unsupported = || PeerError::UnsupportedApi { address: self.address.clone(), api: api.name() };
-            let version = version.ok_or_else(unsupported)?;
-            let body = self.exchange(&mut open, api, version, request).await?;
-            Ok((open, version, body))
+            let version = open.connection.version(api, i16::MAX).map_err(|error| self.failed(error))?;
+            let (frame, pending) =
+                open.connection.encode(request, version).map_err(|error| self.failed(error))?;
+            let response = self.exchange(&mut open, frame, &pending).await?;
+            Ok((open, response))
         };
         match with_timeout(timeout, sending).await {
-            Some(Ok((open, version, body))) => {
+            Some(Ok((open, response))) => {
                 self.open = Some(open);
-                Ok((version, body))
+                Ok(response)
             }
             Some(Err(error)) => Err(error),
             None => Err(PeerError::TimedOut { address: self.address.clone(), api: api.name(), timeout }),
@@ -153,7 +147,10 @@ impl Peer {
             addresses.rotate_left(first);
         }
         let mut open = self.connect_to_any(&addresses, timeout).await?;
-        self.authenticate(&mut open).await?;
+        if let Some(credentials) = &self.credentials.sasl {
+            let step = open.connection.authenticate(credentials, nonce(&*host()));
+            self.run_handshake(&mut open, step).await?;
+        }
         Ok(open)
     }
 
@@ -186,20 +183,12 @@ impl Peer {
 
     async fn connect_to(&self, address: SocketAddr) -> Result<OpenConnection, PeerError> {
         let unreachable = |error: io::Error| self.unreachable(error.to_string());
-        let conn = host().connect(address).await.map_err(unreachable)?;
-        let conn = self.wrap_in_tls(conn).await.map_err(unreachable)?;
-        let max_versions = BTreeMap::new();
-        let mut open = OpenConnection {
-            conn,
-            max_versions,
-            correlation_id: 0,
-            read_buffer: BytesMut::new(),
-            expires_ns: None,
-        };
-        let request = api_versions_request();
-        let body = self.exchange(&mut open, ApiKey::ApiVersions, API_VERSIONS, &request).await?;
-        let response: ApiVersionsResponse = self.decode(&body, API_VERSIONS)?;
-        open.max_versions = response.api_keys.iter().map(|row| (row.api_key, row.max_version)).collect();
+        let socket = host().connect(address).await.map_err(unreachable)?;
+        let socket = self.wrap_in_tls(socket).await.map_err(unreachable)?;
+        let connection = Connection::new(self.client_id.clone(), RESPONSE_BYTES_MAX);
+        let mut open = OpenConnection { socket, connection };
+        let step = open.connection.negotiate();
+        self.run_handshake(&mut open, step).await?;
         Ok(open)
     }
 
@@ -210,81 +199,83 @@ impl Peer {
         }
     }
 
-    /// Sends one request on `open` and returns the body of its response.
-    async fn exchange<Q: Message>(
+    async fn run_handshake(
         &self,
         open: &mut OpenConnection,
-        api: ApiKey,
-        version: i16,
-        request: &Q,
-    ) -> Result<Bytes, PeerError> {
-        open.correlation_id = open.correlation_id.wrapping_add(1);
-        let correlation_id = open.correlation_id;
-        let client_id = Some(Cow::from(&*self.client_id));
-        let head = RequestHead { key: api, version, correlation_id, client_id };
-        let frame = head.frame(request).map_err(|error| self.malformed(api, &error))?;
-        open.conn.write(&[frame]).await.map_err(|error| self.unreachable(error.to_string()))?;
-        let response = self.read_frame(open, api).await?;
-        let mut reader = Reader::new(&response);
-        let response_id = frame::decode_response_head(&mut reader, api, version)
-            .map_err(|error| self.malformed(api, &error))?;
-        if response_id != correlation_id {
-            return Err(self.malformed(api, &format!("unexpected correlation id {response_id}")));
+        mut step: Result<Step, ProtocolError>,
+    ) -> Result<(), PeerError> {
+        loop {
+            step = match step.map_err(|error| self.failed(error))? {
+                Step::Send { frame, pending, handshake } => {
+                    let response = self.exchange(open, frame, &pending).await?;
+                    open.connection.on_response(handshake, &response)
+                }
+                Step::Evaluate(challenge) => {
+                    let result = offload(move || challenge.evaluate()).await;
+                    open.connection.on_evaluated(result, host().now_ns())
+                }
+                Step::Done => return Ok(()),
+            };
         }
-        Ok(response.slice(response.len() - reader.remaining()..))
     }
 
-    fn decode<A: Message>(&self, body: &Bytes, version: i16) -> Result<A, PeerError> {
-        let budget = WEIGHT_BASE + body.len().saturating_mul(WEIGHT);
-        let response = A::decode(&mut Reader::with_budget(body, budget), version);
-        let api = A::KEY.and_then(ApiKey::from_i16).expect("a response has an API key");
-        response.map_err(|error| self.malformed(api, &error))
-    }
-
-    async fn read_frame(&self, open: &mut OpenConnection, api: ApiKey) -> Result<Bytes, PeerError> {
-        self.fill_buffer(open, LENGTH_BYTES).await?;
-        let prefix =
-            open.read_buffer[..LENGTH_BYTES].try_into().expect("the slice has the length of the prefix");
-        let bytes =
-            frame::frame_len(prefix, RESPONSE_BYTES_MAX).map_err(|error| self.malformed(api, &error))?;
-        open.read_buffer.advance(LENGTH_BYTES);
-        self.fill_buffer(open, bytes).await?;
-        Ok(open.read_buffer.split_to(bytes).freeze())
-    }
-
-    async fn fill_buffer(&self, open: &mut OpenConnection, bytes: usize) -> Result<(), PeerError> {
-        while open.read_buffer.len() < bytes {
-            if open.read_buffer.is_empty() && !open.read_buffer.try_reclaim(READ_BYTES) {
+    /// Writes one request and reads its response.
+    async fn exchange(
+        &self,
+        open: &mut OpenConnection,
+        frame: Bytes,
+        pending: &Pending,
+    ) -> Result<Response, PeerError> {
+        open.socket.write(&[frame]).await.map_err(|error| self.unreachable(error.to_string()))?;
+        loop {
+            let missing = match open.connection.next_response(pending).map_err(|error| self.failed(error))? {
+                Received::Complete(response) => return Ok(response),
+                Received::Missing(bytes) => bytes,
+            };
+            let buffer = open.connection.read_buffer();
+            if buffer.is_empty() && !buffer.try_reclaim(READ_BYTES) {
                 // With an empty buffer the reactor allocates on arrival, and a small response needs no system
                 // call of its own.
-                open.read_buffer = BytesMut::new();
+                *buffer = BytesMut::new();
             } else {
-                open.read_buffer.reserve((bytes - open.read_buffer.len()).min(READ_BYTES));
+                buffer.reserve(missing.min(READ_BYTES));
             }
-            let read = open.conn.read(&mut open.read_buffer).await;
-            match read {
+            match open.socket.read(buffer).await {
                 Ok(0) => return Err(self.unreachable("the node has closed the connection".to_owned())),
                 Ok(_) => {}
                 Err(error) => return Err(self.unreachable(error.to_string())),
             }
         }
-        Ok(())
     }
 
     fn unreachable(&self, why: String) -> PeerError {
         PeerError::Unreachable { address: self.address.clone(), why }
     }
 
-    fn malformed(&self, api: ApiKey, why: &dyn fmt::Display) -> PeerError {
-        PeerError::Malformed { address: self.address.clone(), api: api.name(), why: why.to_string() }
-    }
-}
-
-pub fn api_versions_request() -> ApiVersionsRequest {
-    ApiVersionsRequest {
-        client_software_name: "millstream".to_owned(),
-        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
-        ..ApiVersionsRequest::default()
+    fn failed(&self, error: ProtocolError) -> PeerError {
+        let address = || self.address.clone();
+        let malformed = |api: ApiKey, why| PeerError::Malformed { address: address(), api: api.name(), why };
+        let unauthenticated = |why| PeerError::AuthenticationFailed { address: address(), why };
+        match error {
+            ProtocolError::UnsupportedApi(api) => {
+                PeerError::UnsupportedApi { address: address(), api: api.name() }
+            }
+            ProtocolError::Malformed { api, why } => malformed(api, why),
+            ProtocolError::WrongCorrelationId { api, received, .. } => {
+                malformed(api, format!("unexpected correlation id {received}"))
+            }
+            ProtocolError::NegotiationRejected { code } => {
+                malformed(ApiKey::ApiVersions, format!("error {code}"))
+            }
+            ProtocolError::MechanismRejected { mechanism, offered, .. } => {
+                let offered = offered.join(", ");
+                unauthenticated(format!("mechanism {mechanism} is not enabled; the node offers {offered}"))
+            }
+            ProtocolError::AuthenticationRejected { code, message, .. } => {
+                unauthenticated(message.unwrap_or_else(|| format!("error {code}")))
+            }
+            ProtocolError::InvalidChallenge(why) => unauthenticated(why),
+        }
     }
 }
 
@@ -303,6 +294,8 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use protocol::frame;
+    use protocol::messages::ApiVersionsResponse;
     use reactor::{Kind, Listener, Pin, Plan};
     use storage::disk::{Class, LocalFuture};
 
@@ -313,7 +306,7 @@ mod tests {
         let conn = host().adopt(listener.accept().await.unwrap()).unwrap();
         conn.read(&mut BytesMut::with_capacity(1024)).await.unwrap();
         let response = ApiVersionsResponse::default();
-        let frame = frame::response_frame(ApiKey::ApiVersions, API_VERSIONS, 1, &response).unwrap();
+        let frame = frame::response_frame(ApiKey::ApiVersions, 3, 1, &response).unwrap();
         conn.write(&[frame]).await.unwrap();
     }
 
