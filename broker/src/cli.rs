@@ -10,6 +10,7 @@ use cli::failure::Failure;
 use cli::output::Output;
 use cli::{acl, cluster, consume, cores, group, produce, quota, topic, transaction, user};
 
+mod batch_file;
 mod check_data_dir;
 mod commit_logs;
 mod config;

@@ -12,7 +12,6 @@ use storage::format::META_PROPERTIES;
 
 use super::commit_logs::CommitLogs;
 
-pub(super) mod batches;
 mod dump;
 mod plain_file;
 mod verify;

@@ -5,7 +5,7 @@ use std::path::Path;
 use cli::DECOMPRESSED_BYTES_MAX;
 use protocol::records::compression::Decompressor;
 
-use crate::cli::log::batches::{BatchFile, Next};
+use crate::cli::batch_file::{BatchFile, Next};
 
 pub(super) struct Record<'a> {
     pub(super) offset: i64,

@@ -17,8 +17,8 @@ use protocol::records::legacy::Entry;
 use protocol::records::record::Record;
 use storage::format::{self, SegmentFile, parse_segment_file_name};
 
-use super::batches::{BatchFile, Next};
 use super::{commit_log_notices, file_name, list_dir, unreadable};
+use crate::cli::batch_file::{BatchFile, Next};
 
 mod small_files;
 

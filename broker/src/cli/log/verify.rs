@@ -16,9 +16,11 @@ use super::{commit_log_notices, file_name, list_dir, unreadable};
 use crate::server::dir_lock::{DirLock, LockError};
 
 mod directory;
+mod durability;
 mod indexes;
 mod partition;
 mod segment;
+mod segment_files;
 
 #[derive(clap::Args)]
 #[command(

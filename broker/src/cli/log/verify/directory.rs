@@ -11,7 +11,8 @@ use storage::checkpoint;
 use storage::data_dir::{PartitionDirState, parse_partition_dir_name};
 use storage::format::{self, Corruption, SegmentFile, parse_segment_file_name};
 
-use super::partition::{Durability, Partition};
+use super::durability::Durability;
+use super::partition::Partition;
 use super::{Findings, file_name, list_dir, lock_shared, unreadable};
 use crate::cli::check_data_dir::metadata::Metadata;
 use crate::cli::log::read;

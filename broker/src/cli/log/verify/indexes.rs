@@ -14,13 +14,14 @@ use storage::segment::aborted_index::AbortedIndex;
 use storage::segment::offset_index::OffsetIndex;
 use storage::segment::time_index::TimeIndex;
 
-use super::segment::{Scan, Segment};
+use super::durability::Durability;
+use super::segment_files::SegmentFiles;
 use super::{Findings, Severity};
 use crate::cli::log::read;
 
 /// The index entries that have not been matched to a batch yet, each with its position in the index file.
 pub(super) struct Indexes<'a> {
-    segment: &'a Segment<'a>,
+    segment: &'a SegmentFiles<'a>,
     /// An index above the recovery point may be torn, and the next start rebuilds it.
     severity: Severity,
     /// Offset and position.
@@ -34,13 +35,13 @@ pub(super) struct Indexes<'a> {
 
 impl<'a> Indexes<'a> {
     pub(super) fn open(
-        segment: &'a Segment<'a>,
-        scan: &Scan,
+        segment: &'a SegmentFiles<'a>,
+        durability: &Durability,
         findings: &mut Findings<'_>,
     ) -> Result<Self, Failure> {
         let severity = match segment.next_base_offset {
-            Some(end) => scan.durability.severity(end),
-            None if scan.durability.is_clean => Severity::Corruption,
+            Some(end) => durability.severity(end),
+            None if durability.is_clean => Severity::Corruption,
             None => Severity::Note,
         };
         let base_offset = segment.base_offset;

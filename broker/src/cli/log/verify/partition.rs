@@ -10,39 +10,16 @@ use storage::format::{self, FileState, SegmentFile, parse_segment_file_name};
 use storage::leader_epochs::LeaderEpochs;
 use storage::producers::decode_snapshot;
 
-use super::segment::{Scan, Segment};
-use super::{Findings, Severity, file_name, list_dir};
+use super::durability::Durability;
+use super::segment::Scan;
+use super::segment_files::SegmentFiles;
+use super::{Findings, file_name, list_dir};
 use crate::cli::log::read;
 
 pub(super) struct Partition {
     dir: PathBuf,
     /// The live segment files, sorted by name and therefore by base offset.
     files: Vec<(i64, SegmentFile, PathBuf)>,
-}
-
-/// The offsets below which the log is known to be durable and must be intact.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Durability {
-    /// The broker shut down cleanly, so the entire log is durable.
-    pub(super) is_clean: bool,
-    pub(super) recovery_point: i64,
-    pub(super) high_watermark: i64,
-    /// Compaction may have removed records below this offset.
-    pub(super) cleaned_before: i64,
-    /// Only the partition's directory is being verified, so the data directory's checkpoints are unavailable.
-    pub(super) lacks_checkpoints: bool,
-}
-
-impl Durability {
-    /// Whether the records before `end_offset` are known to be fsynced and acknowledged.
-    pub(super) fn covers(&self, end_offset: i64) -> bool {
-        self.is_clean || end_offset <= self.recovery_point.max(self.high_watermark)
-    }
-
-    /// Returns the severity of a defect in data that ends before `end_offset`.
-    pub(super) fn severity(&self, end_offset: i64) -> Severity {
-        if self.covers(end_offset) { Severity::Corruption } else { Severity::Note }
-    }
 }
 
 impl Partition {
@@ -83,7 +60,7 @@ impl Partition {
         let mut scan = Scan::new(*durability, epochs, is_deep);
         for (at, (base_offset, path)) in logs.iter().enumerate() {
             findings.segments += 1;
-            let segment = Segment {
+            let segment = SegmentFiles {
                 base_offset: *base_offset,
                 log: path,
                 offset_index: self.file(*base_offset, SegmentFile::OffsetIndex),

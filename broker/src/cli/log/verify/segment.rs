@@ -1,6 +1,5 @@
 //! Verifies one segment: every batch in order, together with its indexes.
 
-use std::path::Path;
 use std::rc::Rc;
 
 use cli::DECOMPRESSED_BYTES_MAX;
@@ -12,25 +11,16 @@ use storage::leader_epochs::LeaderEpochs;
 use storage::log::LogConfig;
 use storage::recovery::{BatchBoundary, TailVerdict, classify_tail};
 
+use super::durability::Durability;
 use super::indexes::Indexes;
-use super::partition::Durability;
+use super::segment_files::SegmentFiles;
 use super::{Findings, Severity, unreadable};
-use crate::cli::log::batches::{BatchFile, Next, Stopped};
+use crate::cli::batch_file::{BatchFile, Next, Stopped};
 use crate::cli::log::plain_file::{PlainFile, poll_ready};
-
-pub(super) struct Segment<'a> {
-    pub(super) base_offset: i64,
-    pub(super) log: &'a Path,
-    pub(super) offset_index: Option<&'a Path>,
-    pub(super) time_index: Option<&'a Path>,
-    pub(super) aborted_index: Option<&'a Path>,
-    /// `None` for the active segment.
-    pub(super) next_base_offset: Option<i64>,
-}
 
 /// The state carried from segment to segment while a partition is scanned.
 pub(super) struct Scan {
-    pub(super) durability: Durability,
+    durability: Durability,
     epochs: Option<LeaderEpochs>,
     is_deep: bool,
     decompressor: Decompressor,
@@ -52,10 +42,10 @@ impl Scan {
     }
 }
 
-impl Segment<'_> {
+impl SegmentFiles<'_> {
     pub(super) fn verify(&self, scan: &mut Scan, findings: &mut Findings<'_>) -> Result<(), Failure> {
         let failed = |error| unreadable(self.log, &error);
-        let mut indexes = Indexes::open(self, scan, findings)?;
+        let mut indexes = Indexes::open(self, &scan.durability, findings)?;
         let mut file = BatchFile::open(self.log).map_err(failed)?;
         if scan.next_offset.is_some_and(|next| next > self.base_offset) {
             let what = format!("starts at offset {}, which overlaps the previous segment", self.base_offset);

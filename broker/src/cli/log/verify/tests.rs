@@ -147,7 +147,7 @@ fn torn_append_after_an_unclean_shutdown_is_not_corruption() {
     let log = temp_dir.path().join(CODECS);
     let intact = fs::read(&log).unwrap();
     fs::write(&log, [&intact[..], &[0; 8192]].concat()).unwrap();
-    assert_eq!(verified(temp_dir.path()), (vec![], 0), "room");
+    assert_eq!(verified(temp_dir.path()), (vec![], 0), "preallocated space");
     fs::write(&log, [&intact[..], &intact[..100]].concat()).unwrap();
     let (lines, corrupt) = verified(temp_dir.path());
     assert_eq!((lines.len(), corrupt), (1, 0));

@@ -7,14 +7,14 @@ use std::path::Path;
 use protocol::records::batch::{BatchError, LENGTH_OVERHEAD_BYTES, next_len};
 use protocol::records::legacy::Entry;
 
-pub(in crate::cli) struct BatchFile {
+pub(super) struct BatchFile {
     reader: BufReader<File>,
     bytes: u64,
     position: u64,
     batch: Vec<u8>,
 }
 
-pub(in crate::cli) enum Next<'a> {
+pub(super) enum Next<'a> {
     /// A batch and its position. The checksum is not verified, except for magic 0 and 1.
     Batch(u64, Entry<'a>),
     End,
@@ -23,13 +23,13 @@ pub(in crate::cli) enum Next<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Stopped {
-    pub(in crate::cli) position: u64,
+pub(super) struct Stopped {
+    pub(super) position: u64,
     /// The number of bytes from `position` to the end of the file.
-    pub(in crate::cli) bytes_left: u64,
-    pub(in crate::cli) why: String,
+    pub(super) bytes_left: u64,
+    pub(super) why: String,
     /// Whether the rest of the file is zeros, which means unused preallocated space.
-    pub(in crate::cli) is_zero: bool,
+    pub(super) is_zero: bool,
 }
 
 const READ_BYTES: usize = 1 << 20;
@@ -38,17 +38,17 @@ const HEAD_BYTES: u64 = 17;
 const LENGTH_POSITION: usize = 8;
 
 impl BatchFile {
-    pub(in crate::cli) fn open(path: &Path) -> io::Result<Self> {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let bytes = file.metadata()?.len();
         Ok(Self { reader: BufReader::with_capacity(READ_BYTES, file), bytes, position: 0, batch: Vec::new() })
     }
 
-    pub(in crate::cli) fn position(&self) -> u64 {
+    pub(super) fn position(&self) -> u64 {
         self.position
     }
 
-    pub(in crate::cli) fn next(&mut self) -> io::Result<Next<'_>> {
+    pub(super) fn next(&mut self) -> io::Result<Next<'_>> {
         let left = self.bytes - self.position;
         if left == 0 {
             return Ok(Next::End);
