@@ -14,8 +14,8 @@ use storage::format::{META_PROPERTIES, METADATA_LOG};
 
 use super::check_data_dir::metadata::Metadata;
 use super::commit_logs::CommitLogs;
-use super::logging::{self, LogFormat};
-use super::start;
+use super::logging;
+use super::start::{self, SettingFlags};
 use crate::config::CommandLine;
 use crate::server::dir_lock::{DirLock, LockError};
 use crate::server::recover::{NodeMetadata, Recovery, Report};
@@ -45,15 +45,8 @@ pub(crate) struct Arguments {
     /// Use the defaults of `start --dev`: data in ./millstream-data
     #[arg(long)]
     dev: bool,
-    /// Set a setting, overriding the file and the environment; may be repeated
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    settings: Vec<String>,
-    /// Set a default that applies unless the setting is configured elsewhere; may be repeated
-    #[arg(long = "default", value_name = "KEY=VALUE")]
-    defaults: Vec<String>,
-    /// Format of the log lines on standard error
-    #[arg(long, value_enum, default_value_t)]
-    log_format: LogFormat,
+    #[command(flatten)]
+    flags: SettingFlags,
 }
 
 struct Directory {
@@ -63,7 +56,7 @@ struct Directory {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    logging::start(arguments.log_format);
+    logging::start(arguments.flags.log_format);
     let (paths, statics, reactor) = configured(arguments)?;
     // As at startup, a failed disk does not block the others.
     let (mut dirs, mut problems) = (Vec::new(), Vec::new());
@@ -92,17 +85,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Returns the data directories, the broker's topic defaults and the reactor kind.
 fn configured(arguments: &Arguments) -> Result<(Vec<PathBuf>, Overrides, Kind), Failure> {
-    let Arguments { data_dirs, config, dev, settings, defaults, .. } = arguments;
-    if !data_dirs.is_empty() && config.is_none() && settings.is_empty() && defaults.is_empty() {
+    let Arguments { data_dirs, config, dev, flags } = arguments;
+    if !data_dirs.is_empty() && config.is_none() && flags.settings.is_empty() && flags.defaults.is_empty() {
         return Ok((data_dirs.clone(), Overrides::default(), Kind::Auto));
     }
-    let command_line = CommandLine {
-        dev: *dev,
-        data_dir: data_dirs.first().cloned(),
-        settings: settings.clone(),
-        defaults: defaults.clone(),
-        ..CommandLine::default()
-    };
+    let command_line =
+        CommandLine { dev: *dev, data_dir: data_dirs.first().cloned(), ..flags.command_line() };
     let config = start::load_config(config.as_deref(), &command_line).map_err(Failure::usage)?;
     let paths = config.log_dirs.iter().chain(data_dirs).chain(&config.metadata_log_dir);
     Ok((paths.cloned().collect(), config.statics.clone(), config.reactor))
@@ -208,9 +196,7 @@ mod tests {
             data_dirs: Vec::new(),
             config: None,
             dev: true,
-            settings: vec!["reactor=portable".to_owned()],
-            defaults: Vec::new(),
-            log_format: LogFormat::default(),
+            flags: SettingFlags { settings: vec!["reactor=portable".to_owned()], ..SettingFlags::default() },
         };
         assert!(matches!(configured(&arguments), Ok((_, _, Kind::Portable))));
     }

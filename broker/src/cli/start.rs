@@ -36,27 +36,43 @@ pub(crate) struct Arguments {
     /// Number of cores to use; defaults to all CPUs available to this process
     #[arg(long, value_name = "N")]
     shards: Option<usize>,
+    #[command(flatten)]
+    flags: SettingFlags,
+}
+
+/// The flags that `start` and `recover` share.
+#[derive(clap::Args, Default)]
+pub(super) struct SettingFlags {
     /// Set a setting, overriding the file and the environment; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
-    settings: Vec<String>,
+    pub(super) settings: Vec<String>,
     /// Set a default that applies unless the setting is configured elsewhere; may be repeated
     #[arg(long = "default", value_name = "KEY=VALUE")]
-    defaults: Vec<String>,
+    pub(super) defaults: Vec<String>,
     /// Format of the log lines on standard error
     #[arg(long, value_enum, default_value_t)]
-    log_format: LogFormat,
+    pub(super) log_format: LogFormat,
+}
+
+impl SettingFlags {
+    pub(super) fn command_line(&self) -> CommandLine {
+        CommandLine {
+            settings: self.settings.clone(),
+            defaults: self.defaults.clone(),
+            ..CommandLine::default()
+        }
+    }
 }
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
-    logging::start(arguments.log_format);
+    logging::start(arguments.flags.log_format);
     let command_line = CommandLine {
         dev: arguments.dev,
         data_dir: arguments.data_dir.clone(),
         listen: arguments.listen.clone(),
         http: arguments.http.clone(),
         shards: arguments.shards,
-        settings: arguments.settings.clone(),
-        defaults: arguments.defaults.clone(),
+        ..arguments.flags.command_line()
     };
     let config = match load_config(arguments.config.as_deref(), &command_line) {
         Ok(config) => config,
