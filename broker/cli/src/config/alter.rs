@@ -19,7 +19,7 @@ Examples:
   millstream config set broker all message.max.bytes=2097152 --dry-run")]
 pub struct Set {
     #[command(flatten)]
-    whose: ResourceSelector,
+    selector: ResourceSelector,
     /// KEY=VALUE sets a value; KEY+=VALUE appends to a list, and KEY-=VALUE removes from it
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = alteration)]
     changes: Vec<Alteration>,
@@ -36,7 +36,7 @@ pub struct Set {
   millstream config unset broker 1 message.max.bytes log.segment.bytes")]
 pub struct Unset {
     #[command(flatten)]
-    whose: ResourceSelector,
+    selector: ResourceSelector,
     /// The settings to reset
     #[arg(required = true, value_name = "KEY")]
     names: Vec<String>,
@@ -49,13 +49,13 @@ pub struct Unset {
 
 /// `is_secret` selects, by name, the settings whose values are not printed.
 pub fn set(arguments: &Set, is_secret: fn(&str) -> bool) -> Result<(), Failure> {
-    alter(&arguments.whose, &arguments.changes, &arguments.brokers, arguments.dry_run, is_secret)
+    alter(&arguments.selector, &arguments.changes, &arguments.brokers, arguments.dry_run, is_secret)
 }
 
 pub fn unset(arguments: &Unset, is_secret: fn(&str) -> bool) -> Result<(), Failure> {
     let delete = |name: &String| Alteration { name: name.clone(), operation: Operation::Delete, value: None };
     let changes: Vec<Alteration> = arguments.names.iter().map(delete).collect();
-    alter(&arguments.whose, &changes, &arguments.brokers, arguments.dry_run, is_secret)
+    alter(&arguments.selector, &changes, &arguments.brokers, arguments.dry_run, is_secret)
 }
 
 fn alter(

@@ -16,7 +16,7 @@ use crate::output::{JSON_VERSION, Output, Table};
   millstream config get broker all --json | jq '.settings[] | {name, value}'")]
 pub struct Arguments {
     #[command(flatten)]
-    whose: ResourceSelector,
+    selector: ResourceSelector,
     /// Show only these settings, even if they have their default values
     #[arg(value_name = "SETTING")]
     names: Vec<String>,
@@ -46,7 +46,7 @@ struct Row<'a> {
 }
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let selector = &arguments.whose;
+    let selector = &arguments.selector;
     let resource = selector.resource()?;
     let mut client = connect(&arguments.brokers, &resource)?;
     let described = client.describe_configs(&resource, &arguments.names);

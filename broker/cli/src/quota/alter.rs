@@ -15,7 +15,7 @@ use crate::output::Output;
          producer_byte_rate=10485760\n  millstream quota set --ip 10.0.0.7 connection_creation_rate=5")]
 pub(crate) struct Set {
     #[command(flatten)]
-    whose: EntitySelector,
+    selector: EntitySelector,
     /// A quota and its value
     #[arg(required = true, value_name = "QUOTA=VALUE", value_parser = change)]
     changes: Vec<(String, f64)>,
@@ -32,7 +32,7 @@ pub(crate) struct Set {
   millstream quota remove --ip-defaults connection_creation_rate")]
 pub(crate) struct Remove {
     #[command(flatten)]
-    whose: EntitySelector,
+    selector: EntitySelector,
     /// The quotas to remove
     #[arg(required = true, value_name = "QUOTA")]
     names: Vec<String>,
@@ -45,12 +45,12 @@ pub(crate) struct Remove {
 
 pub(crate) fn set(arguments: &Set) -> Result<(), Failure> {
     let changes = arguments.changes.iter().map(|(name, value)| (name.clone(), Some(*value)));
-    alter(&arguments.whose, &changes.collect::<Vec<_>>(), &arguments.brokers, arguments.dry_run)
+    alter(&arguments.selector, &changes.collect::<Vec<_>>(), &arguments.brokers, arguments.dry_run)
 }
 
 pub(crate) fn remove(arguments: &Remove) -> Result<(), Failure> {
     let changes = arguments.names.iter().map(|name| (name.clone(), None));
-    alter(&arguments.whose, &changes.collect::<Vec<_>>(), &arguments.brokers, arguments.dry_run)
+    alter(&arguments.selector, &changes.collect::<Vec<_>>(), &arguments.brokers, arguments.dry_run)
 }
 
 fn alter(

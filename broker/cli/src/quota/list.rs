@@ -15,7 +15,7 @@ use crate::output::{JSON_VERSION, Output, Table};
   millstream quota list --json | jq '.quotas[] | select(.ip)'")]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    whose: EntitySelector,
+    selector: EntitySelector,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
@@ -43,7 +43,7 @@ const DEFAULT: &str = "<default>";
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let quotas = client.quotas(&arguments.whose.entity())?;
+    let quotas = client.quotas(&arguments.selector.entity())?;
     let mut output = Output::stdout();
     if arguments.json {
         let quotas = quotas.into_iter().map(row).collect();
