@@ -5,4 +5,5 @@ pub mod allocations;
 pub mod archive;
 pub mod isolation;
 pub mod test_dir;
+#[cfg(feature = "wire")]
 pub mod wire;

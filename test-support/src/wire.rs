@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use client::connection::Connection;
 use protocol::api_key::ApiKey;
 use protocol::frame::{RequestHead, decode_response_head};
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -25,6 +26,9 @@ use rustix::net::{self, AddressFamily, SocketType};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// No response in any test is larger.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// The memory budget for decoding a response. It is generous, because tests request large responses.
+const DECODE_BUDGET_BYTES: usize = 1 << 30;
+const CLIENT_ID: &str = "hostile";
 
 /// The result of waiting for a frame.
 #[derive(Debug)]
@@ -38,7 +42,7 @@ pub enum Received {
 /// One connection.
 pub struct Wire {
     stream: TcpStream,
-    correlation_id: i32,
+    connection: Connection,
 }
 
 impl Wire {
@@ -50,7 +54,11 @@ impl Wire {
         let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Self { stream, correlation_id: 0 })
+        Ok(Self::new(stream))
+    }
+
+    fn new(stream: TcpStream) -> Self {
+        Self { stream, connection: Connection::new(CLIENT_ID, RESPONSE_BYTES_MAX) }
     }
 
     /// Connects from the given loopback address.
@@ -58,7 +66,7 @@ impl Wire {
         let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
         net::bind(&socket, &SocketAddr::from((host, 0))).expect("an address of the loopback");
         net::connect(&socket, &address).expect("the broker accepts connections");
-        Self { stream: TcpStream::from(socket), correlation_id: 0 }
+        Self::new(TcpStream::from(socket))
     }
 
     /// Sends raw bytes.
@@ -126,15 +134,15 @@ impl Wire {
     }
 
     pub fn try_call<Q: Message, A: Message>(&mut self, version: i16, request: &Q) -> Result<A, Received> {
-        self.correlation_id += 1;
-        self.send(&frame(version, self.correlation_id, request)).map_err(|_| Received::Closed)?;
+        let (frame, pending) = self.connection.encode(request, version).expect("the request can be encoded");
+        self.send(&frame).map_err(|_| Received::Closed)?;
         let body = match self.receive(TIMEOUT) {
             Received::Frame(body) => body,
             other => return Err(other),
         };
-        let (correlation_id, response) = decode_response::<A>(&body, version);
-        assert_eq!(correlation_id, self.correlation_id, "responses arrive in the order of the requests");
-        Ok(response)
+        let response = self.connection.parse_response(&pending, body.into());
+        let response = response.expect("responses arrive in the order of the requests");
+        Ok(response.decode_with_budget(DECODE_BUDGET_BYTES).expect("a response that can be read"))
     }
 
     pub fn create_topic(&mut self, name: &str, partitions: i32) {
@@ -171,15 +179,14 @@ impl Wire {
 /// Encodes a request as a complete frame, with client id `hostile`.
 pub fn frame<Q: Message>(version: i16, correlation_id: i32, request: &Q) -> Vec<u8> {
     let key = ApiKey::from_i16(Q::KEY.expect("a request")).expect("an API");
-    let head = RequestHead { key, version, correlation_id, client_id: Some("hostile".into()) };
+    let head = RequestHead { key, version, correlation_id, client_id: Some(CLIENT_ID.into()) };
     head.frame(request).expect("the request can be encoded").to_vec()
 }
 
 /// Decodes a response frame into its correlation id and body.
 pub fn decode_response<A: Message>(frame: &[u8], version: i16) -> (i32, A) {
     let key = ApiKey::from_i16(A::KEY.expect("a response")).expect("an API");
-    // A generous budget, because tests request large responses.
-    let mut reader = Reader::with_budget(frame, 1 << 30);
+    let mut reader = Reader::with_budget(frame, DECODE_BUDGET_BYTES);
     let correlation_id = decode_response_head(&mut reader, key, version).expect("a response header");
     (correlation_id, A::decode(&mut reader, version).expect("a response that can be read"))
 }
