@@ -180,7 +180,7 @@ impl Findings {
     /// Returns one line per reason, listing the settings that have no effect and need none.
     pub(super) fn notes(&self) -> Vec<String> {
         let line = |(why, names): &(&str, Vec<String>)| {
-            format!("{}: without effect here, since {why}: {}", self.path, names.join(", "))
+            format!("{}: these settings have no effect because {why}: {}", self.path, names.join(", "))
         };
         self.without_effect.iter().map(line).collect()
     }

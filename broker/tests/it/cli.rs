@@ -268,7 +268,7 @@ fn log_verify_passes_after_a_crash_and_detects_corruption() {
     let verified = offline(&["log", "verify"], &directory.data());
     fails(&verified, 1, "found corruption in 1 place\n  next: ");
     assert!(
-        verified.out.contains("orders-0/00000000000000000000.log at byte 0: the checksum is "),
+        verified.out.contains("orders-0/00000000000000000000.log at byte 0: checksum mismatch"),
         "{verified:?}"
     );
 }

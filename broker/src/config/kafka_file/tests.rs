@@ -34,7 +34,8 @@ fn single_node_file_is_accepted_unchanged() {
     assert_eq!(config.listeners.len(), 1);
     assert_eq!((config.listeners[0].port, &*config.listeners[0].advertised_host), (9092, "localhost"));
     assert_eq!(config.warnings.len(), 1, "the controller's listener: {:?}", config.warnings);
-    let threads = "server.properties: without effect here, since cores take the place of thread pools and their queues: \
+    let threads = "server.properties: these settings have no effect because the broker runs one thread per \
+                   core and has no thread pools or request queue: \
                    num.network.threads, num.io.threads, num.recovery.threads.per.data.dir";
     assert!(config.notes.iter().any(|note| note == threads), "{:?}", config.notes);
 }

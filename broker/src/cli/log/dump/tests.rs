@@ -120,7 +120,7 @@ fn corruption_is_reported_with_its_position_and_the_dump_continues() {
     assert_eq!(corrupt, 1);
     assert_eq!(lines.iter().filter(|line| line.ends_with("isvalid: true")).count(), 8);
     assert_eq!(lines.iter().filter(|line| line.ends_with("isvalid: false")).count(), 1);
-    assert!(lines.last().unwrap().contains(" at byte 72: the checksum is"), "{lines:?}");
+    assert!(lines.last().unwrap().contains(" at byte 72: checksum mismatch"), "{lines:?}");
 
     fs::write(&path, [&bytes[..72], &[0; 4096]].concat()).unwrap();
     let (lines, corrupt) = dumped(&path, false, false);

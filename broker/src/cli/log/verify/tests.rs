@@ -57,7 +57,7 @@ fn flipped_bit_is_reported_with_its_position() {
     let temp_dir = kafka_data_dir("clean");
     edit(&temp_dir.path().join(CODECS), |bytes| bytes[1013 + 100] ^= 4);
     let found = single_corruption(temp_dir.path());
-    assert!(found.contains(CODECS) && found.contains(" at byte 1013: the checksum is"), "{found}");
+    assert!(found.contains(CODECS) && found.contains(" at byte 1013: checksum mismatch"), "{found}");
 }
 
 #[test]
@@ -183,12 +183,12 @@ fn torn_batch_is_classified_as_in_recovery() {
     let (lines, corrupt) = verified(temp_dir.path());
     assert_eq!((lines.len(), corrupt), (1, 0), "{lines:?}");
     assert!(
-        lines[0].starts_with("note: ") && lines[0].contains(" at byte 1246: the checksum is"),
+        lines[0].starts_with("note: ") && lines[0].contains(" at byte 1246: checksum mismatch"),
         "{lines:?}"
     );
     // Every sector was written, so the batch was corrupted later.
     edit(&log, |bytes| bytes[2048..2560].fill(b'y'));
-    assert!(single_corruption(temp_dir.path()).contains(" at byte 1246: the checksum is"));
+    assert!(single_corruption(temp_dir.path()).contains(" at byte 1246: checksum mismatch"));
 }
 
 #[test]
