@@ -88,6 +88,7 @@ run() {
 [ -x "$MILLSTREAM_BIN" ] || { echo "no binary at $MILLSTREAM_BIN: cargo build --release"; exit 2; }
 passed=0 failed=0
 for name in "${names[@]}"; do
+  started=$SECONDS
   if ! why=$(needs "$name" 2>&1); then
     if [ "${REQUIRE:-}" = 1 ]; then failed=$((failed + 1)) word=FAIL; else word=skip; fi
     echo "$word $name: $why"
@@ -101,6 +102,7 @@ for name in "${names[@]}"; do
   # One that ends badly without naming a promise is a failure of its own.
   [ "$status" = 0 ] || [ "$bad" != 0 ] || { bad=1; echo "FAIL $name: ended with $status: $(tail -c 600 "$scratch/errors" | tr '\n' ' ')"; }
   failed=$((failed + bad))
+  echo "time $name: $((SECONDS - started)) s"
 done
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]

@@ -24,5 +24,5 @@ done
 # shellcheck disable=SC2086
 nohup env -u MILLSTREAM_BIN -u MILLSTREAM_ARGS "$MILLSTREAM_BIN" start "${options[@]}" ${MILLSTREAM_ARGS:-} >> "$dir/server.log" 2>&1 < /dev/null &
 pid=$!
-"$here/answers.sh" "127.0.0.1:$port" 30 "$pid" || { kill -9 "$pid" 2> /dev/null || true; tail -20 "$dir/server.log" >&2; exit 2; }
+"$here/wait_for_broker.sh" "127.0.0.1:$port" 30 "$pid" || { kill -9 "$pid" 2> /dev/null || true; tail -20 "$dir/server.log" >&2; exit 2; }
 echo "$pid"

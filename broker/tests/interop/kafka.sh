@@ -74,7 +74,7 @@ resume() {
   done
   nohup java -Xmx"${HEAP:-512m}" -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$lib/*" kafka.Kafka "$dir/server.properties" >> "$dir/server.log" 2>&1 < /dev/null &
   local pid=$!
-  "$here/answers.sh" "127.0.0.1:$port" 110 "$pid" || { kill -9 "$pid" 2> /dev/null || true; tail -20 "$dir/server.log" >&2; exit 2; }
+  "$here/wait_for_broker.sh" "127.0.0.1:$port" 110 "$pid" || { kill -9 "$pid" 2> /dev/null || true; tail -20 "$dir/server.log" >&2; exit 2; }
   echo "$pid"
 }
 

@@ -61,7 +61,7 @@ metadata() { timeout 15 kcat -L -b "localhost:$asking" -X security.protocol=SASL
 with_a_ticket() { kinit -k -t "$scratch/alice.keytab" alice && metadata && grep -q '^ 1 brokers:' "$scratch/out"; }
 without() { kdestroy && ! metadata; }
 by_java() {
-  WAY=GSSAPI SECURITY=SASL_PLAINTEXT MECHANISM=GSSAPI LOGIN_NAME=alice KEYTAB=$scratch/alice.keytab \
+  AUTH_LABEL=GSSAPI SECURITY=SASL_PLAINTEXT MECHANISM=GSSAPI SASL_USER=alice KEYTAB=$scratch/alice.keytab \
     timeout 90 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes Interop)" Interop "localhost:$asking"
 }
 # The same key from a JAAS file, and a krb5.conf by whose default realm alice is a stranger.

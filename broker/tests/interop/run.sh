@@ -1,28 +1,43 @@
 #!/usr/bin/env bash
-# Real clients against a broker.   run.sh [suite ...]     the suites are listed below; groups-* are consumer groups
+# Runs real clients against a broker.
 #
-# BOOTSTRAP      a running broker to test; otherwise MILLSTREAM_BIN is started. With neither, Apache Kafka is: that proves the suites.
-#                kill-nine, exactly-once, transform, chaos, swap, cluster, secure and dump-log start their own broker, so they need MILLSTREAM_BIN (or prove themselves on Kafka), and so do disk-replacement, machine, telemetry and kerberos.
-# ROUNDS         how often kill-nine, exactly-once, transform and chaos kill brokers; how much happens to those of cluster
-# SEED           what they choose by
-# REQUIRE=1      a suite whose client cannot be had here is a failure, not skipped
-# INTEROP_CACHE  where clients are kept between runs (target/interop); everything is pinned and comes from the languages' own registries
+#   run.sh [SUITE ...]     the suites are listed below; groups-* test consumer groups
 #
-# One line a check, `N passed, M failed` at the end.
+# BOOTSTRAP      a running broker for the suites that share one; otherwise MILLSTREAM_BIN is started. With
+#                neither, Apache Kafka is started, which validates the suites themselves.
+# ROUNDS         how often kill-nine, exactly-once, transform and chaos kill brokers; the faults of cluster
+# SEED           the seed of their random choices
+# REQUIRE=1      a suite whose client cannot be installed fails instead of being skipped
+# SERIAL=1       run one suite at a time
+# INTEROP_CACHE  where clients are kept between runs (target/interop). All are pinned and run_client from their
+#                languages' registries.
+#
+# Prints one line per check, the seconds of each suite, and `N passed, M failed` at the end.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 cache=${INTEROP_CACHE:-$here/../../../target/interop}
 mkdir -p "$cache" && cache=$(cd "$cache" && pwd)
-export INTEROP_CACHE=$cache PYTHONDONTWRITEBYTECODE=1
 scratch=$(mktemp -d)
+mkdir "$scratch/ports"
+export INTEROP_CACHE=$cache PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
 pid=
-suites=("$@")
-[ $# -gt 0 ] || suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
-  groups-java groups-confluent groups-kafka-python groups-aiokafka groups-kafkajs groups-franz-go groups-kcat groups-tools
-  streams transactions connect telemetry kerberos exactly-once transform kill-nine chaos swap cluster disk-replacement machine secure dump-log)
 
-# Nobody waits for groups to form, and members of the new protocol are soon missed.
-quick=(group.initial.rebalance.delay.ms=0 group.consumer.{min.,}heartbeat.interval.ms=500 group.consumer.min.session.timeout.ms=6000 group.consumer.session.timeout.ms=10000 group.consumer.regex.refresh.interval.ms=10000)
+# These run alone: they need both CPUs to meet short session timeouts, and disk-replacement listens on fixed
+# ports, one of them in the ephemeral range.
+exclusive_suites=(cluster disk-replacement)
+# The next two lists run side by side, each in order. Suites that share one broker:
+shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
+  groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams transactions connect)
+# Suites that start their own brokers. The long, CPU-heavy ones run_client first, so that they overlap with the plain
+# clients, and the light ones with the timing-sensitive groups-*.
+standalone_suites=(transform swap secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
+suites=("$@")
+[ $# -gt 0 ] || suites=("${exclusive_suites[@]}" "${shared_suites[@]}" "${standalone_suites[@]}")
+
+# Groups form without delay, and KIP-848 members time out quickly.
+quick=(group.initial.rebalance.delay.ms=0 group.consumer.{min.,}heartbeat.interval.ms=500
+  group.consumer.min.session.timeout.ms=6000 group.consumer.session.timeout.ms=10000
+  group.consumer.regex.refresh.interval.ms=10000)
 [[ " ${suites[*]} " =~ " "(groups-|platformatic|streams|transactions|connect|chaos|exactly-once|transform) ]] || quick=()
 
 start() {
@@ -36,16 +51,23 @@ stop() {
   pid=
 }
 
-# Suites under way do not hear Ctrl-C.
-end() {
-  local suite
-  for suite in "${running[@]}"; do kill "${suite##*:}" 2> /dev/null && wait "${suite##*:}"; done
+descendants() {
+  local child
+  for child in $(cat /proc/"$1"/task/*/children 2> /dev/null); do echo "$child" && descendants "$child"; done
+}
+
+# Background jobs ignore Ctrl-C, so the running suites are terminated here.
+clean_up() {
+  local job
+  # shellcheck disable=SC2046
+  for job in $(jobs -pr); do kill "$job" $(descendants "$job") 2> /dev/null; done
+  wait
   stop
   rm -rf "$scratch"
 }
-trap end EXIT
+trap clean_up EXIT
 
-# Each has_* makes a client available, or says why it cannot.
+# Each has_* function installs a client, or prints why it cannot.
 has_kcat() {
   command -v kcat > /dev/null && return
   [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null || { echo "kcat is not installed and only root may install it"; return 1; }
@@ -87,8 +109,11 @@ has_java() {
   "$here/kafka.sh" jars > "$scratch/jars" 2> "$scratch/mvn" || { tail -3 "$scratch/mvn"; return 1; }
 }
 
-# A program of java/, compiled before anything runs.
+# Compiles a program in java/.
 has_class() { has_java && { "$here/kafka.sh" classes "$1" > "$scratch/javac" 2>&1 || { tail -3 "$scratch/javac"; return 1; }; }; }
+
+# The newest Kafka version for which the file connectors are published.
+connect_version=4.3.1
 
 needs() {
   case $1 in
@@ -107,18 +132,20 @@ needs() {
     transactions) has_class Transactions ;;
     exactly-once | disk-replacement) has_class ExactlyOnce ;;
     transform) has_class Transform && has_go && has_python ;;
-    connect | telemetry) has_java && has_python ;;
-    kill-nine | chaos | machine) has_python ;;
+    connect) KAFKA_VERSION=$connect_version has_java && has_python ;;
+    telemetry) has_java && has_python ;;
+    kill-nine | chaos) has_python && { has_java > /dev/null || true; } ;;
+    machine) has_python ;;
     swap | cluster) has_python && has_java ;;
     secure) has_kcat && has_python && has_node && has_go && has_class Interop ;;
   esac
 }
 
-# Enough written for indexes to have entries, with every codec, then a stop and a look at the files.
+# Produces enough with every codec for the indexes to have entries, stops the broker and checks its files.
 dump_log() {
-  local folder=$scratch/dumped pid port
+  local dir=$scratch/dumped pid port
   port=$("$here/free_port.sh")
-  pid=$(start "$folder" "$port") || return 1
+  pid=$(start "$dir" "$port") || return 1
   "$here/kafka.sh" tool org.apache.kafka.tools.TopicCommand --create --topic filled --partitions 3 --config segment.bytes=4000000 --bootstrap-server "127.0.0.1:$port" > /dev/null || return 1
   local codec
   for codec in none gzip snappy lz4 zstd; do
@@ -126,22 +153,22 @@ dump_log() {
       --producer-props "bootstrap.servers=127.0.0.1:$port" compression.type=$codec > /dev/null || return 1
   done
   stop
-  "$here/dump_log.sh" "$folder/data"
+  "$here/dump_log.sh" "$dir/data"
 }
 
-# Apache Kafka would need a plug-in that shows what clients push.
+# Millstream only: Apache Kafka needs a plugin to expose client metrics.
 telemetry() {
-  local folder=$scratch/telemetry port pid status=0
-  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip telemetry: Apache Kafka shows no clients' metrics"; return; }
+  local dir=$scratch/telemetry port pid status=0
+  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip telemetry: Apache Kafka does not expose client metrics"; return; }
   port=$("$here/free_port.sh")
-  pid=$("$here/broker.sh" start "$folder" "$port" http_listen=127.0.0.1:0) || return 1
-  limited "$here/telemetry.sh" "127.0.0.1:$port" "$(sed -n 's|^  metrics   http://\(.*\)/metrics$|\1|p' "$folder/server.log")" "$cache/python/bin/python" || status=1
+  pid=$("$here/broker.sh" start "$dir" "$port" http_listen=127.0.0.1:0) || return 1
+  limited "$here/telemetry.sh" "127.0.0.1:$port" "$(sed -n 's|^  metrics   http://\(.*\)/metrics$|\1|p' "$dir/server.log")" "$cache/python/bin/python" || status=1
   stop
   return $status
 }
 
-# How a broker is started again and again, in `command`; Kafka's folder has to be made before.
-restarts() {
+# Sets `command` to the command that prepare_restarts a broker. Kafka's directory must be formatted first.
+prepare_restarts() {
   command=("$here/broker.sh" start)
   [ -z "${MILLSTREAM_BIN:-}" ] || return 0
   command=("$here/kafka.sh" resume)
@@ -151,7 +178,7 @@ restarts() {
 chaos() {
   local command pid= port
   port=$("$here/free_port.sh")
-  restarts "$scratch/chaos" "$port"
+  prepare_restarts "$scratch/chaos" "$port"
   MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} ${quick[*]/#/--set }" "$cache/python/bin/python" "$here/chaos.py" "$scratch/chaos" "$port" "${ROUNDS:-5}" \
     "$cache/python/bin/python" "$here/python/member.py" confluent -- "${command[@]}" || return 1
   if [ -n "${MILLSTREAM_BIN:-}" ] && has_java > /dev/null; then COMPACTED=__consumer_offsets "$here/dump_log.sh" "$scratch/chaos/data"; fi
@@ -160,17 +187,17 @@ chaos() {
 kill_nine() {
   local command pid= port
   port=$("$here/free_port.sh")
-  restarts "$scratch/killed" "$port"
+  prepare_restarts "$scratch/killed" "$port"
   "$cache/python/bin/python" "$here/kill_nine.py" "$scratch/killed" "$port" "${ROUNDS:-5}" "${command[@]}" || return 1
-  # What the kills left behind is read once more by Kafka's own tool, after the clean stop at the end.
+  # After the final clean shutdown, Kafka's own tool checks the files that went through the kills.
   if [ -n "${MILLSTREAM_BIN:-}" ] && has_java > /dev/null; then "$here/dump_log.sh" "$scratch/killed/data"; fi
 }
 
-# A program that counts words, and a broker that is killed meanwhile.
+# Kills the broker repeatedly while a Kafka Streams program counts words.
 exactly_once() {
   local command pid= port program status round
   port=$("$here/free_port.sh")
-  restarts "$scratch/exact" "$port"
+  prepare_restarts "$scratch/exact" "$port"
   command+=("$scratch/exact" "$port")
   [ -z "${MILLSTREAM_BIN:-}" ] || command+=("${quick[@]}")
   pid=$("${command[@]}") || return 1
@@ -189,17 +216,17 @@ exactly_once() {
   return $status
 }
 
-# Three clients copy in transactions, and the broker is killed under all of them.
+# Kills the broker repeatedly while three clients copy records in transactions.
 transform() {
   local command pid= port
   port=$("$here/free_port.sh")
-  restarts "$scratch/transform" "$port"
-  MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} ${quick[*]/#/--set }" SUITE_SECONDS=${SUITE_SECONDS:-600} limited "$cache/python/bin/python" "$here/transform.py" "$scratch/transform" "$port" "${ROUNDS:-50}" \
+  prepare_restarts "$scratch/transform" "$port"
+  MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} ${quick[*]/#/--set }" SUITE_SECONDS=${SUITE_SECONDS:-900} limited "$cache/python/bin/python" "$here/transform.py" "$scratch/transform" "$port" "${ROUNDS:-50}" \
     "java=java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp '$("$here/kafka.sh" classes Transform)' Transform" \
     "franz-go=$cache/franz-go transform" "kafka-python=$cache/python/bin/python $here/python/transformer.py" -- "${command[@]}"
 }
 
-# On one disk, on two, and on data formatted for an old version, at once: most of it is waiting.
+# Three variants run at once, because they mostly wait: one log directory, two, and an old metadata version.
 swap() {
   local command run disks version pids=() status=0 port
   command=("$here/kafka.sh" resume)
@@ -215,11 +242,12 @@ swap() {
   return $status
 }
 
-# With Apache Kafka's controllers: brokers of both makes together, and ours alone, at once. Without a binary to test Kafka's have to do.
+# Runs a mixed cluster and a Millstream-only cluster at once, both with Apache Kafka's controller. Without
+# MILLSTREAM_BIN, all brokers are Kafka's.
 cluster() {
-  local makes pids=() status=0 ours=${MILLSTREAM_BIN:+$here/broker.sh}
-  for makes in kafka,ours,ours ours,ours,ours; do
-    "$cache/python/bin/python" "$here/cluster.py" "$scratch/cluster-${makes//,/-}" "${ROUNDS:-14}" "$here/kafka.sh" "${ours:-$here/kafka.sh}" "$makes" &
+  local kinds pids=() status=0 ours=${MILLSTREAM_BIN:+$here/broker.sh}
+  for kinds in kafka,ours,ours ours,ours,ours; do
+    "$cache/python/bin/python" "$here/cluster.py" "$scratch/cluster-${kinds//,/-}" "${ROUNDS:-14}" "$here/kafka.sh" "${ours:-$here/kafka.sh}" "$kinds" &
     pids+=($!)
   done
   for pid in "${pids[@]}"; do wait "$pid" || status=1; done
@@ -228,24 +256,24 @@ cluster() {
 
 disk_replacement() {
   [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip disk-replacement: it runs deploy/cluster.sh"; return; }
-  SUITE_SECONDS=${SUITE_SECONDS:-450} limited "$here/disk_replacement.sh" "$scratch/replaced" \
+  limited "$here/disk_replacement.sh" "$scratch/replaced" \
     java -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes ExactlyOnce)" ExactlyOnce
 }
 
-# As root in namespaces of its own: what it mounts and starts is gone when it ends, however it ends. A machine that does not allow that, as
-# a container may not, is no failure.
+# Runs as root in its own namespaces, so that its mounts and processes always end with it. Skipped where
+# namespaces are not allowed, as in some containers.
 machine() {
-  local apart=(unshare --mount --propagation private --pid --fork --kill-child --mount-proc) why
-  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip machine: Apache Kafka keeps none of these promises"; return; }
-  why=$("${apart[@]}" true 2>&1) || { echo "skip machine: $why"; return 0; }
-  # One of its brokers is an ordinary user's.
+  local isolated=(unshare --mount --propagation private --pid --fork --kill-child --mount-proc) why
+  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip machine: Apache Kafka gives none of these guarantees"; return; }
+  why=$("${isolated[@]}" true 2>&1) || { echo "skip machine: $why"; return 0; }
+  # One of its brokers runs as an unprivileged user.
   chmod a+x "$scratch"
   MILLSTREAM_ARGS="${MILLSTREAM_ARGS:-} --set cores=1 --set commit_log_bytes=8388608 --set reserve_bytes=1048576" \
-    exec timeout -k 5 "${SUITE_SECONDS:-300}" "${apart[@]}" "$cache/python/bin/python" "$here/machine.py" "$scratch/machine" "$("$here/free_port.sh")" "$here/broker.sh" start
+    exec timeout -k 5 "${SUITE_SECONDS:-600}" "${isolated[@]}" "$cache/python/bin/python" "$here/machine.py" "$scratch/machine" "$("$here/free_port.sh")" "$here/broker.sh" start
 }
 
-# A second authority, and certificates of alice from it: one that holds, one that has expired, one for servers only.
-certify() {
+# Creates a second CA and three certificates for alice: a valid one, an expired one and a server-only one.
+create_certificates() {
   local new=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes) kind name days use
   openssl req -x509 "${new[@]}" -subj /CN=second -keyout second.key -out second.pem && cat ca.pem second.pem > trusted.pem || return 1
   for kind in 'current 1 client' 'expired -1 client' 'serving 1 server'; do
@@ -255,12 +283,13 @@ certify() {
   done
 }
 
-# Each client comes in each way. It runs in a shell of its own, whose end is that of broker and identity provider.
+# Connects every client with every security mechanism. The broker and the identity provider stop when the
+# suite's subshell exits.
 secure() {
-  local keys=$scratch/keys port tls plain provider status=0 listeners controller= client way token
+  local keys=$scratch/keys port tls plain provider status=0 listeners controller= client mechanism token
   local classes=org.apache.kafka.common.security bearer=listener.name.sasl_ssl.oauthbearer.sasl
   port=$("$here/free_port.sh") tls=$("$here/free_port.sh") plain=$("$here/free_port.sh") provider=http://127.0.0.1:$("$here/free_port.sh")
-  cp -r "$here/../fixtures/tls" "$keys" && (cd "$keys" && certify) || return 1
+  cp -r "$here/../fixtures/tls" "$keys" && (cd "$keys" && create_certificates) || return 1
   pid=
   read -r token < <(exec node "$here/node/issuer.js" "${provider##*:}") || return 1
   trap "kill $!; stop" EXIT
@@ -276,38 +305,38 @@ secure() {
     "$bearer.jaas.config=$classes.oauthbearer.OAuthBearerLoginModule required;" "$bearer.server.callback.handler.class=$classes.oauthbearer.OAuthBearerValidatorCallbackHandler" \
     sasl.oauthbearer.{jwks.endpoint.url="$provider/keys",expected.issuer=interop,expected.audience=kafka} \
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer 'super.users=User:ANONYMOUS;User:alice') || return 1
-  # Kafka takes one password of a user at a time.
-  while read -r client way; do
+  # Kafka accepts only one credential per user in a request.
+  while read -r client mechanism; do
     "$here/kafka.sh" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "127.0.0.1:$port" --alter --entity-type users --entity-name "$client" \
-      --add-config "$way=[password=secret]" > /dev/null < /dev/null || return 1
+      --add-config "$mechanism=[password=secret]" > /dev/null < /dev/null || return 1
   done <<< $'alice SCRAM-SHA-256\nalice SCRAM-SHA-512\neve SCRAM-SHA-512'
-  export LOGIN_NAME=alice PASSWORD=secret CA=$keys/ca.pem TOKEN=$token TOKEN_URL=$provider/token
+  export SASL_USER=alice PASSWORD=secret CA=$keys/ca.pem TOKEN=$token TOKEN_URL=$provider/token
   limited "$here/secure.sh" "$tls" "$((tls + 1))" "$plain" "$keys" || status=1
   for client in confluent kafka-python aiokafka kafkajs franz-go java; do
-    WAY=TLS SECURITY=SSL come "$client" $((plain + 1)) || status=1
-    WAY='mutual TLS' SECURITY=SSL CERTIFICATE=$keys/alice.pem come "$client" "$tls" || status=1
-    for way in PLAIN SCRAM-SHA-256 SCRAM-SHA-512 OAUTHBEARER; do WAY=$way SECURITY=SASL_SSL MECHANISM=$way come "$client" $((tls + 1)) || status=1; done
+    AUTH_LABEL=TLS SECURITY=SSL run_client "$client" $((plain + 1)) || status=1
+    AUTH_LABEL='mutual TLS' SECURITY=SSL CERTIFICATE=$keys/alice.pem run_client "$client" "$tls" || status=1
+    for mechanism in PLAIN SCRAM-SHA-256 SCRAM-SHA-512 OAUTHBEARER; do AUTH_LABEL=$mechanism SECURITY=SASL_SSL MECHANISM=$mechanism run_client "$client" $((tls + 1)) || status=1; done
   done
-  # One does all that it does elsewhere.
-  SECURITY=SASL_SSL MECHANISM=SCRAM-SHA-256 come franz-go $((tls + 1)) || status=1
+  # One client runs its complete suite over SASL_SSL.
+  SECURITY=SASL_SSL MECHANISM=SCRAM-SHA-256 run_client franz-go $((tls + 1)) || status=1
   return $status
 }
 
-# come CLIENT PORT
-come() { if [ "$1" = java ]; then jvm Interop "127.0.0.1:$2"; else BOOTSTRAP=127.0.0.1:$2 run "$1"; fi; }
+# run_client CLIENT PORT
+run_client() { if [ "$1" = java ]; then jvm Interop "127.0.0.1:$2"; else BOOTSTRAP=127.0.0.1:$2 run "$1"; fi; }
 
-# Groups of a client: its members are started by CLIENT's command.
+# groups CLIENT COMMAND ...    Tests consumer groups whose members COMMAND starts.
 groups() {
   local client=$1
   shift
   limited "$cache/python/bin/python" "$here/python/groups.py" "$client" "$BOOTSTRAP" "$@"
 }
 
-# The JVM of a suite: it is small and starts fast.
+# Runs a class of java/ in a small JVM that starts quickly.
 jvm() { limited java -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes "$1")" "$@"; }
 
-# A suite that hangs is ended.
-limited() { timeout -k 5 "${SUITE_SECONDS:-300}" "$@"; }
+# Terminates a suite that hangs.
+limited() { timeout -k 5 "${SUITE_SECONDS:-600}" "$@"; }
 
 run() {
   case $1 in
@@ -330,12 +359,11 @@ run() {
     transactions) jvm Transactions "$BOOTSTRAP" ;;
     exactly-once) exactly_once ;;
     transform) transform ;;
-    # The newest version that the file connectors are published with.
-    connect) mkdir "$scratch/connect" && limited "$cache/python/bin/python" "$here/python/connect.py" "$BOOTSTRAP" "$(KAFKA_VERSION=4.3.1 "$here/kafka.sh" jars)" "$scratch/connect" ;;
+    connect) mkdir "$scratch/connect" && limited "$cache/python/bin/python" "$here/python/connect.py" "$BOOTSTRAP" "$(KAFKA_VERSION=$connect_version "$here/kafka.sh" jars)" "$scratch/connect" ;;
     chaos) chaos ;;
     dump-log) dump_log ;;
     telemetry) telemetry ;;
-    kerberos) if [ -n "${MILLSTREAM_BIN:-}" ]; then limited "$here/kerberos.sh"; else echo "skip kerberos: it looks into our log"; fi ;;
+    kerberos) if [ -n "${MILLSTREAM_BIN:-}" ]; then limited "$here/kerberos.sh"; else echo "skip kerberos: it reads Millstream's log"; fi ;;
     kill-nine) kill_nine ;;
     swap) swap ;;
     cluster) cluster ;;
@@ -346,47 +374,68 @@ run() {
   esac
 }
 
-passed=0 failed=0 skipped=0 running=()
-fail() { failed=$((failed + 1)); echo "FAIL $*"; }
+# Prints a line of this script's own, and records it for the final count.
+record() { echo "$*" | tee -a "$scratch/results"; }
 
-# Suites are begun one after the other; those of groups, whose members wait most of their time, up to three beside each other.
-begin() {
-  run "$1" > "$scratch/$1.said" 2> "$scratch/$1.errors" &
-  running+=("$1:$!")
-}
-
-# The suite that was begun first comes to its end, and is counted.
-finish() {
-  local suite=${running[0]%:*} status bad
-  wait "${running[0]##*:}"
+# Runs a suite, then prints its output in one piece.
+run_suite() {
+  local suite=$1 output=$scratch/$1.out started=$SECONDS status
+  (run "$suite") > "$output" 2> "$scratch/$suite.errors"
   status=$?
-  running=("${running[@]:1}")
-  cat "$scratch/$suite.said"
-  passed=$((passed + $(grep -c '^ok ' "$scratch/$suite.said")))
-  # One that ends badly without naming a check is a failure of its own.
-  bad=$(grep -c '^FAIL ' "$scratch/$suite.said")
-  failed=$((failed + bad))
-  if [ "$status" != 0 ] && [ "$bad" = 0 ]; then fail "$suite: ended with $status: $(tail -c 600 "$scratch/$suite.errors" | tr '\n' ' ')"; fi
+  if [ "$status" != 0 ] && ! grep -q '^FAIL ' "$output"; then
+    echo "FAIL $suite: exit status $status: $(tail -c 600 "$scratch/$suite.errors" | tr '\n' ' ')" >> "$output"
+  fi
+  echo "time $suite: $((SECONDS - started)) s" >> "$output"
+  flock "$scratch/print.lock" tee -a "$scratch/results" < "$output"
 }
 
+# Runs suites in order. The groups-* suites mostly wait, so up to three of them run at once.
+run_in_order() {
+  local suite
+  for suite in "$@"; do
+    if [[ $suite == groups-* ]] && [ -z "${SERIAL:-}" ]; then
+      while [ "$(jobs -pr | wc -l)" -ge 3 ]; do sleep 0.2; done
+      run_suite "$suite" &
+    else
+      wait
+      run_suite "$suite"
+    fi
+  done
+  wait
+}
+
+# Install and compile everything first, so that concurrent suites only read the cache.
+exclusive=() shared=() standalone=() skipped=0 started=$SECONDS
+: > "$scratch/results"
 for suite in "${suites[@]}"; do
-  beside=0
-  [[ $suite != groups-* ]] || beside=2
-  while [ ${#running[@]} -gt $beside ]; do finish; done
   if ! why=$(needs "$suite" 2>&1); then
-    if [ "${REQUIRE:-}" = 1 ]; then fail "$suite: $why"; else skipped=$((skipped + 1)); echo "skip $suite: $why"; fi
-    continue
+    if [ "${REQUIRE:-}" = 1 ]; then record "FAIL $suite: $why"; else skipped=$((skipped + 1)); echo "skip $suite: $why"; fi
+  elif [[ " ${exclusive_suites[*]} " == *" $suite "* ]]; then exclusive+=("$suite")
+  elif [[ " ${standalone_suites[*]} " == *" $suite "* ]]; then standalone+=("$suite")
+  else shared+=("$suite")
   fi
-  if [ -z "${BOOTSTRAP:-}" ] && [[ ! $suite =~ ^(dump-log|kill-nine|exactly-once|transform|chaos|swap|cluster|disk-replacement|machine|secure|telemetry|kerberos)$ ]]; then
-    port=$("$here/free_port.sh")
-    pid=$(start "$scratch/broker" "$port") || { fail "the broker does not start"; break; }
-    BOOTSTRAP=127.0.0.1:$port
-  fi
-  begin "$suite"
-  [[ $suite == groups-* ]] || finish
 done
-while [ ${#running[@]} -gt 0 ]; do finish; done
-if [ -n "$pid" ] && ! kill -0 "$pid" 2> /dev/null; then fail "the broker died: $(tail -3 "$scratch/broker/server.log" | tr '\n' ' ')"; fi
+echo "time installing clients: $((SECONDS - started)) s"
+
+run_in_order "${exclusive[@]}" &
+wait
+if [ ${#shared[@]} != 0 ] && [ -z "${BOOTSTRAP:-}" ]; then
+  port=$("$here/free_port.sh")
+  pid=$(start "$scratch/broker" "$port") || { record "FAIL the shared broker failed to start"; shared=(); }
+  BOOTSTRAP=127.0.0.1:$port
+fi
+run_in_order "${shared[@]}" &
+[ -z "${SERIAL:-}" ] || wait
+run_in_order "${standalone[@]}" &
+wait
+
+for suite in "${exclusive[@]}" "${shared[@]}" "${standalone[@]}"; do
+  grep -q "time $suite: " "$scratch/results" || record "FAIL $suite: did not finish"
+done
+if [ -n "$pid" ] && ! kill -0 "$pid" 2> /dev/null; then
+  record "FAIL the shared broker died: $(tail -3 "$scratch/broker/server.log" | tr '\n' ' ')"
+fi
+passed=$(grep -ac '^ok ' "$scratch/results") failed=$(grep -ac '^FAIL ' "$scratch/results")
 [ "$failed" = 0 ] || [ ! -f "$scratch/broker/server.log" ] || tail -5 "$scratch/broker/server.log"
 [ "$skipped" = 0 ] || echo "$skipped suites skipped"
 echo "$passed passed, $failed failed"

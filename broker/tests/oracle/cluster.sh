@@ -10,7 +10,7 @@ cluster=b3JhY2xlcy1jbHVzdGVyIQ controller=100 ports=() starts=() status=0
 # configure NODE ROLE LISTENER
 configure() {
   local port
-  # Nobody listens on those that were chosen before.
+  # Ports chosen earlier are not in use yet, so they could be chosen again.
   until port=$("$interop/free_port.sh") && [[ " ${ports[*]} " != *" $port "* ]]; do :; done
   ports[$1]=$port
   mkdir -p "$dir-$1/data"

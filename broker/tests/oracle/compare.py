@@ -26,6 +26,8 @@ from wire import Wire
 
 HERE = pathlib.Path(__file__).resolve().parent
 SHOWN = int(os.environ.get("SHOWN", "60"))              # Steps shown in full; the rest appear in the digest only.
+# The cluster starts many JVMs, which must not starve running cases. The others take longest.
+START_FIRST = ("cluster", "default", "expiry", "transaction_mixes")
 
 
 class Broker:
@@ -125,10 +127,8 @@ def compare(case, ours, theirs, allowed):
         yield label, asked, found, wanted, answer
 
 
-def run_both(function, brokers, prefix, at_once):
-    """What waits for minutes waits for both brokers at once."""
-    if not at_once:
-        return [run(function, broker, prefix) for broker in brokers]
+def run_both(function, brokers, prefix):
+    """Runs a case against both brokers at once, since cases mostly wait."""
     with concurrent.futures.ThreadPoolExecutor() as threads:
         return list(threads.map(lambda broker: run(function, broker, prefix), brokers))
 
@@ -146,9 +146,19 @@ def cases(patterns):
                 yield name, function, getattr(module, "SETTINGS", "")
 
 
+def configurations(patterns):
+    """The name and settings of each broker configuration that the cases need, in the order to start them."""
+    names = {}
+    for name, _, settings in cases(patterns):
+        names.setdefault(settings, name.split("/")[0] if settings else "default")
+    order = {name: at for at, name in enumerate(START_FIRST)}
+    return sorted(((name, settings) for settings, name in names.items()), key=lambda it: order.get(it[0], len(order)))
+
+
 def main():
     if sys.argv[1] == "--settings":
-        print("\n".join(sorted({settings for _, _, settings in cases(sys.argv[2:])})))
+        for name, settings in configurations(sys.argv[2:]):
+            print(name, settings)
         return
     schemas = codec.load(os.environ.get("SCHEMAS", HERE.parents[2] / "protocol" / "schemas"))
     if sys.argv[1] == "--fill":
@@ -172,7 +182,7 @@ def main():
         chosen = [(name, function) for name, function in chosen if not hasattr(function, "changes_what_was_filled")]
     for number, (name, function) in enumerate(chosen):
         prefix, started = f"o{stamp}-{number}-", time.monotonic()
-        theirs, ours = run_both(function, (oracle, broker), prefix, bool(settings))
+        theirs, ours = run_both(function, (oracle, broker), prefix)
         good = bad = 0
         for label, asked, found, wanted, answer in compare(name, ours, theirs, allowed):
             good, bad = good + (not found), bad + bool(found)

@@ -1,81 +1,128 @@
 #!/usr/bin/env bash
-# Compares a broker's answers with Apache Kafka's.   run.sh [case pattern ...]
+# Compares a broker's responses with Apache Kafka's.
 #
-# BOOTSTRAP     a running broker to judge; otherwise MILLSTREAM_BIN is started
-# ORACLE        a running Apache Kafka to compare with; otherwise one is started (needs java, and Maven the first time)
-# Without BOOTSTRAP and MILLSTREAM_BIN, Kafka is compared with Kafka, which proves the harness: nothing may differ.
-# Brokers that run already were started with group.initial.rebalance.delay.ms=0 and group.consumer.assignment.interval.ms=0; cases that need other settings are left out then.
+#   run.sh [CASE_PATTERN ...]
+#
+# BOOTSTRAP  a running broker to test; otherwise MILLSTREAM_BIN is started. With neither, Kafka is compared
+#            with Kafka, which validates the suite itself: nothing may differ.
+# ORACLE     a running Apache Kafka; otherwise one is started (needs Java, and Maven the first time)
+# SERIAL=1   run one broker configuration at a time instead of three
+#
+# Running brokers must have the settings in `no_delays`. Cases that need other settings are then left out.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
+interop=$here/../interop
 scratch=$(mktemp -d)
-pids=()
+mkdir "$scratch/ports"
+export PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
+patterns=("$@")
+
+# Groups rebalance without delay, so that responses do not depend on the timing of requests.
+no_delays=(group.initial.rebalance.delay.ms=0 group.consumer.assignment.interval.ms=0)
+
+starter=broker.sh
+if [ -z "${BOOTSTRAP:-}${MILLSTREAM_BIN:-}" ]; then
+  starter=kafka.sh
+  export DIFFERENCES=/dev/null
+fi
+
+# stop SIGNAL PID_FILE ...
 stop() {
-  # A cluster is not asked to end in order: its brokers would wait for their controller.
-  cat "$scratch"/*/pid 2> /dev/null | xargs -r kill -9 2> /dev/null || true
-  rm -f "$scratch"/*/pid
-  for pid in "${pids[@]}"; do kill "$pid" 2> /dev/null || true; done
-  for pid in "${pids[@]}"; do for _ in $(seq 100); do kill -0 "$pid" 2> /dev/null || break; sleep 0.1; done; done
-  pids=()
+  local pid pids
+  pids=$(cat "${@:2}" 2> /dev/null) || true
+  rm -f "${@:2}"
+  for pid in $pids; do kill "-$1" "$pid" 2> /dev/null || true; done
+  for pid in $pids; do for _ in $(seq 100); do kill -0 "$pid" 2> /dev/null || break; sleep 0.1; done; done
 }
-trap 'stop; rm -rf "$scratch"' EXIT
-export PYTHONDONTWRITEBYTECODE=1
+trap 'stop KILL "$scratch"/*/*/pid; wait; rm -rf "$scratch"' EXIT
 
-# Groups settle at once, so that what a member is told does not depend on how fast it asks.
-at_once=(group.initial.rebalance.delay.ms=0 group.consumer.assignment.interval.ms=0)
+# start_node SCRIPT ACTION DIR PORT [SETTING ...]
+start_node() {
+  local pid
+  pid=$(nice -n $niceness "$interop/$1" "${@:2}") && echo "$pid" > "$3/pid"
+}
 
-# compare_with SETTINGS [case pattern ...]    SETTINGS are words key=value; fill=FILE has that file fill Kafka first, and the broker take over a copy of its data;
-#                                             brokers=N makes each side a cluster of so many
-compare_with() {
-  local settings=() status=0 oracle=${ORACLE:-} broker=${BOOTSTRAP:-} port pid word fill= brokers= starter=broker.sh
-  for word in $1; do
+# start_brokers DIR SETTINGS    Sets `oracle` and `broker` to the addresses of the two sides.
+#
+# SETTINGS are key=value words. Two keys are not broker settings: brokers=N makes each side a cluster of N, and
+# fill=FILE has that case file write data to Kafka, of which the broker under test starts with a copy.
+start_brokers() {
+  local dir=$1 settings=("${no_delays[@]}") word fill= brokers= port
+  oracle=${ORACLE:-} broker=${BOOTSTRAP:-}
+  for word in $2; do
     case $word in fill=*) fill=${word#fill=} ;; brokers=*) brokers=${word#brokers=} ;; *) settings+=("$word") ;; esac
   done
   if [ -n "$brokers" ]; then
-    [ -n "${MILLSTREAM_BIN:-}" ] || { starter=kafka.sh && export DIFFERENCES=/dev/null; }
-    oracle=$("$here/cluster.sh" "$scratch/oracle" "$brokers" kafka.sh "${at_once[@]}" "${settings[@]}") &&
-      broker=$("$here/cluster.sh" "$scratch/broker" "$brokers" $starter "${at_once[@]}" "${settings[@]}") || { echo "FAIL a cluster does not start"; stop; return 1; }
-    mapfile -t pids < <(cat "$scratch"/*/pid)
+    oracle=$("$here/cluster.sh" "$dir/oracle" "$brokers" kafka.sh "${settings[@]}") || return
+    broker=$("$here/cluster.sh" "$dir/broker" "$brokers" $starter "${settings[@]}") || return
   fi
   if [ -z "$oracle" ]; then
-    port=$("$here/../interop/free_port.sh")
-    pid=$("$here/../interop/kafka.sh" start "$scratch/oracle" "$port" "${at_once[@]}" "${settings[@]}")
-    pids+=("$pid") oracle=127.0.0.1:$port
+    port=$("$interop/free_port.sh") oracle=127.0.0.1:$port
+    start_node kafka.sh start "$dir/oracle" "$port" "${settings[@]}" || return
   fi
   if [ -n "$fill" ]; then
-    python3 "$here/compare.py" --fill "$fill" "$oracle"
-    stop
-    rm -rf "$scratch/filled" && mkdir "$scratch/filled" && cp -r "$scratch/oracle/data" "$scratch/filled/data"
-    pid=$("$here/../interop/kafka.sh" resume "$scratch/oracle" "$port")
-    pids+=("$pid")
+    python3 "$here/compare.py" --fill "$fill" "$oracle" || return
+    stop TERM "$dir/oracle/pid"
+    mkdir "$dir/broker" && cp -r "$dir/oracle/data" "$dir/broker/data" || return
+    start_node kafka.sh resume "$dir/oracle" "$port" || return
     # Kafka has nothing to take over from itself.
-    [ -n "${MILLSTREAM_BIN:-}" ] || broker=$oracle
+    [ $starter = broker.sh ] || broker=$oracle
   fi
   if [ -z "$broker" ]; then
-    port=$("$here/../interop/free_port.sh")
-    if [ -n "${MILLSTREAM_BIN:-}" ]; then
-      rm -rf "$scratch/broker"
-      [ -z "$fill" ] || mv "$scratch/filled" "$scratch/broker"
-      pid=$("$here/../interop/broker.sh" start "$scratch/broker" "$port" "${at_once[@]}" "${settings[@]}")
-    else
-      pid=$("$here/../interop/kafka.sh" start "$scratch/broker" "$port" "${at_once[@]}" "${settings[@]}")
-      export DIFFERENCES=/dev/null
-    fi
-    pids+=("$pid") broker=127.0.0.1:$port
+    port=$("$interop/free_port.sh") broker=127.0.0.1:$port
+    start_node $starter start "$dir/broker" "$port" "${settings[@]}"
   fi
-  SETTINGS=$1 python3 "$here/compare.py" "$oracle" "$broker" "${@:2}" | tee -a "$scratch/said" || status=$?
-  for pid in "${pids[@]}"; do kill -0 "$pid" 2> /dev/null || { echo "a broker died"; tail -n 5 "$scratch"/*/server.log; status=1; }; done
-  stop
-  return "$status"
 }
 
-status=0
-mapfile -t runs < <(python3 "$here/compare.py" --settings "$@")
-for settings in "${runs[@]}"; do
+# compare DIR SETTINGS    Runs the cases that need these settings, and stops the brokers.
+compare() {
+  local file status=0 signal=TERM
+  SETTINGS=$2 python3 "$here/compare.py" "$oracle" "$broker" "${patterns[@]}" || status=1
+  for file in "$1"/*/pid; do
+    [ -f "$file" ] && ! kill -0 "$(cat "$file")" 2> /dev/null || continue
+    echo "FAIL a broker died: $(tail -n 5 "${file%/*}/server.log" | tr '\n' ' ')"
+    status=1
+  done
+  # In a controlled shutdown, the brokers of a cluster would wait for their stopped controller.
+  [[ $2 != *brokers=* ]] || signal=KILL
+  stop $signal "$1"/*/pid
+  return $status
+}
+
+# Brokers start one configuration at a time, because starting JVMs would starve the running cases. The cases
+# mostly wait, so they run in the background.
+listing=$(python3 "$here/compare.py" --settings "$@")
+[ -n "$listing" ] || { echo "no case matches: $*" >&2; exit 2; }
+mapfile -t configurations <<< "$listing"
+jobs_max=3 pids=() status=0
+[ -z "${SERIAL:-}" ] || jobs_max=1
+for configuration in "${configurations[@]}"; do
+  read -r name settings <<< "$configuration"
   if [ -n "$settings" ] && [ -n "${ORACLE:-}${BOOTSTRAP:-}" ]; then
     echo "left out: cases for brokers with $settings"
-  else
-    compare_with "$settings" "$@" || status=1
+    continue
   fi
+  while [ "$(jobs -pr | wc -l)" -ge $jobs_max ]; do sleep 0.2; done
+  dir=$scratch/$name started=$SECONDS
+  mkdir "$dir"
+  # The default cases give Kafka little time to apply a change, so the other brokers yield to theirs.
+  niceness=$((${#settings} == 0 ? 0 : 5))
+  if ! start_brokers "$dir" "$settings"; then
+    echo "FAIL $name: the brokers failed to start"
+    stop KILL "$dir"/*/pid
+    status=1
+    continue
+  fi
+  (
+    result=0
+    compare "$dir" "$settings" > "$dir/output" 2>&1 || result=1
+    echo "time $name: $((SECONDS - started)) s" >> "$dir/output"
+    flock "$scratch/print.lock" tee -a "$scratch/results" < "$dir/output"
+    exit $result
+  ) &
+  pids+=($!)
 done
-awk '/^[0-9]+ passed, [0-9]+ failed$/ {good += $1; bad += $3} END {print good + 0 " passed, " bad + 0 " failed"}' "$scratch/said"
+for pid in "${pids[@]}"; do wait "$pid" || status=1; done
+touch "$scratch/results"
+awk '/^[0-9]+ passed, [0-9]+ failed$/ {good += $1; bad += $3} END {print good + 0 " passed, " bad + 0 " failed"}' "$scratch/results"
 exit $status

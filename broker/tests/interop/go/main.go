@@ -50,7 +50,7 @@ func main() {
 	address = os.Args[1]
 	client := open()
 	admin = kadm.NewClient(client)
-	if way := os.Getenv("WAY"); way != "" {
+	if way := os.Getenv("AUTH_LABEL"); way != "" {
 		check(way, func(ctx context.Context) { everyShape(ctx, "none", kgo.NoCompression()) })
 		os.Exit(failed)
 	}

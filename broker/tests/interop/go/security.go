@@ -15,7 +15,7 @@ import (
 // As python/security.py has it.
 func security() []kgo.Opt {
 	var options []kgo.Opt
-	protocol, name, password := os.Getenv("SECURITY"), os.Getenv("LOGIN_NAME"), os.Getenv("PASSWORD")
+	protocol, name, password := os.Getenv("SECURITY"), os.Getenv("SASL_USER"), os.Getenv("PASSWORD")
 	if strings.HasSuffix(protocol, "SSL") {
 		pem, err := os.ReadFile(os.Getenv("CA"))
 		must(err)

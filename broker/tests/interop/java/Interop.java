@@ -30,8 +30,8 @@ public class Interop {
         address = args[0];
         prefix = "java-" + ProcessHandle.current().pid() + "-" + START % 100000 + "-";
         admin = Admin.create(security(new HashMap<>(Map.of("bootstrap.servers", address))));
-        if (System.getenv("WAY") != null) {
-            check(System.getenv("WAY"), () -> everyShape("none"));
+        if (System.getenv("AUTH_LABEL") != null) {
+            check(System.getenv("AUTH_LABEL"), () -> everyShape("none"));
             System.exit(failed);
         }
         for (String codec : CODECS) check("records of every shape, " + codec, () -> everyShape(codec));
@@ -66,16 +66,16 @@ public class Interop {
             String classes = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin";
             System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", said.get("TOKEN_URL"));
             config.putAll(Map.of("sasl.mechanism", mechanism, "sasl.jaas.config", classes + "Module required;", "sasl.login.callback.handler.class", classes + "CallbackHandler",
-                "sasl.oauthbearer.token.endpoint.url", said.get("TOKEN_URL"), "sasl.oauthbearer.client.credentials.client.id", said.get("LOGIN_NAME"),
+                "sasl.oauthbearer.token.endpoint.url", said.get("TOKEN_URL"), "sasl.oauthbearer.client.credentials.client.id", said.get("SASL_USER"),
                 "sasl.oauthbearer.client.credentials.client.secret", said.get("PASSWORD")));
         } else if (mechanism.equals("GSSAPI")) {
             System.setProperty("java.security.krb5.conf", said.get("KRB5_CONFIG"));
             config.putAll(Map.of("sasl.kerberos.service.name", "kafka", "sasl.jaas.config",
-                "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab=\"%s\" principal=\"%s\";".formatted(said.get("KEYTAB"), said.get("LOGIN_NAME"))));
+                "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab=\"%s\" principal=\"%s\";".formatted(said.get("KEYTAB"), said.get("SASL_USER"))));
         } else if (protocol.startsWith("SASL")) {
             String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
             config.putAll(Map.of("sasl.mechanism", mechanism, "sasl.jaas.config", "org.apache.kafka.common.security.%s required username=\"%s\" password=\"%s\";"
-                .formatted(module, said.get("LOGIN_NAME"), said.get("PASSWORD"))));
+                .formatted(module, said.get("SASL_USER"), said.get("PASSWORD"))));
         }
         return config;
     }

@@ -20,11 +20,11 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => ({
 })
 
 // As python/security.py has it.
-const { SECURITY = 'PLAINTEXT', MECHANISM, LOGIN_NAME, PASSWORD, CA, CERTIFICATE, TOKEN, WAY } = process.env
+const { SECURITY = 'PLAINTEXT', MECHANISM, SASL_USER, PASSWORD, CA, CERTIFICATE, TOKEN, AUTH_LABEL } = process.env
 const read = path => path && fs.readFileSync(path)
 const security = {
   ssl: SECURITY.endsWith('SSL') && { ca: read(CA), cert: read(CERTIFICATE), key: read(CERTIFICATE) },
-  sasl: SECURITY.startsWith('SASL') ? { mechanism: MECHANISM.toLowerCase(), username: LOGIN_NAME, password: PASSWORD, oauthBearerProvider: async () => ({ value: TOKEN }) } : undefined,
+  sasl: SECURITY.startsWith('SASL') ? { mechanism: MECHANISM.toLowerCase(), username: SASL_USER, password: PASSWORD, oauthBearerProvider: async () => ({ value: TOKEN }) } : undefined,
 }
 const kafka = new Kafka({ brokers: [process.argv[2]], clientId: 'kafkajs', logLevel: logLevel.NOTHING, ...security })
 const admin = kafka.admin()
@@ -164,14 +164,14 @@ async function main() {
   await admin.connect()
   await connect()
   for (const codec of ['None', 'GZIP', 'Snappy', 'LZ4', 'ZSTD']) {
-    await check(WAY ?? `records of every shape, ${codec.toLowerCase()}`, async () => {
+    await check(AUTH_LABEL ?? `records of every shape, ${codec.toLowerCase()}`, async () => {
       const name = await topic(codec, 3)
       const sent = samples(300, 3)
       const answer = await produce(name, sent, { compression: CompressionTypes[codec] })
       assert.deepStrictEqual(answer.map(place => [place.partition, place.errorCode, place.baseOffset]).sort(), [[0, 0, '0'], [1, 0, '0'], [2, 0, '0']])
       same(await consume(name, from(3), sent.length), sent, 3)
     })
-    if (WAY) process.exit(failed)
+    if (AUTH_LABEL) process.exit(failed)
   }
   for (const acks of [1, 0]) {
     await check(`acks=${acks}`, async () => {

@@ -62,7 +62,7 @@ class Scenario:
         self.prefix = f"{label}-{os.getpid()}-{int(time.time()) % 100000}-"
 
     def run(self):
-        if way := os.environ.get("WAY"):
+        if way := os.environ.get("AUTH_LABEL"):
             self.report.check(way, lambda: self.round_trip("none"))
             sys.exit(self.report.failed)
         for codec in self.client.codecs:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Waits until a broker answers ApiVersions.   answers.sh HOST:PORT SECONDS [PID]     fails at once if PID is gone
+# Waits until a broker answers ApiVersions.   wait_for_broker.sh HOST:PORT SECONDS [PID]     fails at once if PID is gone
 set -u
 host=${1%:*} port=${1##*:} until=$(( $(date +%s) + $2 )) pid=${3:-}
 while [ "$(date +%s)" -lt "$until" ]; do
