@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# The broker under test.   broker.sh start DIR PORT [key=value ...]    prints its pid when it answers; DIR is kept, so that a second start is a restart
-#                          broker.sh resume DIR PORT                   the same on what DIR/server.properties of an Apache Kafka names
-# MILLSTREAM_BIN is the binary; MILLSTREAM_ARGS are further arguments of `start`.
+# Starts the broker under test, and prints its pid once it responds.
+#
+#   broker.sh start DIR PORT [key=value ...]   keeps DIR, so that a second start is a restart
+#   broker.sh resume DIR PORT                  uses DIR/server.properties, as written for Apache Kafka
+#
+# MILLSTREAM_BIN is the binary, and MILLSTREAM_ARGS are additional arguments of `millstream start`.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 : "${MILLSTREAM_BIN:?names the binary to test}"
@@ -20,7 +23,7 @@ for try in $(seq 200); do
   [ "$try" -lt 200 ] || { echo "port $port is taken" >&2; exit 2; }
   sleep 0.05
 done
-# Variables that start with MILLSTREAM_ are settings to the broker.
+# The broker would read variables that start with MILLSTREAM_ as settings.
 # shellcheck disable=SC2086
 nohup env -u MILLSTREAM_BIN -u MILLSTREAM_ARGS "$MILLSTREAM_BIN" start "${options[@]}" ${MILLSTREAM_ARGS:-} >> "$dir/server.log" 2>&1 < /dev/null &
 pid=$!

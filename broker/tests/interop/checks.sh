@@ -1,20 +1,20 @@
-# Sourced: one line a check. `client` names who is checked.
+# Helpers to be sourced. `check` prints one line per check, labeled with $client.
 failed=0
 
 check() {
-  local what=$1 began=$EPOCHREALTIME said status
+  local what=$1 started=$EPOCHREALTIME output status
   shift
-  said=$(mktemp)
-  "$@" > "$said" 2>&1
+  output=$(mktemp)
+  "$@" > "$output" 2>&1
   status=$?
   if [ $status = 0 ]; then
-    printf 'ok   %s: %s (%.1f s)\n' "$client" "$what" "$(echo "$EPOCHREALTIME - $began" | awk '{print $1 - $3}')"
+    printf 'ok   %s: %s (%.1f s)\n' "$client" "$what" "$(echo "$EPOCHREALTIME - $started" | awk '{print $1 - $3}')"
   else
     failed=$((failed + 1))
-    printf 'FAIL %s: %s: %s\n' "$client" "$what" "$(tail -c 600 "$said" | tr '\n' ' ')"
+    printf 'FAIL %s: %s: %s\n' "$client" "$what" "$(tail -c 600 "$output" | tr '\n' ' ')"
   fi
-  rm -f "$said"
+  rm -f "$output"
 }
 
-# Two files are equal and not empty; otherwise says where they part.
+# Succeeds if two files are equal and not empty, and otherwise prints where they differ.
 same() { [ -s "$2" ] && cmp "$1" "$2" || { diff <(head -c 300 "$1") <(head -c 300 "$2") | head -5; return 1; }; }

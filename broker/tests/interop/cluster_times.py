@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""How long a cluster takes: until a killed leader's partition takes records again, and until a broker has caught up that missed some.
+"""Measures the time of a leader failover, and of a restarted broker's catch-up.
 
-usage: cluster_times.py DIR KAFKA.SH BROKER.SH GIB MAKES ...      MAKES: a cluster to measure, such as ours,ours,ours or kafka,kafka,kafka
+  cluster_times.py DIR KAFKA.SH BROKER.SH GIB KINDS ...
 
-Brokers have Kafka's default settings: sessions of 9 s. Python with confluent-kafka is in target/interop/python once run.sh has run."""
+KINDS describes a cluster, such as ours,ours,ours or kafka,kafka,kafka. Brokers use Kafka's default session
+timeout of 9 s. run.sh installs a Python with confluent-kafka in target/interop/python.
+"""
 import pathlib
 import shutil
 import sys
@@ -16,7 +18,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from kill_nine import QUIET
 from nodes import CONTROLLER, Cluster, Loopback
-from scenario import soon
+from scenario import eventually
 
 VALUE = b"x" * (256 << 10)
 
@@ -32,7 +34,7 @@ def partitions(admin, topic):
 
 
 def until_in_sync(admin, topic, nodes=(1, 2, 3)):
-    soon(lambda: {tuple(sorted(it.isrs)) for it in partitions(admin, topic).values()}, {nodes}, f"replicas of {topic} in sync", seconds=900)
+    eventually(lambda: {tuple(sorted(it.isrs)) for it in partitions(admin, topic).values()}, {nodes}, f"replicas of {topic} in sync", seconds=900)
 
 
 def failover(running, admin):
@@ -41,19 +43,19 @@ def failover(running, admin):
     producer.produce("led", b"before", partition=0)
     producer.flush(30)
     leader = partitions(admin, "led")[0].leader
-    began = time.monotonic()
+    started_at = time.monotonic()
     running.nodes[leader].kill()
     producer.produce("led", b"after", partition=0)
     if producer.flush(120):
-        raise RuntimeError("nobody leads")
-    took = time.monotonic() - began
+        raise RuntimeError("no leader was elected")
+    took = time.monotonic() - started_at
     running.start(leader)
     until_in_sync(admin, "led")
     return took
 
 
 def catching_up(running, admin, gib):
-    """From the start of a broker that missed so much until all its replicas are in sync."""
+    """From the start of a broker that is `gib` GiB behind until all its replicas are in the ISR."""
     create(admin, "missed", 12)
     running.nodes[3].stop()
     until_in_sync(admin, "missed", (1, 2))
@@ -70,25 +72,25 @@ def catching_up(running, admin, gib):
         producer.poll(0)
     if producer.flush(600) or refused:
         raise RuntimeError(f"not written: {refused[:1]}")
-    began = time.monotonic()
+    started_at = time.monotonic()
     running.start(3)
     until_in_sync(admin, "missed")
-    return time.monotonic() - began
+    return time.monotonic() - started_at
 
 
 def main():
-    folder, kafka, ours, gib, clusters = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3], int(sys.argv[4]), sys.argv[5:]
-    for makes in clusters:
-        place = folder / makes.replace(",", "-")
-        running = Cluster(place, kafka, ours, makes.split(","), Loopback("nothing is cut here"), settings=[])
+    directory, kafka, ours, gib, clusters = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3], int(sys.argv[4]), sys.argv[5:]
+    for kinds in clusters:
+        place = directory / kinds.replace(",", "-")
+        running = Cluster(place, kafka, ours, kinds.split(","), Loopback("no network partitions are needed"), settings=[])
         try:
             running.start(CONTROLLER)
-            running.start(*running.makes)
+            running.start(*running.kinds)
             admin = AdminClient({"bootstrap.servers": running.address, "reconnect.backoff.max.ms": 100}, logger=QUIET)
             create(admin, "led", 1)
             for _ in range(2):
-                print(f"{makes}: a leader is killed, and its partition takes records again after {failover(running, admin):.1f} s", flush=True)
-            print(f"{makes}: {gib} GiB are missed, and all is in sync after {catching_up(running, admin, gib):.1f} s", flush=True)
+                print(f"{kinds}: leader failover took {failover(running, admin):.1f} s", flush=True)
+            print(f"{kinds}: {gib} GiB behind, back in the ISR after {catching_up(running, admin, gib):.1f} s", flush=True)
         finally:
             running.end()
             time.sleep(1)

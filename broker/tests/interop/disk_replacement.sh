@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# The README's cluster of three under Kafka Streams, exactly once, while each broker's disk is replaced in turn.
-# In the end every record is read from a replaced disk.   disk_replacement.sh DIR PROGRAM ...
+# Replaces each broker's disk of deploy/cluster.sh in turn, under exactly-once Kafka Streams. In the end,
+# every record is read from a replaced disk.
 #
-# PROGRAM is ExactlyOnce, without its arguments. MILLSTREAM_BIN is the broker.
+#   disk_replacement.sh DIR PROGRAM ...
+#
+# PROGRAM is the command that runs ExactlyOnce, without its arguments. MILLSTREAM_BIN is the broker.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 dir=$1 millstream=$MILLSTREAM_BIN bootstrap=127.0.0.1:19092,127.0.0.1:29092,127.0.0.1:39092
@@ -17,7 +19,7 @@ trap 'kill $program "${replaced[@]}" 2> /dev/null; wait $program "${replaced[@]}
 await() {
   local deadline=$((SECONDS + 90))
   until "${@:2}" > "$dir/last" 2>&1; do
-    [ $SECONDS -lt $deadline ] || { echo "FAIL disk-replacement: after 90 s, still not: $1: $(tail -c 400 "$dir/last" | tr '\n' ' ')"; exit 1; }
+    [ $SECONDS -lt $deadline ] || { echo "FAIL disk-replacement: after 90 s, still waiting for: $1: $(tail -c 400 "$dir/last" | tr '\n' ' ')"; exit 1; }
     sleep 0.5
   done
 }

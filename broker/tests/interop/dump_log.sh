@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Apache Kafka's DumpLogSegments over the data directory of a stopped broker.   dump_log.sh DIR
+# Checks the data directory of a stopped broker with Apache Kafka's DumpLogSegments: dump_log.sh DIR
 #
-# The tool exits 0 whatever it finds, so its output is read: every batch valid, offsets following each other (compacted topics
-# aside, named by COMPACTED, a pattern), indexes that agree with their log, files that open.
+# The tool always exits with 0, so its output is checked: batches are valid, offsets are consecutive (except
+# in topics that match the pattern COMPACTED), indexes agree with their logs, and all files open.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/checks.sh"
@@ -12,7 +12,7 @@ trap 'rm -rf "$scratch"' EXIT
 cd "$1" || exit 2
 
 dump() { "$here/kafka.sh" tool org.apache.kafka.tools.DumpLogSegments "$@" > "$scratch/out" 2>&1; }
-# Non-empty files of live partitions by the end of their name, as the tool wants them.
+# Lists the non-empty files with this suffix, in partitions that are not being deleted.
 files() { find . -type f -path './*-[0-9]*/*' -name "*$1" -size +0 ! -path '*-delete/*' ! -path '*.delete/*' | sort; }
 joined() { files "$1" | paste -sd, -; }
 quiet() { ! grep -nE -m5 "$1" "$scratch/out"; }
@@ -20,13 +20,13 @@ broken='Exception|Error|Could not|Found invalid|invalid bytes|Mismatches in|mism
 
 segments() {
   [ -n "$(files .log)" ] || { echo "no segment holds anything"; return 1; }
-  # Folders of the metadata log have another record format inside; batches are the same.
+  # The metadata log has another record format, but the same batch format.
   dump --deep-iteration --files "$(joined .log)" || return 1
   [ "$(grep -c '^Dumping ' "$scratch/out")" = "$(files .log | wc -l)" ] || { echo "not every segment was dumped"; return 1; }
   quiet 'isvalid: false' && quiet "$broken" && consecutive
 }
 
-# "-1 is followed by N" is what the tool says of every segment that does not start at 0.
+# The tool prints "-1 is followed by N" for every segment that does not start at 0.
 consecutive() {
   awk -v compacted="${COMPACTED:-^$}" '/^Non-consecutive offsets in/ {file = $4; next} / is followed by / && !/^ *-1 / && file !~ compacted {print file ": " $0; bad = 1} END {exit bad}' "$scratch/out"
 }

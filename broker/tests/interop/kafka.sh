@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Apache Kafka, the original, for the suites here: its jars by Maven, a broker, its own tools.
+# Downloads and runs Apache Kafka for the test suites.
 #
-#   kafka.sh jars                            fetches the jars once; prints their folder
-#   kafka.sh classes NAME                    compiles java/NAME.java; prints the class path to run it with
-#   kafka.sh start DIR PORT [key=value ...]  one node in KRaft mode on PORT and PORT+1, DIR wiped first; prints its pid when it answers
-#   kafka.sh resume DIR PORT                 starts that node again after a stop or a kill
-#   kafka.sh tool CLASS [argument ...]       runs a main class of the jars
+#   kafka.sh jars                            downloads the jars once, with Maven, and prints their directory
+#   kafka.sh classes NAME                    compiles java/NAME.java and prints its class path
+#   kafka.sh start DIR PORT [key=value ...]  wipes DIR, starts one KRaft node on PORT and PORT+1, and prints
+#                                            its pid once it responds
+#   kafka.sh resume DIR PORT                 restarts that node after a stop or a kill
+#   kafka.sh tool CLASS [argument ...]       runs a main class from the jars
 #
-# KAFKA_VERSION is which one; KAFKA_LIB names a folder of jars that is there already; HEAP the broker's heap; METADATA_VERSION what `start` formats for, if not for the newest.
+# KAFKA_VERSION selects the version, KAFKA_LIB names an existing directory of jars, HEAP is the broker's heap
+# size, and METADATA_VERSION is the version that `start` formats with (by default the newest).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 version=${KAFKA_VERSION:-4.4.0}
@@ -15,12 +17,12 @@ cache=${INTEROP_CACHE:-$here/../../../target/interop}
 lib=${KAFKA_LIB:-$cache/kafka-$version}
 
 jars() {
-  # What they were fetched by lies beside them: another list fetches them anew.
+  # The POM is kept with the jars, so that a changed one triggers a new download.
   if [ -z "${KAFKA_LIB:-}" ] && ! cmp -s "$here/kafka.xml" "$lib/pom.xml"; then
     mkdir -p "$lib.part"
     cp "$here/kafka.xml" "$lib.part/pom.xml"
     mvn -q -B -f "$lib.part/pom.xml" -Dkafka.version=$version dependency:copy-dependencies -DoutputDirectory="$lib.part" >&2
-    # One binding for slf4j, the one that says nothing.
+    # Keep only the no-op slf4j binding.
     rm -f "$lib.part"/logback* "$lib.part"/log4j-slf4j*
     rm -rf "$lib" && mv "$lib.part" "$lib"
   fi
@@ -28,17 +30,17 @@ jars() {
 }
 
 classes() {
-  local folder=$cache/classes-$version
-  if [ ! -f "$folder/$1.class" ] || [ -n "$(find "$here/java" -newer "$folder/$1.class" -name '*.java')" ]; then
-    javac -proc:none -d "$folder" -cp "$lib/*" -sourcepath "$here/java" "$here/java/$1.java" >&2
+  local classes_dir=$cache/classes-$version
+  if [ ! -f "$classes_dir/$1.class" ] || [ -n "$(find "$here/java" -newer "$classes_dir/$1.class" -name '*.java')" ]; then
+    javac -proc:none -d "$classes_dir" -cp "$lib/*" -sourcepath "$here/java" "$here/java/$1.java" >&2
   fi
-  echo "$folder:$lib/*"
+  echo "$classes_dir:$lib/*"
 }
 
 start() {
   local dir=$1 port=$2 properties voters=bootstrap.servers=127.0.0.1 format=(--standalone)
   shift 2
-  # Old versions know only voters that the configuration names.
+  # Old metadata versions support only a static quorum.
   [ -z "${METADATA_VERSION:-}" ] || { voters=voters=1@127.0.0.1 format=(--release-version "$METADATA_VERSION"); }
   rm -rf "$dir" && mkdir -p "$dir"
   properties=$dir/server.properties
@@ -66,7 +68,7 @@ PROPERTIES
 
 resume() {
   local dir=$1 port=$2 try
-  # A killed one's threads may outlive it a little.
+  # A killed broker's socket may stay open briefly.
   for try in $(seq 100); do
     (exec 3<> "/dev/tcp/127.0.0.1/$port") 2> /dev/null || break
     [ "$try" -lt 100 ] || { echo "port $port is taken" >&2; exit 2; }
@@ -87,7 +89,7 @@ case $command in
   start) start "$@" ;;
   resume) resume "$@" ;;
   tool)
-    # It has moved.
+    # ConfigCommand was in another package before 4.4.
     [[ "$version $1" != 4.[0-3].*" org.apache.kafka.tools.ConfigCommand" ]] || set -- kafka.admin.ConfigCommand "${@:2}"
     exec java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$lib/*" "$@"
     ;;

@@ -27,17 +27,17 @@ within() {
   local until=$(($(date +%s) + $1))
   shift
   until "$@"; do
-    [ "$(date +%s)" -lt "$until" ] || { echo "waited in vain: $*"; tail -n 3 "$scratch"/*.errors; return 1; }
+    [ "$(date +%s)" -lt "$until" ] || { echo "timed out: $*"; tail -n 3 "$scratch"/*.errors; return 1; }
     sleep 0.1
   done
 }
 
-# Every line up to TO was read by some member.
+# Waits until every line up to TO has been read by some member.
 read_to() { within 90 test_read_to "$1"; }
 test_read_to() { cmp -s <(cat "$scratch"/{one,two,three} 2> /dev/null | sort -nu) <(seq "$1"); }
 
 alone() {
-  # Four partitions, however many the broker makes by itself.
+  # Create the topic explicitly, to be independent of num.partitions.
   "$here/kafka.sh" tool org.apache.kafka.tools.TopicCommand --create --topic "$topic" --partitions 4 --bootstrap-server "$address" > /dev/null || return 1
   produce 1 200 && member one && owns one 4 && read_to 200
 }
@@ -54,7 +54,7 @@ resumed() {
   kill -TERM "$one" && wait "$one"
   produce 601 650 && member three && owns three 4 && read_to 650 || return 1
   kill -TERM "$three" && wait "$three"
-  # What was committed when the first one left is not read again.
+  # Records committed before the first member left are not read again.
   sort -n "$scratch/three" > "$scratch/found" && seq 601 650 > "$scratch/wanted" && same "$scratch/found" "$scratch/wanted"
 }
 

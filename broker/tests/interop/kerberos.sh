@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Logins by Kerberos: a key distribution centre of our own, a broker whose second listener asks for tickets, kcat and Java's client.   kerberos.sh
-# Needs MILLSTREAM_BIN, krb5kdc, kadmin.local, kinit, and kcat with libsasl2's module for GSSAPI.
+# Kerberos authentication of kcat and the Java client, with a private KDC and a broker with a GSSAPI listener.
+# Needs MILLSTREAM_BIN, krb5kdc, kadmin.local, kinit, and kcat with libsasl2's GSSAPI module.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/checks.sh"
@@ -15,7 +15,7 @@ end() {
 }
 trap end EXIT
 kdc=$("$here/free_port.sh") plain=$("$here/free_port.sh")
-asking=$("$here/free_port.sh")
+gssapi=$("$here/free_port.sh")
 
 mkdir "$scratch/kdc"
 cat > "$scratch/krb5.conf" <<CONF
@@ -43,7 +43,7 @@ cat > "$scratch/kdc.conf" <<CONF
 CONF
 export KRB5_CONFIG=$scratch/krb5.conf KRB5_KDC_PROFILE=$scratch/kdc.conf KRB5CCNAME=$scratch/tickets KRB5RCACHEDIR=$scratch
 
-centre() {
+create_kdc() {
   local name
   kdb5_util create -s -r MILL.TEST -P "$RANDOM$RANDOM" || return 1
   for name in kafka/localhost alice; do
@@ -53,39 +53,39 @@ centre() {
 
 broker() {
   local key="com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab=\"$scratch/$1.keytab\" principal=\"${1/-//}@MILL.TEST\";"
-  "$here/broker.sh" start "$scratch/broker" "$plain" "listeners=PLAINTEXT://127.0.0.1:$plain,SASL_PLAINTEXT://localhost:$asking" \
+  "$here/broker.sh" start "$scratch/broker" "$plain" "listeners=PLAINTEXT://127.0.0.1:$plain,SASL_PLAINTEXT://localhost:$gssapi" \
     sasl.kerberos.service.name=kafka "listener.name.sasl_plaintext.gssapi.sasl.jaas.config=$key"
 }
 
-metadata() { timeout 15 kcat -L -b "localhost:$asking" -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=GSSAPI -X sasl.kerberos.service.name=kafka -X sasl.kerberos.kinit.cmd=true > "$scratch/out" 2>&1; }
+metadata() { timeout 15 kcat -L -b "localhost:$gssapi" -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=GSSAPI -X sasl.kerberos.service.name=kafka -X sasl.kerberos.kinit.cmd=true > "$scratch/out" 2>&1; }
 with_a_ticket() { kinit -k -t "$scratch/alice.keytab" alice && metadata && grep -q '^ 1 brokers:' "$scratch/out"; }
 without() { kdestroy && ! metadata; }
 by_java() {
   AUTH_LABEL=GSSAPI SECURITY=SASL_PLAINTEXT MECHANISM=GSSAPI SASL_USER=alice KEYTAB=$scratch/alice.keytab \
-    timeout 90 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes Interop)" Interop "localhost:$asking"
+    timeout 90 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$("$here/kafka.sh" classes Interop)" Interop "localhost:$gssapi"
 }
-# The same key from a JAAS file, and a krb5.conf by whose default realm alice is a stranger.
+# The same keytab through a JAAS file, with a krb5.conf whose default realm is not alice's.
 broker_of_another_realm() {
   sed 's/default_realm = .*/default_realm = OTHER.TEST/' "$scratch/krb5.conf" > "$scratch/other.conf"
   echo "KafkaServer { com.sun.security.auth.module.Krb5LoginModule required keyTab=\"$scratch/kafka-localhost.keytab\" principal=\"kafka/localhost@MILL.TEST\"; };" > "$scratch/jaas.conf"
   KAFKA_OPTS="-Djava.security.auth.login.config=$scratch/jaas.conf -Djava.security.krb5.conf=$scratch/other.conf" \
-    "$here/broker.sh" start "$scratch/other" "$plain" "listeners=PLAINTEXT://127.0.0.1:$plain,SASL_PLAINTEXT://localhost:$asking"
+    "$here/broker.sh" start "$scratch/other" "$plain" "listeners=PLAINTEXT://127.0.0.1:$plain,SASL_PLAINTEXT://localhost:$gssapi"
 }
 of_another_realm() { ! with_a_ticket && grep -q 'login refused.*alice@MILL.TEST.*default realm is OTHER.TEST' "$scratch/other/server.log"; }
 known() { grep -q 'client authenticated.*GSSAPI.*User:alice' "$scratch/broker/server.log"; }
 
-check "a centre has keys for all" centre
+check "the KDC has keys for the broker and the client" create_kdc
 krb5kdc -n > "$scratch/kdc.log" 2>&1 &
 pids+=($!)
 export MILLSTREAM_LOG=debug
 pid=$(broker kafka-localhost) || exit 1
 pids+=("$pid")
-check "who has a ticket is in" with_a_ticket
-check "the broker knows who that is" known
+check "a client with a ticket is accepted" with_a_ticket
+check "the broker logs its principal" known
 check "Java's client writes and reads" by_java
-check "who has none is out" without
+check "a client without a ticket is rejected" without
 plain=$("$here/free_port.sh")
-asking=$("$here/free_port.sh")
+gssapi=$("$here/free_port.sh")
 pid=$(broker_of_another_realm) || exit 1
 pids+=("$pid")
 check "the default realm is that of the krb5.conf in KAFKA_OPTS" of_another_realm

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""kill -9 under load, again and again: nothing acknowledged is lost, doubled or out of order.
+"""Repeated kill -9 under load: no acknowledged record may be lost, duplicated or reordered.
 
-usage: kill_nine.py DIR PORT ROUNDS COMMAND ...      COMMAND ... DIR PORT starts the broker on DIR and prints its pid (broker.sh start)
+  kill_nine.py DIR PORT ROUNDS COMMAND ...
 
-An idempotent producer writes numbered records to several partitions without pause. Each round the broker is killed at a random moment
-and started again; then the log of each partition is read from the start. All that was acknowledged must be there, at the offset that
-was acknowledged, and the numbers of a partition must rise by one."""
+`COMMAND ... DIR PORT` starts the broker and prints its pid, like broker.sh start. An idempotent producer
+continuously writes numbered records to several partitions. In each round the broker is killed at a random
+moment and restarted, and every partition is read from the start. Each acknowledged record must be at its
+acknowledged offset, and the numbers must be consecutive.
+"""
 import logging
 import os
 import random
@@ -27,24 +29,24 @@ QUIET.propagate = False
 
 
 class Broker:
-    def __init__(self, command, folder, port):
-        self.command, self.folder, self.port = command, folder, port
+    def __init__(self, command, directory, port):
+        self.command, self.directory, self.port = command, directory, port
         self.pid = None
 
     def start(self):
         started, self.pid = time.monotonic(), None
-        self.pid = int(subprocess.run([*self.command, self.folder, str(self.port)], check=True, capture_output=True, text=True, timeout=120).stdout)
+        self.pid = int(subprocess.run([*self.command, self.directory, str(self.port)], check=True, capture_output=True, text=True, timeout=120).stdout)
         return time.monotonic() - started
 
     def kill(self):
         os.kill(self.pid, signal.SIGKILL)
-        self.gone(10)
+        self.await_exit(10)
 
     def stop(self):
         os.kill(self.pid, signal.SIGTERM)
-        self.gone(60)
+        self.await_exit(60)
 
-    def gone(self, seconds):
+    def await_exit(self, seconds):
         for _ in range(seconds * 20):
             try:
                 os.kill(self.pid, 0)
@@ -54,18 +56,18 @@ class Broker:
             except (ProcessLookupError, FileNotFoundError):
                 return
             time.sleep(0.05)
-        raise RuntimeError(f"the broker is there {seconds} s after it was told to end")
+        raise RuntimeError(f"the broker is still running {seconds} s after the signal")
 
 
 class Writer(threading.Thread):
-    """Numbers records per partition and remembers which were acknowledged, and where."""
+    """Produces numbered records, and remembers the offsets of those that were acknowledged."""
 
-    def __init__(self, address, topic, pause=0.004, under_way=5):
+    def __init__(self, address, topic, pause=0.004, in_flight=5):
         super().__init__(daemon=True)
         self.topic, self.pause, self.stopping, self.failed = topic, pause, False, []
         self.acknowledged = [{} for _ in range(PARTITIONS)]
         self.sent = [0] * PARTITIONS
-        self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "linger.ms": 2, "message.timeout.ms": 300_000, "max.in.flight": under_way,
+        self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "linger.ms": 2, "message.timeout.ms": 300_000, "max.in.flight": in_flight,
                                   "compression.type": "lz4", "reconnect.backoff.max.ms": 500, "queue.buffering.max.messages": 20000}, logger=QUIET)
 
     def run(self):
@@ -78,7 +80,8 @@ class Writer(threading.Thread):
             except BufferError:
                 self.producer.poll(0.05)
             self.producer.poll(0)
-            # Some thousands a second: enough to be caught in the middle of something, little enough to be read back each round.
+            # A few thousand records a second: enough for kills to interrupt writes, and few enough to read
+            # back in each round.
             if random.random() < 0.05:
                 time.sleep(self.pause)
 
@@ -123,7 +126,7 @@ def read(address, topic):
     return found
 
 
-def judge(found, acknowledged):
+def verify(found, acknowledged):
     for partition, records in enumerate(found):
         for before, after in zip(records, records[1:]):
             if after[1] != before[1] + 1:
@@ -138,10 +141,10 @@ def judge(found, acknowledged):
 
 
 def main():
-    folder, port, rounds, command = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:]
+    directory, port, rounds, command = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:]
     address, topic, failed = f"127.0.0.1:{port}", f"kill-nine-{uuid.uuid4().hex[:8]}", 0
     random.seed(int(os.environ.get("SEED", "1")))
-    broker = Broker(command, folder, port)
+    broker = Broker(command, directory, port)
     broker.start()
     admin = AdminClient({"bootstrap.servers": address})
     admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(30)
@@ -154,14 +157,14 @@ def main():
             broker.kill()
             took = broker.start()
             try:
-                judge(read(address, topic), before)
-                print(f"ok   kill-nine: round {number}: {sum(map(len, before))} acknowledged are there; answered again after {took:.1f} s", flush=True)
+                verify(read(address, topic), before)
+                print(f"ok   kill-nine: round {number}: {sum(map(len, before))} acknowledged are there; serving again after {took:.1f} s", flush=True)
             except (AssertionError, RuntimeError) as error:
                 failed += 1
                 print(f"FAIL kill-nine: round {number}: {error}", flush=True)
         left = writer.finish()
         try:
-            judge(read(address, topic), writer.acknowledged)
+            verify(read(address, topic), writer.acknowledged)
             total = sum(map(len, writer.acknowledged))
             if left or writer.failed or total != sum(writer.sent):
                 raise AssertionError(f"{left} left in the producer, {len(writer.failed)} failed ({writer.failed[:1]}), {total} of {sum(writer.sent)} acknowledged")

@@ -1,4 +1,4 @@
-"""The nodes of a cluster whose controller is Apache Kafka's, and the network between them."""
+"""The nodes of a cluster with Apache Kafka's controller, and the network between them."""
 import concurrent.futures
 import contextlib
 import os
@@ -10,13 +10,13 @@ import sys
 from kill_nine import Broker
 
 CONTROLLER = 100
-# Sessions short enough to see them end.
+# Short timeouts, so that sessions expire during a test.
 SESSION_S, LAG_S = 3, 6
 QUICK = [f"broker.session.timeout.ms={SESSION_S * 1000}", "broker.heartbeat.interval.ms=300", f"replica.lag.time.max.ms={LAG_S * 1000}", "controlled.shutdown.enable=true"]
 COMMON = ["min.insync.replicas=2", "default.replication.factor=3", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=4", "transaction.state.log.replication.factor=3",
           "transaction.state.log.min.isr=2", "transaction.state.log.num.partitions=4", "group.initial.rebalance.delay.ms=0", "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
           "controller.listener.names=CONTROLLER", "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"]
-APART = ["unshare", "--net", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"]
+UNSHARE = ["unshare", "--net", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
 def free_port():
@@ -24,22 +24,27 @@ def free_port():
 
 
 def network():
-    """One that can be cut, where this machine allows it. This program begins anew in namespaces of its own, which end with it, however it ends, and all that was set and started in them does too."""
+    """Returns a network that can be partitioned, if the host allows namespaces.
+
+    The program then re-executes itself in its own namespaces, so that all its processes and network settings
+    end with it.
+    """
     if os.environ.pop("NODES_APART", None):
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
         return Network()
     try:
-        subprocess.run([*APART, "sh", "-c", "mount -t tmpfs none /run && ip link set lo up && ip netns add probe && ip link add probe type veth peer name eth0 netns probe && ip rule add from 10.0.1.2 blackhole"],
+        subprocess.run([*UNSHARE, "sh", "-c", "mount -t tmpfs none /run && ip link set lo up && ip netns add probe && ip link add probe type veth peer name eth0 netns probe && ip rule add from 10.0.1.2 blackhole"],
                        check=True, capture_output=True, text=True)
     except (FileNotFoundError, subprocess.CalledProcessError) as error:
         return Loopback((getattr(error, "stderr", None) or str(error)).strip().replace("\n", " "))
     sys.stdout.flush()
-    # A JVM leaves a file with its process's number in /tmp, and complains on standard output about another's; these numbers are not the machine's.
-    os.execvpe(APART[0], [*APART, sys.executable, *sys.argv], os.environ | {"NODES_APART": "1", "JDK_JAVA_OPTIONS": "-XX:-UsePerfData"})
+    # JVMs name a file in /tmp after their pid and print a warning on a clash, which pid namespaces make
+    # likely.
+    os.execvpe(UNSHARE[0], [*UNSHARE, sys.executable, *sys.argv], os.environ | {"NODES_APART": "1", "JDK_JAVA_OPTIONS": "-XX:-UsePerfData"})
 
 
 class Loopback:
-    """Nodes are told apart by their ports."""
+    """The fallback: nodes differ only by port."""
     listens = "127.0.0.1"
 
     def __init__(self, why):
@@ -50,7 +55,7 @@ class Loopback:
 
 
 class Network:
-    """Each node has a machine's network of its own, joined to the others' by this program's, which forwards what is not cut."""
+    """Each node has its own network namespace. This program's namespace routes between them."""
     listens, why = "", None
 
     def __init__(self):
@@ -58,7 +63,7 @@ class Network:
         self.run("ip", "link", "set", "lo", "up")
         ipv4 = pathlib.Path("/proc/sys/net/ipv4")
         (ipv4 / "ip_forward").write_text("1")
-        # Otherwise what comes from a node is dropped too where nothing may go to it.
+        # Reverse path filtering would turn a one-way partition into a two-way one.
         for devices in ("all", "default"):
             (ipv4 / "conf" / devices / "rp_filter").write_text("0")
 
@@ -77,9 +82,9 @@ class Network:
         return f"10.0.{node}.2", 9092, ["ip", "netns", "exec", name]
 
     @contextlib.contextmanager
-    def cut(self, ways):
-        """Nothing that `ways` name goes from a node to another. Nobody is told: it is lost."""
-        rules = [["from", f"10.0.{source}.2", "to", f"10.0.{target}.2", "blackhole"] for source, target in ways]
+    def partitioned(self, directions):
+        """Silently drops packets in the given (source, target) directions."""
+        rules = [["from", f"10.0.{source}.2", "to", f"10.0.{target}.2", "blackhole"] for source, target in directions]
         for rule in rules:
             self.run("ip", "rule", "add", *rule)
         try:
@@ -90,20 +95,20 @@ class Network:
 
 
 class Cluster:
-    def __init__(self, folder, kafka, ours, makes, net, settings=QUICK):
-        self.folder, self.commands = pathlib.Path(folder), {"kafka": [kafka, "resume"], "ours": [ours, "resume"]}
+    def __init__(self, directory, kafka, ours, kinds, net, settings=QUICK):
+        self.directory, self.commands = pathlib.Path(directory), {"kafka": [kafka, "resume"], "ours": [ours, "resume"]}
         self.tool, self.network, self.settings = kafka, net, settings
         self.id = subprocess.run([kafka, "tool", "kafka.tools.StorageTool", "random-uuid"], check=True, capture_output=True, text=True).stdout.strip()
-        self.makes, self.nodes = dict(enumerate(makes, 1)), {}
-        self.places = {node: net.place(node) for node in [CONTROLLER, *self.makes]}
+        self.kinds, self.nodes = dict(enumerate(kinds, 1)), {}
+        self.places = {node: net.place(node) for node in [CONTROLLER, *self.kinds]}
         self.addresses = {node: f"{host}:{port}" for node, (host, port, _) in self.places.items()}
-        self.address = ",".join(self.addresses[node] for node in self.makes)
-        self.make(CONTROLLER, "CONTROLLER", ["process.roles=controller"], "--standalone")
-        for node in self.makes:
-            self.make(node, "PLAINTEXT", ["process.roles=broker", f"broker.rack=r{node}"])
+        self.address = ",".join(self.addresses[node] for node in self.kinds)
+        self.format_node(CONTROLLER, "CONTROLLER", ["process.roles=controller"], "--standalone")
+        for node in self.kinds:
+            self.format_node(node, "PLAINTEXT", ["process.roles=broker", f"broker.rack=r{node}"])
 
-    def make(self, node, listener, properties, *quorum):
-        place, port = self.folder / f"node-{node}", self.places[node][1]
+    def format_node(self, node, listener, properties, *quorum):
+        place, port = self.directory / f"node-{node}", self.places[node][1]
         place.mkdir(parents=True)
         lines = [f"node.id={node}", f"listeners={listener}://{self.network.listens}:{port}", f"advertised.listeners={listener}://{self.addresses[node]}",
                  f"controller.quorum.bootstrap.servers={self.addresses[CONTROLLER]}", f"log.dirs={place}/data", *COMMON, *self.settings, *properties]
@@ -112,17 +117,17 @@ class Cluster:
         self.nodes[node] = Broker(self.command(node), str(place), port)
 
     def command(self, node):
-        return [*self.places[node][2], *self.commands["kafka" if node == CONTROLLER else self.makes[node]]]
+        return [*self.places[node][2], *self.commands["kafka" if node == CONTROLLER else self.kinds[node]]]
 
     def start(self, *nodes):
-        """At once: most of it is waiting."""
+        """Starts nodes concurrently."""
         with concurrent.futures.ThreadPoolExecutor() as starts:
             list(starts.map(lambda node: self.nodes[node].start(), nodes))
 
-    def exchange(self, node):
-        """The other make goes on with the same data."""
+    def swap_implementation(self, node):
+        """Restarts a broker as the other implementation, on the same data."""
         self.nodes[node].stop()
-        self.makes[node] = "ours" if self.makes[node] == "kafka" else "kafka"
+        self.kinds[node] = "ours" if self.kinds[node] == "kafka" else "kafka"
         self.nodes[node].command = self.command(node)
         self.start(node)
 

@@ -1,6 +1,10 @@
 #!/usr/bin/env bash
-# Every way in, with a right and a wrong password, and what somebody without rights is told.   secure.sh SSL_PORT SASL_SSL_PORT SASL_PLAINTEXT_PORT KEYS
-# Of kcat, Apache Kafka's tools and, if MILLSTREAM_BIN names it, our own. Users alice, who may do everything, and eve are there. TOKEN_URL is of node/issuer.js.
+# Tests each authentication mechanism with valid and invalid credentials, and authorization failures.
+#
+#   secure.sh SSL_PORT SASL_SSL_PORT SASL_PLAINTEXT_PORT KEYS
+#
+# Uses kcat, Apache Kafka's tools and, with MILLSTREAM_BIN, Millstream's. The users alice (a super user) and
+# eve must exist. TOKEN_URL points to node/issuer.js.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/checks.sh"
@@ -9,8 +13,8 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 topic=secure-$$-$(date +%s)
 
-# way PROTOCOL MECHANISM NAME PASSWORD    arguments of kcat
-way() {
+# kcat_options PROTOCOL MECHANISM USER PASSWORD
+kcat_options() {
   local port=$sasl_ssl
   [ "$1" != SASL_PLAINTEXT ] || port=$sasl_plaintext
   [ "$1" != SSL ] || port=$ssl
@@ -20,17 +24,17 @@ way() {
 
 round_trip() {
   local options
-  read -r -d '' -a options <<< "$(way "$@")"
+  read -r -d '' -a options <<< "$(kcat_options "$@")"
   echo "by $1 $2" > "$scratch/in"
   timeout 20 kcat -P "${options[@]}" -t "$topic" -p 0 -l "$scratch/in" || return 1
   timeout 20 kcat -C -q "${options[@]}" -t "$topic" -p 0 -o -1 -c 1 > "$scratch/out" && same "$scratch/out" "$scratch/in"
 }
 
-# What somebody is told who gets nothing.
-told() {
+# rejected PATTERN PROTOCOL MECHANISM USER PASSWORD    Expects kcat to print this error.
+rejected() {
   local wanted=$1 options
   shift
-  read -r -d '' -a options <<< "$(way "$@")"
+  read -r -d '' -a options <<< "$(kcat_options "$@")"
   timeout 20 kcat -L -m 2 "${options[@]}" -t "$topic" > "$scratch/out" 2>&1 < /dev/null
   grep -qi "$wanted" "$scratch/out" || { echo "no '$wanted' in: $(tail -c 500 "$scratch/out")"; return 1; }
 }
@@ -62,7 +66,7 @@ bearer() {
   timeout 60 "$MILLSTREAM_BIN" topic list -b "127.0.0.1:$sasl_ssl" --command-config "$scratch/bearer.properties" 2>&1 | grep "$([ $# = 0 ] && echo "$topic" || echo invalid_token)"
 }
 
-# alerted WORDS INPUT PORT ARGUMENTS    OpenSSL's client hears an alert, and ends by itself
+# alerted PATTERN INPUT PORT ARGUMENT ...    Expects OpenSSL's client to receive a TLS alert and exit.
 alerted() {
   local input
   rm -f "$scratch/typed" && mkfifo "$scratch/typed" && exec {input}<> "$scratch/typed"
@@ -72,39 +76,39 @@ alerted() {
   grep -i "$1" "$scratch/out" || { tail -c 400 "$scratch/out"; return 1; }
 }
 
-# The first commands of docs/security.md, and its two files, on another port.
-from_nothing() (
+# Runs the first sh block of docs/security.md, with its two configuration files, on another port.
+docs_walkthrough() (
   port=$("$here/free_port.sh")
   block() { awk -v begin='```'"$1" 'inside && /^```/ { exit } inside; $0 == begin { inside = 1 }' "$here/../../../docs/security.md" | sed "s/9093/$port/"; }
   mkdir "$scratch/new" && ln -s "$(realpath "$MILLSTREAM_BIN")" "$scratch/new/millstream" && cd "$scratch/new" || exit 1
   block toml > broker.toml
   block properties | tee admin.properties | sed s/admin/alice/g > alice.properties
-  # However busy the machine is.
+  # Replaces the fixed sleep in the docs by waiting for the port.
   sleep() { until (: <> "/dev/tcp/localhost/$port") 2> /dev/null; do command sleep 0.1; done; }
   export port && export -f sleep
-  PATH=$PWD:$PATH timeout 90 bash -ec "trap 'kill \$!; wait' EXIT; $(block sh)" > said && grep -x hello said
+  PATH=$PWD:$PATH timeout 90 bash -ec "trap 'kill \$!; wait' EXIT; $(block sh)" > output && grep -x hello output
 )
 
 for mechanism in PLAIN SCRAM-SHA-256 SCRAM-SHA-512; do
   for protocol in SASL_PLAINTEXT SASL_SSL; do check "$mechanism by $protocol" round_trip $protocol $mechanism alice secret; done
-  check "$mechanism with a wrong password" told 'Authentication failed' SASL_SSL $mechanism alice wrong
-  check "$mechanism of nobody" told 'Authentication failed' SASL_SSL $mechanism nobody secret
+  check "$mechanism with a wrong password" rejected 'Authentication failed' SASL_SSL $mechanism alice wrong
+  check "$mechanism with an unknown user" rejected 'Authentication failed' SASL_SSL $mechanism nobody secret
 done
 check "a certificate" round_trip SSL - alice -
-check "a certificate that nobody vouches for" told 'handshake\|alert' SSL - stranger -
+check "a certificate from an untrusted CA" rejected 'handshake\|alert' SSL - stranger -
 check "a certificate of another trusted authority" round_trip SSL - current -
 for name in expired serving; do check "a certificate that is not valid: $name" alerted 'alert' '' "$ssl" -cert "$keys/$name.pem"; done
 check "no certificate" alerted 'alert' '' "$ssl"
 check "TLS 1.1" alerted 'alert' '' "$sasl_ssl" -tls1_1 -cipher DEFAULT@SECLEVEL=0
-check "no rights" told 'authorization failed' SASL_SSL PLAIN eve secret
+check "no permission" rejected 'authorization failed' SASL_SSL PLAIN eve secret
 properties alice
 properties eve
 check "Apache Kafka's tools" tools
-check "our own tools, and a right" ours
+check "Millstream's tools, with an ACL" ours
 if [ -n "${MILLSTREAM_BIN:-}" ]; then
   check "renegotiation" alerted 'no renegotiation' 'R\n' "$sasl_ssl" -tls1_2
-  check "our own tools, with a token" bearer
+  check "Millstream's tools, with a token" bearer
   for fault in expired audience issuer unsigned forged; do check "a token that is not valid: $fault" bearer $fault; done
-  check "from nothing, as the manual has it" from_nothing
+  check "the walkthrough in docs/security.md" docs_walkthrough
 fi
 exit "$((failed > 0))"

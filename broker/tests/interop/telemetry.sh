@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Clients push their own metrics, and the metrics page shows them.   telemetry.sh HOST:PORT HTTP_HOST:PORT PYTHON
+# Clients push their metrics (KIP-714), and /metrics shows them: telemetry.sh HOST:PORT HTTP_HOST:PORT PYTHON
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/checks.sh"
@@ -8,7 +8,7 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 tool() { timeout 60 "$here/kafka.sh" tool "$@"; }
 
-# page PATTERN    its lines that match, as soon as there is one
+# page PATTERN    Waits for matching lines in /metrics, and prints them.
 page() {
   local try
   for try in $(seq 300); do
@@ -23,11 +23,12 @@ page() {
 
 subscribe() { tool org.apache.kafka.tools.ClientMetricsCommand --bootstrap-server "$address" --alter --name everything --metrics '*' --interval 1000; }
 
-# while_running PATTERN CLASS [argument ...]    a Java client does not wait for its last push when it closes, so it stays until it is heard
+# while_running PATTERN CLASS [argument ...]
+# Keeps a Java client running until its metrics appear, because it does not wait for its last push on close.
 while_running() {
   local pattern=$1 running status
   shift
-  timeout 90 "$here/kafka.sh" tool "$@" --bootstrap-server "$address" --topic told <&0 > "$scratch/out" &
+  timeout 90 "$here/kafka.sh" tool "$@" --bootstrap-server "$address" --topic measured <&0 > "$scratch/out" &
   running=$!
   page "$pattern"
   status=$?
@@ -54,14 +55,14 @@ librdkafka() {
 import sys, time
 from confluent_kafka import Producer
 producer = Producer({"bootstrap.servers": sys.argv[1], "client.id": "by-librdkafka"})
-producer.produce("told", b"x")
+producer.produce("measured", b"x")
 producer.flush(10)
 time.sleep(3)
 PYTHON
 }
 
 check "kafka-client-metrics subscribes to all metrics" subscribe
-check "a Java producer says what it has sent" producer
-check "a Java consumer says what it has read, and in which group" consumer
-check "librdkafka says how often it has connected" librdkafka
+check "a Java producer reports its sent records" producer
+check "a Java consumer reports its consumed records and its group" consumer
+check "librdkafka reports its connections" librdkafka
 exit $((failed > 0))

@@ -1,11 +1,15 @@
 #!/usr/bin/env python3
-"""Records are copied in transactions, together with the offsets of what was read, by a program of each client, while the broker is killed
-with SIGKILL again and again. In the end each copy has each record once, in order, and each group stands at the end.
+"""Clients copy records and commit their offsets in transactions, while the broker is killed repeatedly.
 
-usage: transform.py DIR PORT ROUNDS CLIENT=PROGRAM ... -- COMMAND ...      COMMAND ... DIR PORT starts the broker on DIR and prints its pid
+  transform.py DIR PORT ROUNDS CLIENT=PROGRAM ... -- COMMAND ...
 
-PROGRAM HOST:PORT INPUT OUTPUT is in the group OUTPUT, and a producer with the transactional id OUTPUT. It prints `committed` for each
-transaction, and `anew WHY` when it begins anew after an error, as if it had been started again. The end of its standard input ends it."""
+`COMMAND ... DIR PORT` starts the broker and prints its pid. In the end, each output topic must have every
+record once and in order, and each group must be at the end of the input.
+
+`PROGRAM HOST:PORT INPUT OUTPUT` uses OUTPUT as its group id and transactional id. It prints `committed` for
+each transaction, and `restarting REASON` when it recreates its clients after an error. It exits when its
+standard input is closed.
+"""
 import os
 import random
 import shlex
@@ -21,8 +25,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kill_nine import PARTITIONS, QUIET, Broker, Writer, read
 
 INPUT = "input"
-# Of a client that finds a broker which was away, and of all that is left to be copied.
-PATIENCE = 60
+# For a client to reconnect to a restarted broker, and to copy the remaining records.
+TIMEOUT_S = 60
 
 
 def copy_of(client):
@@ -31,33 +35,33 @@ def copy_of(client):
 
 class Program:
     def __init__(self, client, words, address):
-        self.client, self.output, self.committed, self.anew = client, copy_of(client), 0, []
+        self.client, self.output, self.committed, self.restarts = client, copy_of(client), 0, []
         self.process = subprocess.Popen([*words, address, INPUT, self.output], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-        # It never joins.
+        # This consumer only reads committed offsets and never joins the group.
         self.observer = Consumer({"bootstrap.servers": address, "group.id": self.output, "reconnect.backoff.max.ms": 500}, logger=QUIET)
         threading.Thread(target=self.listen, daemon=True).start()
 
     def listen(self):
         for line in self.process.stdout:
-            if line.startswith("anew"):
-                self.anew.append(line.strip())
+            if line.startswith("restarting"):
+                self.restarts.append(line.strip())
             else:
                 self.committed += 1
 
     def until(self, what, condition):
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT_S
         while not condition():
             if self.process.poll() is not None:
                 raise AssertionError(f"it ended by itself with {self.process.returncode}")
             if time.monotonic() > deadline:
-                raise AssertionError(f"not within {PATIENCE} s: {what}; {self.committed} transactions, last error: {self.anew[-1:]}")
+                raise AssertionError(f"not within {TIMEOUT_S} s: {what}; {self.committed} transactions, last error: {self.restarts[-1:]}")
             time.sleep(0.01)
 
-    def goes_on(self, since):
+    def await_progress(self, since):
         self.until("a commit after a kill", lambda: self.committed > since)
 
     def offsets(self):
-        """None: a transaction is open."""
+        """Returns the committed offsets, or None while a transaction is open."""
         try:
             return [place.offset for place in self.observer.committed([TopicPartition(INPUT, partition) for partition in range(PARTITIONS)], timeout=5)]
         except KafkaException:
@@ -65,12 +69,12 @@ class Program:
 
     def end(self):
         self.process.stdin.close()
-        if self.process.wait(PATIENCE):
+        if self.process.wait(TIMEOUT_S):
             raise AssertionError(f"it ended with {self.process.returncode}")
 
 
-def judge(program, address, sent):
-    """All of it is copied, once and in order, and the group knows."""
+def verify(program, address, sent):
+    """Checks that everything was copied once and in order, and that its offsets are committed."""
     program.until(f"offsets {sent}", lambda: program.offsets() == sent)
     program.end()
     for partition, records in enumerate(read(address, program.output)):
@@ -81,12 +85,12 @@ def judge(program, address, sent):
 
 
 def main():
-    folder, port, rounds, rest = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:]
+    directory, port, rounds, rest = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4:]
     clients, command, address = dict(it.split("=", 1) for it in rest[:rest.index("--")]), rest[rest.index("--") + 1:], f"127.0.0.1:{port}"
     random.seed(int(os.environ.get("SEED", "1")))
-    # Whoever ends this ends the broker, too.
+    # Exit normally on SIGTERM, so that the broker is stopped too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("it took too long"))
-    broker = Broker(command, folder, port)
+    broker = Broker(command, directory, port)
     broker.start()
     programs, failed = [], {}
 
@@ -107,16 +111,16 @@ def main():
         writer.start()
         for _ in range(rounds):
             for program, since in [(it, it.committed) for it in programs]:
-                check(program, lambda: program.goes_on(since))
+                check(program, lambda: program.await_progress(since))
             time.sleep(random.uniform(0, 0.6))
             broker.kill()
             broker.start()
         if writer.finish() or writer.failed:
             raise AssertionError(f"the input could not be written: {writer.failed[:1]}")
         for program in programs:
-            check(program, lambda: judge(program, address, writer.sent))
-            told = f"{rounds} kills, {program.committed} transactions, {sum(writer.sent)} records, {len(program.anew)} times anew"
-            print(f"FAIL transform: {program.client}: {failed[program.client]}" if program.client in failed else f"ok   transform: {program.client}: copied once and in order ({told})", flush=True)
+            check(program, lambda: verify(program, address, writer.sent))
+            summary = f"{rounds} kills, {program.committed} transactions, {sum(writer.sent)} records, {len(program.restarts)} restarts"
+            print(f"FAIL transform: {program.client}: {failed[program.client]}" if program.client in failed else f"ok   transform: {program.client}: copied once and in order ({summary})", flush=True)
     finally:
         for program in programs:
             program.process.kill()

@@ -1,5 +1,8 @@
-"""Record batches, right and wrong on purpose, and a view of the ones that come back. Standard library only: lz4 and zstd frames hold
-stored blocks, which every decoder must read."""
+"""Builds valid and deliberately invalid record batches, and decodes returned ones for comparison.
+
+Uses only the standard library: lz4 and zstd frames contain uncompressed blocks, which every decoder must
+accept.
+"""
 import gzip
 import struct
 import zlib
@@ -41,7 +44,7 @@ def record(key=b"k", value=b"v", headers=(), timestamp_delta=0, offset_delta=0, 
 
 
 def records(*pairs, **kwargs):
-    """Records with rising offsets and timestamps from (key, value) pairs."""
+    """Builds records with increasing offsets and timestamps from (key, value) pairs."""
     return [record(key, value, offset_delta=at, timestamp_delta=at, **kwargs) for at, (key, value) in enumerate(pairs)]
 
 
@@ -66,7 +69,7 @@ def idempotent(producer_id, epoch, sequence, count=1, **more):
 
 
 def message_set(magic, value=b"old"):
-    """One message of the formats before batches."""
+    """A single message in a legacy format (magic 0 or 1)."""
     body = bytes([magic, 0]) + (struct.pack(">q", 1_700_000_000_000) if magic else b"") + struct.pack(">i", -1) + struct.pack(">i", len(value)) + value
     return struct.pack(">qiI", 0, len(body) + 4, zlib.crc32(body)) + body
 
@@ -111,7 +114,7 @@ def xxh32(raw):
 
 
 def view(raw):
-    """What a client can tell of returned record data: batches with their fields; whether the CRC holds; bytes left over."""
+    """Decodes record data as a client sees it: each batch's fields and CRC status, and any trailing bytes."""
     out, at = [], 0
     while at + HEADER.size <= len(raw):
         head = dict(zip(FIELDS, HEADER.unpack_from(raw, at)))
@@ -121,7 +124,7 @@ def view(raw):
         head["crc"] = "right" if crc32c(raw[at + 21:end]) == head["crc"] else "WRONG"
         body = raw[at + HEADER.size:end]
         if head["attributes"] & 7 == CODECS["gzip"]:
-            # Two deflaters seldom agree on bytes; what counts is what comes out.
+            # Different gzip implementations produce different bytes, so compare the decompressed data.
             body, head["length"] = gzip.decompress(body), "(compressed)"
         head["records"] = body.hex() if len(body) < 300 else f"{len(body)} bytes, crc {zlib.crc32(body)}"
         out.append(head)

@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# Brokers 1, 2 ... of one make, with a controller of Apache Kafka.   cluster.sh DIR BROKERS STARTER [key=value ...]
+# Starts a cluster of one implementation, with Apache Kafka's controller.
 #
-# STARTER is kafka.sh or broker.sh of ../interop. Prints the address of broker 1 when all answer. Each node has a folder DIR-NODE, with its `pid`, also if another one failed.
+#   cluster.sh DIR BROKERS STARTER [key=value ...]
+#
+# STARTER is kafka.sh or broker.sh in ../interop. Prints the address of broker 1 once all brokers respond.
+# Each node has a directory DIR-NODE with a `pid` file, even if another node failed to start.
 set -euo pipefail
 interop=$(cd "$(dirname "$0")/../interop" && pwd)
 dir=$1 brokers=$2 starter=$3 settings=("${@:4}")
@@ -24,7 +27,7 @@ configure $controller controller CONTROLLER
 "$interop/kafka.sh" resume "$dir-$controller" "${ports[controller]}" > "$dir-$controller/pid"
 for node in $(seq "$brokers"); do
   configure "$node" broker PLAINTEXT
-  # All that formatting leaves for a broker, without the seconds that a JVM takes.
+  # Equivalent to formatting the broker's directory, without starting a JVM.
   printf '%s\n' version=1 cluster.id=$cluster "node.id=$node" > "$dir-$node/data/meta.properties"
   "$interop/$starter" resume "$dir-$node" "${ports[node]}" > "$dir-$node/pid" &
   starts+=($!)

@@ -1,4 +1,4 @@
-"""Kafka messages as dicts, read and written by the schema text alone; knows nothing of Millstream's own codec."""
+"""Encodes and decodes Kafka messages as dicts from the schema text, independently of Millstream's codec."""
 import base64
 import json
 import shlex
@@ -34,7 +34,7 @@ class Field:
 
 
 class Message:
-    """One message: `fields`, the structures they name, valid and flexible versions."""
+    """A message schema: its fields, their structs, and the valid and flexible versions."""
 
     def __init__(self, block):
         lines = block.rstrip("\n").split("\n")
@@ -153,7 +153,7 @@ class Message:
 
 
 class Raw(bytes):
-    """Bytes that stand in for a field as they are: for requests that no honest client would send."""
+    """Bytes that replace a field verbatim, to build malformed requests."""
 
 
 def default(field):
@@ -178,7 +178,7 @@ class Cursor:
 
     def take(self, count):
         if count < 0 or self.at + count > len(self.raw):
-            raise ValueError("the answer is too short")
+            raise ValueError("the response is too short")
         self.at += count
         return self.raw[self.at - count:self.at]
 
@@ -214,9 +214,9 @@ def length(count, flexible, short):
     return varint(count + 1) if flexible else struct.pack(">h" if short else ">i", count)
 
 
-def load(folder):
+def load(directory):
     """All requests and responses of schemas/protocol.txt, by name."""
-    with open(f"{folder}/protocol.txt", encoding="utf-8") as file:
+    with open(f"{directory}/protocol.txt", encoding="utf-8") as file:
         messages = [Message(block) for block in file.read().split("\n\n") if block.strip()]
     return {message.name: message for message in messages}
 

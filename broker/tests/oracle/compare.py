@@ -1,12 +1,16 @@
 #!/usr/bin/env python3
-"""Asks two brokers the same and shows where their answers differ.
+"""Sends the same requests to two brokers and reports where the responses differ.
 
-usage: compare.py ORACLE_HOST:PORT BROKER_HOST:PORT [case pattern ...]      (run.sh starts both)
-       compare.py --settings [case pattern ...]      the settings that brokers are started with for these cases, a line for each run; the empty line is the ordinary run
-       compare.py --fill FILE HOST:PORT              has a file of cases make the data that its cases are about
+  compare.py ORACLE_HOST:PORT BROKER_HOST:PORT [CASE_PATTERN ...]   run the cases (run.sh starts both)
+  compare.py --settings [CASE_PATTERN ...]   print the name and settings of each broker configuration
+  compare.py --fill FILE HOST:PORT           write the data that a case file needs
 
-Cases are the functions of cases/*.py (those without a leading underscore). A file that says SETTINGS is for brokers that were started with these; the environment's SETTINGS says how these were.
-What may differ, and why, is differences.tsv. A row there that no run needs any more is a failure, too. Ends with `N passed, M failed`, a check being one request with its answer."""
+Cases are the functions in cases/*.py without a leading underscore. A file that defines SETTINGS needs brokers
+with these settings; the environment variable SETTINGS gives those of the running brokers.
+
+differences.tsv lists the allowed differences and their reasons. A row that no longer matches is a failure
+too. The last line is `N passed, M failed`, counting one check per request.
+"""
 import collections
 import concurrent.futures
 import fnmatch
@@ -35,19 +39,19 @@ class Broker:
         self.address, self.schemas = address, schemas
         wire = Wire(address, schemas)
         wire.request("Metadata", 1, {"Topics": []})
-        answer = wire.answer("Metadata", 1)
+        response = wire.response("Metadata", 1)
         wire.close()
-        # A listener that asks who comes tells strangers nothing.
+        # A SASL listener does not serve Metadata before authentication.
         self.node_id = None
-        if isinstance(answer, str) and "SASL_" not in os.environ.get("SETTINGS", ""):
-            raise SystemExit(f"{address}: Metadata v1: {answer}")
+        if isinstance(response, str) and "SASL_" not in os.environ.get("SETTINGS", ""):
+            raise SystemExit(f"{address}: Metadata v1: {response}")
         # Nodes of clusters have the same ids on both sides.
-        if not isinstance(answer, str) and "brokers=" not in os.environ.get("SETTINGS", ""):
-            self.node_id = answer["Brokers"][0]["NodeId"]
+        if not isinstance(response, str) and "brokers=" not in os.environ.get("SETTINGS", ""):
+            self.node_id = response["Brokers"][0]["NodeId"]
 
 
 class Difference:
-    """A row of differences.tsv: which answers may differ, where, and why. `*` stands for anything, also in the middle."""
+    """A row of differences.tsv: which responses may differ, in which field, and why. `*` is a wildcard."""
 
     def __init__(self, line):
         self.case, self.step, self.path, self.why = line.rstrip("\n").split("\t")
@@ -60,7 +64,7 @@ class Difference:
 
 
 def differing(a, b, path=""):
-    """Paths at which two answers differ, with both sides; list indexes are written as `.3.` so that patterns read well."""
+    """Yields the paths at which two responses differ, with both values. List indexes appear as `.3.`."""
     if isinstance(a, dict) and isinstance(b, dict):
         for name in sorted(set(a) | set(b), key=str):
             yield from differing(a.get(name, "(absent)"), b.get(name, "(absent)"), f"{path}.{name}".lstrip("."))
@@ -70,7 +74,7 @@ def differing(a, b, path=""):
             for name in sorted(set(named[0]) | set(named[1])):
                 yield from differing(named[0].get(name, "(absent)"), named[1].get(name, "(absent)"), f"{path}.{name}")
             return
-        (a, left), (b, right) = without_piece(a), without_piece(b)
+        (a, left), (b, right) = without_partial_batch(a), without_partial_batch(b)
         if left != right:
             yield f"{path}.left over", left, right
         if len(a) != len(b):
@@ -78,7 +82,7 @@ def differing(a, b, path=""):
         for at, (left, right) in enumerate(zip(a, b)):
             yield from differing(left, right, f"{path}.{at}")
     elif a != b and not (a is None and isinstance(b, str) and path.endswith("Message")):
-        # An explanation where Kafka gives none breaks no client.
+        # An error message where Kafka sends null breaks no client.
         yield path, a, b
 
 
@@ -91,13 +95,13 @@ def named_items(a, b):
     return None
 
 
-def without_piece(items):
-    """Record data without the bytes behind its last whole batch, and how many those are."""
-    cut = bool(items) and isinstance(items[-1], dict) and "left over" in items[-1]
-    return (items[:-1], items[-1]["left over"]) if cut else (items, 0)
+def without_partial_batch(items):
+    """Returns record data without the bytes after its last complete batch, and the number of these bytes."""
+    is_truncated = bool(items) and isinstance(items[-1], dict) and "left over" in items[-1]
+    return (items[:-1], items[-1]["left over"]) if is_truncated else (items, 0)
 
 
-def gist(path):
+def generalized(path):
     """A path without indexes and without topics' names."""
     return re.sub(r"\.\d+(?=\.|$)", "", re.sub(r"^(Topics|Responses)\.[^.]+\.", r"\1.", path))
 
@@ -106,25 +110,25 @@ def run(function, broker, prefix):
     session = Session(broker, prefix)
     try:
         function(session)
-    except Exception:                                   # The case goes on to be compared: a broken step is a difference.
-        session.record("the case itself", "", traceback.format_exc(limit=-2))
+    except Exception:                                   # Reported as a difference.
+        session.record("exception in the case", "", traceback.format_exc(limit=-2))
     finally:
         session.finish()
     return session.steps
 
 
 def compare(case, ours, theirs, allowed):
-    """Per step: (label, what was asked, differences not allowed, both answers)."""
+    """Yields per step: the label, the request, the unexpected differences, and both responses."""
     for at in range(max(len(ours), len(theirs))):
         if at >= len(ours) or at >= len(theirs):
             yield "number of steps", "", [("", len(theirs), len(ours))], None, None
             return
-        (label, asked, answer), (_, _, wanted) = ours[at], theirs[at]
-        broken = label == "the case itself"
-        found = [row for row in differing(wanted, answer) if not any(d.covers(case, label, row[0]) for d in allowed)]
+        (label, requested, response), (_, _, wanted) = ours[at], theirs[at]
+        broken = label == "exception in the case"
+        found = [row for row in differing(wanted, response) if not any(d.covers(case, label, row[0]) for d in allowed)]
         if broken and not found:
-            found = [("", wanted, answer)]
-        yield label, asked, found, wanted, answer
+            found = [("", wanted, response)]
+        yield label, requested, found, wanted, response
 
 
 def run_both(function, brokers, prefix):
@@ -134,7 +138,7 @@ def run_both(function, brokers, prefix):
 
 
 def cases(patterns):
-    """Name, function and settings of each."""
+    """Yields the name, function and settings of each matching case."""
     for path in sorted(HERE.glob("cases/*.py")):
         module = importlib.import_module(f"cases.{path.stem}")
         public = [item for item in vars(module).values() if inspect.isfunction(item) and item.__module__ == module.__name__]
@@ -178,41 +182,41 @@ def main():
     settings = os.environ.get("SETTINGS", "")
     chosen = [(name, function) for name, function, needed in cases(patterns) if needed == settings]
     if oracle.address == broker.address:
-        # What was filled is there once.
-        chosen = [(name, function) for name, function in chosen if not hasattr(function, "changes_what_was_filled")]
+        # Both sides are the same broker, so a case that modifies the data cannot run twice.
+        chosen = [(name, function) for name, function in chosen if not hasattr(function, "modifies_filled_data")]
     for number, (name, function) in enumerate(chosen):
         prefix, started = f"o{stamp}-{number}-", time.monotonic()
         theirs, ours = run_both(function, (oracle, broker), prefix)
         good = bad = 0
-        for label, asked, found, wanted, answer in compare(name, ours, theirs, allowed):
+        for label, requested, found, wanted, response in compare(name, ours, theirs, allowed):
             good, bad = good + (not found), bad + bool(found)
             for path, left, right in found:
-                group = (label.split()[0], gist(path), json.dumps(left)[:60], json.dumps(right)[:60])
+                group = (label.split()[0], generalized(path), json.dumps(left)[:60], json.dumps(right)[:60])
                 digest[group] += 1
                 examples.setdefault(group, f"{name}: {label}")
             if found and failed + bad <= SHOWN:
-                show(name, label, asked, found, wanted, answer)
+                show(name, label, requested, found, wanted, response)
         passed, failed = passed + good, failed + bad
         print(f"{'ok  ' if not bad else 'FAIL'} {name}: {good} of {good + bad} ({time.monotonic() - started:.1f} s)", flush=True)
     if not patterns:
         elsewhere = [name for name, _, needed in cases([]) if needed != settings]
-        judged = [row for row in allowed if not any(fnmatch.fnmatchcase(name, row.case) for name in elsewhere)]
-        for row in [row for row in judged if not row.hits and not os.environ.get("DIFFERENCES")]:
+        applicable = [row for row in allowed if not any(fnmatch.fnmatchcase(name, row.case) for name in elsewhere)]
+        for row in [row for row in applicable if not row.hits and not os.environ.get("DIFFERENCES")]:
             failed += 1
-            print(f"FAIL differences.tsv: nothing differs any more here, take it out: {row.case} {row.step} {row.path}")
+            print(f"FAIL differences.tsv: this row no longer matches, remove it: {row.case} {row.step} {row.path}")
     for (api, path, left, right), count in digest.most_common(int(os.environ.get("DIGEST", "60"))):
         print(f"{count:5} x {api} {path or '(all)'}: Kafka {left}, here {right}    e.g. {examples[api, path, left, right]}")
     print(f"{passed} passed, {failed} failed")
     sys.exit(failed != 0)
 
 
-def show(case, label, asked, found, wanted, answer):
-    print(f"--- {case}: {label}\n    asked {asked[:1500]}")
+def show(case, label, requested, found, wanted, response):
+    print(f"--- {case}: {label}\n    request {requested[:1500]}")
     for path, left, right in found[:12]:
         print(f"    {path or '(all)'}: Kafka {json.dumps(left)[:600]}, here {json.dumps(right)[:600]}")
     if len(found) > 12:
         print(f"    and {len(found) - 12} more")
-    for who, whole in (("Kafka", wanted), ("here ", answer)):
+    for who, whole in (("Kafka", wanted), ("here ", response)):
         text = json.dumps(whole)
         print(f"    {who} {text if len(text) < 900 else text[:600] + ' ...'}")
 

@@ -1,4 +1,4 @@
-"""One case against one broker: makes what the case needs, asks, and keeps the answers in a form that can be compared."""
+"""Runs one case against one broker: sets up its state, sends requests and normalizes the responses."""
 import re
 import time
 
@@ -6,102 +6,102 @@ import batches
 from codec import ZERO_ID, printable
 from wire import CLOSED, SILENT, Wire
 
-# Where these stand, only whether there is one counts.
+# For these fields, only presence is compared.
 MESSAGES = {"ErrorMessage", "BatchIndexErrorMessage"}
 TEXTS = {"ClusterId", "Host", "Port", "Documentation"}
 NODES = {"NodeId", "BrokerId", "LeaderId", "ControllerId", "ReplicaNodes", "IsrNodes", "PreferredReadReplica"}
-# Whose ids brokers make up, and what that looks like.
+# Fields with broker-generated member ids, and the format of these ids.
 MEMBERS = {"MemberId", "Leader"}
-MADE_UP = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$|^[A-Za-z0-9_-]{22}$")
+GENERATED_ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$|^[A-Za-z0-9_-]{22}$")
 TIMES = {"LogAppendTimeMs", "Timestamp", "base_timestamp", "max_timestamp"}
-# Broker configs that tell where a broker lives, or that the oracle's own properties set.
-OF_THIS_RUN = {"log.dir", "log.dirs", "metadata.log.dir", "listeners", "advertised.listeners", "listener.security.protocol.map", "process.roles", "node.id", "broker.id",
+# Broker configs that depend on the broker's location, or that this suite sets.
+RUN_SPECIFIC = {"log.dir", "log.dirs", "metadata.log.dir", "listeners", "advertised.listeners", "listener.security.protocol.map", "process.roles", "node.id", "broker.id",
                "controller.listener.names", "controller.quorum.bootstrap.servers", "group.initial.rebalance.delay.ms", "group.consumer.assignment.interval.ms", "offsets.topic.replication.factor",
                "transaction.state.log.replication.factor", "transaction.state.log.min.isr", "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"}
-# Sets of texts, which Kafka tells in no order.
+# Sets of strings, which Kafka returns in arbitrary order.
 SETS = {"SubscribedTopicNames", "Mechanisms"}
-# Lists that mean the same in any order, and what orders them here.
+# The sort keys for lists whose order does not matter.
 ORDERED_BY = ("GroupId", "MemberId", "TopicName", "Topic", "Name", "ResourceName", "TopicId", "ApiKey", "Partition", "PartitionIndex", "Index", "NodeId", "BrokerId",
               "User", "Mechanism", "EntityType", "Entity", "Key", "Feature", "PartitionId", "ProducerId")
 
 
 class Session:
-    """`ask` is one checked step. Whatever else a case does is only preparation and is not compared."""
+    """Each `check` or `record` is one compared step. Everything else is setup and is not compared."""
 
     def __init__(self, broker, prefix):
         self.broker, self.prefix, self.steps = broker, prefix, []
         self.names, self.symbols, self.open = {ZERO_ID: "(no id)"}, {}, []
         self.main = None
-        # Whether the words of messages are compared; ids in them have names.
-        self.words_count = False
+        # Whether error messages are compared. Ids in them are replaced by symbolic names.
+        self.compare_messages = False
 
-    # What a case asks.
+    # Compared steps.
 
-    def ask(self, name, version, body=b"", note="", wire=None, pick=None, ordered=False, patience=None, **how):
-        """Sends a request and records the answer; returns it as it came. `pick` narrows what is compared."""
+    def check(self, name, version, body=b"", note="", wire=None, pick=None, ordered=False, timeout=None, **how):
+        """Sends a request, records the response and returns it unmodified. `pick` selects what to compare."""
         wire = wire or self.wire()
         wire.request(name, version, body, **how)
-        answer = wire.answer(name, version, patience)
-        kept = pick(answer) if pick and isinstance(answer, dict) else answer
-        asked = body.hex()[:400] if isinstance(body, bytes) else printable(body)
-        self.record(f"{name} v{version} {note}".strip(), asked, kept, ordered)
-        if isinstance(answer, str) and wire is self.main:
+        response = wire.response(name, version, timeout)
+        kept = pick(response) if pick and isinstance(response, dict) else response
+        requested = body.hex()[:400] if isinstance(body, bytes) else printable(body)
+        self.record(f"{name} v{version} {note}".strip(), requested, kept, ordered)
+        if isinstance(response, str) and wire is self.main:
             self.main = None
-        return answer
+        return response
 
-    def record(self, label, asked, answer, ordered=False):
-        self.steps.append((label, asked, self._plain(answer, ordered)))
+    def record(self, label, requested, response, ordered=False):
+        self.steps.append((label, requested, self._normalize(response, ordered)))
 
     def timed(self, started, wait_ms):
-        """Whether an answer came at once or only after the wait it was allowed."""
+        """Records whether the response came immediately or only after `wait_ms`."""
         self.record(f"waited {wait_ms} ms?", "", "yes" if time.monotonic() - started >= wait_ms / 1000 * 0.9 else "no")
 
-    # What a case needs.
+    # Setup.
 
     def wire(self):
         if self.main is None:
             self.main = self.connect()
         return self.main
 
-    def connect(self, patience=10.0, source=None):
-        wire = Wire(self.broker.address, self.broker.schemas, patience, source)
+    def connect(self, timeout=10.0, source=None):
+        wire = Wire(self.broker.address, self.broker.schemas, timeout, source)
         self.open.append(wire)
         return wire
 
-    def quietly(self, name, version, body):
-        """An answer that is no part of the comparison."""
+    def call(self, name, version, body):
+        """Sends a request whose response is not compared."""
         wire = self.wire()
         wire.request(name, version, body)
-        answer = wire.answer(name, version)
-        if isinstance(answer, str):
+        response = wire.response(name, version)
+        if isinstance(response, str):
             self.main = None
-            raise RuntimeError(f"{name} v{version}: {answer}")
-        return answer
+            raise RuntimeError(f"{name} v{version}: {response}")
+        return response
 
-    def ask_elsewhere(self, name, version, body):
-        """An unchecked request over a connection of its own, for use beside one that waits."""
+    def call_elsewhere(self, name, version, body):
+        """Like `call`, on a new connection, for use while another request is waiting."""
         wire = Wire(self.broker.address, self.broker.schemas)
         wire.request(name, version, body)
-        wire.answer(name, version)
+        wire.response(name, version)
         wire.close()
 
     def name(self, text):
         return f"{self.prefix}{text}"
 
     def topic(self, text="t", partitions=1, **configs):
-        """A new topic with leaders for all its partitions; underscores in config names stand for dots."""
+        """Creates a topic and waits for its leaders. Underscores in config names stand for dots."""
         name = self.name(text)
-        # The oldest records here would otherwise go away while they are looked at.
+        # Otherwise retention would delete the test records, whose timestamps are old.
         configs.setdefault("retention_ms", -1)
         wanted = [{"Name": key.replace("_", "."), "Value": str(value)} for key, value in configs.items()]
         topic = {"Name": name, "NumPartitions": partitions, "ReplicationFactor": 1, "Configs": wanted}
-        made = self.quietly("CreateTopics", 5, {"Topics": [topic], "timeoutMs": 30000})
+        made = self.call("CreateTopics", 5, {"Topics": [topic], "timeoutMs": 30000})
         if made["Topics"][0]["ErrorCode"]:
             raise RuntimeError(f"{name}: {made['Topics'][0]}")
-        self.leaders(name, partitions)
+        self.await_leaders(name, partitions)
         return name
 
-    def leaders(self, name, partitions):
+    def await_leaders(self, name, partitions):
         deadline = time.monotonic() + 15
         while time.monotonic() < deadline:
             found = self.describe(name)
@@ -113,19 +113,19 @@ class Session:
         raise RuntimeError(f"{name} has no leaders")
 
     def leads(self, name, partitions):
-        """Metadata may know of a leader before that leader does."""
-        asked = [{"PartitionIndex": at, "Timestamp": -1} for at in range(partitions)]
-        answer = self.quietly("ListOffsets", 5, {"ReplicaId": -1, "Topics": [{"Name": name, "Partitions": asked}]})
-        return not any(part["ErrorCode"] for part in answer["Topics"][0]["Partitions"])
+        """Metadata may name a leader before that broker has become the leader."""
+        requested = [{"PartitionIndex": at, "Timestamp": -1} for at in range(partitions)]
+        response = self.call("ListOffsets", 5, {"ReplicaId": -1, "Topics": [{"Name": name, "Partitions": requested}]})
+        return not any(part["ErrorCode"] for part in response["Topics"][0]["Partitions"])
 
-    def gone(self, name):
+    def await_deletion(self, name):
         deadline = time.monotonic() + 15
         while self.describe(name)["ErrorCode"] != 3 and time.monotonic() < deadline:
             time.sleep(0.02)
 
     def describe(self, name):
-        answer = self.quietly("Metadata", 12, {"Topics": [{"Name": name}], "AllowAutoTopicCreation": False})
-        return answer["Topics"][0]
+        response = self.call("Metadata", 12, {"Topics": [{"Name": name}], "AllowAutoTopicCreation": False})
+        return response["Topics"][0]
 
     def topic_id(self, name):
         found = self.describe(name)["TopicId"]
@@ -135,36 +135,36 @@ class Session:
     def fill(self, topic, *raw_batches, partition=0):
         """Appends one batch a request, as clients do."""
         for raw in raw_batches:
-            answer = self.quietly("Produce", 8, produce_body(topic, raw, partition))
-            error = answer["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
+            response = self.call("Produce", 8, produce_body(topic, raw, partition))
+            error = response["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
             if error:
                 raise RuntimeError(f"{topic}-{partition}: error {error}")
 
     def new_group(self, text="g"):
-        """A name for a group whose coordinator is there."""
+        """Returns a group id whose coordinator is ready."""
         group = self.name(text)
-        self.group_is_there(group)
+        self.await_coordinator(group)
         return group
 
-    def group_is_there(self, group):
-        """Kafka makes the topic of groups, and reads it, when it is first asked."""
-        ready = lambda: self.quietly("FindCoordinator", 3, {"Key": group, "KeyType": 0})["ErrorCode"] == 0 and self.quietly("DescribeGroups", 0, {"Groups": [group]})["Groups"][0]["ErrorCode"] == 0
+    def await_coordinator(self, group):
+        """Kafka creates and loads __consumer_offsets on the first FindCoordinator."""
+        ready = lambda: self.call("FindCoordinator", 3, {"Key": group, "KeyType": 0})["ErrorCode"] == 0 and self.call("DescribeGroups", 0, {"Groups": [group]})["Groups"][0]["ErrorCode"] == 0
         self.until(ready)
 
-    def until(self, condition, patience=15, pause=0.02):
-        deadline = time.monotonic() + patience
+    def until(self, condition, timeout=15, pause=0.02):
+        deadline = time.monotonic() + timeout
         while not condition():
             if time.monotonic() > deadline:
-                raise RuntimeError("waited in vain")
+                raise RuntimeError("timed out waiting for a condition")
             time.sleep(pause)
 
     def producer_id(self):
-        """Brokers get ids in blocks, and have none while they wait for one."""
+        """Retries, because a broker has no producer ids until it has been allocated a block."""
         found = []
-        def ask():
-            found[:] = [self.quietly("InitProducerId", 4, {"TransactionalId": None, "TransactionTimeoutMs": 60000})]
+        def attempt():
+            found[:] = [self.call("InitProducerId", 4, {"TransactionalId": None, "TransactionTimeoutMs": 60000})]
             return not found[0]["ErrorCode"]
-        self.until(ask)
+        self.until(attempt)
         return found[0]["ProducerId"]
 
     def symbol(self, kind, value):
@@ -175,25 +175,25 @@ class Session:
         for wire in self.open:
             wire.close()
 
-    # How an answer is made comparable.
+    # Normalization.
 
-    def _plain(self, value, ordered, key=None):
+    def _normalize(self, value, ordered, key=None):
         if isinstance(value, dict):
-            if value.get("Name") in OF_THIS_RUN and "ConfigSource" in value:
+            if value.get("Name") in RUN_SPECIFIC and "ConfigSource" in value:
                 value = {**value, "Value": "(of this run)", "ConfigSource": 0, "Synonyms": []}
-            return {name: self._plain(inner, ordered, name) for name, inner in value.items()}
+            return {name: self._normalize(inner, ordered, name) for name, inner in value.items()}
         if isinstance(value, list):
             value = sorted(value) if key in SETS else value
-            out = [self._plain(inner, ordered, key) for inner in value]
+            out = [self._normalize(inner, ordered, key) for inner in value]
             return out if ordered or not all(isinstance(inner, dict) for inner in out) else sorted(out, key=rank)
         if isinstance(value, bytes):
-            return [self._plain(found, True) for found in batches.view(value)] if key == "Records" else value.hex()
+            return [self._normalize(found, True) for found in batches.view(value)] if key == "Records" else value.hex()
         if key == "FinalizedFeaturesEpoch" and value >= 0:
             return "(some)"
         if key in TEXTS and value not in (None, ""):
             return "(some)"
         if key in MESSAGES and value not in (None, ""):
-            return self._named(value) if self.words_count else "(a message)"
+            return self._named(value) if self.compare_messages else "(a message)"
         if key in NODES and value == self.broker.node_id:
             return "(this node)"
         if key == "TopicId":
@@ -202,7 +202,7 @@ class Session:
             return self.symbol("session", value)
         if key in ("ProducerId", "producer_id") and value not in (-1, None):
             return self.symbol("producer", value)
-        if key in MEMBERS and isinstance(value, str) and MADE_UP.search(value):
+        if key in MEMBERS and isinstance(value, str) and GENERATED_ID.search(value):
             return self.symbol("member", value)
         if key in TIMES and abs(value - time.time() * 1000) < 3_600_000:
             return "(now)"
@@ -234,5 +234,5 @@ def fetch_body(topic, offset=0, partition=0, **more):
     return {"MaxWaitMs": 0, "MinBytes": 0, "MaxBytes": 1 << 24, "Topics": [{name: topic, "Partitions": [part]}], **more}
 
 
-def is_gone(answer):
-    return answer in (CLOSED, SILENT)
+def is_gone(response):
+    return response in (CLOSED, SILENT)

@@ -1,27 +1,27 @@
-"""A connection to a broker, byte by byte: what goes out, what comes back, and whether it hangs up."""
+"""A raw connection to a broker, which reports responses, timeouts and disconnects."""
 import socket
 import struct
 
-CLOSED, SILENT = "(the connection is closed)", "(no answer)"
+CLOSED, SILENT = "(the connection is closed)", "(no response)"
 
 
 class Wire:
-    def __init__(self, address, schemas, patience=10.0, source=None):
+    def __init__(self, address, schemas, timeout=10.0, source=None):
         host, port = address.rsplit(":", 1)
         self.schemas, self.correlation = schemas, 0
         self.socket = socket.create_connection((host, int(port)), 5, source and (source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket.settimeout(patience)
+        self.socket.settimeout(timeout)
 
     def close(self):
         self.socket.close()
 
     def send(self, raw):
-        """Bytes as they are, no length in front."""
+        """Sends bytes without a length prefix."""
         try:
             self.socket.sendall(raw)
         except OSError:
-            pass                                        # The answer, or its absence, tells.
+            pass                                        # The next receive reports the failure.
 
     def send_frame(self, raw):
         self.send(struct.pack(">i", len(raw)) + raw)
@@ -32,10 +32,10 @@ class Wire:
         text = struct.pack(">h", -1) if raw is None else struct.pack(">h", len(raw)) + raw
         return struct.pack(">hhi", key, version, self.correlation) + text + (b"\0" if flexible else b"")
 
-    def receive(self, patience=None):
-        """One frame after its correlation id, as (correlation id, bytes), or how the wait ended."""
-        if patience is not None:
-            self.socket.settimeout(patience)
+    def receive(self, timeout=None):
+        """Returns the next frame as (correlation id, body), or CLOSED or SILENT."""
+        if timeout is not None:
+            self.socket.settimeout(timeout)
         try:
             head = self._exactly(4)
             raw = head and self._exactly(struct.unpack(">i", head)[0])
@@ -55,23 +55,23 @@ class Wire:
         return bytes(out)
 
     def request(self, name, version, body, client="oracle", extra=b"", as_version=None):
-        """Sends a request by its schema. `as_version` writes the body in one version and claims another."""
+        """Encodes and sends a request. `as_version` encodes the body in another version than the header's."""
         message = self.schemas[name + "Request"]
         written = version if as_version is None else as_version
         raw = body if isinstance(body, bytes) else message.encode(body, written)
         self.send_frame(self.header(message.key, version, message.is_flexible(version), client) + raw + extra)
         return self.correlation
 
-    def answer(self, name, version, patience=None):
-        got = self.receive(patience)
+    def response(self, name, version, timeout=None):
+        got = self.receive(timeout)
         if isinstance(got, str):
             return got
         correlation, raw = got
         message = self.schemas[name + "Response"]
-        # ApiVersions never has a flexible header: a client that does not know us yet must be able to read it.
+        # The ApiVersions response header is never flexible, so that any client can parse it.
         tags = message.is_flexible(version) and name != "ApiVersions"
         if correlation != self.correlation:
-            return f"(correlation {correlation}, {self.correlation} was asked)"
+            return f"(correlation {correlation}, expected {self.correlation})"
         try:
             return message.decode(raw[1:] if tags else raw, version)
         except (ValueError, UnicodeDecodeError, IndexError) as error:

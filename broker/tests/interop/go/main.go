@@ -1,4 +1,8 @@
-// franz-go.   go run . HOST:PORT     Partitions are assigned here; go run . member name=value ... is a member of a group; go run . transform HOST:PORT INPUT OUTPUT copies in transactions.
+// The franz-go checks.
+//
+//   go run . HOST:PORT                          checks with manually assigned partitions
+//   go run . member name=value ...              a group member
+//   go run . transform HOST:PORT INPUT OUTPUT   copies records in transactions
 package main
 
 import (
@@ -17,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Content as it is compared: a nil slice and an empty one are not the same on the wire.
+// A record in comparable form. Nil and empty slices differ on the wire.
 type record struct {
 	partition  int32
 	key, value []byte
@@ -69,7 +73,7 @@ func main() {
 	check("read from the end", fromTheEnd)
 	check("read from an offset and a timestamp", fromAnOffset)
 	check("offsets listed", offsets)
-	check("a topic deleted and made again", deleted)
+	check("a topic deleted and recreated", deleted)
 	check("records deleted", recordsDeleted)
 	check("partitions added", partitionsAdded)
 	check("configs described and changed", configs)
@@ -84,7 +88,7 @@ func main() {
 	}
 }
 
-// A broken check panics with what it found; that is reported and the next one goes on.
+// A failed check panics. The panic is reported, and the next check runs.
 func check(what string, run func(context.Context)) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
@@ -119,7 +123,7 @@ func open(options ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// Records of every awkward shape, spread over the partitions.
+// Edge-case records, spread over the partitions.
 func samples(count int, partitions int32) []record {
 	shapes := []record{
 		{key: []byte("key"), value: []byte("value")}, {value: []byte("no key")}, {key: []byte("tombstone")}, {key: []byte("empty"), value: []byte{}},
@@ -169,7 +173,7 @@ func produce(ctx context.Context, name string, records []record, options ...kgo.
 	return client.ProduceSync(ctx, out...).FirstErr()
 }
 
-// Every other one is aborted; who reads sees committed records only.
+// Every second transaction is aborted, and the consumer sees only committed records.
 func transactions(ctx context.Context) {
 	name := topic(ctx, "transactions", 2, nil)
 	sent, wanted := samples(60, 2), []record{}
@@ -395,7 +399,7 @@ func configs(ctx context.Context) {
 	if err == nil {
 		err = changed[0].Err
 	}
-	// A broker that does not offer the API is not held to it.
+	// Skipped for a broker that does not advertise the API.
 	if err != nil && strings.Contains(err.Error(), "broker is too old") {
 		return
 	}

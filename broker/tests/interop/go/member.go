@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A member of a group; groups.py says what it is asked and what it prints.
+// A group member. See groups.py for its options and output.
 func member(options map[string]string) {
 	if options["admin"] != "" {
 		fmt.Println(groupAdmin(options))
@@ -25,15 +25,15 @@ func member(options map[string]string) {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
-		// A line, or the end of whoever started this, ends it.
+		// Stop on a line of input, or when the parent exits.
 		bufio.NewReader(os.Stdin).ReadString('\n')
 		stop()
 	}()
-	say := func(format string, words ...any) {
-		// One write a line, so that the lines of many members on one pipe stay whole.
+	emit := func(format string, words ...any) {
+		// One write per line keeps the lines of many members on a pipe intact.
 		os.Stdout.WriteString(options["name"] + " " + fmt.Sprintf(format, words...) + "\n")
 	}
-	client := joined(options, owning(say))
+	client := joined(options, owning(emit))
 	for ctx.Err() == nil {
 		fetches := client.PollRecords(ctx, 100)
 		for _, problem := range fetches.Errors() {
@@ -41,7 +41,7 @@ func member(options map[string]string) {
 				must(problem.Err)
 			}
 		}
-		fetches.EachRecord(func(r *kgo.Record) { say("read %d %d %s", r.Partition, r.Offset, r.Value) })
+		fetches.EachRecord(func(r *kgo.Record) { emit("read %d %d %s", r.Partition, r.Offset, r.Value) })
 		switch options["commits"] {
 		case "sync":
 			tolerate(client.CommitUncommittedOffsets(context.Background()))
@@ -53,17 +53,17 @@ func member(options map[string]string) {
 		client.AllowRebalance()
 	}
 	if options["commits"] == "async" {
-		// What was sent last may be under way still.
+		// The last commit may still be in flight.
 		tolerate(client.CommitUncommittedOffsets(context.Background()))
 	}
 	client.CloseAllowingRebalance()
-	say("end")
+	emit("end")
 }
 
-// Keeps what is owned, and tells of changes.
-func owning(say func(string, ...any)) func(bool, map[string][]int32) {
+// Tracks the owned partitions and prints changes.
+func owning(emit func(string, ...any)) func(bool, map[string][]int32) {
 	var lock sync.Mutex
-	owned, told := map[int32]bool{}, "?"
+	owned, reported := map[int32]bool{}, "?"
 	return func(gained bool, changed map[string][]int32) {
 		lock.Lock()
 		defer lock.Unlock()
@@ -85,9 +85,9 @@ func owning(say func(string, ...any)) func(bool, map[string][]int32) {
 		for at, place := range places {
 			words[at] = strconv.Itoa(place)
 		}
-		if now := strings.Join(words, ","); now != told {
-			told = now
-			say("assigned %s", now)
+		if now := strings.Join(words, ","); now != reported {
+			reported = now
+			emit("assigned %s", now)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func joined(options map[string]string, changed func(bool, map[string][]int32)) *
 	must(err)
 	lost := func(_ context.Context, _ *kgo.Client, places map[string][]int32) { changed(false, places) }
 	revoked := func(ctx context.Context, client *kgo.Client, places map[string][]int32) {
-		// The client's own does this; it is not asked when there is another.
+		// The client's default callback does this, but is replaced by ours.
 		if options["commits"] == "auto" {
 			tolerate(client.CommitMarkedOffsets(ctx))
 		}
@@ -128,7 +128,7 @@ func joined(options map[string]string, changed func(bool, map[string][]int32)) *
 	return client
 }
 
-// Who is too late reads it again.
+// If the commit is too late, the records are read again.
 func tolerate(err error) {
 	for _, late := range []*kerr.Error{kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID, kerr.StaleMemberEpoch, kerr.FencedMemberEpoch} {
 		if errors.Is(err, late) {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// As python/security.py has it.
+// See python/security.py.
 func security() []kgo.Opt {
 	var options []kgo.Opt
 	protocol, name, password := os.Getenv("SECURITY"), os.Getenv("SASL_USER"), os.Getenv("PASSWORD")

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Copies records in transactions; transform.py says what is printed.
+// Copies records in transactions. See transform.py for the output.
 func transform(address, input, output string) {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
@@ -19,7 +19,7 @@ func transform(address, input, output string) {
 	}()
 	for ctx.Err() == nil {
 		if err := copied(ctx, address, input, output); err != nil {
-			fmt.Printf("anew %q\n", err.Error())
+			fmt.Printf("restarting %q\n", err.Error())
 			time.Sleep(50 * time.Millisecond)
 		}
 	}
@@ -32,8 +32,8 @@ func copied(ctx context.Context, address, input, output string) error {
 		return err
 	}
 	defer session.Close()
-	// Otherwise it introduces itself with its first record, and until then nobody aborts what it left open when it was here before: the
-	// group's offsets wait for that, and so would it.
+	// Initialize the producer id now instead of on the first record. That aborts a transaction left open by the
+	// previous run, which would block fetching the group's offsets.
 	if _, _, err := session.Client().ProducerID(ctx); err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func copied(ctx context.Context, address, input, output string) error {
 		fetches.EachRecord(func(r *kgo.Record) {
 			session.Produce(context.Background(), &kgo.Record{Topic: output, Partition: r.Partition, Key: r.Key, Value: r.Value}, failure.Promise())
 		})
-		// What was read is read again if this does not commit.
+		// Unless the transaction commits, the records are read again.
 		isCommitted, err := session.End(context.Background(), kgo.TransactionEndTry(failure.Err() == nil && at%10 != 0))
 		if err != nil {
 			return err

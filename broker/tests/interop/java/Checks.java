@@ -2,15 +2,15 @@ import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** One line a check. `client` names who is checked. */
+/** Runs checks and prints one line for each, labeled with `client`. */
 class Checks {
     static final AtomicInteger failed = new AtomicInteger();
     static String client;
 
     interface Check { void run() throws Exception; }
 
-    /** Checks that wait most of their time, some at once. */
-    static final class Several {
+    /** Runs checks that mostly wait, several at a time. */
+    static final class ConcurrentChecks {
         private final Map<String, Check> checks = new LinkedHashMap<>();
 
         void add(String what, Check check) { checks.put(what, check); }
@@ -24,20 +24,20 @@ class Checks {
     }
 
     static void check(String what, Check check) {
-        long began = System.currentTimeMillis();
+        long started = System.currentTimeMillis();
         String line;
         try {
             check.run();
-            line = String.format("ok   %s: %s (%.1f s)", client, what, (System.currentTimeMillis() - began) / 1000.0);
+            line = String.format("ok   %s: %s (%.1f s)", client, what, (System.currentTimeMillis() - started) / 1000.0);
         } catch (Throwable error) {
             failed.incrementAndGet();
-            line = String.format("FAIL %s: %s: %s", client, what, told(error));
+            line = String.format("FAIL %s: %s: %s", client, what, describe(error));
         }
         System.out.println(line.replace('\n', ' '));
     }
 
-    /** The error, what caused it, and where in these files it came up. */
-    private static String told(Throwable error) {
+    /** Describes an error with its cause and its location in the suite. */
+    private static String describe(Throwable error) {
         Throwable cause = error instanceof ExecutionException && error.getCause() != null ? error.getCause() : error;
         var lines = Arrays.stream(error.getStackTrace()).filter(frame -> frame.getFileName() != null && frame.getModuleName() == null && !frame.getClassName().contains("."))
             .filter(frame -> !frame.getClassName().equals("Checks")).limit(3).map(frame -> frame.getFileName() + ":" + frame.getLineNumber()).toList();
@@ -52,8 +52,8 @@ class Checks {
 
     interface Found { Object now() throws Exception; }
 
-    /** Waits for it; a busy machine is given much time. */
-    static void becomes(Found found, Object wanted, String what) throws Exception {
+    /** Polls until the value is as wanted, with a timeout that suits a busy host. */
+    static void eventually(Found found, Object wanted, String what) throws Exception {
         long end = System.nanoTime() + TimeUnit.SECONDS.toNanos(90);
         while (true) {
             Object now = found.now();
@@ -63,7 +63,7 @@ class Checks {
         }
     }
 
-    /** It fails with just this type, be it thrown or the cause of a future's failure. */
+    /** Expects exactly this exception type, thrown directly or as the cause of a failed future. */
     static void fails(Class<?> wanted, Check check) throws Exception {
         try {
             check.run();

@@ -12,9 +12,11 @@ import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThr
 import org.apache.kafka.streams.kstream.*;
 
 /**
- * Kafka Streams, exactly once, on a broker that somebody kills until a file is there.   java -cp CLASSES:'JARS/*' ExactlyOnce HOST:PORT FILE
+ * Exactly-once Kafka Streams, on a broker that is killed repeatedly until FILE exists.
  *
- * Each word's count goes up by one with each time that it is written, and each count is in the output once.
+ *   java -cp CLASSES:'JARS/*' ExactlyOnce HOST:PORT FILE
+ *
+ * Each occurrence of a word increases its count by one, and each count appears in the output once.
  */
 public class ExactlyOnce extends Checks {
     static final int PARTITIONS = 3;
@@ -23,18 +25,18 @@ public class ExactlyOnce extends Checks {
 
     public static void main(String[] args) throws Exception {
         client = "exactly-once";
-        var folder = Files.createTempDirectory("exactly-once");
-        check("words are counted once while the broker is killed", () -> counted(args[0], Path.of(args[1]), folder));
-        try (var files = Files.walk(folder)) { files.sorted(Comparator.reverseOrder()).forEach(file -> file.toFile().delete()); }
+        var directory = Files.createTempDirectory("exactly-once");
+        check("words are counted once while the broker is killed", () -> counted(args[0], Path.of(args[1]), directory));
+        try (var files = Files.walk(directory)) { files.sorted(Comparator.reverseOrder()).forEach(file -> file.toFile().delete()); }
         end();
     }
 
-    static void counted(String address, Path over, Path folder) throws Exception {
+    static void counted(String address, Path over, Path directory) throws Exception {
         try (var admin = Admin.create(Map.of("bootstrap.servers", address))) {
             admin.createTopics(Stream.of("lines", "counts").map(name -> new NewTopic(name, Optional.of(PARTITIONS), Optional.empty())).toList()).all().get();
         }
-        var streams = new KafkaStreams(topology(), settings(address, folder));
-        // After an error that it cannot mend by itself a thread begins anew.
+        var streams = new KafkaStreams(topology(), settings(address, directory));
+        // Replace a stream thread after an unrecoverable error.
         streams.setUncaughtExceptionHandler(error -> StreamThreadExceptionResponse.REPLACE_THREAD);
         streams.start();
         feed(address, over);
@@ -54,9 +56,9 @@ public class ExactlyOnce extends Checks {
         return builder.build();
     }
 
-    static Properties settings(String address, Path folder) {
+    static Properties settings(String address, Path directory) {
         var settings = new Properties();
-        settings.putAll(Map.of("application.id", "exact", "bootstrap.servers", address, "state.dir", folder.toString(), "processing.guarantee", "exactly_once_v2", "commit.interval.ms", 100, "num.stream.threads", 2,
+        settings.putAll(Map.of("application.id", "exact", "bootstrap.servers", address, "state.dir", directory.toString(), "processing.guarantee", "exactly_once_v2", "commit.interval.ms", 100, "num.stream.threads", 2,
             "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class, "auto.offset.reset", "earliest", "statestore.cache.max.bytes", 0));
         settings.putAll(Map.of("consumer.session.timeout.ms", 6000, "consumer.heartbeat.interval.ms", 300, "transaction.timeout.ms", 10_000, "reconnect.backoff.max.ms", 200, "repartition.purge.interval.ms", 1000));
         return settings;
@@ -77,7 +79,7 @@ public class ExactlyOnce extends Checks {
         }
     }
 
-    /** By word, the counts in the order in which committed readers get them. */
+    /** Returns each word's counts, in the order in which a read_committed consumer sees them. */
     static Map<String, List<Long>> read(String address, long words) {
         var found = new TreeMap<String, List<Long>>();
         var settings = Map.<String, Object>of("bootstrap.servers", address, "isolation.level", "read_committed");
@@ -92,7 +94,7 @@ public class ExactlyOnce extends Checks {
                     count++;
                 }
             }
-            // Nothing may follow.
+            // No further records may follow.
             reader.poll(Duration.ofSeconds(1)).forEach(record -> found.get(record.key()).add(record.value()));
         }
         return found;

@@ -14,7 +14,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.*;
 import org.apache.kafka.common.utils.internals.Exit;
 
-/** Apache Kafka's own tools for groups, called as the shell would call them but in one JVM.   java -cp CLASSES:'JARS/*' GroupTools HOST:PORT */
+/** Apache Kafka's consumer group tools, run in one JVM: java -cp CLASSES:'JARS/*' GroupTools HOST:PORT */
 public class GroupTools extends Checks {
     static final String TOOLS = "org.apache.kafka.tools.";
     static String address, prefix;
@@ -42,7 +42,7 @@ public class GroupTools extends Checks {
 
     static final class Exited extends RuntimeException {}
 
-    /** What a tool prints, blanks run together; it may end by itself or by an exit. */
+    /** Returns a tool's output with whitespace collapsed. The tool may return or call exit. */
     static List<String> tool(String name, String... args) throws Exception {
         var all = new ArrayList<>(List.of("--bootstrap-server", address));
         all.addAll(List.of(args));
@@ -93,7 +93,7 @@ public class GroupTools extends Checks {
 
     static String state(String group) throws Exception { return admin.describeConsumerGroups(List.of(group)).all().get().get(group).groupState().toString(); }
 
-    /** A tool as a process, which tells what happens in lines of JSON. */
+    /** A tool in its own process, which prints events as lines of JSON. */
     static final class Verifiable implements AutoCloseable {
         final Process process;
         final List<JsonNode> events = new CopyOnWriteArrayList<>();
@@ -115,7 +115,7 @@ public class GroupTools extends Checks {
             try (var lines = new BufferedReader(new InputStreamReader(process.getInputStream(), StandardCharsets.UTF_8))) {
                 for (String line = lines.readLine(); line != null; line = lines.readLine()) events.add(json.readTree(line));
             } catch (IOException killed) {
-                // Its last line may be cut short.
+                // The last line may be truncated.
             }
         }
 
@@ -142,7 +142,7 @@ public class GroupTools extends Checks {
             listener.join();
         }
 
-        /** As the shell's kill; destroy() of a process would close its output too. */
+        /** Sends a signal like the shell's kill. Process.destroy() would also close the output. */
         void stop() throws Exception {
             process.toHandle().destroy();
             finish();
@@ -161,29 +161,29 @@ public class GroupTools extends Checks {
         String topic = topic("verifiable-" + protocol, 3), group = topic;
         try (var writer = new Verifiable("VerifiableProducer", "--topic", topic, "--max-messages", "2000", "--throughput", "-1", "--acks", "-1", "--repeating-keys", "50")) {
             writer.finish();
-            var told = writer.named("tool_data").get(0);
-            same(told.get("sent") + " " + told.get("acked") + " " + writer.named("producer_send_success").size(), "2000 2000 2000", "sent and acknowledged");
+            var totals = writer.named("tool_data").get(0);
+            same(totals.get("sent") + " " + totals.get("acked") + " " + writer.named("producer_send_success").size(), "2000 2000 2000", "sent and acknowledged");
         }
         var ends = admin.listOffsets(IntStream.range(0, 3).boxed().collect(Collectors.toMap(at -> new TopicPartition(topic, at), at -> OffsetSpec.latest()))).all().get();
         same(ends.values().stream().mapToLong(end -> end.offset()).sum(), 2000L, "records");
         Map<Integer, Long> wanted = new TreeMap<>();
         ends.forEach((place, end) -> wanted.put(place.partition(), end.offset()));
         try (var first = consumer(protocol, topic, group)) {
-            becomes(first::count, 2000L, "records read");
-            becomes(() -> committed(group), wanted, "committed");
+            eventually(first::count, 2000L, "records read");
+            eventually(() -> committed(group), wanted, "committed");
             wanted.forEach((partition, end) -> same(first.read().get(partition), List.of(0L, end - 1), "read of " + partition));
         }
         for (int partition = 0; partition < 3; partition++) produce(topic, partition, 100, System.currentTimeMillis());
-        // The dead one's partitions come free when its session is over.
+        // The killed member's partitions are reassigned when its session expires.
         try (var second = consumer(protocol, topic, group)) {
-            becomes(second::count, 300L, "records read after the kill");
+            eventually(second::count, 300L, "records read after the kill");
             wanted.forEach((partition, end) -> same(second.read().get(partition), List.of(end, end + 99), "read of " + partition + " after the kill"));
             wanted.replaceAll((partition, end) -> end + 100);
-            becomes(() -> committed(group), wanted, "committed after the kill");
+            eventually(() -> committed(group), wanted, "committed after the kill");
             second.stop();
             same(second.named("shutdown_complete").size(), 1, "it stops in order");
         }
-        becomes(() -> state(group), "Empty", "state");
+        eventually(() -> state(group), "Empty", "state");
     }
 
     static void described(String protocol) throws Exception {
@@ -192,8 +192,8 @@ public class GroupTools extends Checks {
         int id = admin.describeCluster().nodes().get().iterator().next().id();
         for (int partition = 0; partition < 2; partition++) produce(topic, partition, 10 + partition, System.currentTimeMillis());
         try (var member = new Verifiable("VerifiableConsumer", "--topic", topic, "--group-id", group, "--group-protocol", protocol, "--reset-policy", "earliest", "--group-instance-id", "here")) {
-            becomes(() -> committed(group), Map.of(0, 10L, 1, 11L), "committed");
-            becomes(() -> state(group), "Stable", "state");
+            eventually(() -> committed(group), Map.of(0, 10L, 1, 11L), "committed");
+            eventually(() -> state(group), "Stable", "state");
             holds(groups("--list"), group);
             holds(groups("--list", "--state", "--type"), group + " " + type + " Stable");
             holds(groups("--list", "--state", "stable"), group + " Stable");
@@ -215,7 +215,7 @@ public class GroupTools extends Checks {
             holds(tool("GroupsCommand", "--list", "--group-type", protocol), group + " " + type + " consumer");
             same(tool("GroupsCommand", "--list", "--group-type", protocol.equals("classic") ? "consumer" : "classic").contains(group + " " + type + " consumer"), false, "listed among the other type");
             holds(tool("GroupsCommand", "--list", "--protocol", "consumer"), group + " " + type + " consumer");
-            // Nothing may be changed under a member.
+            // The offsets of a group with active members cannot be changed.
             holds(groups("--reset-offsets", "--group", group, "--all-topics", "--to-earliest", "--execute"), "Error: Assignments can only be reset if the group '" + group + "' is inactive, but the current state is Stable.");
             matches(groups("--delete", "--group", group), ".*" + group + ".*GroupNotEmptyException.*");
             matches(groups("--delete-offsets", "--group", group, "--topic", topic), topic + " 0 Error: .*subscribed.*");
@@ -233,7 +233,7 @@ public class GroupTools extends Checks {
             produce(topic, partition, 10, now);
         }
         produce(other, 0, 5, now);
-        // One without members and offsets is made by this.
+        // This creates a group that has no members or offsets yet.
         resets(group, topic, "--to-earliest", 0, 0);
         resets(group, topic, "--to-latest", 20, 20);
         resets(group, topic, "--to-offset 7", 7, 7);
@@ -258,15 +258,15 @@ public class GroupTools extends Checks {
         same(committed(group), Map.of(0, 13L, 1, 14L), "committed after a dry run");
         holds(groups("--reset-offsets", "--group", group, "--topic", other, "--to-latest", "--execute"), group + " " + other + " 0 5");
         same(groups("--reset-offsets", "--group", group, "--all-topics", "--to-earliest", "--execute").size(), 4, "lines for all topics: a head and three partitions");
-        // A consumer of either protocol goes on there.
+        // A consumer of either protocol resumes from the new offsets.
         for (String protocol : List.of("classic", "consumer")) {
             groups("--reset-offsets", "--group", group, "--topic", topic, "--to-offset", "18", "--execute");
             try (var member = consumer(protocol, topic, group)) {
-                becomes(member::count, 4L, "records read from there");
+                eventually(member::count, 4L, "records read from there");
                 same(member.read(), Map.of(0, List.of(18L, 19L), 1, List.of(18L, 19L)), "read from there");
                 member.stop();
             }
-            becomes(() -> state(group), "Empty", "state");
+            eventually(() -> state(group), "Empty", "state");
         }
     }
 
@@ -279,7 +279,7 @@ public class GroupTools extends Checks {
         var planned = groups(args.toArray(String[]::new));
         same(admin.listGroups().all().get().stream().anyMatch(listing -> listing.groupId().equals(group)) ? committed(group) : Map.of(), before, how + ", dry");
         args.set(args.size() - 1, "--execute");
-        same(new TreeSet<>(groups(args.toArray(String[]::new))), new TreeSet<>(planned), how + ", what is told");
+        same(new TreeSet<>(groups(args.toArray(String[]::new))), new TreeSet<>(planned), how + ", output");
         same(committed(group), Map.of(0, first, 1, second), how);
     }
 
@@ -289,7 +289,7 @@ public class GroupTools extends Checks {
         holds(groups("--delete-offsets", "--group", group, "--topic", topic + ":1"), topic + " 1 Successful");
         same(committed(group), Map.of(0, 0L, 2, 0L), "offsets left");
         holds(groups("--delete-offsets", "--group", group, "--topic", topic), topic + " 2 Successful");
-        // A simple group has nothing else.
+        // A simple group has only offsets.
         same(admin.listGroups().all().get().stream().anyMatch(listing -> listing.groupId().equals(group)), true, "it is there without offsets");
         matches(groups("--delete", "--group", group, "--group", second), "Deletion of requested consumer groups \\(.*\\) was successful\\.");
         matches(groups("--delete", "--group", second), ".*" + second + ".*GroupIdNotFoundException.*");

@@ -13,9 +13,12 @@ import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.serialization.*;
 
 /**
- * Apache Kafka's own client in consumer groups of both protocols.   java -cp CLASSES:'JARS/*' Groups HOST:PORT
+ * Apache Kafka's Java client in consumer groups of both protocols.
  *
- * Members run on threads of their own while records keep coming. Those that are killed live in a process of their own.
+ *   java -cp CLASSES:'JARS/*' Groups HOST:PORT
+ *
+ * Members run on their own threads while records are produced. Members that are killed run in another
+ * process.
  */
 public class Groups extends Checks {
     static final int PARTITIONS = 6;
@@ -39,7 +42,7 @@ public class Groups extends Checks {
             this.assignor = assignor;
             this.label = label;
             this.settings = new HashMap<>(settings);
-            // Of the new protocol's members the broker decides.
+            // Under KIP-848, the broker decides these settings.
             if (isClassic()) this.settings.putAll(Map.of("session.timeout.ms", 10_000, "heartbeat.interval.ms", 300));
         }
 
@@ -57,18 +60,18 @@ public class Groups extends Checks {
         admin = Admin.create(Map.of("bootstrap.servers", address));
         producer = new KafkaProducer<>(Map.of("bootstrap.servers", address, "linger.ms", 2), new ByteArraySerializer(), new ByteArraySerializer());
         victims = new Victims(Kind.values().length);
-        var checks = new Several();
-        for (Kind kind : Kind.values()) checks.add("members join, leave and are killed; " + kind.label, () -> comingAndGoing(kind));
+        var checks = new ConcurrentChecks();
+        for (Kind kind : Kind.values()) checks.add("members join, leave and are killed; " + kind.label, () -> membershipChanges(kind));
         checks.add("online from classic to consumer and back", Groups::migration);
         for (Kind kind : List.of(Kind.RANGE, Kind.COOPERATIVE, Kind.UNIFORM)) checks.add("static members; " + kind.label, () -> staticMembers(kind));
         checks.add("regular expression, resolved by the broker", Groups::brokersRegex);
         checks.add("regular expression, resolved by the client", Groups::clientsRegex);
         for (Kind kind : List.of(Kind.RANGE, Kind.UNIFORM)) {
-            checks.add("commits of every way, and resumption; " + kind.label, () -> commits(kind));
+            checks.add("every commit mode, and resumption; " + kind.label, () -> commits(kind));
             checks.add("where a group without offsets begins; " + kind.label, () -> resets(kind));
-            checks.add("errors have their own types; " + kind.label, () -> errors(kind));
+            checks.add("errors have the right types; " + kind.label, () -> errors(kind));
             checks.add("listed and described; " + kind.label, () -> described(kind));
-            checks.add("one who stops polling is out; " + kind.label, () -> lazy(kind));
+            checks.add("a member that stops polling is removed; " + kind.label, () -> lazy(kind));
         }
         checks.add("a group by hand: offsets altered, listed, deleted, and the group", Groups::byHand);
         checks.add("offsets of many groups at once", Groups::manyGroups);
@@ -84,8 +87,8 @@ public class Groups extends Checks {
     static String topic(String name, int partitions) throws Exception {
         String topic = prefix + name;
         admin.createTopics(List.of(new NewTopic(topic, partitions, (short) 1))).all().get();
-        // Kafka answers for a partition a little later than it tells of it.
-        becomes(() -> {
+        // Kafka lists a partition in Metadata slightly before it serves it.
+        eventually(() -> {
             try {
                 return admin.listOffsets(places(topic, partitions).stream().collect(Collectors.toMap(place -> place, place -> OffsetSpec.latest()))).all().get().size();
             } catch (ExecutionException error) {
@@ -98,7 +101,7 @@ public class Groups extends Checks {
 
     static List<TopicPartition> places(String topic, int partitions) { return IntStream.range(0, partitions).mapToObj(at -> new TopicPartition(topic, at)).toList(); }
 
-    /** The value names partition and offset, so that no record can stand for another. */
+    /** The value contains the partition and offset, so that every record is distinct. */
     static void produce(String topic, int partition, int from, int count, long timestamp) throws Exception {
         var sent = new ArrayList<Future<RecordMetadata>>();
         for (int at = from; at < from + count; at++) sent.add(producer.send(new ProducerRecord<>(topic, partition, timestamp, null, (partition + "/" + at).getBytes(StandardCharsets.UTF_8))));
@@ -118,7 +121,7 @@ public class Groups extends Checks {
         consumer.close(CloseOptions.timeout(Duration.ofSeconds(30)).withGroupMembershipOperation(how));
     }
 
-    /** What a group has read of a topic: each record at least once, and nobody goes past one that nobody has read. */
+    /** Tracks what a group has read. Each record must be read at least once, and none skipped. */
     static class Tally {
         final Map<TopicPartition, Long> next = new HashMap<>();
         final List<String> wrong = new ArrayList<>();
@@ -180,11 +183,11 @@ public class Groups extends Checks {
         Map<TopicPartition, Long> ends() { return IntStream.range(0, partitions).boxed().collect(Collectors.toMap(at -> new TopicPartition(topic, at), at -> sent[at])); }
     }
 
-    /** A consumer on a thread of its own which reads, notes what it read, and commits. */
+    /** A consumer on its own thread, which records what it reads and commits. */
     static final class Member extends Thread implements ConsumerRebalanceListener, AutoCloseable {
         final KafkaConsumer<byte[], byte[]> consumer;
         final Tally tally;
-        final Queue<FutureTask<?>> asked = new ConcurrentLinkedQueue<>();
+        final Queue<FutureTask<?>> requests = new ConcurrentLinkedQueue<>();
         volatile Set<TopicPartition> owned = Set.of();
         volatile CloseOptions.GroupMembershipOperation ending;
         volatile Throwable broken;
@@ -214,14 +217,14 @@ public class Groups extends Checks {
             try {
                 consumer.commitSync();
             } catch (CommitFailedException | RebalanceInProgressException tooLate) {
-                // Others will read it again.
+                // Another member will read these records again.
             }
         }
 
         public void run() {
             try {
                 while (ending == null) {
-                    for (FutureTask<?> task = asked.poll(); task != null; task = asked.poll()) task.run();
+                    for (FutureTask<?> task = requests.poll(); task != null; task = requests.poll()) task.run();
                     var records = consumer.poll(Duration.ofMillis(50));
                     records.forEach(tally::take);
                     if (!records.isEmpty()) commit();
@@ -238,10 +241,10 @@ public class Groups extends Checks {
             }
         }
 
-        /** Runs it on the member's thread, between two polls. */
-        <T> T ask(Callable<T> question) throws Exception {
-            var task = new FutureTask<>(question);
-            asked.add(task);
+        /** Runs a task on the member's thread, between two polls. */
+        <T> T call(Callable<T> action) throws Exception {
+            var task = new FutureTask<>(action);
+            requests.add(task);
             return task.get(60, TimeUnit.SECONDS);
         }
 
@@ -260,7 +263,7 @@ public class Groups extends Checks {
         List<Integer> partitions() { return owned.stream().map(TopicPartition::partition).sorted().toList(); }
     }
 
-    /** Members in a process of their own, one of each kind, which is killed with SIGKILL when all of them are at work. */
+    /** A process with one member of each kind, which gets SIGKILL once all of them are consuming. */
     static final class Victims {
         final Process process;
         final Phaser ready;
@@ -277,14 +280,16 @@ public class Groups extends Checks {
             listener.start();
             ready = new Phaser(count) {
                 protected boolean onAdvance(int phase, int parties) {
-                    // The process closes its output itself; what is in there is to be read.
+                    // Leave the output open, so that its remaining lines can be read.
                     process.toHandle().destroyForcibly();
                     return true;
                 }
             };
         }
 
-        /** In the process: a member for each line; each record is told before it is committed. */
+        /**
+         * Runs in the process: starts a member per input line, and prints each record before committing it.
+         */
         static void live() throws Exception {
             var lines = new Scanner(System.in);
             while (lines.hasNext()) {
@@ -304,13 +309,13 @@ public class Groups extends Checks {
             try (var lines = new java.io.BufferedReader(new java.io.InputStreamReader(process.getInputStream()))) {
                 for (String line = lines.readLine(); line != null; line = lines.readLine()) {
                     var parts = line.split(" ");
-                    // The last line may be cut short by the kill; what it tells of was not committed then.
+                    // The kill may truncate the last line. Its record was not committed in that case.
                     if (parts.length < 5) break;
                     tallies.get(parts[0]).take(new ConsumerRecord<>(parts[0], Integer.parseInt(parts[1]), Long.parseLong(parts[2]), null, parts[3].getBytes(StandardCharsets.UTF_8)));
                     read.merge(parts[0], 1L, Long::sum);
                 }
             } catch (java.io.IOException gone) {
-                // So is the process.
+                // The process has ended too.
             }
         }
 
@@ -324,7 +329,7 @@ public class Groups extends Checks {
 
         long read(String topic) { return read.getOrDefault(topic, 0L); }
 
-        /** Waits until all are to die, and are dead. */
+        /** Waits until all members are ready to be killed, and then until the process is dead. */
         void die() throws Exception {
             ready.arriveAndAwaitAdvance();
             process.waitFor();
@@ -332,19 +337,19 @@ public class Groups extends Checks {
         }
     }
 
-    /** Everything is owned once, by so many each. */
+    /** Waits until each partition has one owner, and the members own the given numbers of partitions. */
     static void spread(Collection<Member> members, int partitions, Integer... sizes) throws Exception {
-        becomes(() -> {
+        eventually(() -> {
             for (Member member : members) if (member.broken != null) throw new AssertionError("a member broke", member.broken);
             return members.stream().flatMap(member -> member.owned.stream()).map(TopicPartition::toString).sorted().toList().size() + " " + members.stream().flatMap(member -> member.owned.stream()).distinct().count()
                 + " " + members.stream().map(member -> member.owned.size()).sorted().toList();
         }, partitions + " " + partitions + " " + List.of(sizes), "partitions held, different ones, and by each");
     }
 
-    /** More is read than until now. */
-    static void goesOn(Tally tally) throws Exception {
+    /** Waits until more records have been read. */
+    static void awaitProgress(Tally tally) throws Exception {
         long before = tally.read();
-        becomes(() -> tally.read() > before + 50, true, "more is read");
+        eventually(() -> tally.read() > before + 50, true, "more is read");
     }
 
     static Map<TopicPartition, Long> committed(String group) throws Exception {
@@ -353,12 +358,14 @@ public class Groups extends Checks {
         return found;
     }
 
-    /** All was read, nothing passed over, and the group's offsets stand at the end. */
+    /**
+     * Checks that everything was read with nothing skipped, and that the committed offsets are at the end.
+     */
     static void settle(Tally tally, Feed feed, String group) throws Exception {
         feed.close();
-        becomes(tally::next, feed.ends(), "read up to");
+        eventually(tally::next, feed.ends(), "read up to");
         same(tally.wrong, List.of(), "skipped or altered");
-        becomes(() -> committed(group), feed.ends(), "committed");
+        eventually(() -> committed(group), feed.ends(), "committed");
     }
 
     static String state(String group) throws Exception {
@@ -366,7 +373,7 @@ public class Groups extends Checks {
         return found.type() + " " + found.groupState() + " " + found.members().size();
     }
 
-    static void comingAndGoing(Kind kind) throws Exception {
+    static void membershipChanges(Kind kind) throws Exception {
         String topic = topic("coming-" + kind, PARTITIONS), group = prefix + "coming-" + kind;
         var tally = new Tally();
         var members = new ArrayList<Member>();
@@ -374,36 +381,36 @@ public class Groups extends Checks {
             for (int at = 0; at < 3; at++) {
                 members.add(new Member(tally, List.of(topic), group, kind));
                 spread(members, PARTITIONS, at == 0 ? new Integer[] {6} : at == 1 ? new Integer[] {3, 3} : new Integer[] {2, 2, 2});
-                // Only eager members give up what they may keep.
+                // Only eager members revoke partitions that they keep.
                 if (at == 1) same(members.get(0).revoked.get(0), kind == Kind.RANGE ? 6 : 3, "taken from the first by the second");
             }
             if (kind.assignor.equals("range"))
                 for (Member member : members) same(member.partitions().get(1), member.partitions().get(0) + 1, "two in a row of " + member.partitions());
-            goesOn(tally);
+            awaitProgress(tally);
             members.remove(1).end(LEAVE);
             spread(members, PARTITIONS, 3, 3);
-            goesOn(tally);
-            // Nothing is taken from the victim before it dies, so what it read is told before others read it.
+            awaitProgress(tally);
+            // The victim loses no partition before it dies, so it prints its records before others read them.
             victims.join(kind, topic, group, tally);
-            becomes(() -> members.stream().map(member -> member.owned.size()).toList(), List.of(2, 2), "partitions left by the victim");
-            becomes(() -> state(group), (kind.isClassic() ? "Classic" : "Consumer") + " Stable 3", "with the victim");
-            becomes(() -> victims.read(topic) > 50, true, "the victim reads");
+            eventually(() -> members.stream().map(member -> member.owned.size()).toList(), List.of(2, 2), "partitions left by the victim");
+            eventually(() -> state(group), (kind.isClassic() ? "Classic" : "Consumer") + " Stable 3", "with the victim");
+            eventually(() -> victims.read(topic) > 50, true, "the victim reads");
             victims.die();
             same(state(group), (kind.isClassic() ? "Classic" : "Consumer") + " Stable 3", "the dead one is a member until its time is over");
             spread(members, PARTITIONS, 3, 3);
-            goesOn(tally);
+            awaitProgress(tally);
             members.remove(1).end(LEAVE);
             spread(members, PARTITIONS, 6);
-            goesOn(tally);
+            awaitProgress(tally);
             members.add(new Member(tally, List.of(topic), group, kind));
             spread(members, PARTITIONS, 3, 3);
-            goesOn(tally);
+            awaitProgress(tally);
             settle(tally, feed, group);
             for (Member member : members) member.end(LEAVE);
-            becomes(() -> state(group), (kind.isClassic() ? "Classic" : "Consumer") + " Empty 0", "state");
+            eventually(() -> state(group), (kind.isClassic() ? "Classic" : "Consumer") + " Empty 0", "state");
             same(committed(group), feed.ends(), "committed, once all are gone");
         } finally {
-            // The others' victims need not wait for ours.
+            // Do not make the other checks' victims wait for this one.
             if (victims.ready.getPhase() == 0) victims.ready.arriveAndDeregister();
             for (Member member : members) member.close();
         }
@@ -414,47 +421,47 @@ public class Groups extends Checks {
         var tally = new Tally();
         var members = new ArrayList<Member>();
         try (var feed = new Feed(topic, PARTITIONS)) {
-            // Each step: who joins or leaves, then what the group is.
+            // Each step: a member joins or leaves, and the group's type is checked.
             for (Kind kind : List.of(Kind.COOPERATIVE, Kind.RANGE)) {
                 members.add(new Member(tally, List.of(topic), group, Kind.COOPERATIVE));
                 members.add(new Member(tally, List.of(topic), group, Kind.COOPERATIVE));
                 spread(members, PARTITIONS, 3, 3);
-                becomes(() -> state(group), "Classic Stable 2", "before");
+                eventually(() -> state(group), "Classic Stable 2", "before");
                 members.add(new Member(tally, List.of(topic), group, kind == Kind.RANGE ? Kind.NEW_RANGE : Kind.UNIFORM));
                 spread(members, PARTITIONS, 2, 2, 2);
-                becomes(() -> state(group), "Consumer Stable 3", "a member of the new protocol is there");
+                eventually(() -> state(group), "Consumer Stable 3", "a member of the new protocol is there");
                 var upgraded = admin.describeConsumerGroups(List.of(group)).all().get().get(group).members().stream().map(member -> member.upgraded().get()).sorted().toList();
                 same(upgraded, List.of(false, false, true), "who speaks the new protocol");
-                goesOn(tally);
+                awaitProgress(tally);
                 members.remove(0).end(LEAVE);
                 spread(members, PARTITIONS, 3, 3);
                 members.remove(0).end(LEAVE);
                 spread(members, PARTITIONS, 6);
-                becomes(() -> state(group), "Consumer Stable 1", "only the new protocol");
-                goesOn(tally);
+                eventually(() -> state(group), "Consumer Stable 1", "only the new protocol");
+                awaitProgress(tally);
                 members.add(new Member(tally, List.of(topic), group, Kind.COOPERATIVE));
                 spread(members, PARTITIONS, 3, 3);
-                becomes(() -> state(group), "Consumer Stable 2", "a member of the old protocol is there");
-                goesOn(tally);
+                eventually(() -> state(group), "Consumer Stable 2", "a member of the old protocol is there");
+                awaitProgress(tally);
                 members.remove(0).end(LEAVE);
                 spread(members, PARTITIONS, 6);
-                becomes(() -> state(group), "Classic Stable 1", "only the old protocol");
-                goesOn(tally);
+                eventually(() -> state(group), "Classic Stable 1", "only the old protocol");
+                awaitProgress(tally);
                 members.remove(0).end(LEAVE);
             }
             members.add(new Member(tally, List.of(topic), group, Kind.UNIFORM));
             settle(tally, feed, group);
-            becomes(() -> state(group), "Consumer Stable 1", "an empty group takes the protocol of who comes");
+            eventually(() -> state(group), "Consumer Stable 1", "an empty group takes the protocol of who comes");
         } finally {
             for (Member member : members) member.close();
         }
     }
 
-    static long epoch(Member member) throws Exception { return member.ask(() -> member.consumer.groupMetadata().generationId()); }
+    static long epoch(Member member) throws Exception { return member.call(() -> member.consumer.groupMetadata().generationId()); }
 
     static void staticMembers(Kind kind) throws Exception {
         String topic = topic("static-" + kind, PARTITIONS), group = prefix + "static-" + kind;
-        // A long session, so that a slow machine does not put out the one that is away.
+        // A long session, so that the absent member is not evicted on a slow host.
         Object[] first = kind.isClassic() ? new Object[] {"group.instance.id", "one", "session.timeout.ms", 60_000} : new Object[] {"group.instance.id", "one"};
         Object[] second = kind.isClassic() ? new Object[] {"group.instance.id", "two", "session.timeout.ms", 60_000} : new Object[] {"group.instance.id", "two"};
         var tally = new Tally();
@@ -463,8 +470,8 @@ public class Groups extends Checks {
             members.add(new Member(tally, List.of(topic), group, kind, first));
             members.add(new Member(tally, List.of(topic), group, kind, second));
             spread(members, PARTITIONS, 3, 3);
-            goesOn(tally);
-            becomes(() -> state(group), (kind.isClassic() ? "Classic" : "Consumer") + " Stable 2", "state");
+            awaitProgress(tally);
+            eventually(() -> state(group), (kind.isClassic() ? "Classic" : "Consumer") + " Stable 2", "state");
             long epoch = epoch(members.get(0));
             int revocations = members.get(0).revoked.size();
             var held = members.get(1).partitions();
@@ -472,25 +479,25 @@ public class Groups extends Checks {
             members.set(1, new Member(tally, List.of(topic), group, kind, second));
             spread(members, PARTITIONS, 3, 3);
             same(members.get(1).partitions(), held, "partitions after the restart");
-            goesOn(tally);
+            awaitProgress(tally);
             same(epoch(members.get(0)) + " " + members.get(0).revoked.size(), epoch + " " + revocations, "epoch and revocations of the other");
             var ids = admin.describeConsumerGroups(List.of(group)).all().get().get(group).members().stream().map(member -> member.groupInstanceId().get()).sorted().toList();
             same(ids, List.of("one", "two"), "instances");
             if (kind.isClassic()) {
-                // The newer one is let in, and the older one told so.
+                // The newer member is admitted, and the older one is fenced.
                 var older = members.get(1);
                 var newer = new Member(tally, List.of(topic), group, kind, second);
                 members.set(1, newer);
-                becomes(() -> older.broken == null ? "" : older.broken.getClass().getSimpleName(), "FencedInstanceIdException", "what the older one is told");
+                eventually(() -> older.broken == null ? "" : older.broken.getClass().getSimpleName(), "FencedInstanceIdException", "the older member's error");
                 spread(members, PARTITIONS, 3, 3);
-                // An admin puts out the one that is away.
+                // An administrator removes the absent member.
                 newer.end(STAY);
                 members.remove(1);
                 admin.removeMembersFromConsumerGroup(group, new RemoveMembersFromConsumerGroupOptions(List.of(new MemberToRemove("two")))).all().get();
             } else {
-                // The name is taken as long as its holder lives.
+                // The instance id stays taken while its member is alive.
                 try (var newer = new Member(tally, List.of(topic), group, kind, second)) {
-                    becomes(() -> newer.broken == null ? "" : newer.broken.getClass().getSimpleName(), "UnreleasedInstanceIdException", "what the newer one is told");
+                    eventually(() -> newer.broken == null ? "" : newer.broken.getClass().getSimpleName(), "UnreleasedInstanceIdException", "the newer member's error");
                 }
                 same(members.get(1).partitions(), held, "partitions of the holder");
                 members.remove(1).end(LEAVE);
@@ -514,18 +521,18 @@ public class Groups extends Checks {
         String group = prefix + "regex";
         try (var consumer = consumer(group, Kind.UNIFORM); var named = consumer(group, Kind.UNIFORM)) {
             consumer.subscribe(new SubscriptionPattern(prefix + "re2-[a-c]{1}(x|)"));
-            becomes(() -> topics(consumer), Set.of("re2-a", "re2-b"), "topics matched");
+            eventually(() -> topics(consumer), Set.of("re2-a", "re2-b"), "topics matched");
             topic("re2-c", 1);
             topic("re2-d", 1);
             topic("re2-cc", 1);
-            becomes(() -> topics(consumer), Set.of("re2-a", "re2-b", "re2-c"), "topics matched, once there are more");
+            eventually(() -> topics(consumer), Set.of("re2-a", "re2-b", "re2-c"), "topics matched, once there are more");
             named.subscribe(List.of(prefix + "re3-a"));
-            becomes(() -> topics(named), Set.of("re3-a"), "topics of one who names them");
-            becomes(() -> topics(consumer), Set.of("re2-a", "re2-b", "re2-c"), "topics of the other then");
+            eventually(() -> topics(named), Set.of("re3-a"), "topics of one who names them");
+            eventually(() -> topics(consumer), Set.of("re2-a", "re2-b", "re2-c"), "topics of the other then");
             consumer.subscribe(new SubscriptionPattern(prefix + "re[23]-d|" + prefix + "re2-c"));
-            becomes(() -> topics(consumer), Set.of("re2-c", "re2-d"), "topics matched by another expression");
+            eventually(() -> topics(consumer), Set.of("re2-c", "re2-d"), "topics matched by another expression");
             admin.deleteTopics(List.of(prefix + "re2-c")).all().get();
-            becomes(() -> topics(consumer), Set.of("re2-d"), "topics matched, once one is gone");
+            eventually(() -> topics(consumer), Set.of("re2-d"), "topics matched, once one is gone");
         }
         try (var consumer = consumer(group + "-bad", Kind.UNIFORM)) {
             consumer.subscribe(new SubscriptionPattern("(unclosed"));
@@ -539,10 +546,10 @@ public class Groups extends Checks {
         for (Kind kind : List.of(Kind.COOPERATIVE, Kind.UNIFORM)) {
             try (var consumer = consumer(group + kind, kind, "metadata.max.age.ms", 300)) {
                 consumer.subscribe(Pattern.compile(prefix + "java-(?!z).*"));
-                becomes(() -> topics(consumer).contains("java-a"), true, "topic matched");
+                eventually(() -> topics(consumer).contains("java-a"), true, "topic matched");
                 String later = "java-" + kind;
                 topic(later, 1);
-                becomes(() -> topics(consumer).contains(later), true, "topic matched, once it is there");
+                eventually(() -> topics(consumer).contains(later), true, "topic matched, once it is there");
             }
         }
     }
@@ -570,17 +577,17 @@ public class Groups extends Checks {
             consumer.subscribe(List.of(topic));
             same(first(consumer).offset(), 0L, "first");
             same(consumer.committed(Set.of(place)).get(place), null, "nothing is committed yet");
-            var told = new OffsetAndMetadata(10, Optional.of(0), "ten, ü");
-            consumer.commitSync(Map.of(place, told));
-            same(consumer.committed(Set.of(place)).get(place), told, "committed");
-            same(admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().get(place), told, "committed, says the admin");
+            var expected = new OffsetAndMetadata(10, Optional.of(0), "ten, ü");
+            consumer.commitSync(Map.of(place, expected));
+            same(consumer.committed(Set.of(place)).get(place), expected, "committed");
+            same(admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().get(place), expected, "committed, by the admin client");
             var outcome = new ArrayList<String>();
             for (long at = 11; at <= 13; at++) consumer.commitAsync(Map.of(place, new OffsetAndMetadata(at)), (places, error) -> outcome.add(places.get(place).offset() + " " + error));
-            becomes(() -> {
+            eventually(() -> {
                 consumer.poll(Duration.ofMillis(20));
                 return List.copyOf(outcome);
             }, List.of("11 null", "12 null", "13 null"), "commits without waiting");
-            // One who is no member has no say while there are members.
+            // A non-member cannot commit while the group has members.
             try (var stranger = consumer(group, kind)) {
                 stranger.assign(List.of(place));
                 fails(CommitFailedException.class, () -> stranger.commitSync(Map.of(place, new OffsetAndMetadata(3))));
@@ -600,7 +607,7 @@ public class Groups extends Checks {
         try (var consumer = consumer(group, kind, "enable.auto.commit", true, "auto.commit.interval.ms", 100, "max.poll.records", 4)) {
             consumer.subscribe(List.of(topic));
             same(first(consumer).offset(), position, "first after the second restart");
-            becomes(() -> {
+            eventually(() -> {
                 consumer.poll(Duration.ofMillis(50));
                 return committed(group).get(place) > 25;
             }, true, "committed in passing");
@@ -631,7 +638,7 @@ public class Groups extends Checks {
                 if (reset.getValue() < 20) {
                     same(first(consumer).offset(), reset.getValue(), reset.getKey());
                 } else {
-                    becomes(() -> {
+                    eventually(() -> {
                         consumer.poll(Duration.ofMillis(50));
                         return consumer.assignment().isEmpty() ? -1 : consumer.position(place, Duration.ofSeconds(30));
                     }, reset.getValue(), reset.getKey());
@@ -642,8 +649,8 @@ public class Groups extends Checks {
             consumer.subscribe(List.of(topic));
             fails(NoOffsetForPartitionException.class, () -> polls(consumer));
         }
-        // An offset that is gone.
-        becomes(() -> state(group).endsWith("Empty 0"), true, "empty");
+        // An offset below the log start.
+        eventually(() -> state(group).endsWith("Empty 0"), true, "empty");
         admin.alterConsumerGroupOffsets(group, Map.of(place, new OffsetAndMetadata(5))).all().get();
         admin.deleteRecords(Map.of(place, RecordsToDelete.beforeOffset(12))).all().get();
         try (var consumer = consumer(group, kind)) {
@@ -651,7 +658,7 @@ public class Groups extends Checks {
             same(first(consumer).offset(), 12L, "after what was committed is gone");
         }
         // An offset beyond the end.
-        becomes(() -> state(group).endsWith("Empty 0"), true, "empty");
+        eventually(() -> state(group).endsWith("Empty 0"), true, "empty");
         admin.alterConsumerGroupOffsets(group, Map.of(place, new OffsetAndMetadata(500))).all().get();
         try (var consumer = consumer(group, kind, "auto.offset.reset", "none")) {
             consumer.subscribe(List.of(topic));
@@ -670,11 +677,11 @@ public class Groups extends Checks {
             fails(GroupNotEmptyException.class, () -> admin.deleteConsumerGroups(List.of(group)).all().get());
             fails(GroupSubscribedToTopicException.class, () -> admin.deleteConsumerGroupOffsets(group, Set.of(place)).partitionResult(place).get());
             fails(UnknownMemberIdException.class, () -> admin.alterConsumerGroupOffsets(group, Map.of(place, new OffsetAndMetadata(1))).all().get());
-            fails(OffsetMetadataTooLarge.class, () -> member.ask(() -> {
+            fails(OffsetMetadataTooLarge.class, () -> member.call(() -> {
                 member.consumer.commitSync(Map.of(place, new OffsetAndMetadata(1, "x".repeat(4097))));
                 return null;
             }));
-            fails(IllegalStateException.class, () -> member.ask(() -> {
+            fails(IllegalStateException.class, () -> member.call(() -> {
                 member.consumer.assign(List.of(place));
                 return null;
             }));
@@ -684,7 +691,7 @@ public class Groups extends Checks {
         fails(GroupIdNotFoundException.class, () -> admin.describeClassicGroups(List.of(missing)).all().get());
         fails(GroupIdNotFoundException.class, () -> admin.deleteConsumerGroupOffsets(missing, Set.of(place)).partitionResult(place).get());
         same(committed(missing), Map.of(), "offsets of a group that is not there");
-        becomes(() -> state(group).endsWith("Empty 0"), true, "empty");
+        eventually(() -> state(group).endsWith("Empty 0"), true, "empty");
         var nowhere = new TopicPartition(prefix + "no-such-topic", 0);
         fails(UnknownTopicOrPartitionException.class, () -> admin.alterConsumerGroupOffsets(group, Map.of(nowhere, new OffsetAndMetadata(1))).partitionResult(nowhere).get());
         if (kind.isClassic()) {
@@ -716,14 +723,14 @@ public class Groups extends Checks {
         admin.alterConsumerGroupOffsets(other, Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(0))).all().get();
         try (var first = new Member(new Tally(), List.of(topic), group, kind, "group.instance.id", "described"); var second = new Member(new Tally(), List.of(topic), group, kind)) {
             spread(List.of(first, second), 3, 1, 2);
-            becomes(() -> state(group), type + " Stable 2", "state");
+            eventually(() -> state(group), type + " Stable 2", "state");
             var found = admin.describeConsumerGroups(List.of(group)).all().get().get(group);
             same(found.partitionAssignor(), kind.assignor, "assignor");
             same(found.isSimpleConsumerGroup(), false, "simple");
             same(found.coordinator().id(), admin.describeCluster().nodes().get().iterator().next().id(), "coordinator");
             same(found.groupEpoch().isPresent() + " " + found.targetAssignmentEpoch().isPresent(), (type == GroupType.CONSUMER) + " " + (type == GroupType.CONSUMER), "epochs");
             for (Member member : List.of(first, second)) {
-                String id = member.ask(() -> member.consumer.groupMetadata().memberId());
+                String id = member.call(() -> member.consumer.groupMetadata().memberId());
                 var described = found.members().stream().filter(one -> one.consumerId().equals(id)).findFirst().orElseThrow();
                 same(described.assignment().topicPartitions(), member.owned, "assignment");
                 same(described.clientId() + " " + described.groupInstanceId().orElse("-"), "interop " + (member == first ? "described" : "-"), "client and instance");
@@ -745,26 +752,26 @@ public class Groups extends Checks {
             same(simple.isSimpleConsumerGroup(), true, "it is simple");
             second.end(LEAVE);
         }
-        becomes(() -> listed(new ListGroupsOptions()).get(group).groupState().get(), GroupState.EMPTY, "listed after the close");
+        eventually(() -> listed(new ListGroupsOptions()).get(group).groupState().get(), GroupState.EMPTY, "listed after the close");
     }
 
     static Map<String, GroupListing> listed(ListGroupsOptions options) throws Exception {
         return admin.listGroups(options).all().get().stream().collect(Collectors.toMap(GroupListing::groupId, listing -> listing));
     }
 
-    /** The client leaves by itself when its owner does not poll. */
+    /** The client leaves the group when the application stops polling. */
     static void lazy(Kind kind) throws Exception {
         String topic = topic("lazy-" + kind, 2), group = prefix + "lazy-" + kind;
         try (var member = new Member(new Tally(), List.of(topic), group, kind); var lazy = consumer(group, kind, "max.poll.interval.ms", 2000)) {
             spread(List.of(member), 2, 2);
             lazy.subscribe(List.of(topic));
-            // It may be slow only when it is in.
-            becomes(() -> {
+            // The member must have joined before it slows down.
+            eventually(() -> {
                 lazy.poll(Duration.ofMillis(50));
                 return lazy.assignment().size() + " " + member.owned.size();
             }, "1 1", "partitions of each");
             spread(List.of(member), 2, 2);
-            becomes(() -> {
+            eventually(() -> {
                 lazy.poll(Duration.ofMillis(50));
                 return lazy.assignment().size() + " " + member.owned.size();
             }, "1 1", "partitions of each, when it polls again");
@@ -791,9 +798,9 @@ public class Groups extends Checks {
             consumer.subscribe(List.of(topic));
             same(first(consumer).offset(), 4L, "a member begins there");
         }
-        becomes(() -> state(group).endsWith("Empty 0"), true, "empty");
+        eventually(() -> state(group).endsWith("Empty 0"), true, "empty");
         admin.deleteTopics(List.of(topic)).all().get();
-        becomes(() -> committed(group), Map.of(), "offsets of a deleted topic");
+        eventually(() -> committed(group), Map.of(), "offsets of a deleted topic");
         admin.deleteConsumerGroups(List.of(group)).all().get();
         same(listed(new ListGroupsOptions()).get(group), null, "listed after it was deleted");
         fails(GroupIdNotFoundException.class, () -> admin.deleteConsumerGroups(List.of(group)).all().get());
@@ -804,15 +811,15 @@ public class Groups extends Checks {
         var places = places(topic, 2);
         var groups = IntStream.range(0, 60).mapToObj(at -> prefix + "many-" + at).toList();
         for (int at = 0; at < 60; at++) admin.alterConsumerGroupOffsets(groups.get(at), Map.of(places.get(at % 2), new OffsetAndMetadata(at, "of " + at))).all().get();
-        Map<String, ListConsumerGroupOffsetsSpec> asked = groups.stream().collect(Collectors.toMap(group -> group, group -> new ListConsumerGroupOffsetsSpec()));
-        asked.put(groups.get(0), new ListConsumerGroupOffsetsSpec().topicPartitions(places));
-        asked.put(prefix + "nobody", new ListConsumerGroupOffsetsSpec().topicPartitions(places));
-        var found = admin.listConsumerGroupOffsets(asked).all().get();
+        Map<String, ListConsumerGroupOffsetsSpec> requests = groups.stream().collect(Collectors.toMap(group -> group, group -> new ListConsumerGroupOffsetsSpec()));
+        requests.put(groups.get(0), new ListConsumerGroupOffsetsSpec().topicPartitions(places));
+        requests.put(prefix + "nobody", new ListConsumerGroupOffsetsSpec().topicPartitions(places));
+        var found = admin.listConsumerGroupOffsets(requests).all().get();
         for (int at = 1; at < 60; at++) same(found.get(groups.get(at)), Map.of(places.get(at % 2), new OffsetAndMetadata(at, "of " + at)), "offsets of " + at);
         Map<TopicPartition, OffsetAndMetadata> half = new HashMap<>();
         half.put(places.get(0), new OffsetAndMetadata(0, "of 0"));
         half.put(places.get(1), null);
-        same(found.get(groups.get(0)), half, "offsets asked for by name");
+        same(found.get(groups.get(0)), half, "offsets of the requested partitions");
         half.put(places.get(0), null);
         same(found.get(prefix + "nobody"), half, "offsets of a group that is not there");
         same(admin.describeConsumerGroups(groups).all().get().size(), 60, "described at once");
@@ -835,13 +842,13 @@ public class Groups extends Checks {
             admin.removeMembersFromConsumerGroup(group, new RemoveMembersFromConsumerGroupOptions(List.of(new MemberToRemove("r0")))).all().get();
             members.remove(0);
             spread(members, 4, 2, 2);
-            // All of them: who lives comes back, but the static one is told that it is out.
+            // Remove all members: dynamic ones rejoin, and the static one gets an error.
             admin.removeMembersFromConsumerGroup(group, new RemoveMembersFromConsumerGroupOptions()).all().get();
             spread(members, 4, 2, 2);
         } finally {
             for (Member member : members) member.close();
         }
-        becomes(() -> state(group), "Classic Empty 0", "state");
+        eventually(() -> state(group), "Classic Empty 0", "state");
     }
 
     static void grown() throws Exception {
@@ -861,7 +868,7 @@ public class Groups extends Checks {
         var resource = new ConfigResource(ConfigResource.Type.GROUP, group);
         var set = new AlterConfigOp(new ConfigEntry("consumer.heartbeat.interval.ms", "5500"), AlterConfigOp.OpType.SET);
         admin.incrementalAlterConfigs(Map.of(resource, List.of(set))).all().get();
-        becomes(() -> {
+        eventually(() -> {
             var found = admin.describeConfigs(List.of(resource)).all().get().get(resource).get("consumer.heartbeat.interval.ms");
             return found.value() + " " + found.source();
         }, "5500 DYNAMIC_GROUP_CONFIG", "its own setting");
@@ -869,6 +876,6 @@ public class Groups extends Checks {
         fails(InvalidConfigurationException.class, () -> admin.incrementalAlterConfigs(Map.of(resource, List.of(outside))).all().get());
         var unset = new AlterConfigOp(new ConfigEntry("consumer.heartbeat.interval.ms", null), AlterConfigOp.OpType.DELETE);
         admin.incrementalAlterConfigs(Map.of(resource, List.of(unset))).all().get();
-        becomes(() -> admin.describeConfigs(List.of(resource)).all().get().get(resource).get("consumer.heartbeat.interval.ms").source().toString().startsWith("DYNAMIC_GROUP"), false, "its own setting, removed");
+        eventually(() -> admin.describeConfigs(List.of(resource)).all().get().get(resource).get("consumer.heartbeat.interval.ms").source().toString().startsWith("DYNAMIC_GROUP"), false, "its own setting, removed");
     }
 }

@@ -14,7 +14,7 @@ import org.apache.kafka.common.header.internals.RecordHeader;
 import org.apache.kafka.common.quota.*;
 import org.apache.kafka.common.serialization.*;
 
-/** Apache Kafka's own client.   java -cp 'JARS/*' Interop.java HOST:PORT     Partitions are assigned: no consumer groups. */
+/** Apache Kafka's Java client, without consumer groups: java -cp 'JARS/*' Interop.java HOST:PORT */
 public class Interop {
     static final String[] CODECS = {"none", "gzip", "snappy", "lz4", "zstd"};
     static final long START = System.currentTimeMillis() - 3_600_000;
@@ -42,7 +42,7 @@ public class Interop {
         check("read from the end", Interop::fromTheEnd);
         check("read from an offset and a timestamp", Interop::fromAnOffset);
         check("offsets of all kinds", Interop::offsets);
-        check("a topic deleted and made again, by name and by id", Interop::deleted);
+        check("a topic deleted and recreated, by name and by id", Interop::deleted);
         check("records deleted", Interop::recordsDeleted);
         check("partitions added", Interop::partitionsAdded);
         check("configs described and changed", Interop::configs);
@@ -55,36 +55,36 @@ public class Interop {
         System.exit(failed == 0 ? 0 : 1);
     }
 
-    /** As python/security.py has it. */
+    /** See python/security.py. */
     static Map<String, Object> security(Map<String, Object> config) {
-        var said = System.getenv();
-        String protocol = said.getOrDefault("SECURITY", "PLAINTEXT"), mechanism = said.getOrDefault("MECHANISM", "");
+        var env = System.getenv();
+        String protocol = env.getOrDefault("SECURITY", "PLAINTEXT"), mechanism = env.getOrDefault("MECHANISM", "");
         config.put("security.protocol", protocol);
-        if (protocol.endsWith("SSL")) config.putAll(Map.of("ssl.truststore.type", "PEM", "ssl.truststore.location", said.get("CA")));
-        if (!said.getOrDefault("CERTIFICATE", "").isEmpty()) config.putAll(Map.of("ssl.keystore.type", "PEM", "ssl.keystore.location", said.get("CERTIFICATE")));
+        if (protocol.endsWith("SSL")) config.putAll(Map.of("ssl.truststore.type", "PEM", "ssl.truststore.location", env.get("CA")));
+        if (!env.getOrDefault("CERTIFICATE", "").isEmpty()) config.putAll(Map.of("ssl.keystore.type", "PEM", "ssl.keystore.location", env.get("CERTIFICATE")));
         if (mechanism.equals("OAUTHBEARER")) {
             String classes = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin";
-            System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", said.get("TOKEN_URL"));
+            System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", env.get("TOKEN_URL"));
             config.putAll(Map.of("sasl.mechanism", mechanism, "sasl.jaas.config", classes + "Module required;", "sasl.login.callback.handler.class", classes + "CallbackHandler",
-                "sasl.oauthbearer.token.endpoint.url", said.get("TOKEN_URL"), "sasl.oauthbearer.client.credentials.client.id", said.get("SASL_USER"),
-                "sasl.oauthbearer.client.credentials.client.secret", said.get("PASSWORD")));
+                "sasl.oauthbearer.token.endpoint.url", env.get("TOKEN_URL"), "sasl.oauthbearer.client.credentials.client.id", env.get("SASL_USER"),
+                "sasl.oauthbearer.client.credentials.client.secret", env.get("PASSWORD")));
         } else if (mechanism.equals("GSSAPI")) {
-            System.setProperty("java.security.krb5.conf", said.get("KRB5_CONFIG"));
+            System.setProperty("java.security.krb5.conf", env.get("KRB5_CONFIG"));
             config.putAll(Map.of("sasl.kerberos.service.name", "kafka", "sasl.jaas.config",
-                "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab=\"%s\" principal=\"%s\";".formatted(said.get("KEYTAB"), said.get("SASL_USER"))));
+                "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab=\"%s\" principal=\"%s\";".formatted(env.get("KEYTAB"), env.get("SASL_USER"))));
         } else if (protocol.startsWith("SASL")) {
             String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
             config.putAll(Map.of("sasl.mechanism", mechanism, "sasl.jaas.config", "org.apache.kafka.common.security.%s required username=\"%s\" password=\"%s\";"
-                .formatted(module, said.get("SASL_USER"), said.get("PASSWORD"))));
+                .formatted(module, env.get("SASL_USER"), env.get("PASSWORD"))));
         }
         return config;
     }
 
     static void check(String what, Check check) {
-        long began = System.currentTimeMillis();
+        long started = System.currentTimeMillis();
         try {
             check.run();
-            System.out.printf("ok   java: %s (%.1f s)%n", what, (System.currentTimeMillis() - began) / 1000.0);
+            System.out.printf("ok   java: %s (%.1f s)%n", what, (System.currentTimeMillis() - started) / 1000.0);
         } catch (Throwable error) {
             failed++;
             Throwable cause = error instanceof ExecutionException && error.getCause() != null ? error.getCause() : error;
@@ -105,7 +105,7 @@ public class Interop {
 
     static String text(String text) { return hex(text.getBytes(StandardCharsets.UTF_8)); }
 
-    /** Records of every awkward shape, spread over the partitions; content in hex. */
+    /** Edge-case records, spread over the partitions, with their content in hex. */
     static List<Rec> samples(int count, int partitions) {
         byte[] noise = new byte[700];
         new Random(7).nextBytes(noise);
@@ -126,7 +126,8 @@ public class Interop {
         for (int at = 0; at < configs.length; at += 2) settings.put(configs[at], configs[at + 1]);
         admin.createTopics(List.of(new NewTopic(topic, partitions, (short) 1).configs(settings))).all().get();
         until(() -> partitions(topic) == partitions);
-        // Kafka answers for a partition a little later than it tells of it, and a producer that asks in between may stall for long.
+        // Kafka lists a partition in Metadata slightly before it serves it. A producer that sends in between
+        // may stall for a long time.
         admin.listOffsets(places(topic, partitions).stream().collect(Collectors.toMap(place -> place, place -> OffsetSpec.latest()))).all().get();
         return topic;
     }
@@ -414,7 +415,7 @@ public class Interop {
         same(found.topicId().equals(Uuid.ZERO_UUID), false, "has an id");
     }
 
-    /** What a console shows of a cluster. */
+    /** The admin calls that a web console makes. */
     static void administered() throws Exception {
         var quorum = admin.describeMetadataQuorum().quorumInfo().get();
         same(quorum.voters().size() >= 1 && quorum.highWatermark() > 0 && quorum.voters().stream().anyMatch(voter -> voter.replicaId() == quorum.leaderId()), true, "the leader votes");

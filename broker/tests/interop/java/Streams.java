@@ -13,10 +13,12 @@ import org.apache.kafka.streams.*;
 import org.apache.kafka.streams.kstream.*;
 
 /**
- * Kafka Streams, at least once: words are counted, by instances that come and go.   java -cp CLASSES:'JARS/*' Streams HOST:PORT
+ * At-least-once Kafka Streams: counts words while instances start and stop.
  *
- * The counts live in RocksDB, in a changelog and in the output. An instance that stops in order leaves counts that are exact; after one
- * that does not, a word may be counted again, but none is missed.
+ *   java -cp CLASSES:'JARS/*' Streams HOST:PORT
+ *
+ * The counts are in RocksDB, a changelog and the output topic. After a clean shutdown they are exact. After
+ * an unclean one a word may be counted twice, but none is missed.
  */
 public class Streams extends Checks {
     static final int PARTITIONS = 3;
@@ -25,7 +27,7 @@ public class Streams extends Checks {
     static Admin admin;
     static KafkaProducer<String, String> producer;
     static KafkaConsumer<String, Long> reader;
-    static Path folder;
+    static Path directory;
     static final Map<String, Long> sent = new TreeMap<>(), found = new TreeMap<>();
     static final Random random = new Random(1);
 
@@ -35,7 +37,7 @@ public class Streams extends Checks {
         id = "streams-" + ProcessHandle.current().pid() + "-" + System.currentTimeMillis() % 100000;
         lines = id + "-lines";
         counts = id + "-counts";
-        folder = Files.createTempDirectory("streams");
+        directory = Files.createTempDirectory("streams");
         admin = Admin.create(Map.of("bootstrap.servers", address));
         producer = new KafkaProducer<>(Map.of("bootstrap.servers", address, "linger.ms", 5), new StringSerializer(), new StringSerializer());
         reader = new KafkaConsumer<>(Map.of("bootstrap.servers", address), new StringDeserializer(), new LongDeserializer());
@@ -47,9 +49,9 @@ public class Streams extends Checks {
         check("internal topics are as they should be", Streams::internal);
         check("a restart begins with an empty disk and goes on counting", Streams::restarted);
         check("two instances share, and one ends", Streams::shared);
-        check("an instance that is gone without a word", Streams::gone);
+        check("an instance that stops without leaving the group", Streams::gone);
         check("the application is reset", Streams::reset);
-        try (var files = Files.walk(folder)) { files.sorted(Comparator.reverseOrder()).forEach(file -> file.toFile().delete()); }
+        try (var files = Files.walk(directory)) { files.sorted(Comparator.reverseOrder()).forEach(file -> file.toFile().delete()); }
         end();
     }
 
@@ -58,7 +60,7 @@ public class Streams extends Checks {
         builder.stream(lines, Consumed.with(Serdes.String(), Serdes.String())).flatMapValues(line -> List.of(line.split(" "))).groupBy((key, word) -> word, Grouped.with("words", Serdes.String(), Serdes.String()))
             .count(Materialized.as("counted")).toStream().to(counts, Produced.with(Serdes.String(), Serdes.Long()));
         var settings = new Properties();
-        settings.putAll(Map.of("application.id", id, "bootstrap.servers", address, "state.dir", folder.resolve(name).toString(), "commit.interval.ms", 200, "num.stream.threads", 1, "repartition.purge.interval.ms", 500,
+        settings.putAll(Map.of("application.id", id, "bootstrap.servers", address, "state.dir", directory.resolve(name).toString(), "commit.interval.ms", 200, "num.stream.threads", 1, "repartition.purge.interval.ms", 500,
             "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class));
         settings.putAll(Map.of("auto.offset.reset", "earliest", "consumer.session.timeout.ms", 6000, "consumer.heartbeat.interval.ms", 300, "statestore.cache.max.bytes", 0, "metadata.max.age.ms", 1000));
         var streams = new KafkaStreams(builder.build(), settings);
@@ -79,7 +81,7 @@ public class Streams extends Checks {
         producer.flush();
     }
 
-    /** The newest count of each word; none may ever go down. */
+    /** The latest count of each word, which must never decrease. */
     static Map<String, Long> now() {
         for (var record : reader.poll(Duration.ofMillis(100))) found.merge(record.key(), record.value(), (before, after) -> {
             if (after < before) throw new AssertionError(record.key() + " goes from " + before + " to " + after);
@@ -97,21 +99,21 @@ public class Streams extends Checks {
         var streams = instance("first");
         try {
             feed(500);
-            becomes(Streams::now, sent, "counts");
+            eventually(Streams::now, sent, "counts");
             feed(500);
-            becomes(Streams::now, sent, "counts of more");
-            // What the state store says.
+            eventually(Streams::now, sent, "counts of more");
+            // Query the state store.
             var store = streams.store(StoreQueryParameters.fromNameAndType("counted", org.apache.kafka.streams.state.QueryableStoreTypes.<String, Long>keyValueStore()));
             Map<String, Long> stored = new TreeMap<>();
             try (var all = store.all()) { all.forEachRemaining(entry -> stored.put(entry.key, entry.value)); }
             same(stored, sent, "stored");
-            // What was read through is deleted behind.
+            // Streams deletes the repartition records that it has processed.
             var through = IntStream.range(0, PARTITIONS).boxed().collect(Collectors.toMap(at -> new TopicPartition(id + "-words-repartition", at), at -> OffsetSpec.earliest()));
-            becomes(() -> admin.listOffsets(through).all().get().values().stream().mapToLong(place -> place.offset()).sum(), sent.values().stream().mapToLong(count -> count).sum(), "purged");
+            eventually(() -> admin.listOffsets(through).all().get().values().stream().mapToLong(place -> place.offset()).sum(), sent.values().stream().mapToLong(count -> count).sum(), "purged");
         } finally {
             stop(streams, true);
         }
-        becomes(() -> admin.describeConsumerGroups(List.of(id)).all().get().get(id).groupState().toString(), "Empty", "state of the group");
+        eventually(() -> admin.describeConsumerGroups(List.of(id)).all().get().get(id).groupState().toString(), "Empty", "state of the group");
     }
 
     static void internal() throws Exception {
@@ -128,7 +130,7 @@ public class Streams extends Checks {
         feed(300);
         var streams = instance("second");
         try {
-            becomes(Streams::now, sent, "counts");
+            eventually(Streams::now, sent, "counts");
         } finally {
             stop(streams, true);
         }
@@ -137,13 +139,14 @@ public class Streams extends Checks {
     static void shared() throws Exception {
         var streams = List.of(instance("third"), instance("fourth"));
         try {
-            // A standby or a restore may take some rebalances; in the end both work.
-            becomes(() -> streams.stream().filter(each -> each.metadataForLocalThreads().stream().anyMatch(thread -> !thread.activeTasks().isEmpty())).count(), 2L, "instances with tasks");
+            // Standby tasks and restoration may take several rebalances. In the end both instances have
+            // tasks.
+            eventually(() -> streams.stream().filter(each -> each.metadataForLocalThreads().stream().anyMatch(thread -> !thread.activeTasks().isEmpty())).count(), 2L, "instances with tasks");
             feed(300);
-            becomes(Streams::now, sent, "counts");
+            eventually(Streams::now, sent, "counts");
             stop(streams.get(0), true);
             feed(300);
-            becomes(Streams::now, sent, "counts of the one that is left");
+            eventually(Streams::now, sent, "counts of the one that is left");
         } finally {
             streams.forEach(each -> stop(each, true));
         }
@@ -152,32 +155,32 @@ public class Streams extends Checks {
     static void gone() throws Exception {
         var first = instance("fifth");
         feed(100);
-        becomes(Streams::now, sent, "counts");
-        // It stops in order, but the group hears nothing of it until its session is over.
+        eventually(Streams::now, sent, "counts");
+        // The instance stops without leaving the group, which notices only when the session expires.
         stop(first, false);
         same(admin.describeConsumerGroups(List.of(id)).all().get().get(id).members().size(), 1, "members, with the one that is gone");
         feed(100);
         var second = instance("sixth");
         try {
-            becomes(Streams::now, sent, "counts");
+            eventually(Streams::now, sent, "counts");
         } finally {
             stop(second, true);
         }
     }
 
-    /** As kafka-streams-application-reset does: read again from the start. */
+    /** Does what kafka-streams-application-reset does, so that the input is read from the start. */
     static void reset() throws Exception {
-        becomes(() -> admin.describeConsumerGroups(List.of(id)).all().get().get(id).groupState().toString(), "Empty", "state of the group");
+        eventually(() -> admin.describeConsumerGroups(List.of(id)).all().get().get(id).groupState().toString(), "Empty", "state of the group");
         admin.deleteTopics(List.of(id + "-counted-changelog", id + "-words-repartition")).all().get();
         admin.deleteConsumerGroups(List.of(id)).all().get();
-        // Another output, since the counts begin anew.
+        // A different output topic, because the counts start from zero.
         found.clear();
         reader.seekToEnd(reader.assignment());
         reader.assignment().forEach(reader::position);
-        becomes(() -> admin.listTopics().names().get().stream().filter(name -> name.startsWith(id + "-counted") || name.startsWith(id + "-words")).count(), 0L, "internal topics");
+        eventually(() -> admin.listTopics().names().get().stream().filter(name -> name.startsWith(id + "-counted") || name.startsWith(id + "-words")).count(), 0L, "internal topics");
         var streams = instance("seventh");
         try {
-            becomes(Streams::now, sent, "counts");
+            eventually(Streams::now, sent, "counts");
         } finally {
             stop(streams, true);
         }

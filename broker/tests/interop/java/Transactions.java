@@ -10,7 +10,7 @@ import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Transactions of Apache Kafka's own client, and what its administrators see of them.   java -cp CLASSES:'JARS/*' Transactions HOST:PORT */
+/** Transactions with Apache Kafka's Java clients: java -cp CLASSES:'JARS/*' Transactions HOST:PORT */
 public class Transactions extends Checks {
     static String address, prefix;
     static Admin admin;
@@ -22,7 +22,7 @@ public class Transactions extends Checks {
         admin = Admin.create(Map.of("bootstrap.servers", address));
         check("committed is seen, aborted is not", Transactions::isolated);
         check("offsets are committed with what was written", Transactions::withOffsets);
-        check("a producer that was replaced is told", Transactions::fenced);
+        check("a producer that was replaced is fenced", Transactions::fenced);
         check("a transaction is given up as soon as the last one is committed", Transactions::givenUp);
         check("a transaction that takes too long is aborted", Transactions::timedOut);
         check("records are deleted in front of an open transaction", Transactions::trimmed);
@@ -34,7 +34,7 @@ public class Transactions extends Checks {
 
     static String topic(String name, int partitions) throws Exception {
         admin.createTopics(List.of(new NewTopic(prefix + name, partitions, (short) 1))).all().get();
-        becomes(() -> admin.describeTopics(List.of(prefix + name)).allTopicNames().get().get(prefix + name).partitions().stream().allMatch(it -> it.leader() != null), true, "leaders");
+        eventually(() -> admin.describeTopics(List.of(prefix + name)).allTopicNames().get().get(prefix + name).partitions().stream().allMatch(it -> it.leader() != null), true, "leaders");
         return prefix + name;
     }
 
@@ -51,7 +51,7 @@ public class Transactions extends Checks {
         return new KafkaConsumer<>(Map.of("bootstrap.servers", address, "group.id", prefix + "group", "enable.auto.commit", false, "isolation.level", isolation), new StringDeserializer(), new StringDeserializer());
     }
 
-    /** All values up to the end, as the reader sees it. */
+    /** Returns all values up to the end offset that the consumer sees. */
     static List<String> read(String topic, boolean isCommitted) {
         try (var consumer = consumer(isCommitted)) {
             var places = consumer.partitionsFor(topic).stream().map(it -> new TopicPartition(topic, it.partition())).toList();
@@ -80,7 +80,7 @@ public class Transactions extends Checks {
             same(read(topic, true), List.of("t0", "t0", "t0", "t2", "t2", "t2", "t4", "t4", "t4"), "committed");
             same(read(topic, false).size(), 18, "all");
             producer.commitTransaction();
-            becomes(() -> read(topic, true).size(), 12, "committed in the end");
+            eventually(() -> read(topic, true).size(), 12, "committed in the end");
         }
     }
 
@@ -95,13 +95,13 @@ public class Transactions extends Checks {
                 producer.beginTransaction();
                 send(producer, output, 0, isCommit ? "kept" : "dropped");
                 producer.sendOffsetsToTransaction(Map.of(place, new OffsetAndMetadata(7, "seven")), consumer.groupMetadata());
-                // Who asks for offsets while they are undecided waits for the decision.
+                // Fetching offsets waits while a transaction that commits them is open.
                 if (isCommit) producer.commitTransaction(); else producer.abortTransaction();
                 same(consumer.committed(Set.of(place)).get(place), isCommit ? new OffsetAndMetadata(7, "seven") : null, "offset after " + (isCommit ? "commit" : "abort"));
             }
             same(read(output, true), List.of("kept"), "output");
         }
-        // A member that was replaced commits nothing.
+        // A fenced member cannot commit offsets.
         try (var producer = producer("zombie"); var consumer = consumer(true)) {
             producer.beginTransaction();
             send(producer, output, 0, "zombie");
@@ -138,7 +138,8 @@ public class Transactions extends Checks {
                 for (int partition = 0; partition < 4; partition++) producer.send(new ProducerRecord<>(topic, partition, null, "kept"));
                 producer.commitTransaction();
                 producer.beginTransaction();
-                // It has not left the client yet, which ends a transaction that the coordinator does not know.
+                // The record is still buffered in the client, which aborts a transaction unknown to the
+                // coordinator.
                 producer.send(new ProducerRecord<>(topic, 0, null, "dropped"));
                 producer.abortTransaction();
             }
@@ -151,7 +152,7 @@ public class Transactions extends Checks {
         try (var producer = producer("slow", "transaction.timeout.ms", 1000)) {
             producer.beginTransaction();
             send(producer, topic, 0, "slow");
-            becomes(() -> admin.describeTransactions(List.of(prefix + "slow")).description(prefix + "slow").get().state(), TransactionState.COMPLETE_ABORT, "state");
+            eventually(() -> admin.describeTransactions(List.of(prefix + "slow")).description(prefix + "slow").get().state(), TransactionState.COMPLETE_ABORT, "state");
             try {
                 producer.commitTransaction();
                 throw new AssertionError("committed after all");
@@ -170,7 +171,7 @@ public class Transactions extends Checks {
             same(admin.deleteRecords(Map.of(place, RecordsToDelete.beforeOffset(3))).lowWatermarks().get(place).get().lowWatermark(), 3L, "start");
             same(read(topic, true), List.of(), "undecided");
             producer.commitTransaction();
-            becomes(() -> read(topic, true), List.of("r3", "r4"), "what is left");
+            eventually(() -> read(topic, true), List.of("r3", "r4"), "what is left");
         }
     }
 
@@ -191,7 +192,7 @@ public class Transactions extends Checks {
         fails(TransactionalIdNotFoundException.class, () -> admin.describeTransactions(List.of(prefix + "nobody")).description(prefix + "nobody").get());
     }
 
-    /** What kafka-transactions does with one that hangs. */
+    /** Aborts a hanging transaction, as kafka-transactions does. */
     static void abortedByHand() throws Exception {
         String topic = topic("hangs", 1);
         var place = new TopicPartition(topic, 0);
@@ -211,7 +212,7 @@ public class Transactions extends Checks {
         for (short level : new short[] {1, 2}) {
             var way = level == 1 ? FeatureUpdate.UpgradeType.UNSAFE_DOWNGRADE : FeatureUpdate.UpgradeType.UPGRADE;
             admin.updateFeatures(Map.of("transaction.version", new FeatureUpdate(level, way)), new UpdateFeaturesOptions()).all().get();
-            becomes(() -> admin.describeFeatures().featureMetadata().get().finalizedFeatures().get("transaction.version").maxVersionLevel(), level, "level");
+            eventually(() -> admin.describeFeatures().featureMetadata().get().finalizedFeatures().get("transaction.version").maxVersionLevel(), level, "level");
             try (var producer = producer("versions-" + level)) {
                 for (int at = 0; at < 4; at++) {
                     producer.beginTransaction();
@@ -220,6 +221,6 @@ public class Transactions extends Checks {
                 }
             }
         }
-        becomes(() -> read(topic, true), List.of("1.0", "1.2", "2.0", "2.2"), "committed");
+        eventually(() -> read(topic, true), List.of("1.0", "1.2", "2.0", "2.2"), "committed");
     }
 }

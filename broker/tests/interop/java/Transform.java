@@ -5,7 +5,10 @@ import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.serialization.*;
 
-/** Copies records in transactions; transform.py says what is printed.   java -cp CLASSES:'JARS/*' Transform HOST:PORT INPUT OUTPUT */
+/**
+ * Copies records in transactions (see transform.py): java -cp CLASSES:'JARS/*' Transform HOST:PORT INPUT
+ * OUTPUT
+ */
 public class Transform {
     static volatile boolean isOver;
 
@@ -19,7 +22,7 @@ public class Transform {
                 consumer.subscribe(List.of(args[1]));
                 for (int at = 1; !isOver; at++) copy(producer, consumer, args[2], at % 10 != 0);
             } catch (KafkaException error) {
-                System.out.println("anew " + error);
+                System.out.println("restarting " + error);
             }
         }
     }
@@ -28,7 +31,7 @@ public class Transform {
         try {
             while (System.in.read() >= 0) {}
         } catch (java.io.IOException gone) {
-            // As good as its end.
+            // Treat an error as the end of input.
         }
         isOver = true;
     }
@@ -44,7 +47,7 @@ public class Transform {
             System.out.println("committed");
         } else {
             producer.abortTransaction();
-            // What was read is to be read again.
+            // Rewind, so that the aborted records are read again.
             consumer.committed(consumer.assignment()).forEach((place, offset) -> consumer.seek(place, offset == null ? 0 : offset.offset()));
         }
     }

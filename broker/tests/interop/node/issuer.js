@@ -1,5 +1,6 @@
-// An identity provider on the loopback.   node issuer.js PORT     prints a token of alice when it listens
-// /keys has its key; /token gives a token to any client whose secret is `secret` (RFC 6749, 4.4); /token?FAULT one that nobody may take.
+// An OAuth identity provider on loopback: node issuer.js PORT. Prints a token for alice once it listens.
+// /keys serves its JWKS. /token issues a token to any client whose secret is `secret` (RFC 6749, 4.4), and
+// /token?FAULT an invalid one.
 'use strict'
 const crypto = require('node:crypto')
 const http = require('node:http')
@@ -18,10 +19,10 @@ function token(sub, fault) {
 }
 
 http.createServer((request, response) => {
-  const say = (status, object) => response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(object))
+  const respond = (status, object) => response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(object))
   const [path, fault] = request.url.split('?')
   const [name, secret] = Buffer.from((request.headers.authorization ?? '').slice('Basic '.length), 'base64').toString().split(':')
-  if (path === '/keys') say(200, { keys: [{ ...publicKey.export({ format: 'jwk' }), kid: 'first', use: 'sig' }] })
-  else if (secret === 'secret') say(200, { access_token: token(name, fault), token_type: 'Bearer', expires_in: 3600 })
-  else say(401, { error: 'invalid_client' })
+  if (path === '/keys') respond(200, { keys: [{ ...publicKey.export({ format: 'jwk' }), kid: 'first', use: 'sig' }] })
+  else if (secret === 'secret') respond(200, { access_token: token(name, fault), token_type: 'Bearer', expires_in: 3600 })
+  else respond(401, { error: 'invalid_client' })
 }).listen(process.argv[2], '127.0.0.1', () => console.log(token('alice')))

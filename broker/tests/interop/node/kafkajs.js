@@ -1,6 +1,7 @@
-// kafkajs, which speaks only the inflexible versions.   node kafkajs.js HOST:PORT     (NODE_PATH names its modules)
+// kafkajs, which uses only non-flexible versions: node kafkajs.js HOST:PORT, with its modules in NODE_PATH.
 //
-// Its consumer joins a group; without groups records are read through the client's own cluster and broker objects, decoders included.
+// Its consumer always joins a group, so most checks fetch through the client's internal cluster and broker
+// objects.
 'use strict'
 const assert = require('node:assert')
 const crypto = require('node:crypto')
@@ -19,7 +20,7 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => ({
   decompress: async buffer => Buffer.from(zstd.decompress(buffer)),
 })
 
-// As python/security.py has it.
+// See python/security.py.
 const { SECURITY = 'PLAINTEXT', MECHANISM, SASL_USER, PASSWORD, CA, CERTIFICATE, TOKEN, AUTH_LABEL } = process.env
 const read = path => path && fs.readFileSync(path)
 const security = {
@@ -34,10 +35,10 @@ let failed = 0
 let cluster
 
 async function check(what, run) {
-  const began = Date.now()
+  const started = Date.now()
   try {
     await run()
-    console.log(`ok   kafkajs: ${what} (${((Date.now() - began) / 1000).toFixed(1)} s)`)
+    console.log(`ok   kafkajs: ${what} (${((Date.now() - started) / 1000).toFixed(1)} s)`)
   } catch (error) {
     failed += 1
     console.log(`FAIL kafkajs: ${what}: ${String(error.message).slice(0, 500).replace(/\n/g, ' ')}`)
@@ -49,7 +50,7 @@ async function until(condition) {
     if (await condition()) return
     await new Promise(resolve => setTimeout(resolve, 50))
   }
-  throw new Error('waited 20 s in vain')
+  throw new Error('timed out after 20 s')
 }
 
 const partitionsOf = async topic =>
@@ -61,7 +62,7 @@ async function topic(name, numPartitions = 1, configEntries = []) {
   return prefix + name
 }
 
-// Records of every awkward shape, as kafkajs gives them back.
+// Edge-case records, in the form that kafkajs returns.
 function samples(count, partitions) {
   const shapes = [
     [Buffer.from('key'), Buffer.from('value'), {}],
@@ -84,12 +85,12 @@ function samples(count, partitions) {
 async function produce(name, messages, { compression = CompressionTypes.None, acks = -1 } = {}) {
   const producer = kafka.producer({ idempotent: acks === -1, maxInFlightRequests: 1 })
   await producer.connect()
-  const answer = await producer.send({ topic: name, messages, acks, compression })
+  const reply = await producer.send({ topic: name, messages, acks, compression })
   await producer.disconnect()
-  return answer
+  return reply
 }
 
-// Every other one is aborted; who reads sees committed records only.
+// Every second transaction is aborted, and the consumer sees only committed records.
 async function transactions() {
   const name = await topic('transactions', 2)
   const sent = samples(60, 2)
@@ -134,8 +135,8 @@ async function consume(name, offsets, count) {
     const leader = Object.keys(cluster.findLeaderForPartitions(name, Object.keys(next).map(Number)))[0]
     const broker = await cluster.findBroker({ nodeId: leader })
     const partitions = Object.entries(next).map(([partition, offset]) => ({ partition: Number(partition), fetchOffset: String(offset), maxBytes: 4 << 20 }))
-    const answer = await broker.fetch({ replicaId: -1, isolationLevel: 0, maxWaitTime: 200, topics: [{ topic: name, partitions }] })
-    for (const { partition, messages } of answer.responses.flatMap(response => response.partitions)) {
+    const reply = await broker.fetch({ replicaId: -1, isolationLevel: 0, maxWaitTime: 200, topics: [{ topic: name, partitions }] })
+    for (const { partition, messages } of reply.responses.flatMap(response => response.partitions)) {
       for (const { offset, key, value, headers, timestamp } of messages) {
         // A fetch in the middle of a batch returns all of it.
         if (Number(offset) < next[partition]) continue
@@ -167,8 +168,8 @@ async function main() {
     await check(AUTH_LABEL ?? `records of every shape, ${codec.toLowerCase()}`, async () => {
       const name = await topic(codec, 3)
       const sent = samples(300, 3)
-      const answer = await produce(name, sent, { compression: CompressionTypes[codec] })
-      assert.deepStrictEqual(answer.map(place => [place.partition, place.errorCode, place.baseOffset]).sort(), [[0, 0, '0'], [1, 0, '0'], [2, 0, '0']])
+      const reply = await produce(name, sent, { compression: CompressionTypes[codec] })
+      assert.deepStrictEqual(reply.map(place => [place.partition, place.errorCode, place.baseOffset]).sort(), [[0, 0, '0'], [1, 0, '0'], [2, 0, '0']])
       same(await consume(name, from(3), sent.length), sent, 3)
     })
     if (AUTH_LABEL) process.exit(failed)
@@ -210,7 +211,7 @@ async function main() {
       assert.deepStrictEqual(await admin.fetchTopicOffsetsByTimestamp(name, start + at), [{ partition: 0, offset: String(at) }])
     }
   })
-  await check('a topic deleted and made again', async () => {
+  await check('a topic deleted and recreated', async () => {
     const name = await topic('gone', 2)
     await produce(name, samples(20, 2))
     await admin.deleteTopics({ topics: [name] })
@@ -239,8 +240,8 @@ async function main() {
   })
   await check('configs', async () => {
     const name = await topic('configured', 1, [{ name: 'cleanup.policy', value: 'compact' }])
-    const answer = await admin.describeConfigs({ resources: [{ type: 2, name }], includeSynonyms: false })
-    const entries = Object.fromEntries(answer.resources[0].configEntries.map(entry => [entry.configName, entry.configValue]))
+    const reply = await admin.describeConfigs({ resources: [{ type: 2, name }], includeSynonyms: false })
+    const entries = Object.fromEntries(reply.resources[0].configEntries.map(entry => [entry.configName, entry.configValue]))
     assert.strictEqual(entries['cleanup.policy'], 'compact')
     assert.ok('retention.ms' in entries)
   })

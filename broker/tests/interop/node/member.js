@@ -1,4 +1,4 @@
-// A kafkajs member of a group; groups.py says what it is asked and what it prints.   node member.js name=value ...
+// A kafkajs group member: node member.js name=value ... See groups.py for its options and output.
 'use strict'
 const fs = require('node:fs')
 const { Kafka, logLevel, AssignerProtocol } = require('kafkajs')
@@ -6,14 +6,14 @@ const { Kafka, logLevel, AssignerProtocol } = require('kafkajs')
 const options = Object.fromEntries(process.argv.slice(2).map(option => [option.slice(0, option.indexOf('=')), option.slice(option.indexOf('=') + 1)]))
 const kafka = new Kafka({ brokers: [options.address], clientId: 'kafkajs', logLevel: logLevel.NOTHING, retry: { initialRetryTime: 50, retries: 20 } })
 
-// One write a line, so that the lines of many members on one pipe stay whole and in order.
-const say = words => fs.writeSync(1, `${options.name} ${words}\n`)
+// One write per line keeps the lines of many members on a pipe intact.
+const emit = words => fs.writeSync(1, `${options.name} ${words}\n`)
 
 async function member() {
   const consumer = kafka.consumer({ groupId: options.group, sessionTimeout: Number(options.session), heartbeatInterval: 300, maxWaitTimeInMs: 100 })
-  const told = partitions => say(`assigned ${partitions.sort((a, b) => a - b).join(',')}`)
-  consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => told([...(payload.memberAssignment[options.topic] ?? [])]))
-  consumer.on(consumer.events.REBALANCING, () => told([]))
+  const emitAssigned = partitions => emit(`assigned ${partitions.sort((a, b) => a - b).join(',')}`)
+  consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => emitAssigned([...(payload.memberAssignment[options.topic] ?? [])]))
+  consumer.on(consumer.events.REBALANCING, () => emitAssigned([]))
   consumer.on(consumer.events.CRASH, ({ payload }) => {
     if (payload.restart) return
     process.stderr.write(`${payload.error.stack}\n`)
@@ -27,7 +27,7 @@ async function member() {
     eachBatch: async ({ batch, resolveOffset, heartbeat, commitOffsetsIfNecessary, uncommittedOffsets, isRunning, isStale }) => {
       for (const message of batch.messages) {
         if (!isRunning() || isStale()) break
-        say(`read ${batch.partition} ${message.offset} ${message.value}`)
+        emit(`read ${batch.partition} ${message.offset} ${message.value}`)
         resolveOffset(message.offset)
       }
       await heartbeat()
@@ -37,10 +37,10 @@ async function member() {
   })
   const end = async () => {
     await consumer.disconnect()
-    say('end')
+    emit('end')
     process.exit(0)
   }
-  // A line, or the end of whoever started this, ends it.
+  // Stop on a line of input, or when the parent exits.
   process.stdin.once('data', end)
   process.stdin.once('end', end)
 }

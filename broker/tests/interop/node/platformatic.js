@@ -12,11 +12,11 @@ const DEADLINE_MS = 30000
 let failed = 0
 
 async function check(what, run) {
-  const began = Date.now()
+  const started = Date.now()
   const late = new Promise((_, reject) => setTimeout(() => reject(new Error('timed out')), DEADLINE_MS))
   try {
     await Promise.race([run(), late])
-    console.log(`ok   platformatic: ${what} (${((Date.now() - began) / 1000).toFixed(1)} s)`)
+    console.log(`ok   platformatic: ${what} (${((Date.now() - started) / 1000).toFixed(1)} s)`)
   } catch (error) {
     failed += 1
     const causes = (error.errors ?? []).slice(-1).map(cause => `: ${cause.message}`)
@@ -29,7 +29,7 @@ async function topic(name) {
   return prefix + name
 }
 
-// By default it claims to be producer 0, and so could never replace another.
+// By default the client sends producer id 0, with which it could never fence another producer.
 const producer = id => new Producer({ ...common, serializers: stringSerializers, ...(id && { idempotent: true, transactionalId: prefix + id, producerId: -1n, producerEpoch: -1 }) })
 const consumer = group => new Consumer({ ...common, groupId: prefix + group, deserializers: stringDeserializers })
 const stream = (from, topic) => from.consume({ topics: [topic], mode: 'earliest', autocommit: false, isolationLevel: READ_COMMITTED, maxWaitTime: 100 })
@@ -41,7 +41,7 @@ async function begin(by, topic, value) {
   return transaction
 }
 
-// What read_committed gets before a plain record that is written now. An open transaction keeps it from arriving.
+// Returns the committed values before a new plain record. An open transaction blocks that record.
 async function committed(topic) {
   await send(producer(), topic, 'end')
   const values = []

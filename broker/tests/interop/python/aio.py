@@ -12,26 +12,26 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError
 
 import security
-from scenario import Record, Scenario, soon
+from scenario import Record, Scenario, eventually
 
 
 class Tokens(AbstractTokenProvider):
     async def token(self):
-        return security.said("TOKEN")
+        return security.env("TOKEN")
 
 
 class Aio:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
 
     def __init__(self, address):
-        self.reached, self.loop = {"bootstrap_servers": address, **security.kafka_python(Tokens())}, asyncio.new_event_loop()
+        self.connection, self.loop = {"bootstrap_servers": address, **security.kafka_python(Tokens())}, asyncio.new_event_loop()
 
     def fit(self, record):
         return record._replace(value=b"") if record.key is None and record.value is None else record
 
     def with_admin(self, use):
         async def run():
-            admin = AIOKafkaAdminClient(**self.reached)
+            admin = AIOKafkaAdminClient(**self.connection)
             await admin.start()
             try:
                 return await use(admin)
@@ -40,9 +40,9 @@ class Aio:
         return self.loop.run_until_complete(run())
 
     def create(self, topic, partitions, **configs):
-        answer = self.with_admin(lambda admin: admin.create_topics([NewTopic(topic, partitions, 1, topic_configs=configs)]))
-        if any(error[1] for error in answer.topic_errors):
-            raise RuntimeError(answer)
+        response = self.with_admin(lambda admin: admin.create_topics([NewTopic(topic, partitions, 1, topic_configs=configs)]))
+        if any(error[1] for error in response.topic_errors):
+            raise RuntimeError(response)
 
     def delete(self, topic):
         self.with_admin(lambda admin: admin.delete_topics([topic]))
@@ -64,16 +64,16 @@ class Aio:
         self.with_admin(lambda admin: admin.delete_records({TopicPartition(topic, partition): RecordsToDelete(before_offset=offset)}))
 
     def configs(self, topic):
-        answer = self.with_admin(lambda admin: admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)]))
-        return {entry[0]: entry[1] for entry in answer[0].resources[0][4]}
+        response = self.with_admin(lambda admin: admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)]))
+        return {entry[0]: entry[1] for entry in response[0].resources[0][4]}
 
     def administer(self, topic, _):
         self.with_admin(lambda admin: admin.alter_configs([ConfigResource(ConfigResourceType.TOPIC, topic, {"segment.ms": "7000000"})]))
-        soon(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
+        eventually(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
 
     def produce(self, topic, records, codec="none", acks="all"):
         async def run():
-            producer = AIOKafkaProducer(**self.reached, acks=acks, compression_type=None if codec == "none" else codec, linger_ms=5,
+            producer = AIOKafkaProducer(**self.connection, acks=acks, compression_type=None if codec == "none" else codec, linger_ms=5,
                                         enable_idempotence=acks == "all", max_request_size=2_000_000)
             await producer.start()
             try:
@@ -86,7 +86,7 @@ class Aio:
 
     def transact(self, name, topic, parts):
         async def run():
-            producer = AIOKafkaProducer(**self.reached, transactional_id=name, linger_ms=5)
+            producer = AIOKafkaProducer(**self.connection, transactional_id=name, linger_ms=5)
             await producer.start()
             try:
                 for records, is_commit in parts:
@@ -108,7 +108,7 @@ class Aio:
 
     def with_consumer(self, use, *places):
         async def run():
-            consumer = AIOKafkaConsumer(**self.reached, group_id=None, enable_auto_commit=False, isolation_level="read_committed", max_partition_fetch_bytes=4 << 20)
+            consumer = AIOKafkaConsumer(**self.connection, group_id=None, enable_auto_commit=False, isolation_level="read_committed", max_partition_fetch_bytes=4 << 20)
             await consumer.start()
             try:
                 consumer.assign(list(places))
@@ -117,7 +117,7 @@ class Aio:
                 await consumer.stop()
         return self.loop.run_until_complete(run())
 
-    def consume(self, topic, starts, count, once_there=None):
+    def consume(self, topic, starts, count, on_positioned=None):
         places = [TopicPartition(topic, partition) for partition in starts]
         found = []
 
@@ -131,8 +131,8 @@ class Aio:
                     await consumer.position(place)
                 else:
                     consumer.seek(place, start)
-            if once_there:
-                await asyncio.to_thread(self.beside, once_there)
+            if on_positioned:
+                await asyncio.to_thread(self.beside, on_positioned)
             deadline = time.monotonic() + 20
             while len(found) < count and time.monotonic() < deadline:
                 for records in (await consumer.getmany(timeout_ms=200)).values():
@@ -144,7 +144,7 @@ class Aio:
         return found
 
     def beside(self, action):
-        """Runs an action with a loop of its own while this client's is busy."""
+        """Runs an action on a new event loop, while this client's loop is busy."""
         waiting, self.loop = self.loop, asyncio.new_event_loop()
         try:
             action()
@@ -154,9 +154,9 @@ class Aio:
     def watermarks(self, topic, partition):
         place = TopicPartition(topic, partition)
 
-        async def ask(consumer):
+        async def query(consumer):
             return (await consumer.beginning_offsets([place]))[place], (await consumer.end_offsets([place]))[place]
-        return self.with_consumer(ask, place)
+        return self.with_consumer(query, place)
 
     def offset_at(self, topic, partition, timestamp):
         place = TopicPartition(topic, partition)
@@ -164,6 +164,6 @@ class Aio:
         return found.offset if found else None
 
 
-# It retries by itself what it complains of.
+# The client retries the errors that it logs.
 logging.disable()
 Scenario(Aio(sys.argv[1]), "aiokafka").run()

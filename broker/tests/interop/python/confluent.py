@@ -7,7 +7,7 @@ from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, 
                                    UserScramCredentialUpsertion)
 
 import security
-from scenario import Record, Scenario, same, soon
+from scenario import Record, Scenario, assert_equal, eventually
 
 
 class Confluent:
@@ -37,19 +37,19 @@ class Confluent:
     def administer(self, topic, user):
         resource = ConfigResource("topic", topic, incremental_configs=[ConfigEntry("segment.ms", "7000000", incremental_operation=AlterConfigOpType.SET)])
         self.admin.incremental_alter_configs([resource])[resource].result(30)
-        soon(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
+        eventually(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
         place = TopicPartition(topic, 0)
         elected = self.admin.elect_leaders(ElectionType.PREFERRED, [place]).result(30)[place]
-        same(elected.code(), KafkaError.ELECTION_NOT_NEEDED, "election")
+        assert_equal(elected.code(), KafkaError.ELECTION_NOT_NEEDED, "election")
         kind = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
         self.admin.alter_user_scram_credentials([UserScramCredentialUpsertion(user, kind, b"secret")])[user].result(30)
         found = self.admin.describe_user_scram_credentials([user])[user].result(30)
-        same([(info.mechanism, info.iterations) for info in found.scram_credential_infos], [(ScramMechanism.SCRAM_SHA_256, 4096)], "password")
+        assert_equal([(info.mechanism, info.iterations) for info in found.scram_credential_infos], [(ScramMechanism.SCRAM_SHA_256, 4096)], "password")
         self.admin.alter_user_scram_credentials([UserScramCredentialDeletion(user, ScramMechanism.SCRAM_SHA_256)])[user].result(30)
         try:
             self.admin.describe_user_scram_credentials([user])[user].result(30)
         except KafkaException as error:
-            same(error.args[0].code(), KafkaError.RESOURCE_NOT_FOUND, "no password")
+            assert_equal(error.args[0].code(), KafkaError.RESOURCE_NOT_FOUND, "no password")
         else:
             raise RuntimeError("a password that was deleted is described")
 
@@ -97,7 +97,7 @@ class Confluent:
     def consumer(self):
         return Consumer({**self.address, "group.id": "assigned-by-hand", "enable.auto.commit": False, "enable.partition.eof": True, "auto.offset.reset": "error"})
 
-    def consume(self, topic, starts, count, once_there=None):
+    def consume(self, topic, starts, count, on_positioned=None):
         consumer, found = self.consumer(), []
         special = {"start": OFFSET_BEGINNING, "end": OFFSET_END}
         consumer.assign([TopicPartition(topic, partition, special.get(start, start)) for partition, start in starts.items()])
@@ -110,9 +110,9 @@ class Confluent:
             if message.error():
                 if message.error().code() != KafkaError._PARTITION_EOF:
                     raise RuntimeError(message.error())
-                if once_there:
-                    once_there()
-                    once_there = None
+                if on_positioned:
+                    on_positioned()
+                    on_positioned = None
                 continue
             found.append((Record(message.partition(), message.key(), message.value(), message.headers() or [], message.timestamp()[1]), message.offset()))
         consumer.close()
@@ -128,7 +128,7 @@ class Confluent:
         consumer = self.consumer()
         found = consumer.offsets_for_times([TopicPartition(topic, partition, timestamp)], timeout=10)[0]
         consumer.close()
-        # librdkafka says "end" for none.
+        # librdkafka returns a negative offset if there is none.
         return found.offset if found.offset >= 0 else None
 
 

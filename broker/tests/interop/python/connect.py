@@ -1,15 +1,17 @@
 #!/usr/bin/env python3
-"""Kafka Connect, distributed, with the file source and the file sink.   connect.py HOST:PORT JARS SCRATCH
+"""Distributed Kafka Connect, with the file source and the file sink.
 
-Workers are processes, spoken to by their REST interface. Lines go from a file through a topic to another file: each at least once, and
-just once as long as nobody is killed."""
+  connect.py HOST:PORT JARS SCRATCH
+
+Workers are processes, controlled through their REST API. Lines go from a file through a topic to another
+file: at least once, and exactly once as long as no worker is killed.
+"""
 import collections
 import glob
 import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -20,16 +22,15 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartiti
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
 from kafka import KafkaAdminClient
 
-from scenario import Report, same
+from scenario import Report, assert_equal
 
-PATIENCE = 120
+TIMEOUT_S = 120
 
 
 class Worker:
     def __init__(self, address, jars, scratch, name, group):
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
+        free_port = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "free_port.sh")
+        self.port = int(subprocess.run([free_port], check=True, capture_output=True).stdout)
         self.log = f"{scratch}/{name}.log"
         settings = {
             "bootstrap.servers": address, "group.id": group, "listeners": f"HTTP://127.0.0.1:{self.port}", "plugin.path": f"{scratch}/plugins", "plugin.discovery": "service_load",
@@ -46,33 +47,33 @@ class Worker:
             self.process = subprocess.Popen(["java", "-Xmx160m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{jars}/*", "org.apache.kafka.connect.cli.ConnectDistributed", f"{scratch}/{name}.properties"],
                                             stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
-    def ask(self, method, path, body=None):
+    def request_json(self, method, path, body=None):
         request = urllib.request.Request(f"http://127.0.0.1:{self.port}{path}", None if body is None else json.dumps(body).encode(), {"Content-Type": "application/json"}, method=method)
-        with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
-            text = answer.read()
+        with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
+            text = response.read()
             return json.loads(text) if text else None
 
     def change(self, method, path, body=None):
-        """A worker that is in a rebalance asks to be asked again."""
+        """Retries, because a worker rejects changes during a rebalance."""
         def done():
-            self.ask(method, path, body)
+            self.request_json(method, path, body)
             return True
         until(f"{method} {path}", done, True)
 
     def state(self, connector):
-        found = self.ask("GET", f"/connectors/{connector}/status")
+        found = self.request_json("GET", f"/connectors/{connector}/status")
         return [found["connector"]["state"], *(task["state"] for task in found["tasks"])]
 
     def where(self, connector):
-        return [task["worker_id"] for task in self.ask("GET", f"/connectors/{connector}/status")["tasks"]]
+        return [task["worker_id"] for task in self.request_json("GET", f"/connectors/{connector}/status")["tasks"]]
 
     def stop(self, how=signal.SIGTERM):
         self.process.send_signal(how)
-        self.process.wait(PATIENCE)
+        self.process.wait(TIMEOUT_S)
 
 
 def until(what, found, wanted):
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT_S
     while True:
         try:
             now = found()
@@ -83,7 +84,7 @@ def until(what, found, wanted):
         if now == wanted:
             return
         if time.monotonic() > deadline:
-            raise AssertionError(f"after {PATIENCE} s, {what}: {now!r:.500} for {wanted!r:.300}")
+            raise AssertionError(f"after {TIMEOUT_S} s, {what}: {now!r:.500} for {wanted!r:.300}")
         time.sleep(0.1)
 
 
@@ -102,7 +103,7 @@ class Connect:
     def run(self):
         try:
             for what, check in (("a worker starts and makes its topics", self.starts), ("lines go from file to file", self.through), ("a stop and a restart: nothing lost, nothing twice", self.restarted),
-                                ("two workers share, and one is killed", self.shared), ("a source that is exact, killed again and again", self.exact), ("offsets of source and sink, read and reset", self.offsets), ("connectors deleted", self.deleted)):
+                                ("two workers share, and one is killed", self.shared), ("an exactly-once source, killed repeatedly", self.exact), ("offsets of source and sink, read and reset", self.offsets), ("connectors deleted", self.deleted)):
                 self.report.check(what, check)
                 if self.report.failed:
                     for worker in self.workers:
@@ -116,17 +117,17 @@ class Connect:
     def worker(self):
         worker = Worker(self.address, self.jars, self.scratch, f"worker-{len(self.workers)}", self.name)
         self.workers.append(worker)
-        until("version of the worker", lambda: worker.ask("GET", "/")["version"][0], "4")
+        until("version of the worker", lambda: worker.request_json("GET", "/")["version"][0], "4")
         return worker
 
     def starts(self):
         worker = self.worker()
-        until("the file connectors", lambda: {"FileStreamSinkConnector", "FileStreamSourceConnector"} <= {plugin["class"].rsplit(".", 1)[1] for plugin in worker.ask("GET", "/connector-plugins")}, True)
-        until("connectors", lambda: worker.ask("GET", "/connectors"), [])
+        until("the file connectors", lambda: {"FileStreamSinkConnector", "FileStreamSourceConnector"} <= {plugin["class"].rsplit(".", 1)[1] for plugin in worker.request_json("GET", "/connector-plugins")}, True)
+        until("connectors", lambda: worker.request_json("GET", "/connectors"), [])
         for topic, partitions in (("configs", 1), ("offsets", 5), ("status", 3)):
             resource = ConfigResource(ConfigResource.Type.TOPIC, f"{self.name}-{topic}")
-            same(self.admin.describe_configs([resource])[resource].result(30)["cleanup.policy"].value, "compact", f"policy of {topic}")
-            same(len(self.admin.list_topics(f"{self.name}-{topic}", timeout=30).topics[f"{self.name}-{topic}"].partitions), partitions, f"partitions of {topic}")
+            assert_equal(self.admin.describe_configs([resource])[resource].result(30)["cleanup.policy"].value, "compact", f"policy of {topic}")
+            assert_equal(len(self.admin.list_topics(f"{self.name}-{topic}", timeout=30).topics[f"{self.name}-{topic}"].partitions), partitions, f"partitions of {topic}")
 
     def write(self, count):
         with open(f"{self.scratch}/in", "a", encoding="ascii") as file:
@@ -150,11 +151,11 @@ class Connect:
         self.all_once()
         self.write(200)
         self.all_once()
-        # The workers' own group is not one of consumers.
+        # The workers' own group has the protocol type `connect`.
         admin = KafkaAdminClient(bootstrap_servers=self.address)
         kinds = {listed["group_id"]: listed["protocol_type"] for listed in admin.list_groups()}
         admin.close()
-        same((kinds.get(self.name), kinds.get(f"connect-{self.sink}")), ("connect", "consumer"), "kinds of the groups")
+        assert_equal((kinds.get(self.name), kinds.get(f"connect-{self.sink}")), ("connect", "consumer"), "kinds of the groups")
 
     def restarted(self):
         self.workers.pop().stop()
@@ -177,7 +178,7 @@ class Connect:
         until("lines", lambda: set(self.found()), {f"line {at}" for at in range(self.written)})
 
     def exact(self):
-        """With its offsets in the transactions that its records are in, each line is there once, whenever the worker ends."""
+        """An exactly-once source commits its offsets with its records, so kills duplicate no line."""
         topic, source, lines = f"{self.name}-exact", f"{self.name}-exact-source", 0
         self.admin.create_topics([NewTopic(topic, 1, 1)])[topic].result(30)
         config = {"connector.class": "FileStreamSource", "file": f"{self.scratch}/exact", "topic": topic, "tasks.max": 1, "exactly.once.support": "required", "transaction.boundary": "poll"}
@@ -196,47 +197,47 @@ class Connect:
                 self.worker()
         reader, found = Consumer({"bootstrap.servers": self.address, "group.id": "unused", "isolation.level": "read_committed"}), []
         reader.assign([TopicPartition(topic, 0, 0)])
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT_S
         while len(found) < lines and time.monotonic() < deadline:
             found += [message.value().decode() for message in reader.consume(1000, 0.5) if not message.error()]
         found += [message.value().decode() for message in reader.consume(1000, 1)]
         reader.close()
-        same(found, [f"line {at}" for at in range(lines)], "lines")
+        assert_equal(found, [f"line {at}" for at in range(lines)], "lines")
         self.workers[-1].change("DELETE", f"/connectors/{source}")
 
     def offsets(self):
         worker = self.workers[0]
-        places = lambda connector: [place["offset"] for place in worker.ask("GET", f"/connectors/{connector}/offsets")["offsets"]]
+        places = lambda connector: [place["offset"] for place in worker.request_json("GET", f"/connectors/{connector}/offsets")["offsets"]]
         until("offset of the source", lambda: places(self.source), [{"position": os.path.getsize(f"{self.scratch}/in")}])
         place = TopicPartition(self.topic, 0)
         end = self.admin.list_offsets({place: OffsetSpec.latest()})[place].result(30).offset
-        same(end > self.written, True, "records of the topic and ends of transactions")
-        # The last offset is the end of a transaction, which a sink may pass or not.
+        assert_equal(end > self.written, True, "records of the topic and ends of transactions")
+        # The last offset is a transaction marker, which the sink may or may not have passed.
         until("offset of the sink", lambda: [end - place["kafka_offset"] in (0, 1) for place in places(self.sink)], [True])
         worker.change("PUT", f"/connectors/{self.sink}/stop")
         until("state of the sink", lambda: worker.state(self.sink), ["STOPPED"])
         os.remove(f"{self.scratch}/out")
         worker.change("DELETE", f"/connectors/{self.sink}/offsets")
-        same(places(self.sink), [], "offsets of the sink after their reset")
+        assert_equal(places(self.sink), [], "offsets of the sink after their reset")
         worker.change("PUT", f"/connectors/{self.sink}/resume")
         self.all_once()
         worker.change("PUT", f"/connectors/{self.source}/stop")
         until("state of the source", lambda: worker.state(self.source), ["STOPPED"])
         worker.change("DELETE", f"/connectors/{self.source}/offsets")
         worker.change("PUT", f"/connectors/{self.source}/resume")
-        until("lines written anew", lambda: sum(self.found().values()), 2 * self.written)
+        until("lines written again", lambda: sum(self.found().values()), 2 * self.written)
 
     def deleted(self):
         worker = self.workers[0]
         for connector in (self.source, self.sink):
             worker.change("DELETE", f"/connectors/{connector}")
-        until("connectors", lambda: worker.ask("GET", "/connectors"), [])
+        until("connectors", lambda: worker.request_json("GET", "/connectors"), [])
         group = f"connect-{self.sink}"
         until("members of the sink's group", lambda: len(self.admin.describe_consumer_groups([group])[group].result(30).members), 0)
-        same(sum(place.offset for place in self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(30).topic_partitions) > 0, True, "its offsets are left")
+        assert_equal(sum(place.offset for place in self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(30).topic_partitions) > 0, True, "its offsets are left")
         self.admin.delete_consumer_groups([group])[group].result(30)
         worker.stop()
-        same(worker.process.returncode, 143, "exit")
+        assert_equal(worker.process.returncode, 143, "exit")
 
 
 Connect(*sys.argv[1:4]).run()

@@ -1,12 +1,21 @@
 #!/usr/bin/env python3
-"""Groups whose members are processes, of any client.   groups.py CLIENT HOST:PORT MEMBER-COMMAND ...
+"""Tests consumer groups whose members are processes, written with any client.
 
-MEMBER-COMMAND name=value ... is a member, or does one thing as an admin:
-    name, address, group, topic, kind (assignor or protocol), commits (sync, async or auto), session (ms), instance (static members)
-    admin=describe, admin=delete
-A member prints, one write a line: `NAME assigned P,P,..` when that changes, `NAME read PARTITION OFFSET VALUE` before the offset may be
-committed, `NAME committed PARTITION OFFSET` if it knows, `NAME end` when it has left the group, which a line on its standard input asks for. All print to one pipe, and so what one
-says before it commits comes before what others say who read that commit. An admin prints the group in words; see `described`."""
+  groups.py CLIENT HOST:PORT MEMBER-COMMAND ...
+
+`MEMBER-COMMAND name=value ...` runs a member, with the options name, address, group, topic, kind (assignor or
+protocol), commits (sync, async or auto), session (ms) and instance (for static members). With admin=describe
+or admin=delete it performs that operation and prints the group; see `described`.
+
+A member leaves the group when it reads a line from standard input. It prints, with one write per line:
+
+  NAME assigned P,P,..               when its assignment changes
+  NAME read PARTITION OFFSET VALUE   before the offset may be committed
+  NAME committed PARTITION OFFSET    if its client reports commits
+  NAME end                           after leaving the group
+
+All members print to one pipe, so a `read` line precedes the lines of members that resume from its commit.
+"""
 import collections
 import logging
 import os
@@ -20,10 +29,10 @@ import time
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from scenario import Report, same
+from scenario import Report, assert_equal
 
 PARTITIONS = 6
-PATIENCE = 90
+TIMEOUT_S = 90
 # The client would report each connection that a kill of the broker breaks.
 QUIET = logging.getLogger("quiet")
 QUIET.addHandler(logging.NullHandler())
@@ -37,14 +46,16 @@ class Member:
 
 
 class Group:
-    """A group, its topic, its members, and what they read: each record at least once, and nobody goes past one that nobody has read."""
+    """A group with its topic and members. Checks that each record is read at least once and none is skipped.
+    """
 
     def __init__(self, command, address, topic, group, kind, partitions=PARTITIONS):
         self.command, self.address, self.topic, self.group, self.kind = command, address, topic, group, kind
         self.members, self.started = {}, 0
         self.next, self.acknowledged, self.read, self.first, self.wrong = [0] * partitions, [0] * partitions, 0, {}, []
         self.commits, self.session = "sync", 6000
-        # It never joins. (librdkafka's admin may crash when it asks for offsets while a coordinator moves.)
+        # Reads committed offsets without joining. librdkafka's admin client may crash doing so while a
+        # coordinator moves.
         self.observer = Consumer({"bootstrap.servers": address, "group.id": group, "reconnect.backoff.max.ms": 500}, logger=QUIET)
         reading, self.writing = os.pipe()
         self.lines = queue.Queue()
@@ -62,14 +73,14 @@ class Group:
         self.members[name] = Member(name, process)
         return self.members[name]
 
-    def hear(self):
-        """Takes in what the members said until now."""
+    def poll_output(self):
+        """Processes the lines that the members have printed so far."""
         while True:
             try:
                 name, what, *words = self.lines.get(timeout=0.02)
             except queue.Empty:
                 break
-            # One that was killed may still be heard.
+            # Lines of a killed member may still arrive.
             member = self.members.get(name) or Member(name, None)
             if what == "assigned":
                 member.owned = [int(partition) for partition in words[0].split(",")] if words else []
@@ -84,7 +95,7 @@ class Group:
 
     def watch(self):
         for member in list(self.members.values()):
-            # One that ends well says so; that may be under way still.
+            # A clean exit is reported by an `end` line, which may still be in the pipe.
             if member.process.poll():
                 raise AssertionError(f"a member ended by itself with {member.process.returncode}: {member.process.stderr.read().decode()[-300:]}")
 
@@ -106,21 +117,21 @@ class Group:
         return [max(place.offset, 0) for place in places]
 
     def until(self, what, found, wanted):
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT_S
         while True:
-            self.hear()
+            self.poll_output()
             now = found()
             if now == wanted:
                 return
             if time.monotonic() > deadline:
-                raise AssertionError(f"after {PATIENCE} s, {what}: {now!r:.300} for {wanted!r:.300}")
+                raise AssertionError(f"after {TIMEOUT_S} s, {what}: {now!r:.300} for {wanted!r:.300}")
 
     def spread(self, *sizes):
-        """Everything is owned once, by so many each."""
+        """Waits until each partition has one owner, and the members own `sizes` partitions."""
         owned = lambda: (sorted(len(member.owned or []) for member in self.members.values()), sorted(partition for member in self.members.values() for partition in member.owned or []))
         self.until("partitions of the members", owned, (list(sizes), list(range(PARTITIONS))))
 
-    def goes_on(self):
+    def await_progress(self):
         before = self.read
         self.until("more is read", lambda: self.read > before + 50, True)
 
@@ -129,7 +140,7 @@ class Group:
         member.process.stdin.write(b"stop\n")
         member.process.stdin.close()
         self.until(f"{name} has ended", lambda: member.ended, True)
-        same(member.process.wait(PATIENCE), 0, "exit")
+        assert_equal(member.process.wait(TIMEOUT_S), 0, "exit")
         del self.members[name]
 
     def kill(self, name):
@@ -158,7 +169,7 @@ class Feed(threading.Thread):
         while not self.stopping:
             self.some(self.partitions)
             time.sleep(0.03)
-        self.producer.flush(PATIENCE)
+        self.producer.flush(TIMEOUT_S)
 
     def some(self, count):
         for at in range(count):
@@ -170,7 +181,7 @@ class Feed(threading.Thread):
     def stop(self):
         self.stopping = True
         self.join()
-        same(self.errors, [], "errors of the producer")
+        assert_equal(self.errors, [], "errors of the producer")
 
 
 class Scenario:
@@ -187,9 +198,9 @@ class Scenario:
         }[client]
 
     def run(self):
-        checks = [(f"members join, leave and are killed; {kind}", self.coming_and_going, kind) for kind in self.kinds]
+        checks = [(f"members join, leave and are killed; {kind}", self.membership_changes, kind) for kind in self.kinds]
         checks += [(f"a static member goes and comes back; {kind}", self.static_member, kind) for kind in self.static]
-        # One kind of each protocol will do.
+        # One kind per protocol is enough.
         kinds = [self.kinds[0]] + [kind for kind in self.kinds if kind == "consumer"]
         checks += [(f"commits and resumption, {commits}; {kind}", lambda kind, commits=commits: self.resumption(kind, commits), kind) for kind in kinds for commits in ("sync", "async", "auto")]
         waiting = collections.deque(checks)
@@ -214,43 +225,43 @@ class Scenario:
         return Group(self.command, self.address, topic, topic, kind)
 
     def described(self, group, verb="describe"):
-        answer = subprocess.run([*self.command, f"address={self.address}", f"group={group.group}", f"topic={group.topic}", f"kind={group.kind}", f"admin={verb}"], capture_output=True, text=True, timeout=PATIENCE, check=False)
-        if answer.returncode:
-            raise AssertionError(f"admin: {answer.stderr[-300:]}")
-        return answer.stdout.strip()
+        response = subprocess.run([*self.command, f"address={self.address}", f"group={group.group}", f"topic={group.topic}", f"kind={group.kind}", f"admin={verb}"], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        if response.returncode:
+            raise AssertionError(f"admin: {response.stderr[-300:]}")
+        return response.stdout.strip()
 
     def settle(self, group, feed):
         feed.stop()
         group.until("read", lambda: group.next, feed.sent)
         group.until("committed", lambda: group.committed(), feed.sent)
-        same(group.wrong, [], "skipped or altered")
+        assert_equal(group.wrong, [], "skipped or altered")
 
-    def coming_and_going(self, kind):
+    def membership_changes(self, kind):
         group = self.new("coming", kind)
         feed = Feed(self.address, group.topic)
         try:
             for sizes in ([6], [3, 3], [2, 2, 2]):
                 group.join()
                 group.spread(*sizes)
-            group.goes_on()
+            group.await_progress()
             group.leave("m2")
             group.spread(3, 3)
-            group.goes_on()
+            group.await_progress()
             group.kill("m1")
             group.spread(6)
-            group.goes_on()
+            group.await_progress()
             group.join()
             group.spread(3, 3)
-            group.goes_on()
+            group.await_progress()
             self.settle(group, feed)
             words = self.described(group).split()
-            same((words[0], words[1], words[3]), ("Stable", "members=2", f"offsets={sum(feed.sent)}"), "described")
-            same(words[2] in ("owned=6", "owned=?"), True, words[2])
+            assert_equal((words[0], words[1], words[3]), ("Stable", "members=2", f"offsets={sum(feed.sent)}"), "described")
+            assert_equal(words[2] in ("owned=6", "owned=?"), True, words[2])
             group.leave("m3")
             group.leave("m4")
             if self.deletes:
-                same(self.described(group), f"Empty members=0 owned=0 offsets={sum(feed.sent)}", "described when all are gone")
-                same(self.described(group, "delete"), "absent", "described when it was deleted")
+                assert_equal(self.described(group), f"Empty members=0 owned=0 offsets={sum(feed.sent)}", "described when all are gone")
+                assert_equal(self.described(group, "delete"), "absent", "described when it was deleted")
         finally:
             feed.stopping = True
             group.end()
@@ -263,15 +274,16 @@ class Scenario:
             group.join(instance="one")
             group.join(instance="two")
             group.spread(3, 3)
-            group.goes_on()
+            group.await_progress()
             first, second = group.members["m1"], group.members["m2"]
             changes, held = first.changes, second.owned
-            # The new protocol lets no second one in while the first may live, so there it stops: a static member's place is kept then.
+            # KIP-848 rejects a second member with a live instance id, so there the member leaves, which keeps
+            # a static member's assignment.
             (group.leave if kind.startswith("consumer") else group.kill)("m2")
             back = group.join(instance="two")
             group.until("partitions of the one that came back", lambda: back.owned, held)
-            group.goes_on()
-            same(first.changes, changes, "changes for the other one")
+            group.await_progress()
+            assert_equal(first.changes, changes, "changes for the other one")
             self.settle(group, feed)
         finally:
             feed.stopping = True
@@ -286,17 +298,17 @@ class Scenario:
             for stop in range(1, 4):
                 before = group.committed()
                 feed.some(PARTITIONS * 20)
-                feed.producer.flush(PATIENCE)
+                feed.producer.flush(TIMEOUT_S)
                 member = group.join()
                 group.until("read", lambda: group.next, feed.sent)
-                # Nothing is read a second time, since all was committed when it left.
-                same(group.first[member.name], dict(enumerate(before)), f"first offsets after {stop - 1} restarts")
+                # No record is read twice, because the previous member committed everything before it left.
+                assert_equal(group.first[member.name], dict(enumerate(before)), f"first offsets after {stop - 1} restarts")
                 group.until("partitions", lambda member=member: member.owned, list(range(PARTITIONS)))
                 if commits == "sync":
                     group.until("committed", lambda: group.committed(), feed.sent)
                 group.leave(member.name)
-                same(group.committed(), feed.sent, "committed when it has left")
-            same(group.wrong, [], "skipped or altered")
+                assert_equal(group.committed(), feed.sent, "committed when it has left")
+            assert_equal(group.wrong, [], "skipped or altered")
         finally:
             group.end()
 

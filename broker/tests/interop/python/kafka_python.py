@@ -9,20 +9,20 @@ from kafka.errors import MessageSizeTooLargeError
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
 import security
-from scenario import Record, Scenario, same, soon
+from scenario import Record, Scenario, assert_equal, eventually
 
 
 class Tokens(AbstractTokenProvider):
     def token(self):
-        return security.said("TOKEN")
+        return security.env("TOKEN")
 
 
 class KafkaPython:
     codecs = ("none", "gzip", "snappy", "lz4", "zstd")
 
     def __init__(self, address):
-        self.reached = {"bootstrap_servers": address, **security.kafka_python(Tokens())}
-        self.admin = KafkaAdminClient(**self.reached)
+        self.connection = {"bootstrap_servers": address, **security.kafka_python(Tokens())}
+        self.admin = KafkaAdminClient(**self.connection)
 
     def fit(self, record):
         record = record._replace(headers=[(name, value or b"") for name, value in record.headers])
@@ -53,27 +53,27 @@ class KafkaPython:
     def administer(self, topic, user):
         admin, place = self.admin, TopicPartition(topic, 0)
         admin.alter_configs([ConfigResource(ConfigResourceType.TOPIC, topic, {"segment.ms": "7000000"})])
-        soon(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
+        eventually(lambda: self.configs(topic)["segment.ms"], "7000000", "an altered config")
         self.produce(topic, [Record(0, b"key", b"value", [], int(time.time() * 1000))])
-        same([it.last_sequence for it in admin.describe_producers([place])[place].active_producers], [0], "producers")
-        same([it["name"] for broker in admin.describe_log_dirs([topic]) for folder in broker["log_dirs"] for it in folder["topics"]], [topic], "what lies in data directories")
+        assert_equal([it.last_sequence for it in admin.describe_producers([place])[place].active_producers], [0], "producers")
+        assert_equal([it["name"] for broker in admin.describe_log_dirs([topic]) for directory in broker["log_dirs"] for it in directory["topics"]], [topic], "topics in log directories")
         preferred, election_not_needed = 0, 84
-        same(admin.elect_leaders(preferred, {topic: [0]}, raise_errors=False).replica_election_results[0].partition_result[0].error_code, election_not_needed, "election")
+        assert_equal(admin.elect_leaders(preferred, {topic: [0]}, raise_errors=False).replica_election_results[0].partition_result[0].error_code, election_not_needed, "election")
         node = admin.describe_metadata_quorum()["topics"][0]["partitions"][0]["leader_id"]
-        same(admin.alter_partition_reassignments({place: [node]}), {place: None}, "why it cannot stay where it is")
-        same(admin.list_partition_reassignments(), {}, "what is on its way")
-        same("metadata.version" in str(admin.describe_features()), True, "the metadata version is among the features")
+        assert_equal(admin.alter_partition_reassignments({place: [node]}), {place: None}, "reassignment errors")
+        assert_equal(admin.list_partition_reassignments(), {}, "reassignments in progress")
+        assert_equal("metadata.version" in str(admin.describe_features()), True, "the metadata version is among the features")
         iterations = lambda: [it["iterations"] for it in admin.describe_user_scram_credentials([user])[user]["credential_infos"]]
         admin.alter_user_scram_credentials([UserScramCredentialUpsertion(user, ScramMechanism.SCRAM_SHA_256, "secret", 5000)])
-        soon(iterations, [5000], "password")
+        eventually(iterations, [5000], "password")
         admin.alter_user_scram_credentials([UserScramCredentialDeletion(user, ScramMechanism.SCRAM_SHA_256)])
-        soon(iterations, [], "no password")
+        eventually(iterations, [], "no password")
 
     def delete_records(self, topic, partition, offset):
         self.admin.delete_records({TopicPartition(topic, partition): offset})
 
     def produce(self, topic, records, codec="none", acks="all"):
-        producer = KafkaProducer(**self.reached, acks=acks, compression_type=None if codec == "none" else codec, linger_ms=5,
+        producer = KafkaProducer(**self.connection, acks=acks, compression_type=None if codec == "none" else codec, linger_ms=5,
                                  enable_idempotence=acks == "all", max_request_size=2_000_000)
         sent = [producer.send(topic, record.value, record.key, record.headers, record.partition, record.timestamp) for record in records]
         producer.flush(30)
@@ -82,7 +82,7 @@ class KafkaPython:
         return [(place.partition, place.offset) for place in places]
 
     def transact(self, name, topic, parts):
-        producer = KafkaProducer(**self.reached, transactional_id=name, linger_ms=5)
+        producer = KafkaProducer(**self.connection, transactional_id=name, linger_ms=5)
         producer.init_transactions()
         for records, is_commit in parts:
             producer.begin_transaction()
@@ -100,9 +100,9 @@ class KafkaPython:
         return False
 
     def consumer(self):
-        return KafkaConsumer(**self.reached, group_id=None, enable_auto_commit=False, isolation_level="read_committed", max_partition_fetch_bytes=4 << 20)
+        return KafkaConsumer(**self.connection, group_id=None, enable_auto_commit=False, isolation_level="read_committed", max_partition_fetch_bytes=4 << 20)
 
-    def consume(self, topic, starts, count, once_there=None):
+    def consume(self, topic, starts, count, on_positioned=None):
         consumer, found = self.consumer(), []
         places = [TopicPartition(topic, partition) for partition in starts]
         consumer.assign(places)
@@ -115,8 +115,8 @@ class KafkaPython:
                 consumer.position(place)
             else:
                 consumer.seek(place, start)
-        if once_there:
-            once_there()
+        if on_positioned:
+            on_positioned()
         deadline = time.monotonic() + 20
         while len(found) < count and time.monotonic() < deadline:
             for records in consumer.poll(200).values():

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A member of a group, a process of its own; groups.py says what it prints.   member.py CLIENT name=value ..."""
+"""A group member process: member.py CLIENT name=value ... See groups.py for its options and output."""
 import asyncio
 import logging
 import os
@@ -13,35 +13,35 @@ def main():
     if "admin" in options:
         print({"confluent": confluent_admin, "kafka-python": kafka_python_admin, "aiokafka": aiokafka_admin}[client](options))
         return
-    {"confluent": confluent, "kafka-python": kafka_python, "aiokafka": aiokafka}[client](Teller(options["name"]), options)
+    {"confluent": confluent, "kafka-python": kafka_python, "aiokafka": aiokafka}[client](Reporter(options["name"]), options)
 
 
-class Teller:
-    """Tells what the member does. One write a line, so that the lines of many members on one pipe stay whole and in order."""
+class Reporter:
+    """Prints the member's events. One write per line keeps the lines of many members on a pipe intact."""
 
     def __init__(self, name):
         self.name, self.owned, self.stopped = name, None, threading.Event()
         threading.Thread(target=self.listen, daemon=True).start()
 
     def listen(self):
-        """A line, or the end of whoever started this, ends it."""
+        """Stops the member on a line of input, or when the parent exits."""
         sys.stdin.readline()
         self.stopped.set()
 
-    def say(self, words):
+    def emit(self, words):
         os.write(1, f"{self.name} {words}\n".encode())
 
     def assigned(self, partitions):
         owned = ",".join(map(str, sorted(partitions)))
         if owned != self.owned:
             self.owned = owned
-            self.say(f"assigned {owned}")
+            self.emit(f"assigned {owned}")
 
     def read(self, partition, offset, value):
-        self.say(f"read {partition} {offset} {value.decode()}")
+        self.emit(f"read {partition} {offset} {value.decode()}")
 
 
-def confluent(teller, options):
+def confluent(reporter, options):
     from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
     settings = {"bootstrap.servers": options["address"], "group.id": options["group"], "auto.offset.reset": "earliest", "fetch.wait.max.ms": 100, "enable.auto.commit": options["commits"] == "auto",
@@ -56,13 +56,13 @@ def confluent(teller, options):
         settings["group.instance.id"] = options["instance"]
     late = {KafkaError.ILLEGAL_GENERATION, KafkaError.UNKNOWN_MEMBER_ID, KafkaError.REBALANCE_IN_PROGRESS, KafkaError._ASSIGNMENT_LOST, KafkaError._STATE, KafkaError.STALE_MEMBER_EPOCH,
             KafkaError.FENCED_MEMBER_EPOCH, KafkaError._NO_OFFSET}
-    # Those come and go with the broker; the client goes on by itself.
-    passing = {KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN, KafkaError._TIMED_OUT, KafkaError._TIMED_OUT_QUEUE, KafkaError._WAIT_COORD, KafkaError.COORDINATOR_NOT_AVAILABLE,
+    # Transient errors while the broker restarts. The client recovers by itself.
+    transient = {KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN, KafkaError._TIMED_OUT, KafkaError._TIMED_OUT_QUEUE, KafkaError._WAIT_COORD, KafkaError.COORDINATOR_NOT_AVAILABLE,
                KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.NOT_COORDINATOR, KafkaError.REQUEST_TIMED_OUT, KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.LEADER_NOT_AVAILABLE,
                KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError._RESOLVE, KafkaError._DESTROY}
 
-    def told(error):
-        if error.code() not in late | passing:
+    def raise_if_fatal(error):
+        if error.code() not in late | transient:
             raise KafkaException(error)
 
     quiet = logging.getLogger("quiet")
@@ -70,20 +70,21 @@ def confluent(teller, options):
     quiet.propagate = False
     consumer = Consumer(settings, logger=quiet)
     consumer.subscribe([options["topic"]])
-    # A commit that a rebalance refuses is made again, even if nothing more comes: who keeps a partition does not read it again.
+    # Retry a commit that a rebalance rejected, even without new records: a member that keeps the partition
+    # does not read them again.
     uncommitted = {}
-    while not teller.stopped.is_set():
+    while not reporter.stopped.is_set():
         nexts = {}
         try:
             for message in consumer.consume(100, 0.1):
                 if message.error():
-                    told(message.error())
+                    raise_if_fatal(message.error())
                     continue
-                teller.read(message.partition(), message.offset(), message.value())
+                reporter.read(message.partition(), message.offset(), message.value())
                 nexts[message.partition()] = message.offset() + 1
-            # No callback: what is owned may change only in between.
+            # No callback is needed, because the assignment changes only inside `consume`.
             owned = {place.partition for place in consumer.assignment()}
-            teller.assigned(owned)
+            reporter.assigned(owned)
             if options["commits"] == "sync":
                 uncommitted = {partition: offset for partition, offset in (uncommitted | nexts).items() if partition in owned or partition in nexts}
                 nexts = uncommitted
@@ -95,14 +96,14 @@ def confluent(teller, options):
             elif offsets:
                 for place in consumer.commit(offsets=offsets, asynchronous=False):
                     if place.error:
-                        told(place.error)
+                        raise_if_fatal(place.error)
                     else:
                         del uncommitted[place.partition]
-                        teller.say(f"committed {place.partition} {place.offset}")
+                        reporter.emit(f"committed {place.partition} {place.offset}")
         except KafkaException as error:
-            told(error.args[0])
+            raise_if_fatal(error.args[0])
     consumer.close()
-    teller.say("end")
+    reporter.emit("end")
 
 
 def confluent_admin(options):
@@ -120,7 +121,7 @@ def confluent_admin(options):
     return f"{found.state.name.capitalize()} members={len(found.members)} owned={owned} offsets={sum(place.offset for place in offsets)}"
 
 
-def kafka_python(teller, options):
+def kafka_python(reporter, options):
     from kafka import KafkaConsumer
     from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
     from kafka.coordinator.assignors.range import RangePartitionAssignor
@@ -131,14 +132,14 @@ def kafka_python(teller, options):
                              enable_auto_commit=options["commits"] == "auto", auto_commit_interval_ms=100, session_timeout_ms=int(options["session"]), heartbeat_interval_ms=300,
                              partition_assignment_strategy=[assignor], metrics_enabled=False)
     consumer.subscribe([options["topic"]])
-    # Let in before it knows the partitions of what it has subscribed to, it joins once more when it does; and if the answers to that take
-    # longer than a poll it waits for ever, without heartbeats, in the belief that it is a member.
+    # Without the topic's metadata, kafka-python rejoins once it arrives. If that takes longer than a poll, it
+    # waits forever without sending heartbeats.
     consumer.partitions_for_topic(options["topic"])
-    while not teller.stopped.is_set():
+    while not reporter.stopped.is_set():
         batches = consumer.poll(100, max_records=100)
         for place, records in batches.items():
             for record in records:
-                teller.read(place.partition, record.offset, record.value)
+                reporter.read(place.partition, record.offset, record.value)
         try:
             if batches and options["commits"] == "sync":
                 consumer.commit()
@@ -146,9 +147,9 @@ def kafka_python(teller, options):
                 consumer.commit_async()
         except (CommitFailedError, RebalanceInProgressError):
             pass
-        teller.assigned(place.partition for place in consumer.assignment())
+        reporter.assigned(place.partition for place in consumer.assignment())
     consumer.close()
-    teller.say("end")
+    reporter.emit("end")
 
 
 def kafka_python_admin(options):
@@ -156,9 +157,9 @@ def kafka_python_admin(options):
 
     admin, group = KafkaAdminClient(bootstrap_servers=options["address"]), options["group"]
     if options["admin"] == "delete":
-        answer = admin.delete_groups([group])
-        if answer[group] != "OK":
-            raise RuntimeError(answer)
+        response = admin.delete_groups([group])
+        if response[group] != "OK":
+            raise RuntimeError(response)
     if not any(listed["group_id"] == group for listed in admin.list_groups()):
         return "absent"
     found = admin.describe_groups([group])[group]
@@ -171,11 +172,11 @@ def topics(assignment):
     return [(topic["topic"], topic["partitions"]) for topic in assignment["assigned_partitions"]] if assignment else []
 
 
-def aiokafka(teller, options):
-    asyncio.run(aiokafka_member(teller, options))
+def aiokafka(reporter, options):
+    asyncio.run(aiokafka_member(reporter, options))
 
 
-async def aiokafka_member(teller, options):
+async def aiokafka_member(reporter, options):
     from aiokafka import AIOKafkaConsumer
     from aiokafka.coordinator.assignors.range import RangePartitionAssignor
     from aiokafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
@@ -187,20 +188,20 @@ async def aiokafka_member(teller, options):
                                 enable_auto_commit=options["commits"] == "auto", auto_commit_interval_ms=100, session_timeout_ms=int(options["session"]), heartbeat_interval_ms=300,
                                 partition_assignment_strategy=[assignor])
     await consumer.start()
-    while not teller.stopped.is_set():
+    while not reporter.stopped.is_set():
         batches = await consumer.getmany(timeout_ms=100, max_records=100)
         for place, records in batches.items():
             for record in records:
-                teller.read(place.partition, record.offset, record.value)
+                reporter.read(place.partition, record.offset, record.value)
         try:
             if batches and options["commits"] != "auto":
-                # What was read, not the position, which is behind when partitions have just come.
+                # Commit what was read. The position lags behind just after an assignment.
                 await consumer.commit({place: records[-1].offset + 1 for place, records in batches.items()})
         except (CommitFailedError, IllegalStateError):
             pass
-        teller.assigned(place.partition for place in consumer.assignment())
+        reporter.assigned(place.partition for place in consumer.assignment())
     await consumer.stop()
-    teller.say("end")
+    reporter.emit("end")
 
 
 def aiokafka_admin(options):

@@ -1,6 +1,7 @@
-"""What every Python client is put through. A client is an object with the methods used here; see confluent.py.
+"""The checks that every Python client runs. See confluent.py for the methods that a client must have.
 
-One line a check: `ok   CLIENT: what` or `FAIL CLIENT: what: why`. No consumer groups: partitions are assigned."""
+Prints `ok   CLIENT: check` or `FAIL CLIENT: check: reason`. Partitions are assigned manually, without groups.
+"""
 import collections
 import os
 import random
@@ -9,12 +10,12 @@ import time
 import traceback
 
 Record = collections.namedtuple("Record", "partition key value headers timestamp")
-# Young enough for retention to leave it alone.
+# Recent enough not to be deleted by retention.
 START = int(time.time() * 1000) - 3_600_000
 
 
 def samples(count, partitions, fit):
-    """Records of every awkward shape, spread over the partitions. Some clients refuse some of them: `fit` makes those acceptable."""
+    """Edge-case records, spread over the partitions. `fit` adapts those that a client does not support."""
     noise = random.Random(7)
     shapes = [
         (b"key", b"value", []), (None, b"no key", []), (b"tombstone", None, []), (b"empty", b"", []), (b"", b"empty key", []), (None, None, []),
@@ -40,7 +41,7 @@ class Report:
             print(f"FAIL {self.client}: {what}: {type(error).__name__} {str(error)[:500]} ({os.path.basename(where.filename)}:{where.lineno})", flush=True)
 
 
-def same(found, wanted, what="content"):
+def assert_equal(found, wanted, what="content"):
     if found != wanted:
         if isinstance(found, list) and isinstance(wanted, list):
             at = next((at for at, pair in enumerate(zip(found, wanted)) if pair[0] != pair[1]), min(len(found), len(wanted)))
@@ -48,12 +49,12 @@ def same(found, wanted, what="content"):
         raise AssertionError(f"{what}: {found!r:.300} for {wanted!r:.300}")
 
 
-def soon(find, wanted, what, seconds=60):
-    """Brokers hear of a change a little after it was acknowledged."""
+def eventually(find, wanted, what, seconds=60):
+    """Polls for a value, because brokers apply a change slightly after it is acknowledged."""
     deadline = time.monotonic() + seconds
     while (found := find()) != wanted and time.monotonic() < deadline:
         time.sleep(0.1)
-    same(found, wanted, what)
+    assert_equal(found, wanted, what)
 
 
 class Scenario:
@@ -62,8 +63,8 @@ class Scenario:
         self.prefix = f"{label}-{os.getpid()}-{int(time.time()) % 100000}-"
 
     def run(self):
-        if way := os.environ.get("AUTH_LABEL"):
-            self.report.check(way, lambda: self.round_trip("none"))
+        if label := os.environ.get("AUTH_LABEL"):
+            self.report.check(label, lambda: self.round_trip("none"))
             sys.exit(self.report.failed)
         for codec in self.client.codecs:
             self.report.check(f"records of every shape, {codec}", lambda codec=codec: self.round_trip(codec))
@@ -75,7 +76,7 @@ class Scenario:
         self.report.check("read from the end", self.from_the_end)
         self.report.check("read from an offset", self.from_an_offset)
         self.report.check("read from a timestamp", self.from_a_timestamp)
-        self.report.check("a topic deleted and made again", self.deleted)
+        self.report.check("a topic deleted and recreated", self.deleted)
         self.report.check("records deleted", self.records_deleted)
         self.report.check("partitions added", self.partitions_added)
         self.report.check("configs", self.configs)
@@ -95,22 +96,22 @@ class Scenario:
         deadline = time.monotonic() + 20
         while self.client.partitions(topic) != partitions and time.monotonic() < deadline:
             time.sleep(0.05)
-        same(self.client.partitions(topic), partitions, "partitions")
+        assert_equal(self.client.partitions(topic), partitions, "partitions")
 
     def round_trip(self, codec):
         topic, sent = self.topic(codec, 3), samples(300, 3, self.client.fit)
         places = self.client.produce(topic, sent, codec=codec)
         found = self.client.consume(topic, dict.fromkeys(range(3), 0), len(sent))
         for partition in range(3):
-            same([record for record, _ in found if record.partition == partition], [record for record in sent if record.partition == partition], f"partition {partition}")
-            same([offset for record, offset in found if record.partition == partition], list(range(100)), "offsets")
-        same(sorted(places), sorted((partition, offset) for partition in range(3) for offset in range(100)), "acknowledged places")
+            assert_equal([record for record, _ in found if record.partition == partition], [record for record in sent if record.partition == partition], f"partition {partition}")
+            assert_equal([offset for record, offset in found if record.partition == partition], list(range(100)), "offsets")
+        assert_equal(sorted(places), sorted((partition, offset) for partition in range(3) for offset in range(100)), "acknowledged places")
 
     def acks(self, acks):
         topic, sent = self.topic(f"acks-{acks}"), samples(60, 1, self.client.fit)
         self.client.produce(topic, sent, acks=acks)
         found = self.client.consume(topic, {0: 0}, len(sent))
-        same([record for record, _ in found], sent)
+        assert_equal([record for record, _ in found], sent)
 
     def many_batches(self):
         topic, sent = self.topic("batches", 2), samples(600, 2, self.client.fit)
@@ -118,72 +119,72 @@ class Scenario:
             self.client.produce(topic, sent[at:at + 12])
         found = self.client.consume(topic, {0: 0, 1: 0}, len(sent))
         for partition in (0, 1):
-            same([record for record, _ in found if record.partition == partition], [record for record in sent if record.partition == partition])
+            assert_equal([record for record, _ in found if record.partition == partition], [record for record in sent if record.partition == partition])
 
     def transactions(self):
-        """Every other one is aborted; who reads sees committed records only."""
+        """Every second transaction is aborted, and the consumer sees only committed records."""
         topic, sent = self.topic("transactions", 2), samples(60, 2, self.client.fit)
         parts = [sent[at:at + 10] for at in range(0, 60, 10)]
         self.client.transact(f"{topic}-id", topic, [(part, at % 2 == 0) for at, part in enumerate(parts)])
         wanted = [record for part in parts[::2] for record in part]
         found = [record for record, _ in self.client.consume(topic, {0: 0, 1: 0}, len(wanted))]
         for partition in (0, 1):
-            same([record for record in found if record.partition == partition], [record for record in wanted if record.partition == partition], f"partition {partition}")
+            assert_equal([record for record in found if record.partition == partition], [record for record in wanted if record.partition == partition], f"partition {partition}")
 
     def large(self):
         topic, noise = self.topic("large"), random.Random(3)
         sent = [Record(0, b"%d" % at, noise.randbytes(1_000_000 + at), [], START + at) for at in range(8)]
         self.client.produce(topic, sent)
         found = self.client.consume(topic, {0: 0}, len(sent))
-        same([record for record, _ in found], sent)
+        assert_equal([record for record, _ in found], sent)
 
     def many_partitions(self):
         topic, sent = self.topic("hundred", 100), samples(1000, 100, self.client.fit)
         self.client.produce(topic, sent)
         found = self.client.consume(topic, dict.fromkeys(range(100), 0), len(sent))
-        same(sorted((record for record, _ in found), key=lambda record: record.timestamp), sent)
-        same([self.client.watermarks(topic, partition) for partition in range(0, 100, 9)], [(0, 10)] * 12, "watermarks")
+        assert_equal(sorted((record for record, _ in found), key=lambda record: record.timestamp), sent)
+        assert_equal([self.client.watermarks(topic, partition) for partition in range(0, 100, 9)], [(0, 10)] * 12, "watermarks")
 
     def from_the_end(self):
         topic, sent = self.topic("end"), samples(20, 1, self.client.fit)
         self.client.produce(topic, sent[:10])
-        found = self.client.consume(topic, {0: "end"}, 10, once_there=lambda: self.client.produce(topic, sent[10:]))
-        same([record for record, _ in found], sent[10:])
+        found = self.client.consume(topic, {0: "end"}, 10, on_positioned=lambda: self.client.produce(topic, sent[10:]))
+        assert_equal([record for record, _ in found], sent[10:])
 
     def from_an_offset(self):
         topic, sent = self.topic("offset"), samples(50, 1, self.client.fit)
         self.client.produce(topic, sent)
         for start in (0, 1, 17, 49):
             found = self.client.consume(topic, {0: start}, len(sent) - start)
-            same([record for record, _ in found], sent[start:], f"from {start}")
+            assert_equal([record for record, _ in found], sent[start:], f"from {start}")
 
     def from_a_timestamp(self):
         topic, sent = self.topic("time"), samples(50, 1, self.client.fit)
         for at in range(0, 50, 5):
             self.client.produce(topic, sent[at:at + 5])
         for at in (0, 4, 5, 31, 49):
-            same(self.client.offset_at(topic, 0, START + at), at, f"offset at +{at}")
-        same(self.client.offset_at(topic, 0, START - 1000), 0, "offset before all")
-        same(self.client.offset_at(topic, 0, START + 1000), None, "offset after all")
+            assert_equal(self.client.offset_at(topic, 0, START + at), at, f"offset at +{at}")
+        assert_equal(self.client.offset_at(topic, 0, START - 1000), 0, "offset before all")
+        assert_equal(self.client.offset_at(topic, 0, START + 1000), None, "offset after all")
 
     def deleted(self):
         topic = self.topic("gone", 2)
         self.client.produce(topic, samples(20, 2, self.client.fit))
         self.client.delete(topic)
         self.wait(topic, 0)
-        same(self.topic("gone"), topic)
-        same(self.client.watermarks(topic, 0), (0, 0), "watermarks of the new one")
+        assert_equal(self.topic("gone"), topic)
+        assert_equal(self.client.watermarks(topic, 0), (0, 0), "watermarks of the new one")
         sent = samples(20, 1, self.client.fit)
         self.client.produce(topic, sent)
-        same([record for record, _ in self.client.consume(topic, {0: 0}, len(sent))], sent)
+        assert_equal([record for record, _ in self.client.consume(topic, {0: 0}, len(sent))], sent)
 
     def records_deleted(self):
         topic, sent = self.topic("trimmed"), samples(30, 1, self.client.fit)
         self.client.produce(topic, sent)
         self.client.delete_records(topic, 0, 12)
-        same(self.client.watermarks(topic, 0), (12, 30), "watermarks")
+        assert_equal(self.client.watermarks(topic, 0), (12, 30), "watermarks")
         found = self.client.consume(topic, {0: "start"}, 18)
-        same([record for record, _ in found], sent[12:])
+        assert_equal([record for record, _ in found], sent[12:])
 
     def partitions_added(self):
         topic = self.topic("grown", 2)
@@ -192,17 +193,17 @@ class Scenario:
         sent = samples(70, 7, self.client.fit)
         self.client.produce(topic, sent)
         found = self.client.consume(topic, dict.fromkeys(range(7), 0), len(sent))
-        same(sorted((record for record, _ in found), key=lambda record: record.timestamp), sent)
+        assert_equal(sorted((record for record, _ in found), key=lambda record: record.timestamp), sent)
 
     def configs(self):
         topic = self.topic("configured", **{"cleanup.policy": "compact", "max.message.bytes": "2000"})
         found = self.client.configs(topic)
-        same((found["cleanup.policy"], found["max.message.bytes"]), ("compact", "2000"), "configs")
-        same("retention.ms" in found and "segment.bytes" in found, True, "defaults are listed")
+        assert_equal((found["cleanup.policy"], found["max.message.bytes"]), ("compact", "2000"), "configs")
+        assert_equal("retention.ms" in found and "segment.bytes" in found, True, "defaults are listed")
 
     def too_large(self):
         topic = self.topic("small", **{"max.message.bytes": "1000"})
-        same(self.client.is_too_large(topic, Record(0, None, b"x" * 3000, [], START)), True, "refused as too large")
+        assert_equal(self.client.is_too_large(topic, Record(0, None, b"x" * 3000, [], START)), True, "refused as too large")
 
     def cluster(self):
-        same(self.client.nodes() >= 1, True, "has nodes")
+        assert_equal(self.client.nodes() >= 1, True, "has nodes")

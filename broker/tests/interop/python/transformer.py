@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Copies records in transactions, with kafka-python; transform.py says what is printed.   transformer.py HOST:PORT INPUT OUTPUT"""
+"""Copies records in transactions with kafka-python: transformer.py HOST:PORT INPUT OUTPUT. See transform.py.
+"""
 import contextlib
 import logging
 import signal
@@ -10,23 +11,23 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError, KafkaTimeoutError
 from kafka.structs import OffsetAndMetadata
 
-over = threading.Event()
-# kafka-python 3.0.12 forgets a request to a coordinator that just went away (`_maybe_send_pending_request` in its producer/sender.py), and then
-# waits for the answer without end.
-PATIENCE_S = 3
+stopping = threading.Event()
+# kafka-python 3.0.12 drops a request to a coordinator that has just gone down (`_maybe_send_pending_request`
+# in producer/sender.py), and then waits for its response forever.
+TIMEOUT_S = 3
 
 
 def main():
     logging.disable()
     signal.signal(signal.SIGALRM, give_up)
-    threading.Thread(target=lambda: (sys.stdin.read(), over.set()), daemon=True).start()
+    threading.Thread(target=lambda: (sys.stdin.read(), stopping.set()), daemon=True).start()
     address, source, target = sys.argv[1:]
-    while not over.is_set():
+    while not stopping.is_set():
         try:
             with contextlib.ExitStack() as closing:
                 work(closing, address, source, target)
         except KafkaError as error:
-            print("anew", repr(error).replace("\n", " "), flush=True)
+            print("restarting", repr(error).replace("\n", " "), flush=True)
 
 
 def work(closing, address, source, target):
@@ -40,14 +41,14 @@ def work(closing, address, source, target):
     consumer.partitions_for_topic(source)
     closing.callback(signal.alarm, 0)
     at = 0
-    while not over.is_set():
+    while not stopping.is_set():
         at += 1
-        signal.alarm(PATIENCE_S)
+        signal.alarm(TIMEOUT_S)
         copy(producer, consumer, target, at % 10 != 0)
 
 
 def give_up(*_):
-    raise KafkaTimeoutError(f"no answer for {PATIENCE_S} s")
+    raise KafkaTimeoutError(f"no response for {TIMEOUT_S} s")
 
 
 def copy(producer, consumer, target, commits):
@@ -65,7 +66,7 @@ def copy(producer, consumer, target, commits):
         print("committed", flush=True)
     else:
         producer.abort_transaction()
-        # What was read is to be read again.
+        # Rewind, so that the aborted records are read again.
         for place in batches:
             consumer.seek(place, consumer.committed(place) or 0)
 

@@ -1,6 +1,7 @@
-"""Who may do what: the ACL APIs, and each API with each part of the rights that it asks for.
+"""Authorization: the ACL APIs, and every API with each subset of the permissions that it requires.
 
-Nobody logs in here, so callers are told apart by the address that they come from: each has rights of its own, and all comes from one host."""
+Clients do not authenticate here. They connect from different loopback addresses, each with its own ACLs.
+"""
 import time
 
 from batches import batch, idempotent
@@ -12,83 +13,85 @@ SETTINGS = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardA
 TOPIC, GROUP, CLUSTER, TRANSACTION, TOKEN, USER = range(2, 8)
 ALL, READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE = range(2, 13)
 LITERAL, PREFIXED, DENY, ALLOW = 3, 4, 2, 3
-# Apache Kafka answers when its controller has decided. Its broker hears of it a little later.
-KNOWN_AFTER = 1.2
-# Where whoever prepares a case comes from.
-HOME = "127.0.0.1"
+# Kafka responds once the controller has committed a change; the broker applies it slightly later.
+PROPAGATION_S = 1.2
+# The source address of setup requests.
+ADMIN_HOST = "127.0.0.1"
 
 
 def _acl(kind, name, operation, host="*", principal="User:*", permission=ALLOW, pattern=LITERAL):
     return {"ResourceType": kind, "ResourceName": name, "ResourcePatternType": pattern, "Principal": principal, "Host": host, "Operation": operation, "PermissionType": permission}
 
 
-def _open(b, *acls):
-    """Whoever comes from home may do everything; and these. All at once: the first ACL on the cluster shuts everybody else out."""
-    # Networks need the newest metadata.
-    b.quietly("UpdateFeatures", 1, {"timeoutMs": 10000, "FeatureUpdates": [{"Feature": "metadata.version", "MaxVersionLevel": 33, "UpgradeType": 1}]})
+def _grant(b, *acls):
+    """Allows ADMIN_HOST everything and creates `acls`, in one request: the first cluster ACL denies all
+    others.
+    """
+    # CIDR hosts need the newest metadata version.
+    b.call("UpdateFeatures", 1, {"timeoutMs": 10000, "FeatureUpdates": [{"Feature": "metadata.version", "MaxVersionLevel": 33, "UpgradeType": 1}]})
     names = ((CLUSTER, "kafka-cluster"), (TOPIC, "*"), (GROUP, "*"), (TRANSACTION, "*"), (TOKEN, "*"), (USER, "*"))
-    made = b.quietly("CreateAcls", 3, {"Creations": [_acl(kind, name, ALL, HOME) for kind, name in names] + list(acls)})
+    made = b.call("CreateAcls", 3, {"Creations": [_acl(kind, name, ALL, ADMIN_HOST) for kind, name in names] + list(acls)})
     if any(result["ErrorCode"] for result in made["Results"]):
         raise RuntimeError(made)
-    time.sleep(KNOWN_AFTER)
+    time.sleep(PROPAGATION_S)
 
 
 def _filter(**more):
     return {"ResourceTypeFilter": 1, "ResourceNameFilter": None, "PatternTypeFilter": 1, "PrincipalFilter": None, "HostFilter": None, "Operation": 1, "PermissionType": 1, **more}
 
 
-def _in_order(answer):
-    """Rules within a resource come in any order."""
+def _in_order(response):
+    """The ACLs of a resource come in arbitrary order."""
     key = lambda acl: [str(acl[name]) for name in sorted(acl)]
-    for resource in answer.get("Resources", []):
+    for resource in response.get("Resources", []):
         resource["Acls"].sort(key=key)
-    for found in answer.get("FilterResults", []):
+    for found in response.get("FilterResults", []):
         found["MatchingAcls"].sort(key=key)
-    return {**answer, "Resources": sorted(answer["Resources"], key=lambda it: (it["ResourceType"], it["ResourceName"], it["PatternType"]))} if "Resources" in answer else answer
+    return {**response, "Resources": sorted(response["Resources"], key=lambda it: (it["ResourceType"], it["ResourceName"], it["PatternType"]))} if "Resources" in response else response
 
 
 def acls(b):
-    _open(b)
+    _grant(b)
     topic, prefix = b.name("t"), b.name("")
     alice, bob = f"User:{b.name('alice')}", f"User:{b.name('bob')}"
     for version in (1, 2, 3):
         wanted = [_acl(TOPIC, topic, READ, principal=alice), _acl(TOPIC, topic, READ, principal=alice), _acl(TOPIC, prefix, WRITE, principal=bob, pattern=PREFIXED), _acl(GROUP, topic, ALL, "10.0.0.1", alice, DENY)]
-        b.ask("CreateAcls", version, {"Creations": wanted}, "created")
-        b.ask("CreateAcls", version, {"Creations": wanted[:1]}, "again")
-        time.sleep(KNOWN_AFTER)
+        b.check("CreateAcls", version, {"Creations": wanted}, "created")
+        b.check("CreateAcls", version, {"Creations": wanted[:1]}, "again")
+        time.sleep(PROPAGATION_S)
         for note, more in (("of alice", {"PrincipalFilter": alice}), ("of bob", {"PrincipalFilter": bob}), ("by name", {"ResourceNameFilter": topic}), ("literal", {"ResourceNameFilter": topic, "PatternTypeFilter": 3}),
                            ("that concern a topic", {"ResourceNameFilter": topic, "PatternTypeFilter": 2, "ResourceTypeFilter": TOPIC}), ("denials", {"PrincipalFilter": alice, "PermissionType": DENY}),
                            ("of a host", {"HostFilter": "10.0.0.1"}), ("of an operation", {"PrincipalFilter": bob, "Operation": WRITE}), ("of nobody", {"PrincipalFilter": "User:nobody"}),
                            ("an unknown type", {"ResourceTypeFilter": 9}), ("type 0", {"ResourceTypeFilter": 0}), ("pattern 0", {"PatternTypeFilter": 0}), ("operation 0", {"Operation": 0}), ("permission 0", {"PermissionType": 0})):
-            b.ask("DescribeAcls", version, _filter(**more), note, pick=_in_order)
-        b.ask("DeleteAcls", version, {"Filters": [_filter(PrincipalFilter=alice), _filter(ResourceNameFilter=topic), _filter(ResourceTypeFilter=9), _filter(Operation=99)]}, "deleted", pick=_in_order)
-        b.ask("DeleteAcls", version, {"Filters": [_filter(PrincipalFilter=alice), _filter(PrincipalFilter=bob)]}, "what is left", pick=_in_order)
+            b.check("DescribeAcls", version, _filter(**more), note, pick=_in_order)
+        b.check("DeleteAcls", version, {"Filters": [_filter(PrincipalFilter=alice), _filter(ResourceNameFilter=topic), _filter(ResourceTypeFilter=9), _filter(Operation=99)]}, "deleted", pick=_in_order)
+        b.check("DeleteAcls", version, {"Filters": [_filter(PrincipalFilter=alice), _filter(PrincipalFilter=bob)]}, "what is left", pick=_in_order)
         for note, more in (("type 0", {"ResourceTypeFilter": 0}), ("pattern 0", {"PatternTypeFilter": 0}), ("operation 0", {"Operation": 0}), ("permission 0", {"PermissionType": 0})):
-            b.ask("DeleteAcls", version, {"Filters": [_filter(PrincipalFilter="User:nobody", **more)]}, note)
-        time.sleep(KNOWN_AFTER)
+            b.check("DeleteAcls", version, {"Filters": [_filter(PrincipalFilter="User:nobody", **more)]}, note)
+        time.sleep(PROPAGATION_S)
 
 
-def refused_acls(b):
-    _open(b)
+def invalid_acls(b):
+    _grant(b)
     good = _acl(TOPIC, b.name("t"), READ, principal=f"User:{b.name('x')}")
-    b.words_count = True
+    b.compare_messages = True
     for field, values in (("ResourceType", (0, 1, 9)), ("ResourcePatternType", (0, 1, 2, 9)), ("Operation", (0, 1, 99)), ("PermissionType", (0, 1, 9)), ("ResourceName", ("",)), ("Principal", ("", "x", ":x", "User:")),
                           ("Host", ("", "nowhere", "10.0.0.0/8", "10.0.0.1/8", "010.0.0.0/08", "10.0.0.0/33", "10.0.0.256/8", "10.0.0/8", "10.0.0.0/+8", "10.0.0.0/8/8", "a/b", "/8", "::1", "fe80::/10", "::/0", "::1/129", "::1/-1", "::1/x", ":/8", "::ffff:1.2.3.4/120", "1::2::3/64"))):
         for value in values:
-            b.ask("CreateAcls", 3, {"Creations": [{**good, field: value}]}, f"{field} {value!r}")
-    b.ask("CreateAcls", 3, {"Creations": [_acl(CLUSTER, "other", READ), good]}, "another cluster")
-    b.ask("CreateAcls", 3, {"Creations": [{**good, "Operation": 1}, good]}, "one that only filters have")
-    b.ask("CreateAcls", 3, {"Creations": []}, "none")
-    b.ask("DeleteAcls", 3, {"Filters": []}, "none")
+            b.check("CreateAcls", 3, {"Creations": [{**good, field: value}]}, f"{field} {value!r}")
+    b.check("CreateAcls", 3, {"Creations": [_acl(CLUSTER, "other", READ), good]}, "another cluster")
+    b.check("CreateAcls", 3, {"Creations": [{**good, "Operation": 1}, good]}, "one that only filters have")
+    b.check("CreateAcls", 3, {"Creations": []}, "none")
+    b.check("DeleteAcls", 3, {"Filters": []}, "none")
 
 
-# Each API in a version, a function that makes its body, and the rights that it may ask for: operation, kind and name. A body is made anew for each
-# caller: `n` tells them apart. What stands there with `$` is a name of the case.
+# Returns for each API: its name, a version, a function that builds a request body, and the relevant
+# permissions (operation, resource type, name). The function's argument `n` is unique for each caller.
 def _apis(b):
     topic, other = b.topic("t"), b.name("missing")
     group, transaction = b.new_group("g"), b.name("tx")
     b.producer_id()
-    b.until(lambda: b.quietly("FindCoordinator", 3, {"Key": transaction, "KeyType": 1})["ErrorCode"] == 0)
+    b.until(lambda: b.call("FindCoordinator", 3, {"Key": transaction, "KeyType": 1})["ErrorCode"] == 0)
     topic_id, unknown_id = b.topic_id(topic), "AAAAAAAAAAAAAAAAAAAABQ"
     transactional = idempotent(1, 0, 0, flags=16)
     of_topic = [{"Name": topic, "Partitions": [{"PartitionIndex": 0}]}]
@@ -178,41 +181,41 @@ def _apis(b):
     ]
 
 
-def _refusals(value):
-    """What an answer says of errors, and of what: the rest is compared elsewhere."""
+def _errors(value):
+    """Keeps only the error codes and what they refer to. Other cases compare the rest."""
     if isinstance(value, dict):
-        kept = {name: _refusals(inner) for name, inner in value.items()}
+        kept = {name: _errors(inner) for name, inner in value.items()}
         return {name: inner for name, inner in kept.items() if inner not in (None, [], {}) and (isinstance(inner, (dict, list)) or name.endswith(("ErrorCode", "Operations", "Name", "TopicId", "GroupId", "Topic", "TransactionalId")))}
     if isinstance(value, list):
-        return [_refusals(inner) for inner in value if isinstance(inner, (dict, list))]
+        return [_errors(inner) for inner in value if isinstance(inner, (dict, list))]
     return value
 
 
 def every_api(b):
-    _open(b)
+    _grant(b)
     apis = _apis(b)
     callers, granted = [], []
-    for at, (name, version, body, rights) in enumerate(apis):
-        # Nothing, each right alone, and all of them.
-        parts = [[], *([right] for right in rights), *([rights] if len(rights) > 1 else [])]
+    for at, (name, version, body, permissions) in enumerate(apis):
+        # No permission, each one alone, and all of them.
+        parts = [[], *([permission] for permission in permissions), *([permissions] if len(permissions) > 1 else [])]
         for part, allowed in enumerate(parts):
             host = f"127.{1 + at}.0.{1 + part}"
             callers.append((host, name, version, body(f"{at}-{part}"), ", ".join(f"{operation} on {kind}" for operation, kind, _ in allowed) or "nothing"))
             granted += [_acl(kind, of, operation, host) for operation, kind, of in allowed]
-    _open(b, *granted)
+    _grant(b, *granted)
     for host, name, version, body, allowed in callers:
-        b.ask(name, version, body, f"with {allowed}", wire=b.connect(source=host), pick=_refusals)
+        b.check(name, version, body, f"with {allowed}", wire=b.connect(source=host), pick=_errors)
 
 
 def patterns(b):
-    """Which ACLs concern a topic."""
+    """Which ACLs match a topic."""
     topic = b.topic("topic")
     host = lambda at: f"127.200.0.{at}"
     one = lambda at, **more: _acl(TOPIC, more.pop("name", topic), more.pop("operation", READ), host(at), **more)
-    _open(b, one(1, name=topic[:-2], pattern=PREFIXED), one(2, name=topic + "x", pattern=PREFIXED), one(3, name="*"), one(4, name="*", pattern=PREFIXED), one(5), one(5, permission=DENY), one(6, name="*"), one(6, name=topic[:3], pattern=PREFIXED, permission=DENY),
+    _grant(b, one(1, name=topic[:-2], pattern=PREFIXED), one(2, name=topic + "x", pattern=PREFIXED), one(3, name="*"), one(4, name="*", pattern=PREFIXED), one(5), one(5, permission=DENY), one(6, name="*"), one(6, name=topic[:3], pattern=PREFIXED, permission=DENY),
           one(7), one(7, permission=DENY, operation=DESCRIBE), one(8, permission=DENY), one(8, operation=WRITE), one(9, operation=ALL), one(9, operation=ALL, permission=DENY, principal="User:other"), one(10, principal="User:ANONYMOUS"),
           one(11, principal="Group:ANONYMOUS"), _acl(TOPIC, topic, READ, "127.201.0.0/16"), _acl(TOPIC, topic, READ, "127.202.0.0/16", permission=DENY), _acl(TOPIC, topic, READ, "127.202.0.1"))
     for from_ in (*map(host, range(1, 13)), "127.201.7.7", "127.202.0.1", "127.203.0.1"):
         wire = b.connect(source=from_)
-        b.ask("Fetch", 12, fetch_body(topic), f"from {from_}", wire=wire, pick=_refusals)
-        b.ask("Metadata", 9, {"Topics": [{"Name": topic}], "IncludeTopicAuthorizedOperations": True}, f"from {from_}", wire=wire, pick=_refusals)
+        b.check("Fetch", 12, fetch_body(topic), f"from {from_}", wire=wire, pick=_errors)
+        b.check("Metadata", 9, {"Topics": [{"Name": topic}], "IncludeTopicAuthorizedOperations": True}, f"from {from_}", wire=wire, pick=_errors)

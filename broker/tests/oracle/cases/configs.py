@@ -1,4 +1,4 @@
-"""DescribeConfigs of topics, brokers, groups and client metrics, changing what they are set to, and ListConfigResources."""
+"""DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources, for all resource types."""
 import time
 
 from batches import batch, record, records
@@ -10,7 +10,7 @@ SET, DELETE, APPEND, SUBTRACT = range(4)
 
 def _describe(b, version, kind, name, keys=None, note="", **more):
     body = {"Resources": [{"ResourceType": kind, "ResourceName": name, "ConfigurationKeys": keys}], **more}
-    return b.ask("DescribeConfigs", version, body, note)
+    return b.check("DescribeConfigs", version, body, note)
 
 
 def topics(b):
@@ -46,22 +46,22 @@ def resource_types(b):
         _describe(b, 4, kind, "x", note=f"type {kind}")
     topic = b.topic()
     resource = {"ResourceType": TOPIC, "ResourceName": topic, "ConfigurationKeys": ["retention.ms"]}
-    b.ask("DescribeConfigs", 4, {"Resources": [resource, resource]}, "a resource twice")
-    b.ask("DescribeConfigs", 4, {"Resources": []}, "none")
+    b.check("DescribeConfigs", 4, {"Resources": [resource, resource]}, "a resource twice")
+    b.check("DescribeConfigs", 4, {"Resources": []}, "none")
 
 
 def _alter(b, version, name, *changes, kind=TOPIC, note="", **more):
     ops = [{"Name": key, "ConfigOperation": op, "Value": value} for key, op, value in changes]
-    return b.ask("IncrementalAlterConfigs", version, {"Resources": [{"ResourceType": kind, "ResourceName": name, "Configs": ops}], **more}, note or str(changes))
+    return b.check("IncrementalAlterConfigs", version, {"Resources": [{"ResourceType": kind, "ResourceName": name, "Configs": ops}], **more}, note or str(changes))
 
 
 def _replace(b, version, name, *configs, kind=TOPIC, note="", **more):
     pairs = [{"Name": key, "Value": value} for key, value in configs]
-    return b.ask("AlterConfigs", version, {"Resources": [{"ResourceType": kind, "ResourceName": name, "Configs": pairs}], **more}, note or str(configs))
+    return b.check("AlterConfigs", version, {"Resources": [{"ResourceType": kind, "ResourceName": name, "Configs": pairs}], **more}, note or str(configs))
 
 
-def _then(b, kind, name, keys, note="then"):
-    """What is answered may be known a moment later."""
+def _describe_later(b, kind, name, keys, note="then"):
+    """Describes configs after the broker has had time to apply a change."""
     time.sleep(0.2)
     _describe(b, 4, kind, name, keys, IncludeSynonyms=True, note=note)
 
@@ -84,7 +84,7 @@ def incremental(b):
         _alter(b, version, topic, ("retention.ms", SET, "x"), ("no.such.config", SET, "1"), note="a bad value and an unknown name")
         _alter(b, version, topic, ("segment.bytes", SET, "x"), ("retention.bytes", SET, "x"), ("max.message.bytes", SET, "7"), note="two bad values")
         _alter(b, version, topic, ("segment.ms", SET, "9"), ("retention.bytes", SET, "9"), ("cleanup.policy", DELETE, None), note="three at once")
-        _then(b, TOPIC, topic, ["retention.ms", "cleanup.policy", "min.insync.replicas", "segment.ms", "retention.bytes", "max.message.bytes"])
+        _describe_later(b, TOPIC, topic, ["retention.ms", "cleanup.policy", "min.insync.replicas", "segment.ms", "retention.bytes", "max.message.bytes"])
 
 
 def incremental_names(b):
@@ -107,7 +107,7 @@ def kinds(b):
 
 
 def client_metrics(b):
-    """Settings one after the other, good and bad."""
+    """Valid and invalid values of each setting."""
     name = b.name("m")
     for version in range(1, 5):
         _describe(b, version, CLIENT_METRICS, name, note="nothing set")
@@ -119,26 +119,26 @@ def client_metrics(b):
             _alter(b, 1, name, (key, SET, text), kind=CLIENT_METRICS, note=f"{key}={text!r}")
             _alter(b, 1, name, (key, SET, text), kind=CLIENT_METRICS, ValidateOnly=True, note=f"{key}={text!r} validate only")
             _replace(b, 2, name, (key, text), kind=CLIENT_METRICS, note=f"{key}={text!r}")
-            _then(b, CLIENT_METRICS, name, None, note=f"then {key}={text!r}")
+            _describe_later(b, CLIENT_METRICS, name, None, note=f"then {key}={text!r}")
     for change in (("interval.ms", APPEND, "1"), ("metrics", APPEND, "c."), ("metrics", SUBTRACT, "b."), ("match", APPEND, "client_id=x"), ("metrics", DELETE, None), ("no.such.config", SET, "1"),
                    ("no.such.config", DELETE, None), ("no.such.config", APPEND, "1"), ("metrics", SET, None), ("", SET, "1")):
         _alter(b, 1, name, change, kind=CLIENT_METRICS)
-        _then(b, CLIENT_METRICS, name, None, note=f"then {change}")
+        _describe_later(b, CLIENT_METRICS, name, None, note=f"then {change}")
     for changes in ([("interval.ms", SET, "1"), ("match", SET, "x")], [("interval.ms", SET, "x"), ("match", SET, "x")], [("metrics", SET, "a."), ("no.such.config", SET, "1")], []):
         _alter(b, 1, name, *changes, kind=CLIENT_METRICS)
         _alter(b, 1, "", *changes, kind=CLIENT_METRICS, note=f"without a name {changes}")
     _replace(b, 2, name, kind=CLIENT_METRICS, note="all back to their defaults")
-    _then(b, CLIENT_METRICS, name, None, note="in the end")
+    _describe_later(b, CLIENT_METRICS, name, None, note="in the end")
 
 
 def loggers(b):
-    """Of those that any broker has, only the root."""
+    """Uses only the root logger, which every broker has."""
     me = str(b.broker.node_id)
 
     def then(note):
-        """Which loggers there are, and where they are written, differs."""
-        only_root = lambda answer: {**answer, "Results": [{**found, "Configs": [it for it in found["Configs"] if it["Name"] == "root"]} for found in answer["Results"]]}
-        b.ask("DescribeConfigs", 4, {"Resources": [{"ResourceType": LOGGER, "ResourceName": me, "ConfigurationKeys": None}], "IncludeSynonyms": True}, note, pick=only_root)
+        """The other loggers differ between the implementations."""
+        only_root = lambda response: {**response, "Results": [{**found, "Configs": [it for it in found["Configs"] if it["Name"] == "root"]} for found in response["Results"]]}
+        b.check("DescribeConfigs", 4, {"Resources": [{"ResourceType": LOGGER, "ResourceName": me, "ConfigurationKeys": None}], "IncludeSynonyms": True}, note, pick=only_root)
 
     for change in [("root", SET, level) for level in ("DEBUG", "WARN", "TRACE", "ERROR", "info", "ALL", "OFF", "", "INFO")] + [("root", DELETE, None), ("root", APPEND, "INFO"), ("root", SUBTRACT, "INFO"),
                    ("no.such.logger", SET, "INFO"), ("no.such.logger", SET, "x"), ("no.such.logger", DELETE, None), ("root", SET, None)]:
@@ -153,7 +153,7 @@ def loggers(b):
     for name in ("4711", "x", ""):
         _alter(b, 1, name, ("root", SET, "INFO"), kind=LOGGER, note=f"loggers of {name!r}")
         _describe(b, 4, LOGGER, name, note=f"loggers of {name!r}")
-    b.ask("ListConfigResources", 1, {"ResourceTypes": [LOGGER]}, "listed", pick=lambda answer: {**answer, "ConfigResources": sorted(it["ResourceType"] for it in answer["ConfigResources"])})
+    b.check("ListConfigResources", 1, {"ResourceTypes": [LOGGER]}, "listed", pick=lambda response: {**response, "ConfigResources": sorted(it["ResourceType"] for it in response["ConfigResources"])})
 
 
 def lists(b):
@@ -165,7 +165,7 @@ def lists(b):
             for value in values:
                 _alter(b, 1, topic, (key, DELETE, None) if start is None else (key, SET, start), note=f"{key} starts as {start}")
                 _alter(b, 1, topic, (key, op, value), note=f"{key} {start} {op} {value!r}")
-                _then(b, TOPIC, topic, [key], note=f"then {key} {start} {op} {value!r}")
+                _describe_later(b, TOPIC, topic, [key], note=f"then {key} {start} {op} {value!r}")
 
 
 def whole(b):
@@ -176,30 +176,30 @@ def whole(b):
                         [("segment.ms", "8")], [("min.compaction.lag.ms", "6"), ("max.compaction.lag.ms", "5")], [("", "1")]):
             _replace(b, version, topic, *configs)
             _replace(b, version, topic, *configs, ValidateOnly=True, note=f"{configs} validate only")
-            _then(b, TOPIC, topic, ["retention.ms", "max.message.bytes", "segment.ms", "cleanup.policy"])
+            _describe_later(b, TOPIC, topic, ["retention.ms", "max.message.bytes", "segment.ms", "cleanup.policy"])
 
 
 def several(b):
     one, other = b.topic("one"), b.topic("other")
     good, bad = {"Name": "retention.ms", "ConfigOperation": SET, "Value": "5"}, {"Name": "retention.ms", "ConfigOperation": SET, "Value": "x"}
 
-    def ask(note, *resources, validate=False):
+    def alter(note, *resources, validate=False):
         body = [{"ResourceType": kind, "ResourceName": name, "Configs": changes} for kind, name, changes in resources]
-        b.ask("IncrementalAlterConfigs", 1, {"Resources": body, "ValidateOnly": validate}, note, ordered=True)
+        b.check("IncrementalAlterConfigs", 1, {"Resources": body, "ValidateOnly": validate}, note, ordered=True)
         for resource in body:
             resource["Configs"] = [{"Name": change["Name"], "Value": change["Value"]} for change in resource["Configs"]]
         if len({(kind, name) for kind, name, _ in resources}) == len(resources):
-            b.ask("AlterConfigs", 2, {"Resources": body, "ValidateOnly": validate}, note, ordered=True)
+            b.check("AlterConfigs", 2, {"Resources": body, "ValidateOnly": validate}, note, ordered=True)
 
-    ask("none")
-    ask("two", (TOPIC, one, [good]), (TOPIC, other, [good]))
-    ask("one of two", (TOPIC, one, [good]), (TOPIC, other, [bad]))
-    ask("the other of two", (TOPIC, one, [bad]), (TOPIC, other, [good]))
-    ask("of all kinds", (TOPIC, one, [good]), (99, "x", []), (TOPIC, b.name("missing"), [good]), (GROUP, b.name("g"), []), (BROKER, "abc", []), (TOPIC, other, []), validate=True)
-    ask("one twice", (TOPIC, one, [good]), (TOPIC, other, [good]), (TOPIC, one, [bad]))
-    ask("one three times", (TOPIC, one, [good]), (TOPIC, one, [good]), (TOPIC, one, [good]))
-    ask("the same name of two kinds", (TOPIC, one, [good]), (GROUP, one, []))
-    _then(b, TOPIC, one, ["retention.ms"])
+    alter("none")
+    alter("two", (TOPIC, one, [good]), (TOPIC, other, [good]))
+    alter("one of two", (TOPIC, one, [good]), (TOPIC, other, [bad]))
+    alter("the other of two", (TOPIC, one, [bad]), (TOPIC, other, [good]))
+    alter("of all kinds", (TOPIC, one, [good]), (99, "x", []), (TOPIC, b.name("missing"), [good]), (GROUP, b.name("g"), []), (BROKER, "abc", []), (TOPIC, other, []), validate=True)
+    alter("one twice", (TOPIC, one, [good]), (TOPIC, other, [good]), (TOPIC, one, [bad]))
+    alter("one three times", (TOPIC, one, [good]), (TOPIC, one, [good]), (TOPIC, one, [good]))
+    alter("the same name of two kinds", (TOPIC, one, [good]), (GROUP, one, []))
+    _describe_later(b, TOPIC, one, ["retention.ms"])
 
 
 def too_many(b):
@@ -207,7 +207,7 @@ def too_many(b):
         groups = [{"ResourceType": GROUP, "ResourceName": b.name(f"g{at}"), "Configs": [
             {"Name": "consumer.session.timeout.ms", "ConfigOperation": SET, "Value": "50000"}, {"Name": "consumer.heartbeat.interval.ms", "ConfigOperation": SET, "Value": "6000"}]} for at in range(count)]
         groups.append({"ResourceType": 99, "ResourceName": "", "Configs": []})
-        b.ask("IncrementalAlterConfigs", 1, {"Resources": groups, "ValidateOnly": True}, f"{count} groups", patience=30)
+        b.check("IncrementalAlterConfigs", 1, {"Resources": groups, "ValidateOnly": True}, f"{count} groups", timeout=30)
 
 
 NUMBERS = ("abc", "", "-2", "-1", "0", "1", "5", "100", " 1048576 ", "2147483648", "9223372036854775808", "1.5")
@@ -222,14 +222,14 @@ TOPIC_NUMBERS = ("segment.bytes segment.ms segment.jitter.ms segment.index.bytes
 
 
 def topic_values(b):
-    """Every setting of a topic with values that are good and bad, one after the other."""
+    """Valid and invalid values of every topic setting."""
     topic = b.topic()
     for key, values in [(key, NUMBERS) for key in TOPIC_NUMBERS] + list(WORDS.items()) + [("remote.storage.enable", ("false", "true", "x")), ("internal.segment.bytes", ("100", "x"))]:
         for value in values:
             _alter(b, 1, topic, (key, SET, value), note=f"{key}={value!r}")
-        _then(b, TOPIC, topic, [key], note=f"then {key}")
+        _describe_later(b, TOPIC, topic, [key], note=f"then {key}")
         _alter(b, 1, topic, (key, DELETE, None), note=f"without {key}")
-    _then(b, TOPIC, topic, None, note="in the end")
+    _describe_later(b, TOPIC, topic, None, note="in the end")
 
 
 GROUP_NUMBERS = ("abc", "", "-1", "0", "1", "4999", "5000", "15000", "15001", "44999", "45000", "60000", "60001", " 50000 ", "2147483648")
@@ -242,28 +242,28 @@ def groups(b):
         for value in GROUP_NUMBERS:
             _alter(b, 1, group, (key, SET, value), kind=GROUP, note=f"{key}={value!r}")
         _alter(b, 1, group, (key, APPEND, "50000"), kind=GROUP, note=f"append to {key}")
-        _then(b, GROUP, group, None, note=f"then {key}")
+        _describe_later(b, GROUP, group, None, note=f"then {key}")
     for changes in ([("no.such.config", SET, "1")], [("no.such.config", DELETE, None)], [("consumer.session.timeout.ms", SET, "x"), ("no.such.config", SET, "1")], [],
                     [("consumer.session.timeout.ms", SET, "1"), ("consumer.heartbeat.interval.ms", SET, "1")], [("consumer.session.timeout.ms", SET, None)],
                     [("consumer.session.timeout.ms", 7, "50000")], [("consumer.session.timeout.ms", SET, "50000"), ("consumer.session.timeout.ms", SET, "50000")],
                     [("consumer.session.timeout.ms", DELETE, None), ("consumer.heartbeat.interval.ms", SET, "6000")]):
         _alter(b, 1, group, *changes, kind=GROUP)
         _alter(b, 0, group, *changes, kind=GROUP, ValidateOnly=True, note=f"{changes} validate only")
-    _then(b, GROUP, group, None)
+    _describe_later(b, GROUP, group, None)
     for version in range(1, 5):
         _describe(b, version, GROUP, group, IncludeSynonyms=True, IncludeDocumentation=True)
-    _then(b, GROUP, group, ["consumer.heartbeat.interval.ms", "no.such.config"], note="some keys")
+    _describe_later(b, GROUP, group, ["consumer.heartbeat.interval.ms", "no.such.config"], note="some keys")
     _describe(b, 4, GROUP, "", note="no name")
     for name in ("a b/\u00fc", "x" * 300, "__g", "."):
         _alter(b, 1, name, ("consumer.session.timeout.ms", SET, "50000"), kind=GROUP, ValidateOnly=True, note=f"group {name[:9]!r}")
     _alter(b, 1, "", ("consumer.session.timeout.ms", SET, "50000"), kind=GROUP, note="no name")
     for configs in ([("consumer.session.timeout.ms", "55000")], [("consumer.session.timeout.ms", "1")], [("no.such.config", "1")], [("consumer.session.timeout.ms", None)], []):
         _replace(b, 2, group, *configs, kind=GROUP)
-        _then(b, GROUP, group, None, note=f"then {configs}")
+        _describe_later(b, GROUP, group, None, note=f"then {configs}")
 
 
 def groups_of_other_protocols(b):
-    """What the settings of share and streams groups refuse; and their defaults, which are no change."""
+    """Invalid values of share and streams group settings, and their defaults, which change nothing."""
     group = b.name("g")
     wrong = {"share.session.timeout.ms": ("x", "0", "44999", "60001"), "share.heartbeat.interval.ms": ("x", "0", "4999", "15001"), "share.record.lock.duration.ms": ("x", "999", "14999", "60001"),
              "share.delivery.count.limit": ("x", "1", "11"), "share.partition.max.record.locks": ("x", "99", "4001"), "share.auto.offset.reset": ("", "none", "Latest", "by_duration:x", "by_duration:-PT1H"),
@@ -279,7 +279,7 @@ def groups_of_other_protocols(b):
     _alter(b, 1, group, *everything, kind=GROUP, note="all wrong")
     for key, value in (("share.session.timeout.ms", "45000"), ("share.auto.offset.reset", "latest"), ("streams.num.standby.replicas", "0")):
         _alter(b, 1, group, (key, SET, value), kind=GROUP, note=f"{key}={value!r}")
-    _then(b, GROUP, group, None)
+    _describe_later(b, GROUP, group, None)
 
 
 def groups_not_served(b):
@@ -290,7 +290,7 @@ def groups_not_served(b):
 
 
 def brokers_changed(b):
-    """Defaults of topics' settings, of one broker and of all; in the end it is as it was."""
+    """Per-broker and cluster-wide defaults of topic settings. Restores them at the end."""
     topic, me = b.topic("t"), str(b.broker.node_id)
     sets = (("message.max.bytes", "5000"), ("message.max.bytes", "5000"), ("message.max.bytes", "x"), ("message.max.bytes", "-1"), ("message.max.bytes", None), ("log.segment.bytes", "5"),
             ("log.segment.bytes", "2000000"), ("log.index.interval.bytes", "100"), ("log.message.timestamp.type", "LogAppendTime"), ("log.message.timestamp.type", "x"),
@@ -301,9 +301,9 @@ def brokers_changed(b):
         for key, value in sets:
             _alter(b, 1, name, (key, SET, value), kind=BROKER, note=f"{name!r} {key}={value!r}")
         keys = sorted({key for key, _ in sets if key != "node.id"})
-        _then(b, BROKER, name, keys, note=f"then {name!r}")
-        _then(b, BROKER, other, keys, note=f"then {other!r}")
-        _then(b, TOPIC, topic, None, note="then the topic")
+        _describe_later(b, BROKER, name, keys, note=f"then {name!r}")
+        _describe_later(b, BROKER, other, keys, note=f"then {other!r}")
+        _describe_later(b, TOPIC, topic, None, note="then the topic")
         for change in (("message.max.bytes", APPEND, "5"), ("message.max.bytes", SUBTRACT, "5"), ("message.max.bytes", 7, "5"), ("num.partitions", DELETE, None), ("no.such.config", DELETE, None)):
             _alter(b, 1, name, change, kind=BROKER, note=f"{name!r} {change}")
         _alter(b, 1, name, ("message.max.bytes", SET, "1"), ("message.max.bytes", SET, "2"), kind=BROKER, note=f"{name!r} a key twice")
@@ -315,8 +315,8 @@ def brokers_changed(b):
         _alter(b, 1, name, ("message.max.bytes", SET, "5"), kind=BROKER, note=f"broker {name!r}")
         _alter(b, 1, name, ("message.max.bytes", SET, None), kind=BROKER, note=f"broker {name!r} null")
         _replace(b, 2, name, ("message.max.bytes", "5"), kind=BROKER, note=f"broker {name!r}")
-    _then(b, BROKER, "", None, note="in the end")
-    _then(b, TOPIC, topic, None, note="in the end")
+    _describe_later(b, BROKER, "", None, note="in the end")
+    _describe_later(b, TOPIC, topic, None, note="in the end")
 
 
 def brokers_replaced(b):
@@ -326,11 +326,11 @@ def brokers_replaced(b):
                         [("message.max.bytes", "1"), ("message.max.bytes", "1")], []):
             _replace(b, 2, name, *configs, kind=BROKER, note=f"{name!r} {configs}")
             _replace(b, 0, name, *configs, kind=BROKER, ValidateOnly=True, note=f"{name!r} {configs} validate only")
-        _then(b, BROKER, name, ["message.max.bytes", "min.insync.replicas"])
+        _describe_later(b, BROKER, name, ["message.max.bytes", "min.insync.replicas"])
         for change in (("min.insync.replicas", SET, "2"), ("min.insync.replicas", SET, "x"), ("min.insync.replicas", SET, "0"), ("min.insync.replicas", DELETE, None), ("min.insync.replicas", SET, "1")):
             _alter(b, 1, name, change, kind=BROKER, note=f"{name!r} {change}")
         _alter(b, 1, name, ("message.max.bytes", DELETE, None), kind=BROKER, note=f"{name!r} without message.max.bytes")
-    _then(b, BROKER, "", None, note="in the end")
+    _describe_later(b, BROKER, "", None, note="in the end")
 
 
 CLEANER = {"log.cleaner.backoff.ms": ("5000", "-1", "x", "", "1.5", "9223372036854775808", " 20000 "), "log.cleaner.dedupe.buffer.size": ("67108864", "1048576", "0", "-5", "x", "1048577"),
@@ -339,7 +339,7 @@ INTERVAL = "group.consumer.assignment.interval.ms"
 
 
 def brokers_live(b):
-    """Settings of a broker's own that act at once, of one broker and of all; in the end it is as it was."""
+    """Dynamic broker settings, per broker and cluster-wide. Restores them at the end."""
     group, me = b.name("g"), str(b.broker.node_id)
     sets = {**CLEANER, INTERVAL: ("0", "500", "15001", "-1", "x", "2147483648", "15000")}
     for name, other in ((me, ""), ("", me)):
@@ -348,9 +348,9 @@ def brokers_live(b):
                 _alter(b, 1, name, (key, SET, value), kind=BROKER, note=f"{name!r} {key}={value!r}")
             _alter(b, 1, name, (key, APPEND, "5"), kind=BROKER, note=f"{name!r} append to {key}")
             _alter(b, 1, name, (key, SET, None), kind=BROKER, note=f"{name!r} {key} null")
-        _then(b, BROKER, name, list(sets), note=f"then {name!r}")
-        _then(b, BROKER, other, list(sets), note=f"then {other!r}")
-        _then(b, GROUP, group, None, note="then the group")
+        _describe_later(b, BROKER, name, list(sets), note=f"then {name!r}")
+        _describe_later(b, BROKER, other, list(sets), note=f"then {other!r}")
+        _describe_later(b, GROUP, group, None, note="then the group")
         _alter(b, 1, name, ("log.cleaner.backoff.ms", SET, "x"), (INTERVAL, SET, "15001"), ("log.cleaner.dedupe.buffer.size", SET, "5"), kind=BROKER, note=f"{name!r} three bad values")
         _alter(b, 1, name, ("log.cleaner.backoff.ms", SET, "7000"), (INTERVAL, SET, "15001"), kind=BROKER, note=f"{name!r} a good and a bad value")
         for key in sets:
@@ -359,7 +359,7 @@ def brokers_live(b):
                         ("log.cleaner.dedupe.buffer.size", ("9223372036854775807",)), ("log.cleaner.backoff.ms", ("9223372036854775807",))):
         for value in values:
             _alter(b, 1, "", (key, SET, value), kind=BROKER, ValidateOnly=True, note=f"validate {key}={value!r}")
-    _then(b, BROKER, me, list(sets), note="in the end")
+    _describe_later(b, BROKER, me, list(sets), note="in the end")
 
 
 def brokers_live_replaced(b):
@@ -370,23 +370,24 @@ def brokers_live_replaced(b):
         for configs in ([("log.cleaner.backoff.ms", "5000")], [("log.cleaner.backoff.ms", "x")], [(INTERVAL, "700"), ("log.cleaner.backoff.ms", "6000")], [(INTERVAL, "15001")], [(INTERVAL, None)], []):
             _replace(b, 2, name, *configs, *kept, kind=BROKER, note=f"{name!r} {configs}")
             _replace(b, 0, name, *configs, *kept, kind=BROKER, ValidateOnly=True, note=f"{name!r} {configs} validate only")
-            _then(b, BROKER, name, [INTERVAL, "log.cleaner.backoff.ms"])
+            _describe_later(b, BROKER, name, [INTERVAL, "log.cleaner.backoff.ms"])
     _alter(b, 1, "", (INTERVAL, SET, "700"), kind=BROKER)
     _alter(b, 1, me, (INTERVAL, SET, "800"), kind=BROKER)
     _alter(b, 1, group, ("consumer.assignment.interval.ms", SET, "900"), kind=GROUP)
     for kind, name, key in ((GROUP, group, "consumer.assignment.interval.ms"), (BROKER, me, INTERVAL), (BROKER, "", INTERVAL)):
-        _then(b, GROUP, group, None, note=f"before {name!r}")
-        _then(b, BROKER, me, [INTERVAL], note=f"broker before {name!r}")
+        _describe_later(b, GROUP, group, None, note=f"before {name!r}")
+        _describe_later(b, BROKER, me, [INTERVAL], note=f"broker before {name!r}")
         _alter(b, 1, name, (key, DELETE, None), kind=kind, note=f"{name!r} without it")
-    # Of two layers only the nearer one holds, and it is judged what would hold. Kafka acts on a change a moment later.
+    # The per-broker value overrides the cluster-wide one, and the effective value is validated. Kafka applies
+    # a change slightly later.
     for name, op, value in ((me, SET, "800"), ("", SET, "20000"), (me, DELETE, None), (me, SET, "900"), ("", SET, "30000"), ("", DELETE, None), (me, DELETE, None)):
         _alter(b, 1, name, (INTERVAL, op, value), kind=BROKER, note=f"{name!r} {op} {value}")
         time.sleep(0.3)
-        _then(b, BROKER, me, [INTERVAL], note=f"then {name!r} {op} {value}")
+        _describe_later(b, BROKER, me, [INTERVAL], note=f"then {name!r} {op} {value}")
 
 
 def brokers_without_effect(b):
-    """They mean nothing to Millstream, which stores and describes them all the same; in the end it is as it was."""
+    """Settings that Millstream ignores but still stores and describes. Restores them at the end."""
     me = str(b.broker.node_id)
     sets = {"num.io.threads": "9", "log.cleaner.threads": "2", "log.cleaner.io.buffer.size": "600000", "log.flush.interval.messages": "1234", "log.flush.interval.ms": "5000",
             "unclean.leader.election.enable": "true", "transaction.partition.verification.enable": "false", "leader.replication.throttled.rate": "1000000"}
@@ -394,37 +395,37 @@ def brokers_without_effect(b):
         for key, value in sets.items():
             _alter(b, 1, name, (key, SET, "x"), kind=BROKER, note=f"{name!r} {key}=x")
             _alter(b, 1, name, (key, SET, value), kind=BROKER, note=f"{name!r} {key}={value}")
-        _then(b, BROKER, name, list(sets), note=f"then {name!r}")
+        _describe_later(b, BROKER, name, list(sets), note=f"then {name!r}")
         _alter(b, 1, name, *((key, DELETE, None) for key in sets), kind=BROKER, note=f"{name!r} without them")
-        _then(b, BROKER, name, list(sets), note=f"in the end {name!r}")
+        _describe_later(b, BROKER, name, list(sets), note=f"in the end {name!r}")
 
 
 def brokers_not_changeable(b):
-    """Kafka stores names that it does not know, for its plug-ins."""
+    """Kafka stores unknown names, for its plugins."""
     _alter(b, 1, "", ("no.such.config", SET, "1"), kind=BROKER, ValidateOnly=True, note="no.such.config=1")
     _replace(b, 2, str(b.broker.node_id), ("no.such.config", "1"), kind=BROKER, ValidateOnly=True, note="no.such.config=1")
     for key in ("num.partitions", "no.such.config"):
         _alter(b, 1, "", (key, APPEND, "1"), kind=BROKER, ValidateOnly=True, note=f"append to {key}")
 
 
-def taken_up(b):
-    """A changed setting holds for the next request."""
+def applied_to_produce(b):
+    """A changed setting applies to the next request."""
     topic = b.topic("t")
-    now = int(time.time() * 1000)                       # Records of other ages would begin a new segment, where Kafka's answers end.
+    now = int(time.time() * 1000)                       # Older records would roll a segment, where Kafka's fetches end.
     plain, keyless = batch(records((b"key", b"value")), base_timestamp=now), batch([record(key=None)], base_timestamp=now)
     big, older = batch(records((b"key", b"v" * 3000)), base_timestamp=now), batch(base_timestamp=now - 100_000)
 
     def produced(note):
         time.sleep(0.4)
         for name, raw in (("plain", plain), ("keyless", keyless), ("big", big), ("older", older)):
-            b.ask("Produce", 8, produce_body(topic, raw), f"{name} {note}")
+            b.check("Produce", 8, produce_body(topic, raw), f"{name} {note}")
 
     produced("at first")
     for key, value in (("max.message.bytes", "1000"), ("max.message.bytes", None), ("cleanup.policy", "compact"), ("cleanup.policy", None), ("message.timestamp.type", "LogAppendTime"),
                        ("compression.type", "gzip"), ("message.timestamp.type", None), ("compression.type", None), ("message.timestamp.before.max.ms", "60000"), ("message.timestamp.before.max.ms", None)):
         _alter(b, 1, topic, (key, SET if value else DELETE, value))
         produced(f"{key}={value}")
-    b.ask("Fetch", 11, fetch_body(topic), "what is stored")
+    b.check("Fetch", 11, fetch_body(topic), "what is stored")
     for name, key in ((str(b.broker.node_id), "message.max.bytes"), ("", "message.max.bytes")):
         _alter(b, 1, name, (key, SET, "1000"), kind=BROKER, note=f"{key} of {name!r}")
         produced(f"{key} of {name!r}")
@@ -435,10 +436,10 @@ def taken_up(b):
 def deleted_with_its_topic(b):
     topic = b.topic("t", retention_ms=5)
     _alter(b, 1, topic, ("segment.ms", SET, "5"))
-    b.ask("DeleteTopics", 5, {"TopicNames": [topic], "TimeoutMs": 10000})
-    b.gone(topic)
+    b.check("DeleteTopics", 5, {"TopicNames": [topic], "TimeoutMs": 10000})
+    b.await_deletion(topic)
     b.topic("t", retention_ms=-1)
-    _then(b, TOPIC, topic, None, note="made again")
+    _describe_later(b, TOPIC, topic, None, note="recreated")
 
 
 def resources(b):
@@ -449,10 +450,10 @@ def resources(b):
     _alter(b, 1, b.name("unset"), ("consumer.session.timeout.ms", DELETE, None), kind=GROUP)
     time.sleep(0.2)
 
-    def mine(answer):
-        found = answer["ConfigResources"]
-        return {**answer, "ConfigResources": [it for it in found if it["ResourceName"].startswith(b.prefix) or it.get("ResourceType") == BROKER]}
+    def mine(response):
+        found = response["ConfigResources"]
+        return {**response, "ConfigResources": [it for it in found if it["ResourceName"].startswith(b.prefix) or it.get("ResourceType") == BROKER]}
 
-    b.ask("ListConfigResources", 0, {}, "the first version", pick=mine)
+    b.check("ListConfigResources", 0, {}, "the first version", pick=mine)
     for kinds in ([TOPIC], [BROKER], [CLIENT_METRICS], [GROUP], [TOPIC, GROUP, TOPIC], [BROKER, TOPIC], [0], [64], [TOPIC, 64], [-1], []):
-        b.ask("ListConfigResources", 1, {"ResourceTypes": kinds}, str(kinds), pick=mine)
+        b.check("ListConfigResources", 1, {"ResourceTypes": kinds}, str(kinds), pick=mine)

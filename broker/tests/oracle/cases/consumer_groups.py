@@ -1,15 +1,17 @@
-"""Groups of the consumer protocol (KIP-848), as their members and those who look at them see them.
+"""Consumer protocol groups (KIP-848), as members and administrators see them.
 
-Members name themselves, so that both brokers share partitions out among the same names. Words count here: members show them to people."""
+Members choose their own ids, so that both brokers compute the same assignments. Error messages are compared
+too, because clients show them to users.
+"""
 import itertools
 import struct
 
 ALL = {"RebalanceTimeoutMs": 60000, "TopicPartitions": []}
-NEVER_MADE = "AAAAAAAAAAAAAAAAAAAAAQ"
+UNKNOWN_TOPIC_ID = "AAAAAAAAAAAAAAAAAAAAAQ"
 
 
-def _place(group):
-    """The partition of __consumer_offsets that a group's coordinator leads: Java's hash of the name, of 50."""
+def _offsets_partition(group):
+    """The group's partition of __consumer_offsets: Java's string hash modulo 50."""
     number = 0
     for char in group:
         number = (31 * number + ord(char)) & 0xFFFFFFFF
@@ -17,87 +19,89 @@ def _place(group):
 
 
 def _group(b, text="g", **topics):
-    """A group that is new, and topics by name with their number of partitions; its coordinator knows of them. Their real names come after it."""
-    b.words_count = True
+    """Creates topics (name=partition count) for a new group. Returns the group id, then the topic names."""
+    b.compare_messages = True
     group = b.new_group(text)
     names = [b.topic(name, partitions) for name, partitions in topics.items()]
     for name, partitions in zip(names, topics.values()):
         b.topic_id(name)
-        _knows(b, group, name, partitions)
+        _await_topic_known(b, group, name, partitions)
     return (group, *names)
 
 
-def _knows(b, group, topic, partitions):
-    """A coordinator of Kafka's hears of topics later than others do. When, that is told by another group of the same coordinator."""
-    probe = next(name for at in itertools.count() if _place(name := f"{group}-probe{at}") == _place(group))
-    b.group_is_there(probe)
+def _await_topic_known(b, group, topic, partitions):
+    """Kafka's coordinator learns of topics late. Waits until a probe group on the same shard sees the topic.
+    """
+    probe = next(name for at in itertools.count() if _offsets_partition(name := f"{group}-probe{at}") == _offsets_partition(group))
+    b.await_coordinator(probe)
     body = {"GroupId": probe, "MemberId": "p", "MemberEpoch": 0, **ALL, "SubscribedTopicNames": [topic]}
-    b.until(lambda: _count(b.quietly("ConsumerGroupHeartbeat", 1, body)) == partitions)
-    b.quietly("ConsumerGroupHeartbeat", 1, {"GroupId": probe, "MemberId": "p", "MemberEpoch": -1})
+    b.until(lambda: _count(b.call("ConsumerGroupHeartbeat", 1, body)) == partitions)
+    b.call("ConsumerGroupHeartbeat", 1, {"GroupId": probe, "MemberId": "p", "MemberEpoch": -1})
 
 
-def _count(answer):
-    return sum(len(topic["Partitions"]) for topic in _has(answer))
+def _count(response):
+    return sum(len(topic["Partitions"]) for topic in _assignment(response))
 
 
-def _has(answer):
-    return (answer["Assignment"] or {"TopicPartitions": []})["TopicPartitions"]
+def _assignment(response):
+    return (response["Assignment"] or {"TopicPartitions": []})["TopicPartitions"]
 
 
-def _beat(b, group, member, epoch, note="", version=1, **said):
-    return b.ask("ConsumerGroupHeartbeat", version, {"GroupId": group, "MemberId": member, "MemberEpoch": epoch, **said}, note)
+def _heartbeat(b, group, member, epoch, note="", version=1, **fields):
+    return b.check("ConsumerGroupHeartbeat", version, {"GroupId": group, "MemberId": member, "MemberEpoch": epoch, **fields}, note)
 
 
-def _join(b, group, member, *topics, note="", version=1, **said):
-    return _beat(b, group, member, 0, f"{member or 'somebody'} joins {note}".strip(), version, **{**ALL, "SubscribedTopicNames": list(topics), **said})
+def _join(b, group, member, *topics, note="", version=1, **fields):
+    return _heartbeat(b, group, member, 0, f"{member or 'somebody'} joins {note}".strip(), version, **{**ALL, "SubscribedTopicNames": list(topics), **fields})
 
 
-def _whole(b, group, member, epoch, topics, owns, note="", **said):
-    """A heartbeat that says all is told all."""
-    return _beat(b, group, member, epoch, note, RebalanceTimeoutMs=60000, SubscribedTopicNames=list(topics), TopicPartitions=owns, **said)
+def _full_heartbeat(b, group, member, epoch, topics, owns, note="", **fields):
+    """Sends a full heartbeat, to which the response is full too."""
+    return _heartbeat(b, group, member, epoch, note, RebalanceTimeoutMs=60000, SubscribedTopicNames=list(topics), TopicPartitions=owns, **fields)
 
 
 def _described(b, group, note="", version=1):
-    return b.ask("ConsumerGroupDescribe", version, {"GroupIds": [group]}, note)
+    return b.check("ConsumerGroupDescribe", version, {"GroupIds": [group]}, note)
 
 
-def _settled(b, group, member, epoch, owns, version=1):
-    """The member goes on until it is told of another epoch; that answer is not compared, for who asks when decides what it says."""
+def _await_next_epoch(b, group, member, epoch, owns, version=1):
+    """Sends heartbeats until the member epoch increases. The responses depend on timing and are not compared.
+    """
     def moved():
-        answer = b.quietly("ConsumerGroupHeartbeat", version, {"GroupId": group, "MemberId": member, "MemberEpoch": epoch, "TopicPartitions": owns})
-        seen.append(answer)
-        return answer["ErrorCode"] or answer["MemberEpoch"] > epoch
+        response = b.call("ConsumerGroupHeartbeat", version, {"GroupId": group, "MemberId": member, "MemberEpoch": epoch, "TopicPartitions": owns})
+        seen.append(response)
+        return response["ErrorCode"] or response["MemberEpoch"] > epoch
     seen = []
     b.until(moved)
     return seen[-1]["MemberEpoch"]
 
 
-def lives(b):
+def member_lifecycle(b):
     group, topic = _group(b, t=3)
     for version in (0, 1):
         joined = _join(b, group, "" if version == 0 else "me", topic, version=version)
-        member, epoch, owns = joined["MemberId"], joined["MemberEpoch"], _has(joined)
+        member, epoch, owns = joined["MemberId"], joined["MemberEpoch"], _assignment(joined)
         _described(b, group, "after joining", version)
-        _beat(b, group, member, epoch, "it is alive", version)
-        _beat(b, group, member, epoch, "and has this", version, TopicPartitions=owns)
-        _beat(b, group, member, epoch, "says all", version, RebalanceTimeoutMs=60000, SubscribedTopicNames=[topic], TopicPartitions=owns)
-        _beat(b, group, member, epoch, "says nearly all", version, SubscribedTopicNames=[topic], TopicPartitions=owns)
-        _beat(b, group, member, epoch, "another timeout", version, RebalanceTimeoutMs=30000)
-        _beat(b, group, member, epoch, "a rack", version, RackId="r")
-        _beat(b, group, member, epoch, "another assignor", version, ServerAssignor="range")
+        _heartbeat(b, group, member, epoch, "it is alive", version)
+        _heartbeat(b, group, member, epoch, "and has this", version, TopicPartitions=owns)
+        _heartbeat(b, group, member, epoch, "full heartbeat", version, RebalanceTimeoutMs=60000, SubscribedTopicNames=[topic], TopicPartitions=owns)
+        _heartbeat(b, group, member, epoch, "nearly full heartbeat", version, SubscribedTopicNames=[topic], TopicPartitions=owns)
+        _heartbeat(b, group, member, epoch, "another timeout", version, RebalanceTimeoutMs=30000)
+        _heartbeat(b, group, member, epoch, "a rack", version, RackId="r")
+        _heartbeat(b, group, member, epoch, "another assignor", version, ServerAssignor="range")
         _described(b, group, "after that", version)
         again = _join(b, group, member, topic, note="again", version=version)
-        _beat(b, group, member, -1, "leaves", version)
+        _heartbeat(b, group, member, -1, "leaves", version)
         _described(b, group, "empty", version)
-        _beat(b, group, member, again["MemberEpoch"], "after leaving", version)
-        _beat(b, group, member, -1, "leaves once more", version)
-    b.ask("ConsumerGroupDescribe", 1, {"GroupIds": [group, "", b.name("missing"), group], "IncludeAuthorizedOperations": True}, "several")
+        _heartbeat(b, group, member, again["MemberEpoch"], "after leaving", version)
+        _heartbeat(b, group, member, -1, "leaves once more", version)
+    b.check("ConsumerGroupDescribe", 1, {"GroupIds": [group, "", b.name("missing"), group], "IncludeAuthorizedOperations": True}, "several")
     for version in (0, 1):
-        b.ask("ConsumerGroupDescribe", version, {"GroupIds": []}, "none")
+        b.check("ConsumerGroupDescribe", version, {"GroupIds": []}, "none")
 
 
-# What a request says instead, or besides.
-SAID = {
+# Fields that override or extend a valid request.
+OVERRIDES = {
     "nothing odd": {},
     "no group": {"GroupId": ""},
     "a blank group": {"GroupId": " \t"},
@@ -112,8 +116,8 @@ SAID = {
     "a timeout of 0": {"RebalanceTimeoutMs": 0},
     "a negative timeout": {"RebalanceTimeoutMs": -5},
     "nothing about what it has": {"TopicPartitions": None},
-    "it has something": {"TopicPartitions": [{"TopicId": NEVER_MADE, "Partitions": [0]}]},
-    "it has nothing of something": {"TopicPartitions": [{"TopicId": NEVER_MADE, "Partitions": []}]},
+    "it has something": {"TopicPartitions": [{"TopicId": UNKNOWN_TOPIC_ID, "Partitions": [0]}]},
+    "it has nothing of something": {"TopicPartitions": [{"TopicId": UNKNOWN_TOPIC_ID, "Partitions": []}]},
     "no subscription": {"SubscribedTopicNames": None},
     "subscribed to nothing": {"SubscribedTopicNames": []},
     "subscribed to no name": {"SubscribedTopicNames": [""]},
@@ -130,45 +134,45 @@ SAID = {
 
 
 def joining_refused(b):
-    _asked_of_new_groups(b, 0, {**ALL, "SubscribedTopicNames": []})
+    _check_overrides(b, 0, {**ALL, "SubscribedTopicNames": []})
 
 
 def staying_refused(b):
     for epoch in (1, -3, -2147483648):
-        _asked_of_new_groups(b, epoch, {})
+        _check_overrides(b, epoch, {})
 
 
 def leaving_refused(b):
     for epoch in (-1, -2):
-        _asked_of_new_groups(b, epoch, {})
+        _check_overrides(b, epoch, {})
 
 
-def _asked_of_new_groups(b, epoch, usual):
-    b.words_count = True
+def _check_overrides(b, epoch, usual):
+    b.compare_messages = True
     for version in (0, 1):
-        for number, (note, said) in enumerate(SAID.items()):
-            group = said.get("GroupId", b.new_group(f"v{version}-{number}"))
-            if "SubscribedTopicRegex" in said and version == 0:
+        for number, (note, fields) in enumerate(OVERRIDES.items()):
+            group = fields.get("GroupId", b.new_group(f"v{version}-{number}"))
+            if "SubscribedTopicRegex" in fields and version == 0:
                 continue
-            _beat(b, group, said.get("MemberId", "m"), epoch, f"epoch {epoch}, {note}", version, **{**usual, **{key: said[key] for key in said if key not in ("GroupId", "MemberId")}})
+            _heartbeat(b, group, fields.get("MemberId", "m"), epoch, f"epoch {epoch}, {note}", version, **{**usual, **{key: fields[key] for key in fields if key not in ("GroupId", "MemberId")}})
 
 
-def _known_member(b, group, *topics, member="one", **said):
-    joined = _join(b, group, member, *topics, **said)
-    return joined["MemberEpoch"], _has(joined)
+def _known_member(b, group, *topics, member="one", **fields):
+    joined = _join(b, group, member, *topics, **fields)
+    return joined["MemberEpoch"], _assignment(joined)
 
 
 def unknown_members(b):
     group, topic = _group(b, t=2)
     epoch, owns = _known_member(b, group, topic)
     for version in (0, 1):
-        for asked in (epoch, epoch + 1, -1):
-            _beat(b, group, "nobody", asked, f"a stranger, epoch {asked}", version)
-            _beat(b, group, "nobody", asked, f"a stranger's instance, epoch {asked}", version, InstanceId="i")
-        _beat(b, group, "nobody", -2, "a stranger's instance leaves for a while", version, InstanceId="i")
-        _beat(b, group, "one", epoch, "no static member", version, InstanceId="i")
-        _beat(b, group, "one", -2, "no static member leaves for a while", version)
-        _beat(b, group, "one", -2, "no static member leaves for a while, with an instance", version, InstanceId="i")
+        for requested in (epoch, epoch + 1, -1):
+            _heartbeat(b, group, "nobody", requested, f"an unknown member, epoch {requested}", version)
+            _heartbeat(b, group, "nobody", requested, f"an unknown member's instance, epoch {requested}", version, InstanceId="i")
+        _heartbeat(b, group, "nobody", -2, "an unknown member's instance leaves for a while", version, InstanceId="i")
+        _heartbeat(b, group, "one", epoch, "no static member", version, InstanceId="i")
+        _heartbeat(b, group, "one", -2, "no static member leaves for a while", version)
+        _heartbeat(b, group, "one", -2, "no static member leaves for a while, with an instance", version, InstanceId="i")
     _described(b, group)
 
 
@@ -177,18 +181,18 @@ def epochs(b):
     first, owns = _known_member(b, group, topic)
     for epoch in (first + 1, first - 1, 2147483647):
         if epoch > 0:
-            _beat(b, group, "one", epoch, f"epoch {epoch} of {first}", TopicPartitions=owns)
-    second = _beat(b, group, "one", first, "another subscription", SubscribedTopicNames=[topic, other])["MemberEpoch"]
-    topic_id = owns[0]["TopicId"] if owns else NEVER_MADE
-    for note, has in (("does not say what it has", None), ("a part", [{"TopicId": topic_id, "Partitions": [1]}]), ("nothing", []), ("nothing of it", [{"TopicId": topic_id, "Partitions": []}]),
-                      ("more", [{"TopicId": topic_id, "Partitions": [0, 3]}]), ("another topic's", [{"TopicId": NEVER_MADE, "Partitions": [0]}]), ("none of another topic's", [{"TopicId": NEVER_MADE, "Partitions": []}]),
+            _heartbeat(b, group, "one", epoch, f"epoch {epoch} of {first}", TopicPartitions=owns)
+    second = _heartbeat(b, group, "one", first, "another subscription", SubscribedTopicNames=[topic, other])["MemberEpoch"]
+    topic_id = owns[0]["TopicId"] if owns else UNKNOWN_TOPIC_ID
+    for note, has in (("no owned partitions field", None), ("a part", [{"TopicId": topic_id, "Partitions": [1]}]), ("nothing", []), ("nothing of it", [{"TopicId": topic_id, "Partitions": []}]),
+                      ("more", [{"TopicId": topic_id, "Partitions": [0, 3]}]), ("another topic's", [{"TopicId": UNKNOWN_TOPIC_ID, "Partitions": [0]}]), ("none of another topic's", [{"TopicId": UNKNOWN_TOPIC_ID, "Partitions": []}]),
                       ("a part twice", [{"TopicId": topic_id, "Partitions": [1, 1]}]), ("all", owns)):
-        _beat(b, group, "one", first, f"the epoch before, {note}", TopicPartitions=has)
-        _beat(b, group, "one", second, f"the epoch, {note}", TopicPartitions=has)
+        _heartbeat(b, group, "one", first, f"the epoch before, {note}", TopicPartitions=has)
+        _heartbeat(b, group, "one", second, f"the epoch, {note}", TopicPartitions=has)
         _described(b, group, f"then, {note}")
-    third = _beat(b, group, "one", second, "and another", SubscribedTopicNames=[other], TopicPartitions=owns)["MemberEpoch"]
+    third = _heartbeat(b, group, "one", second, "and another", SubscribedTopicNames=[other], TopicPartitions=owns)["MemberEpoch"]
     for epoch in (first, second, third, third + 1, -1):
-        _beat(b, group, "one", epoch, f"epoch {epoch} of {third}", TopicPartitions=[])
+        _heartbeat(b, group, "one", epoch, f"epoch {epoch} of {third}", TopicPartitions=[])
     _described(b, group, "gone")
 
 
@@ -199,27 +203,27 @@ def static_members(b):
     _join(b, group, "one", topic, note="again", InstanceId="i")
     _join(b, group, "one", topic, note="without its instance")
     _described(b, group, "the first")
-    for epoch_asked in (epoch, -1, -2):
-        _beat(b, group, "two", epoch_asked, f"another member, epoch {epoch_asked}", InstanceId="i")
-        _beat(b, group, "one", epoch_asked, f"another instance, epoch {epoch_asked}", InstanceId="j")
-    _beat(b, group, "one", epoch, "does not say which", TopicPartitions=owns)
+    for sent_epoch in (epoch, -1, -2):
+        _heartbeat(b, group, "two", sent_epoch, f"another member, epoch {sent_epoch}", InstanceId="i")
+        _heartbeat(b, group, "one", sent_epoch, f"another instance, epoch {sent_epoch}", InstanceId="j")
+    _heartbeat(b, group, "one", epoch, "no instance id", TopicPartitions=owns)
     _join(b, group, "three", topic, note="as another instance", InstanceId="j")
     _described(b, group, "two instances")
-    _beat(b, group, "one", -2, "leaves for a while", InstanceId="i")
+    _heartbeat(b, group, "one", -2, "leaves for a while", InstanceId="i")
     _described(b, group, "one is away")
-    _beat(b, group, "one", epoch, "the one that is away", InstanceId="i")
-    _beat(b, group, "one", -2, "leaves for a while once more", InstanceId="i")
+    _heartbeat(b, group, "one", epoch, "the one that is away", InstanceId="i")
+    _heartbeat(b, group, "one", -2, "leaves for a while once more", InstanceId="i")
     _join(b, group, "two", topic, note="as the one that is away", InstanceId="i")
     _described(b, group, "somebody in its place")
-    _beat(b, group, "one", epoch, "the replaced one", InstanceId="i")
-    _beat(b, group, "one", epoch, "the replaced one, without its instance")
-    _beat(b, group, "one", -1, "the replaced one leaves", InstanceId="i")
-    _beat(b, group, "two", -2, "leaves for a while", InstanceId="i")
+    _heartbeat(b, group, "one", epoch, "the replaced one", InstanceId="i")
+    _heartbeat(b, group, "one", epoch, "the replaced one, without its instance")
+    _heartbeat(b, group, "one", -1, "the replaced one leaves", InstanceId="i")
+    _heartbeat(b, group, "two", -2, "leaves for a while", InstanceId="i")
     _join(b, group, "two", note="subscribed to nothing", InstanceId="i")
     _described(b, group, "another subscription")
-    _beat(b, group, "two", -1, "leaves for good", InstanceId="i")
+    _heartbeat(b, group, "two", -1, "leaves for good", InstanceId="i")
     _described(b, group, "the last but one")
-    _beat(b, group, "three", -1, "leaves for good, without its instance")
+    _heartbeat(b, group, "three", -1, "leaves for good, without its instance")
     _described(b, group, "nobody")
 
 
@@ -228,28 +232,28 @@ def subscriptions(b):
     epoch, owns = _known_member(b, group, topic)
     for note, names in (("two", [topic, other]), ("the same in another order", [other, topic]), ("one twice", [topic, topic, other]), ("the other", [other]), ("nothing", []), ("a missing one", [b.name("missing")]),
                         ("a missing one too", [b.name("missing"), topic]), ("both again", [topic, other])):
-        answer = _beat(b, group, "one", epoch, f"subscribed to {note}", SubscribedTopicNames=names)
+        response = _heartbeat(b, group, "one", epoch, f"subscribed to {note}", SubscribedTopicNames=names)
         _described(b, group, f"subscribed to {note}")
-        answer = _whole(b, group, "one", answer["MemberEpoch"], names, owns, f"has what it had before {note}")
+        response = _full_heartbeat(b, group, "one", response["MemberEpoch"], names, owns, f"has what it had before {note}")
         _described(b, group, f"has what it had before {note}")
-        answer = _whole(b, group, "one", answer["MemberEpoch"], names, _has(answer), f"has all of {note}")
-        epoch, owns = answer["MemberEpoch"], _has(answer)
+        response = _full_heartbeat(b, group, "one", response["MemberEpoch"], names, _assignment(response), f"has all of {note}")
+        epoch, owns = response["MemberEpoch"], _assignment(response)
         _described(b, group, f"has all of {note}")
 
 
-def _moves(b, group, first, second, names, **said):
-    """What the first has to give up reaches the second."""
+def _moves(b, group, first, second, names, **fields):
+    """Partitions that the first member revokes are assigned to the second."""
     one, owned = first
-    told = _whole(b, group, "one", one, names, owned, "one is told", **said)
-    _described(b, group, "one is told")
-    _beat(b, group, "two", second, "two waits")
-    _whole(b, group, "one", told["MemberEpoch"], names, owned, "one still has all", **said)
-    done = _whole(b, group, "one", told["MemberEpoch"], names, _has(told), "one gave it up", **said)
-    _described(b, group, "one gave it up")
-    got = _beat(b, group, "two", second, "two is told")
-    _described(b, group, "two is told")
-    _whole(b, group, "two", got["MemberEpoch"], names, _has(got), "two has it", **said)
-    return (done["MemberEpoch"], _has(done)), (got["MemberEpoch"], _has(got))
+    reply = _full_heartbeat(b, group, "one", one, names, owned, "one gets its assignment", **fields)
+    _described(b, group, "one gets its assignment")
+    _heartbeat(b, group, "two", second, "two waits")
+    _full_heartbeat(b, group, "one", reply["MemberEpoch"], names, owned, "one still has all", **fields)
+    done = _full_heartbeat(b, group, "one", reply["MemberEpoch"], names, _assignment(reply), "one has revoked", **fields)
+    _described(b, group, "one has revoked")
+    got = _heartbeat(b, group, "two", second, "two gets its assignment")
+    _described(b, group, "two gets its assignment")
+    _full_heartbeat(b, group, "two", got["MemberEpoch"], names, _assignment(got), "two has it", **fields)
+    return (done["MemberEpoch"], _assignment(done)), (got["MemberEpoch"], _assignment(got))
 
 
 def assignors(b):
@@ -265,7 +269,7 @@ def assignors(b):
         _join(b, group, "four", topic, ServerAssignor="range")
         _described(b, group, "four members")
         for member in ("two", "one", "three", "four"):
-            _beat(b, group, member, -1, f"{member} leaves")
+            _heartbeat(b, group, member, -1, f"{member} leaves")
             _described(b, group, f"{member} left")
 
 
@@ -286,104 +290,104 @@ def more_members_than_partitions(b):
         for member in ("one", "two", "three"):
             _join(b, group, member, topic, ServerAssignor=assignor)
             _described(b, group, f"with {member}")
-        _beat(b, group, "one", -1, "the first leaves")
+        _heartbeat(b, group, "one", -1, "the first leaves")
         _described(b, group, "without the first")
 
 
-def given_up_too_late(b):
+def revocation_times_out(b):
     group, topic = _group(b, t=2)
     one = _known_member(b, group, topic, RebalanceTimeoutMs=2000)
     second = _join(b, group, "two", topic, RebalanceTimeoutMs=2000)["MemberEpoch"]
-    _beat(b, group, "one", one[0], "one is told", TopicPartitions=one[1])
-    _beat(b, group, "two", second, "two waits")
-    b.until(lambda: len(b.quietly("ConsumerGroupDescribe", 1, {"GroupIds": [group]})["Groups"][0]["Members"]) == 1)
-    _beat(b, group, "one", one[0], "one was too slow", TopicPartitions=one[1])
+    _heartbeat(b, group, "one", one[0], "one gets its assignment", TopicPartitions=one[1])
+    _heartbeat(b, group, "two", second, "two waits")
+    b.until(lambda: len(b.call("ConsumerGroupDescribe", 1, {"GroupIds": [group]})["Groups"][0]["Members"]) == 1)
+    _heartbeat(b, group, "one", one[0], "one was too slow", TopicPartitions=one[1])
     _described(b, group, "one was too slow")
-    _beat(b, group, "two", second, "two is told")
-    _described(b, group, "two is told")
+    _heartbeat(b, group, "two", second, "two gets its assignment")
+    _described(b, group, "two gets its assignment")
 
 
 def topic_ids(b):
     group, topic, other = _group(b, t=2, u=1)
     epoch, owns = _known_member(b, group, topic)
     known, foreign = b.topic_id(topic), b.topic_id(other)
-    for note, has in (("of no topic", [("AAAAAAAAAAAAAAAAAAAAAA", [0])]), ("of an unknown topic", [(NEVER_MADE, [0])]), ("of another topic", [(foreign, [0])]), ("that there is not", [(known, [7, -1])]),
+    for note, has in (("of no topic", [("AAAAAAAAAAAAAAAAAAAAAA", [0])]), ("of an unknown topic", [(UNKNOWN_TOPIC_ID, [0])]), ("of another topic", [(foreign, [0])]), ("that there is not", [(known, [7, -1])]),
                       ("twice", [(known, [0, 0])]), ("of a topic twice", [(known, [0]), (known, [1])])):
         topics = [{"TopicId": id, "Partitions": partitions} for id, partitions in has]
-        _beat(b, group, "one", epoch, f"has a partition {note}", TopicPartitions=topics)
-        _whole(b, group, "one", epoch, [topic], topics, f"has a partition {note}, says all")
+        _heartbeat(b, group, "one", epoch, f"has a partition {note}", TopicPartitions=topics)
+        _full_heartbeat(b, group, "one", epoch, [topic], topics, f"has a partition {note}, full heartbeat")
     _described(b, group)
 
 
-def topics_come_and_go(b):
+def topics_created_and_deleted(b):
     group, kept = _group(b, t=2)
     late = b.name("late")
     epoch, owns = _known_member(b, group, kept, late)
     _described(b, group, "a topic is missing")
     b.topic("late", 3)
     late_id = b.topic_id(late)
-    epoch = _settled(b, group, "one", epoch, owns)
-    owns = _has(_whole(b, group, "one", epoch, [kept, late], owns, "it is there"))
+    epoch = _await_next_epoch(b, group, "one", epoch, owns)
+    owns = _assignment(_full_heartbeat(b, group, "one", epoch, [kept, late], owns, "it is there"))
     _described(b, group, "it is there")
-    b.quietly("CreatePartitions", 3, {"Topics": [{"Name": late, "Count": 5, "Assignments": None}], "TimeoutMs": 10000})
-    b.leaders(late, 5)
-    epoch = _settled(b, group, "one", epoch, owns)
-    owns = _has(_whole(b, group, "one", epoch, [kept, late], owns, "it grew"))
+    b.call("CreatePartitions", 3, {"Topics": [{"Name": late, "Count": 5, "Assignments": None}], "TimeoutMs": 10000})
+    b.await_leaders(late, 5)
+    epoch = _await_next_epoch(b, group, "one", epoch, owns)
+    owns = _assignment(_full_heartbeat(b, group, "one", epoch, [kept, late], owns, "it grew"))
     _described(b, group, "it grew")
-    b.quietly("DeleteTopics", 6, {"Topics": [{"Name": late}], "TimeoutMs": 10000})
-    b.gone(late)
+    b.call("DeleteTopics", 6, {"Topics": [{"Name": late}], "TimeoutMs": 10000})
+    b.await_deletion(late)
     left = [part for part in owns if part["TopicId"] != late_id]
-    epoch = _settled(b, group, "one", epoch, left)
-    owns = _has(_whole(b, group, "one", epoch, [kept, late], left, "it is gone"))
+    epoch = _await_next_epoch(b, group, "one", epoch, left)
+    owns = _assignment(_full_heartbeat(b, group, "one", epoch, [kept, late], left, "it is gone"))
     _described(b, group, "it is gone")
     b.topic("late", 1)
     b.topic_id(late)
-    epoch = _settled(b, group, "one", epoch, owns)
-    _whole(b, group, "one", epoch, [kept, late], owns, "it is there anew")
-    _described(b, group, "it is there anew")
+    epoch = _await_next_epoch(b, group, "one", epoch, owns)
+    _full_heartbeat(b, group, "one", epoch, [kept, late], owns, "it is recreated")
+    _described(b, group, "it is recreated")
 
 
 def patterns(b):
-    # One topic: the ids of several would decide who gets what.
+    # Only one topic matches, because the random ids of several would decide the assignment.
     group, topic, other = _group(b, ta=4, ub=1)
     prefix = b.name("t")
     joined = _join(b, group, "one", SubscribedTopicRegex=f"{prefix}.*", SubscribedTopicNames=None)
-    epoch = _settled(b, group, "one", joined["MemberEpoch"], [])
+    epoch = _await_next_epoch(b, group, "one", joined["MemberEpoch"], [])
     _described(b, group, "a pattern")
-    owns = _has(_beat(b, group, "one", epoch, "says all", RebalanceTimeoutMs=60000, SubscribedTopicRegex=f"{prefix}.*", TopicPartitions=[]))
-    _beat(b, group, "one", epoch, "the same pattern", SubscribedTopicRegex=f"{prefix}.*", TopicPartitions=owns)
+    owns = _assignment(_heartbeat(b, group, "one", epoch, "full heartbeat", RebalanceTimeoutMs=60000, SubscribedTopicRegex=f"{prefix}.*", TopicPartitions=[]))
+    _heartbeat(b, group, "one", epoch, "the same pattern", SubscribedTopicRegex=f"{prefix}.*", TopicPartitions=owns)
     _join(b, group, "two", SubscribedTopicRegex=f"{prefix}.*", SubscribedTopicNames=None, note="with the same pattern")
     _described(b, group, "two with a pattern")
-    _beat(b, group, "two", -1, "two leaves")
-    epoch = _settled(b, group, "one", epoch, owns)
-    owns = _has(_beat(b, group, "one", epoch, "two left", RebalanceTimeoutMs=60000, SubscribedTopicRegex=f"{prefix}.*", TopicPartitions=owns))
-    _beat(b, group, "one", epoch, "no pattern any more", SubscribedTopicRegex="", TopicPartitions=owns)
+    _heartbeat(b, group, "two", -1, "two leaves")
+    epoch = _await_next_epoch(b, group, "one", epoch, owns)
+    owns = _assignment(_heartbeat(b, group, "one", epoch, "two left", RebalanceTimeoutMs=60000, SubscribedTopicRegex=f"{prefix}.*", TopicPartitions=owns))
+    _heartbeat(b, group, "one", epoch, "no pattern any more", SubscribedTopicRegex="", TopicPartitions=owns)
     _described(b, group, "no pattern any more")
-    _beat(b, group, "one", -1, "leaves")
+    _heartbeat(b, group, "one", -1, "leaves")
     _described(b, group, "left")
 
 
 def patterns_and_names(b):
     group, topic, other = _group(b, ta=2, ub=3)
     joined = _join(b, group, "one", other, SubscribedTopicRegex=b.name("ta"))
-    epoch = _settled(b, group, "one", joined["MemberEpoch"], _has(joined))
+    epoch = _await_next_epoch(b, group, "one", joined["MemberEpoch"], _assignment(joined))
     _described(b, group, "a pattern and a name")
-    _beat(b, group, "one", epoch, "says all", RebalanceTimeoutMs=60000, SubscribedTopicNames=[other], SubscribedTopicRegex=b.name("ta"), TopicPartitions=[])
-    _beat(b, group, "one", epoch, "no name any more", SubscribedTopicNames=[])
+    _heartbeat(b, group, "one", epoch, "full heartbeat", RebalanceTimeoutMs=60000, SubscribedTopicNames=[other], SubscribedTopicRegex=b.name("ta"), TopicPartitions=[])
+    _heartbeat(b, group, "one", epoch, "no name any more", SubscribedTopicNames=[])
     _described(b, group, "a pattern")
 
 
 def patterns_see_new_topics(b):
-    """Kafka looks up patterns no more often than every ten seconds."""
+    """Kafka resolves regular expressions at most every ten seconds."""
     group, topic = _group(b, ta=2)
     pattern = f"{b.name('t')}[a-c]"
     joined = _join(b, group, "one", SubscribedTopicRegex=pattern, SubscribedTopicNames=None)
-    epoch = _settled(b, group, "one", joined["MemberEpoch"], [])
-    owns = _has(_beat(b, group, "one", epoch, "before", RebalanceTimeoutMs=60000, SubscribedTopicRegex=pattern, TopicPartitions=[]))
+    epoch = _await_next_epoch(b, group, "one", joined["MemberEpoch"], [])
+    owns = _assignment(_heartbeat(b, group, "one", epoch, "before", RebalanceTimeoutMs=60000, SubscribedTopicRegex=pattern, TopicPartitions=[]))
     for name in ("tb", "td"):
         b.topic_id(b.topic(name, 1))
-    epoch = _settled(b, group, "one", epoch, owns)
-    _beat(b, group, "one", epoch, "after", RebalanceTimeoutMs=60000, SubscribedTopicRegex=pattern, TopicPartitions=owns)
+    epoch = _await_next_epoch(b, group, "one", epoch, owns)
+    _heartbeat(b, group, "one", epoch, "after", RebalanceTimeoutMs=60000, SubscribedTopicRegex=pattern, TopicPartitions=owns)
     _described(b, group, "after")
 
 
@@ -396,22 +400,22 @@ def patterns_refused(b):
         _join(b, group, "one", SubscribedTopicRegex=pattern, SubscribedTopicNames=None, note=f"with {pattern[-20:]}")
     epoch, _ = _known_member(b, group, topic)
     for pattern in WRONG_PATTERNS:
-        _beat(b, group, "one", epoch, f"changes to {pattern[-20:]}", SubscribedTopicRegex=pattern)
+        _heartbeat(b, group, "one", epoch, f"changes to {pattern[-20:]}", SubscribedTopicRegex=pattern)
     _described(b, group)
 
 
-def own_settings(b):
+def group_configs(b):
     group, topic = _group(b, t=2)
     changes = [{"Name": name, "ConfigOperation": 0, "Value": value} for name, value in (("consumer.heartbeat.interval.ms", "7000"), ("consumer.session.timeout.ms", "50000"), ("consumer.assignment.interval.ms", "15000"))]
-    b.quietly("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": 32, "ResourceName": group, "Configs": changes}]})
-    heard = lambda: b.quietly("ConsumerGroupHeartbeat", 1, {"GroupId": group, "MemberId": "one", "MemberEpoch": 0, **ALL, "SubscribedTopicNames": []})["HeartbeatIntervalMs"] == 7000
-    b.until(heard)
-    b.quietly("ConsumerGroupHeartbeat", 1, {"GroupId": group, "MemberId": "one", "MemberEpoch": -1})
-    b.quietly("DeleteGroups", 2, {"GroupsNames": [group]})
+    b.call("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": 32, "ResourceName": group, "Configs": changes}]})
+    is_applied = lambda: b.call("ConsumerGroupHeartbeat", 1, {"GroupId": group, "MemberId": "one", "MemberEpoch": 0, **ALL, "SubscribedTopicNames": []})["HeartbeatIntervalMs"] == 7000
+    b.until(is_applied)
+    b.call("ConsumerGroupHeartbeat", 1, {"GroupId": group, "MemberId": "one", "MemberEpoch": -1})
+    b.call("DeleteGroups", 2, {"GroupsNames": [group]})
     _known_member(b, group, topic)
     _join(b, group, "two", topic)
     _described(b, group, "the next assignment has to wait")
-    _beat(b, group, "one", -1, "leaves")
+    _heartbeat(b, group, "one", -1, "leaves")
     _described(b, group, "one left, the next assignment has to wait")
 
 
@@ -419,53 +423,53 @@ def described_and_listed(b):
     group, topic, other = _group(b, t=1, u=1)
     _known_member(b, group, topic)
 
-    def mine(answer):
-        return {**answer, "Groups": [listed for listed in answer["Groups"] if listed["GroupId"] == group]}
+    def mine(response):
+        return {**response, "Groups": [listed for listed in response["Groups"] if listed["GroupId"] == group]}
 
     for version in range(6):
-        b.ask("ListGroups", version, {}, pick=mine)
+        b.check("ListGroups", version, {}, pick=mine)
     for states in (["Stable"], ["stable"], ["Assigning", "Reconciling"], ["Empty"]):
-        b.ask("ListGroups", 5, {"StatesFilter": states}, f"states {states}", pick=mine)
+        b.check("ListGroups", 5, {"StatesFilter": states}, f"states {states}", pick=mine)
     for types in (["consumer"], ["Consumer"], ["classic"]):
-        b.ask("ListGroups", 5, {"TypesFilter": types}, f"types {types}", pick=mine)
+        b.check("ListGroups", 5, {"TypesFilter": types}, f"types {types}", pick=mine)
     for version in range(7):
-        b.ask("DescribeGroups", version, {"Groups": [group]}, "a consumer group")
-    b.ask("DeleteGroups", 2, {"GroupsNames": [group]}, "with a member")
+        b.check("DescribeGroups", version, {"Groups": [group]}, "a consumer group")
+    b.check("DeleteGroups", 2, {"GroupsNames": [group]}, "with a member")
     parts = [{"PartitionIndex": 0, "CommittedOffset": 1}]
-    b.ask("OffsetCommit", 9, {"GroupId": group, "Topics": [{"Name": other, "Partitions": parts}]}, "from outside")
-    b.ask("OffsetDelete", 0, {"GroupId": group, "Topics": [{"Name": name, "Partitions": [{"PartitionIndex": 0}]} for name in (topic, other)]})
-    _beat(b, group, "one", -1, "leaves")
-    b.ask("ListGroups", 5, {"StatesFilter": ["Empty"]}, "nobody in it", pick=mine)
-    b.ask("OffsetCommit", 9, {"GroupId": group, "Topics": [{"Name": other, "Partitions": parts}]}, "from outside, nobody in it")
-    b.ask("OffsetDelete", 0, {"GroupId": group, "Topics": [{"Name": name, "Partitions": [{"PartitionIndex": 0}]} for name in (topic, other)]}, "nobody in it")
-    b.ask("DeleteGroups", 2, {"GroupsNames": [group]}, "nobody in it")
+    b.check("OffsetCommit", 9, {"GroupId": group, "Topics": [{"Name": other, "Partitions": parts}]}, "from outside")
+    b.check("OffsetDelete", 0, {"GroupId": group, "Topics": [{"Name": name, "Partitions": [{"PartitionIndex": 0}]} for name in (topic, other)]})
+    _heartbeat(b, group, "one", -1, "leaves")
+    b.check("ListGroups", 5, {"StatesFilter": ["Empty"]}, "nobody in it", pick=mine)
+    b.check("OffsetCommit", 9, {"GroupId": group, "Topics": [{"Name": other, "Partitions": parts}]}, "from outside, nobody in it")
+    b.check("OffsetDelete", 0, {"GroupId": group, "Topics": [{"Name": name, "Partitions": [{"PartitionIndex": 0}]} for name in (topic, other)]}, "nobody in it")
+    b.check("DeleteGroups", 2, {"GroupsNames": [group]}, "nobody in it")
     _described(b, group, "deleted")
-    _beat(b, group, "one", 1, "of a deleted group")
+    _heartbeat(b, group, "one", 1, "of a deleted group")
 
 
 def offsets_of_members(b):
     group, topic = _group(b, t=2)
     known = b.topic_id(topic)
     epoch, owns = _known_member(b, group, topic)
-    second = _beat(b, group, "one", epoch, "another subscription", SubscribedTopicNames=[topic, b.name("missing")])["MemberEpoch"]
+    second = _heartbeat(b, group, "one", epoch, "another subscription", SubscribedTopicNames=[topic, b.name("missing")])["MemberEpoch"]
     body = {"GroupId": group, "RetentionTimeMs": -1}
     for version in range(2, 11):
         named = {"TopicId": known} if version >= 10 else {"Name": topic}
         topics = [{**named, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": version}]}]
         for note, member, at in (("in its epoch", "one", second), ("in the epoch before", "one", epoch), ("in an epoch to come", "one", second + 1), ("in no epoch", "one", -1), ("in epoch 0", "one", 0),
-                                 ("a stranger", "nobody", second), ("nobody", "", -1), ("nobody, in an epoch", "", second)):
-            b.ask("OffsetCommit", version, {**body, "MemberId": member, "GenerationIdOrMemberEpoch": at, "Topics": topics}, note)
-            b.ask("OffsetCommit", version, {**body, "MemberId": member, "GenerationIdOrMemberEpoch": at, "Topics": []}, f"{note}, nothing")
-        b.ask("OffsetCommit", version, {**body, "MemberId": "one", "GroupInstanceId": "i", "GenerationIdOrMemberEpoch": second, "Topics": topics}, "as an instance")
+                                 ("an unknown member", "nobody", second), ("nobody", "", -1), ("nobody, in an epoch", "", second)):
+            b.check("OffsetCommit", version, {**body, "MemberId": member, "GenerationIdOrMemberEpoch": at, "Topics": topics}, note)
+            b.check("OffsetCommit", version, {**body, "MemberId": member, "GenerationIdOrMemberEpoch": at, "Topics": []}, f"{note}, nothing")
+        b.check("OffsetCommit", version, {**body, "MemberId": "one", "GroupInstanceId": "i", "GenerationIdOrMemberEpoch": second, "Topics": topics}, "as an instance")
     for version in (8, 9, 10):
         named = {"TopicId": known} if version >= 10 else {"Name": topic}
-        asked = {"GroupId": group, "Topics": [{**named, "PartitionIndexes": [0, 1]}]}
-        for note, member, at in (("in its epoch", "one", second), ("in the epoch before", "one", epoch), ("in an epoch to come", "one", second + 1), ("in no epoch", "one", -1), ("a stranger", "nobody", second),
+        requested = {"GroupId": group, "Topics": [{**named, "PartitionIndexes": [0, 1]}]}
+        for note, member, at in (("in its epoch", "one", second), ("in the epoch before", "one", epoch), ("in an epoch to come", "one", second + 1), ("in no epoch", "one", -1), ("an unknown member", "nobody", second),
                                  ("nobody", None, -1), ("nobody, in an epoch", None, second), ("an empty id", "", -1)):
-            b.ask("OffsetFetch", version, {"Groups": [{**asked, "MemberId": member, "MemberEpoch": at}]}, note)
+            b.check("OffsetFetch", version, {"Groups": [{**requested, "MemberId": member, "MemberEpoch": at}]}, note)
 
 
-# Groups whose members speak both protocols.
+# Groups with members of both protocols.
 
 def _text(text):
     return struct.pack(">h", len(text)) + text.encode()
@@ -476,43 +480,43 @@ def _parts(topics):
 
 
 def _subscription(*topics, owns=None):
-    """What a member of the classic protocol says to its group's leader; `owns` makes it a cooperative one."""
+    """Encodes a classic member's subscription. With `owns`, it is that of a cooperative member."""
     named = struct.pack(">i", len(topics)) + b"".join(_text(name) for name in topics)
     return struct.pack(">h", 0 if owns is None else 1) + named + struct.pack(">i", -1) + (b"" if owns is None else _parts(owns))
 
 
-def _assigned(*topics, said=None):
-    return struct.pack(">h", 0) + _parts(topics) + (struct.pack(">i", -1) if said is None else struct.pack(">i", len(said)) + said)
+def _assigned(*topics, user_data=None):
+    return struct.pack(">h", 0) + _parts(topics) + (struct.pack(">i", -1) if user_data is None else struct.pack(">i", len(user_data)) + user_data)
 
 
 def _classic_join(b, group, member, metadata, note="", name="range", version=9, **more):
     protocols = [{"Name": each, "Metadata": metadata} for each in name.split()]
-    return b.ask("JoinGroup", version, {"GroupId": group, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 20000, "MemberId": member, "ProtocolType": "consumer", "Protocols": protocols, **more}, note)
+    return b.check("JoinGroup", version, {"GroupId": group, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 20000, "MemberId": member, "ProtocolType": "consumer", "Protocols": protocols, **more}, note)
 
 
 def _classic_sync(b, group, member, generation, note="", assignments=(), **more):
     body = {"GroupId": group, "GenerationId": generation, "MemberId": member, "ProtocolType": "consumer", "ProtocolName": "range", "Assignments": [{"MemberId": who, "Assignment": raw} for who, raw in assignments]}
-    return b.ask("SyncGroup", 5, {**body, **more}, note)
+    return b.check("SyncGroup", 5, {**body, **more}, note)
 
 
-def _classic_beat(b, group, member, generation, note="", **more):
-    return b.ask("Heartbeat", 4, {"GroupId": group, "GenerationId": generation, "MemberId": member, **more}, note)
+def _classic_heartbeat(b, group, member, generation, note="", **more):
+    return b.check("Heartbeat", 4, {"GroupId": group, "GenerationId": generation, "MemberId": member, **more}, note)
 
 
 def _classic_leave(b, group, member, note="", instance=None):
-    return b.ask("LeaveGroup", 5, {"GroupId": group, "Members": [{"MemberId": member, "GroupInstanceId": instance}]}, note)
+    return b.check("LeaveGroup", 5, {"GroupId": group, "Members": [{"MemberId": member, "GroupInstanceId": instance}]}, note)
 
 
-def _looked_at(b, group, note):
+def _describe_all(b, group, note):
     _described(b, group, note)
-    b.ask("ConsumerGroupDescribe", 0, {"GroupIds": [group]}, note)
-    b.ask("DescribeGroups", 6, {"Groups": [group]}, note)
+    b.check("ConsumerGroupDescribe", 0, {"GroupIds": [group]}, note)
+    b.check("DescribeGroups", 6, {"Groups": [group]}, note)
 
 
 def _classic_member(b, group, subscription, assignment, **more):
-    """Alone in a classic group, with its generation."""
-    asked = _classic_join(b, group, "", subscription, "a member of the classic protocol", **more)
-    joined = _classic_join(b, group, asked["MemberId"], subscription, "with the id given", **more) if asked["ErrorCode"] else asked
+    """Joins a classic group as its only member. Returns the member id and generation."""
+    requested = _classic_join(b, group, "", subscription, "a member of the classic protocol", **more)
+    joined = _classic_join(b, group, requested["MemberId"], subscription, "with the assigned member id", **more) if requested["ErrorCode"] else requested
     _classic_sync(b, group, joined["MemberId"], joined["GenerationId"], "its own assignment", [(joined["MemberId"], assignment)])
     return joined["MemberId"], joined["GenerationId"]
 
@@ -522,43 +526,43 @@ def classic_member_joins(b):
     one = _known_member(b, group, topic)
     has_nothing = _subscription(topic, owns=[])
     _classic_join(b, group, "nobody", has_nothing, "an id that it chose", version=9)
-    told = _beat(b, group, "one", one[0], "one is told", TopicPartitions=one[1])
+    reply = _heartbeat(b, group, "one", one[0], "one gets its assignment", TopicPartitions=one[1])
     _classic_leave(b, group, "nobody", "leaves")
-    epoch = _settled(b, group, "one", one[0], _has(told))
-    one = epoch, _has(_whole(b, group, "one", epoch, [topic], _has(told), "one is alone again"))
-    asked = _classic_join(b, group, "", has_nothing, "a member of the classic protocol")
-    member = asked["MemberId"]
+    epoch = _await_next_epoch(b, group, "one", one[0], _assignment(reply))
+    one = epoch, _assignment(_full_heartbeat(b, group, "one", epoch, [topic], _assignment(reply), "one is alone again"))
+    requested = _classic_join(b, group, "", has_nothing, "a member of the classic protocol")
+    member = requested["MemberId"]
     for note, more in (("another protocol type", {"ProtocolType": "connect"}), ("no protocol type", {"ProtocolType": ""}), ("a short session", {"SessionTimeoutMs": 5999}), ("no protocols", {"Protocols": []})):
         _classic_join(b, group, member, has_nothing, note, **more)
-    joined = _classic_join(b, group, member, has_nothing, "with the id given", name="range cooperative-sticky")
+    joined = _classic_join(b, group, member, has_nothing, "with the assigned member id", name="range cooperative-sticky")
     generation = joined["GenerationId"]
-    _looked_at(b, group, "with a member of each protocol")
-    _classic_beat(b, group, member, generation, "before the assignment")
+    _describe_all(b, group, "with a member of each protocol")
+    _classic_heartbeat(b, group, member, generation, "before the assignment")
     _classic_sync(b, group, member, generation, "nothing yet")
     _classic_sync(b, group, member, generation, "another protocol", ProtocolName="cooperative-sticky")
     _classic_sync(b, group, member, generation, "another protocol type", ProtocolType="connect")
     _classic_sync(b, group, member, generation + 1, "another generation")
-    _classic_sync(b, group, "nobody", generation, "a stranger")
+    _classic_sync(b, group, "nobody", generation, "an unknown member")
     _classic_sync(b, group, "one", one[0], "of the consumer protocol")
-    _classic_beat(b, group, member, generation + 1, "another generation")
-    _classic_beat(b, group, "one", one[0], "of the consumer protocol")
+    _classic_heartbeat(b, group, member, generation + 1, "another generation")
+    _classic_heartbeat(b, group, "one", one[0], "of the consumer protocol")
     _classic_join(b, group, member, has_nothing, "no protocol that the others have", name="other")
-    told = _beat(b, group, "one", one[0], "one is told", TopicPartitions=one[1])
-    _beat(b, group, "one", told["MemberEpoch"], "one gave it up", TopicPartitions=_has(told))
-    _classic_beat(b, group, member, generation, "it is free")
+    reply = _heartbeat(b, group, "one", one[0], "one gets its assignment", TopicPartitions=one[1])
+    _heartbeat(b, group, "one", reply["MemberEpoch"], "one has revoked", TopicPartitions=_assignment(reply))
+    _classic_heartbeat(b, group, member, generation, "it is free")
     joined = _classic_join(b, group, member, has_nothing, "joins again", name="range cooperative-sticky")
     generation = joined["GenerationId"]
     _classic_sync(b, group, member, generation, "its part")
-    _classic_beat(b, group, member, generation, "settled")
-    _looked_at(b, group, "settled")
+    _classic_heartbeat(b, group, member, generation, "settled")
+    _describe_all(b, group, "settled")
     for version in (8, 9):
         for at in (generation, generation - 1, generation + 1):
-            b.ask("OffsetCommit", version, {"GroupId": group, "MemberId": member, "GenerationIdOrMemberEpoch": at, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 1}]}]}, f"generation {at} of {generation}")
+            b.check("OffsetCommit", version, {"GroupId": group, "MemberId": member, "GenerationIdOrMemberEpoch": at, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 1}]}]}, f"generation {at} of {generation}")
     _join(b, group, member, topic, note="changes its protocol")
-    _looked_at(b, group, "both of the consumer protocol")
-    _classic_beat(b, group, member, generation, "of the protocol that it had")
+    _describe_all(b, group, "both of the consumer protocol")
+    _classic_heartbeat(b, group, member, generation, "of the protocol that it had")
     _classic_leave(b, group, member, "leaves as it came")
-    _looked_at(b, group, "it left")
+    _describe_all(b, group, "it left")
 
 
 def classic_group_upgraded(b):
@@ -566,67 +570,67 @@ def classic_group_upgraded(b):
         group, topic = _group(b, f"g-{kind}", **{f"t-{kind}": 4})
         every = [(topic, [0, 1, 2, 3])]
         member, generation = _classic_member(b, group, _subscription(topic, owns=owns), _assigned(*every))
-        b.ask("OffsetCommit", 8, {"GroupId": group, "GenerationIdOrMemberEpoch": generation, "MemberId": member, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 7}]}]})
-        _beat(b, group, member, generation, "a heartbeat of the other protocol")
-        _beat(b, group, member, -1, "leaves by the other protocol")
+        b.check("OffsetCommit", 8, {"GroupId": group, "GenerationIdOrMemberEpoch": generation, "MemberId": member, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 7}]}]})
+        _heartbeat(b, group, member, generation, "a heartbeat of the other protocol")
+        _heartbeat(b, group, member, -1, "leaves by the other protocol")
         two = _join(b, group, "two", topic, note="by the consumer protocol")
-        _looked_at(b, group, "upgraded")
-        b.ask("OffsetFetch", 7, {"GroupId": group, "Topics": None}, "kept")
-        _beat(b, group, "two", two["MemberEpoch"], "two waits")
-        _classic_beat(b, group, member, generation, "is told to join again")
-        _classic_sync(b, group, member, generation, "is told to join again")
+        _describe_all(b, group, "upgraded")
+        b.check("OffsetFetch", 7, {"GroupId": group, "Topics": None}, "kept")
+        _heartbeat(b, group, "two", two["MemberEpoch"], "two waits")
+        _classic_heartbeat(b, group, member, generation, "must rejoin")
+        _classic_sync(b, group, member, generation, "must rejoin")
         again = _classic_join(b, group, member, _subscription(topic, owns=None if owns is None else every), "joins again")
         _classic_sync(b, group, member, again["GenerationId"], "what is left to it")
-        _looked_at(b, group, "it was told")
+        _describe_all(b, group, "after the rejoin")
         if owns is not None:
-            _classic_beat(b, group, member, again["GenerationId"], "has given up nothing yet")
+            _classic_heartbeat(b, group, member, again["GenerationId"], "has given up nothing yet")
             again = _classic_join(b, group, member, _subscription(topic, owns=[(topic, [0, 1])]), "gave it up")
             _classic_sync(b, group, member, again["GenerationId"], "gave it up")
-        _classic_beat(b, group, member, again["GenerationId"], "settled")
-        _beat(b, group, "two", two["MemberEpoch"], "two is told")
-        _looked_at(b, group, "both are settled")
-        _beat(b, group, "two", -1, "two leaves")
-        _looked_at(b, group, "a classic group again")
-        _classic_beat(b, group, member, again["GenerationId"], "after two left")
+        _classic_heartbeat(b, group, member, again["GenerationId"], "settled")
+        _heartbeat(b, group, "two", two["MemberEpoch"], "two gets its assignment")
+        _describe_all(b, group, "both are settled")
+        _heartbeat(b, group, "two", -1, "two leaves")
+        _describe_all(b, group, "a classic group again")
+        _classic_heartbeat(b, group, member, again["GenerationId"], "after two left")
         last = _classic_join(b, group, member, _subscription(topic, owns=owns), "joins again, alone")
         _classic_sync(b, group, member, last["GenerationId"], "alone", [(member, _assigned(*every))])
-        _looked_at(b, group, "alone")
-        b.ask("OffsetFetch", 7, {"GroupId": group, "Topics": None}, "kept by the classic group")
+        _describe_all(b, group, "alone")
+        b.check("OffsetFetch", 7, {"GroupId": group, "Topics": None}, "kept by the classic group")
         _classic_leave(b, group, member, "leaves")
         _join(b, group, "three", topic, note="a group that nobody is in")
-        _looked_at(b, group, "a consumer group once more")
-        _beat(b, group, "three", -1, "leaves")
+        _describe_all(b, group, "a consumer group once more")
+        _heartbeat(b, group, "three", -1, "leaves")
         _classic_join(b, group, "nobody", _subscription(topic), "an unknown member of an empty consumer group")
-        asked = _classic_join(b, group, "", _subscription(topic), "an empty consumer group")
-        _classic_join(b, group, asked["MemberId"], _subscription(topic), "an empty consumer group, with the id given")
-        _looked_at(b, group, "a classic group once more")
+        requested = _classic_join(b, group, "", _subscription(topic), "an empty consumer group")
+        _classic_join(b, group, requested["MemberId"], _subscription(topic), "an empty consumer group, with the assigned member id")
+        _describe_all(b, group, "a classic group once more")
 
 
 def upgrade_refused(b):
     group, topic = _group(b, t=2)
-    ways = (("another protocol type", {"ProtocolType": "connect"}, b"any", _assigned()), ("what its leader says", {}, _subscription(topic), _assigned((topic, [0]), said=b"x")),
+    variants = (("another protocol type", {"ProtocolType": "connect"}, b"any", _assigned()), ("user data in the assignment", {}, _subscription(topic), _assigned((topic, [0]), user_data=b"x")),
             ("an assignment that cannot be read", {}, _subscription(topic), b"\0\0yours"), ("an unknown topic", {}, _subscription(topic), _assigned((b.name("missing"), [0]), (topic, [0]))),
             ("an unknown partition", {}, _subscription(topic), _assigned((topic, [0, 9]))), ("nothing for a missing topic", {}, _subscription(topic, b.name("missing")), _assigned((topic, [1]))))
-    for number, (note, more, subscription, assignment) in enumerate(ways):
+    for number, (note, more, subscription, assignment) in enumerate(variants):
         group = b.new_group(f"g{number}")
-        asked = _classic_join(b, group, "", subscription, note, **more)
-        joined = _classic_join(b, group, asked["MemberId"], subscription, f"{note}, with the id given", **more)
+        requested = _classic_join(b, group, "", subscription, note, **more)
+        joined = _classic_join(b, group, requested["MemberId"], subscription, f"{note}, with the assigned member id", **more)
         named = {"ProtocolType": more["ProtocolType"]} if more else {}
-        _classic_sync(b, group, asked["MemberId"], joined["GenerationId"], note, [(asked["MemberId"], assignment)], **named)
+        _classic_sync(b, group, requested["MemberId"], joined["GenerationId"], note, [(requested["MemberId"], assignment)], **named)
         _join(b, group, "two", topic, note=note)
-        _looked_at(b, group, note)
+        _describe_all(b, group, note)
 
 
 def static_members_change_protocol(b):
     group, topic = _group(b, t=2)
     member, generation = _classic_member(b, group, _subscription(topic, owns=[]), _assigned((topic, [0, 1])), GroupInstanceId="i")
     two = _join(b, group, "two", topic, note="as the instance", InstanceId="i")
-    _looked_at(b, group, "upgraded in its place")
-    _classic_beat(b, group, member, generation, "the replaced one", GroupInstanceId="i")
+    _describe_all(b, group, "upgraded in its place")
+    _classic_heartbeat(b, group, member, generation, "the replaced one", GroupInstanceId="i")
     back = _classic_join(b, group, "", _subscription(topic, owns=[]), "the instance is back", GroupInstanceId="i")
-    _looked_at(b, group, "downgraded in its place")
-    _beat(b, group, "two", two["MemberEpoch"], "the one in its place", InstanceId="i")
-    _classic_beat(b, group, back["MemberId"], back["GenerationId"], "is back", GroupInstanceId="i")
+    _describe_all(b, group, "downgraded in its place")
+    _heartbeat(b, group, "two", two["MemberEpoch"], "the one in its place", InstanceId="i")
+    _classic_heartbeat(b, group, back["MemberId"], back["GenerationId"], "is back", GroupInstanceId="i")
     _classic_sync(b, group, back["MemberId"], back["GenerationId"], "is back", GroupInstanceId="i")
     _classic_leave(b, group, "", "by its instance", "i")
-    _looked_at(b, group, "nobody")
+    _describe_all(b, group, "nobody")

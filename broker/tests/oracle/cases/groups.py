@@ -1,4 +1,4 @@
-"""Groups of the classic protocol, as their members and those who look at them see them."""
+"""Classic protocol groups, as members and administrators see them."""
 from batches import batch, record
 from session import produce_body
 
@@ -9,45 +9,45 @@ ASSIGNED = b"\0\0yours"
 
 def coordinators(b):
     group = b.name("g")
-    b.quietly("FindCoordinator", 3, {"Key": group, "KeyType": 0})
-    b.group_is_there(group)
+    b.call("FindCoordinator", 3, {"Key": group, "KeyType": 0})
+    b.await_coordinator(group)
     for version in range(7):
         keys = {"Key": group} if version < 4 else {"CoordinatorKeys": [group, "", b.name("other"), group]}
-        b.ask("FindCoordinator", version, keys, ordered=True)
+        b.check("FindCoordinator", version, keys, ordered=True)
     for version in (4, 6):
-        b.ask("FindCoordinator", version, {"CoordinatorKeys": []}, "no keys")
+        b.check("FindCoordinator", version, {"CoordinatorKeys": []}, "no keys")
     for version in (1, 4, 6):
-        b.ask("FindCoordinator", version, {"Key": group, "KeyType": 7} if version < 4 else {"KeyType": 7, "CoordinatorKeys": [group]}, "an unknown kind of key")
+        b.check("FindCoordinator", version, {"Key": group, "KeyType": 7} if version < 4 else {"KeyType": 7, "CoordinatorKeys": [group]}, "an unknown kind of key")
 
 
 def _join(b, version, group, member="", note="", protocols=(RANGE,), wire=None, **more):
     body = {"GroupId": group, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 20000, "MemberId": member, "ProtocolType": "consumer", "Protocols": list(protocols), **more}
-    return b.ask("JoinGroup", version, body, note, wire)
+    return b.check("JoinGroup", version, body, note, wire)
 
 
 def _member(b, version, group, **more):
-    """Alone in the group, with its generation."""
+    """Joins as the only member. Returns the member id and generation."""
     joined = _join(b, version, group, **more)
     if joined["ErrorCode"] == 79:
-        joined = _join(b, version, group, joined["MemberId"], "with the id given", **more)
+        joined = _join(b, version, group, joined["MemberId"], "with the assigned member id", **more)
     return joined["MemberId"], joined["GenerationId"]
 
 
 def _sync(b, version, group, member, generation, note="", assign=True, **more):
     assignments = [{"MemberId": member, "Assignment": ASSIGNED}] if assign else []
-    return b.ask("SyncGroup", version, {"GroupId": group, "GenerationId": generation, "MemberId": member, "Assignments": assignments, **more}, note)
+    return b.check("SyncGroup", version, {"GroupId": group, "GenerationId": generation, "MemberId": member, "Assignments": assignments, **more}, note)
 
 
 def _heartbeat(b, version, group, member, generation, note="", **more):
-    return b.ask("Heartbeat", version, {"GroupId": group, "GenerationId": generation, "MemberId": member, **more}, note)
+    return b.check("Heartbeat", version, {"GroupId": group, "GenerationId": generation, "MemberId": member, **more}, note)
 
 
 def _leave(b, version, group, member, note="", instance=None):
     body = {"GroupId": group, "MemberId": member} if version < 3 else {"GroupId": group, "Members": [{"MemberId": member, "GroupInstanceId": instance}]}
-    return b.ask("LeaveGroup", version, body, note)
+    return b.check("LeaveGroup", version, body, note)
 
 
-def lives(b):
+def member_lifecycle(b):
     for version in range(10):
         group = b.new_group(f"v{version}")
         member, generation = _member(b, version, group)
@@ -116,11 +116,11 @@ def leaving_refused(b):
     for version in range(6):
         _leave(b, version, "", "m", "no group")
         _leave(b, version, group, "m", "an unknown group")
-    b.ask("LeaveGroup", 5, {"GroupId": group, "Members": []}, "nobody")
+    b.check("LeaveGroup", 5, {"GroupId": group, "Members": []}, "nobody")
     member, _ = _member(b, 9, group)
     _leave(b, 5, group, "nobody", "an unknown member")
     _leave(b, 5, group, "", "an unknown instance", "i")
-    b.ask("LeaveGroup", 5, {"GroupId": group, "Members": [{"MemberId": "nobody"}, {"MemberId": member}, {"MemberId": member}]}, "several", ordered=True)
+    b.check("LeaveGroup", 5, {"GroupId": group, "Members": [{"MemberId": "nobody"}, {"MemberId": member}, {"MemberId": member}]}, "several", ordered=True)
 
 
 def two_members(b):
@@ -128,25 +128,25 @@ def two_members(b):
     first, second = b.connect(), b.connect()
     one, generation = _member(b, 9, group)
     _sync(b, 5, group, one, generation, ProtocolType="consumer", ProtocolName="range")
-    asked = _join(b, 9, group, note="the second", wire=second)
-    second.request("JoinGroup", 9, {"GroupId": group, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 20000, "MemberId": asked["MemberId"], "ProtocolType": "consumer", "Protocols": [OTHER, RANGE]})
-    b.until(lambda: b.quietly("Heartbeat", 4, {"GroupId": group, "GenerationId": generation, "MemberId": one})["ErrorCode"] == 27)
+    requested = _join(b, 9, group, note="the second", wire=second)
+    second.request("JoinGroup", 9, {"GroupId": group, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 20000, "MemberId": requested["MemberId"], "ProtocolType": "consumer", "Protocols": [OTHER, RANGE]})
+    b.until(lambda: b.call("Heartbeat", 4, {"GroupId": group, "GenerationId": generation, "MemberId": one})["ErrorCode"] == 27)
     _heartbeat(b, 4, group, one, generation, "while rebalancing")
-    b.ask("SyncGroup", 5, {"GroupId": group, "GenerationId": generation, "MemberId": one, "ProtocolType": "consumer", "ProtocolName": "range"}, "while rebalancing")
+    b.check("SyncGroup", 5, {"GroupId": group, "GenerationId": generation, "MemberId": one, "ProtocolType": "consumer", "ProtocolName": "range"}, "while rebalancing")
     first.request("JoinGroup", 9, {"GroupId": group, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 20000, "MemberId": one, "ProtocolType": "consumer", "Protocols": [RANGE]})
-    leader, follower = first.answer("JoinGroup", 9), second.answer("JoinGroup", 9)
+    leader, follower = first.response("JoinGroup", 9), second.response("JoinGroup", 9)
     b.record("the leader's join", "", leader)
     b.record("the follower's join", "", follower)
     generation, two = leader["GenerationId"], follower["MemberId"]
     second.request("SyncGroup", 5, {"GroupId": group, "GenerationId": generation, "MemberId": two, "ProtocolType": "consumer", "ProtocolName": "range"})
     both = [{"MemberId": one, "Assignment": b"\0\0one"}, {"MemberId": two, "Assignment": b"\0\0two"}]
-    b.ask("SyncGroup", 5, {"GroupId": group, "GenerationId": generation, "MemberId": one, "ProtocolType": "consumer", "ProtocolName": "range", "Assignments": both}, "the leader's")
-    b.record("the follower's sync", "", second.answer("SyncGroup", 5))
+    b.check("SyncGroup", 5, {"GroupId": group, "GenerationId": generation, "MemberId": one, "ProtocolType": "consumer", "ProtocolName": "range", "Assignments": both}, "the leader's")
+    b.record("the follower's sync", "", second.response("SyncGroup", 5))
     for version in range(7):
-        b.ask("DescribeGroups", version, {"Groups": [group], "IncludeAuthorizedOperations": version >= 3}, "two members")
+        b.check("DescribeGroups", version, {"Groups": [group], "IncludeAuthorizedOperations": version >= 3}, "two members")
     _join(b, 9, group, two, "a follower, the same again", (OTHER, RANGE))
-    b.ask("LeaveGroup", 5, {"GroupId": group, "Members": [{"MemberId": one}, {"MemberId": two}]}, "both", ordered=True)
-    b.ask("DescribeGroups", 5, {"Groups": [group]}, "empty")
+    b.check("LeaveGroup", 5, {"GroupId": group, "Members": [{"MemberId": one}, {"MemberId": two}]}, "both", ordered=True)
+    b.check("DescribeGroups", 5, {"Groups": [group]}, "empty")
 
 
 def static_members(b):
@@ -174,30 +174,30 @@ def committed(b):
         name = {"TopicId": known} if version >= 10 else {"Name": topic}
         parts = [{"PartitionIndex": at, "CommittedOffset": 10 + at, "CommittedLeaderEpoch": -1, "CommittedMetadata": meta} for at, meta in ((0, "m"), (1, None), (2, ""))]
         body = {"GroupId": group, "GenerationIdOrMemberEpoch": -1, "RetentionTimeMs": -1, "Topics": [{**name, "Partitions": parts}]}
-        b.ask("OffsetCommit", version, body)
+        b.check("OffsetCommit", version, body)
         _fetched(b, group, topic, known)
-        b.ask("OffsetCommit", version, {**body, "Topics": [{**name, "Partitions": [{"PartitionIndex": 9, "CommittedOffset": 1}, {"PartitionIndex": 0, "CommittedOffset": 4, "CommittedMetadata": "x" * 4097}]}]}, "a missing partition, long metadata")
-        b.ask("OffsetCommit", version, {**body, "Topics": [{**({"TopicId": "AAAAAAAAAAAAAAAAAAAAAQ"} if version >= 10 else {"Name": b.name("missing")}), "Partitions": parts}]}, "a missing topic")
-        b.ask("OffsetCommit", version, {**body, "Topics": []}, "nothing")
-        b.ask("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": 3}, "a generation, no member")
-        b.ask("OffsetCommit", version, {**body, "MemberId": "nobody"}, "a member that is not there")
-        b.ask("OffsetCommit", version, {**body, "GroupId": b.name("fresh"), "GenerationIdOrMemberEpoch": 1, "MemberId": "nobody"}, "a group that is not there")
-        b.ask("OffsetCommit", version, {**body, "Topics": [{**name, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": -5}]}]}, "a negative offset")
-        b.ask("OffsetCommit", version, {**body, "GroupId": ""}, "no group's name")
+        b.check("OffsetCommit", version, {**body, "Topics": [{**name, "Partitions": [{"PartitionIndex": 9, "CommittedOffset": 1}, {"PartitionIndex": 0, "CommittedOffset": 4, "CommittedMetadata": "x" * 4097}]}]}, "a missing partition, long metadata")
+        b.check("OffsetCommit", version, {**body, "Topics": [{**({"TopicId": "AAAAAAAAAAAAAAAAAAAAAQ"} if version >= 10 else {"Name": b.name("missing")}), "Partitions": parts}]}, "a missing topic")
+        b.check("OffsetCommit", version, {**body, "Topics": []}, "nothing")
+        b.check("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": 3}, "a generation, no member")
+        b.check("OffsetCommit", version, {**body, "MemberId": "nobody"}, "a member that is not there")
+        b.check("OffsetCommit", version, {**body, "GroupId": b.name("fresh"), "GenerationIdOrMemberEpoch": 1, "MemberId": "nobody"}, "a group that is not there")
+        b.check("OffsetCommit", version, {**body, "Topics": [{**name, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": -5}]}]}, "a negative offset")
+        b.check("OffsetCommit", version, {**body, "GroupId": ""}, "no group's name")
 
 
 def _fetched(b, group, topic, known):
     for version in range(1, 11):
         named = {"TopicId": known} if version >= 10 else {"Name": topic}
-        asked = [{**named, "PartitionIndexes": [0, 1, 2, 7]}]
-        for note, topics in (("all", None), ("some", asked), ("nothing", [])):
+        requested = [{**named, "PartitionIndexes": [0, 1, 2, 7]}]
+        for note, topics in (("all", None), ("some", requested), ("nothing", [])):
             if topics is None and version < 2:
                 continue
             body = {"GroupId": group, "Topics": topics} if version < 8 else {"Groups": [{"GroupId": group, "MemberEpoch": -1, "Topics": topics}]}
-            b.ask("OffsetFetch", version, body, note)
+            b.check("OffsetFetch", version, body, note)
 
 
-def fetched_of_nobody(b):
+def fetched_of_unknown_group(b):
     topic = b.topic()
     known = b.topic_id(topic)
     for version in range(1, 11):
@@ -206,9 +206,9 @@ def fetched_of_nobody(b):
         topics = [{**named, "PartitionIndexes": [0]}, {**missing, "PartitionIndexes": [0]}]
         group = b.new_group("nobody")
         body = {"GroupId": group, "Topics": topics} if version < 8 else {"Groups": [{"GroupId": group, "MemberEpoch": -1, "Topics": topics}, {"GroupId": b.name("other"), "MemberEpoch": -1, "Topics": None}]}
-        b.ask("OffsetFetch", version, body)
+        b.check("OffsetFetch", version, body)
         if version >= 9:
-            b.ask("OffsetFetch", version, {"Groups": [{"GroupId": group, "MemberId": "m", "MemberEpoch": 1, "Topics": topics}]}, "as a member")
+            b.check("OffsetFetch", version, {"Groups": [{"GroupId": group, "MemberId": "m", "MemberEpoch": 1, "Topics": topics}]}, "as a member")
 
 
 def committed_by_members(b):
@@ -217,14 +217,14 @@ def committed_by_members(b):
         group = b.new_group(f"m{version}")
         body = {"GroupId": group, "RetentionTimeMs": -1, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 3}]}]}
         member, generation = _member(b, 9, group)
-        b.ask("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": generation, "MemberId": member}, "before the assignment")
+        b.check("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": generation, "MemberId": member}, "before the assignment")
         _sync(b, 5, group, member, generation, ProtocolType="consumer", ProtocolName="range")
-        b.ask("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": generation, "MemberId": member})
-        b.ask("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": generation + 1, "MemberId": member}, "another generation")
-        b.ask("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": generation, "MemberId": "nobody"}, "an unknown member")
-        b.ask("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": -1, "MemberId": ""}, "from outside")
+        b.check("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": generation, "MemberId": member})
+        b.check("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": generation + 1, "MemberId": member}, "another generation")
+        b.check("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": generation, "MemberId": "nobody"}, "an unknown member")
+        b.check("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": -1, "MemberId": ""}, "from outside")
         _leave(b, 5, group, member)
-        b.ask("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": -1, "MemberId": ""}, "from outside, empty")
+        b.check("OffsetCommit", version, {**body, "GenerationIdOrMemberEpoch": -1, "MemberId": ""}, "from outside, empty")
 
 
 def offsets_deleted(b):
@@ -232,11 +232,11 @@ def offsets_deleted(b):
     group = b.new_group()
 
     def delete(note, *topics, group=group):
-        b.ask("OffsetDelete", 0, {"GroupId": group, "Topics": [{"Name": name, "Partitions": [{"PartitionIndex": at} for at in parts]} for name, parts in topics]}, note)
+        b.check("OffsetDelete", 0, {"GroupId": group, "Topics": [{"Name": name, "Partitions": [{"PartitionIndex": at} for at in parts]} for name, parts in topics]}, note)
 
     delete("an unknown group", (topic, [0]))
     parts = [{"PartitionIndex": at, "CommittedOffset": 1} for at in (0, 1)]
-    b.quietly("OffsetCommit", 8, {"GroupId": group, "GenerationIdOrMemberEpoch": -1, "Topics": [{"Name": topic, "Partitions": parts}, {"Name": other, "Partitions": parts[:1]}]})
+    b.call("OffsetCommit", 8, {"GroupId": group, "GenerationIdOrMemberEpoch": -1, "Topics": [{"Name": topic, "Partitions": parts}, {"Name": other, "Partitions": parts[:1]}]})
     delete("one, one without an offset", (topic, [0, 1, 7]))
     delete("a missing topic", (b.name("missing"), [0]))
     delete("a missing topic and one that is there", (b.name("missing"), [0]), (other, [0]))
@@ -248,23 +248,23 @@ def offsets_deleted(b):
 def described_and_listed(b):
     missing, simple = b.new_group("missing"), b.new_group("simple")
     topic = b.topic()
-    b.quietly("OffsetCommit", 8, {"GroupId": simple, "GenerationIdOrMemberEpoch": -1, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 1}]}]})
+    b.call("OffsetCommit", 8, {"GroupId": simple, "GenerationIdOrMemberEpoch": -1, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 1}]}]})
     connect = b.new_group("connect")
-    joined = b.quietly("JoinGroup", 3, {"GroupId": connect, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 10000, "MemberId": "", "ProtocolType": "connect", "Protocols": [OTHER]})
+    joined = b.call("JoinGroup", 3, {"GroupId": connect, "SessionTimeoutMs": 10000, "RebalanceTimeoutMs": 10000, "MemberId": "", "ProtocolType": "connect", "Protocols": [OTHER]})
     for version in range(7):
-        b.ask("DescribeGroups", version, {"Groups": [missing, simple, connect, ""], "IncludeAuthorizedOperations": version >= 3})
+        b.check("DescribeGroups", version, {"Groups": [missing, simple, connect, ""], "IncludeAuthorizedOperations": version >= 3})
 
-    def mine(answer):
-        return {**answer, "Groups": [group for group in answer["Groups"] if group["GroupId"] in (missing, simple, connect)]}
+    def mine(response):
+        return {**response, "Groups": [group for group in response["Groups"] if group["GroupId"] in (missing, simple, connect)]}
 
     for version in range(6):
-        b.ask("ListGroups", version, {}, pick=mine)
+        b.check("ListGroups", version, {}, pick=mine)
     for states in ([], ["Empty"], ["empty"], ["CompletingRebalance", "Dead"], ["NoSuchState"], ["Stable"]):
-        b.ask("ListGroups", 5, {"StatesFilter": states}, f"states {states}", pick=mine)
+        b.check("ListGroups", 5, {"StatesFilter": states}, f"states {states}", pick=mine)
     for types in ([], ["classic"], ["Classic"], ["consumer"], ["share"], ["nothing"]):
-        b.ask("ListGroups", 5, {"TypesFilter": types}, f"types {types}", pick=mine)
-    b.ask("ConsumerGroupDescribe", 1, {"GroupIds": [missing, simple, connect]}, "classic groups")
-    b.ask("LeaveGroup", 2, {"GroupId": connect, "MemberId": joined["MemberId"]}, "the member")
+        b.check("ListGroups", 5, {"TypesFilter": types}, f"types {types}", pick=mine)
+    b.check("ConsumerGroupDescribe", 1, {"GroupIds": [missing, simple, connect]}, "classic groups")
+    b.check("LeaveGroup", 2, {"GroupId": connect, "MemberId": joined["MemberId"]}, "the member")
 
 
 def deleted(b):
@@ -272,22 +272,22 @@ def deleted(b):
     commit = {"GenerationIdOrMemberEpoch": -1, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 1}]}]}
     for version in range(3):
         simple, live, missing = b.new_group("s"), b.new_group("l"), b.new_group("m")
-        b.quietly("OffsetCommit", 8, {"GroupId": simple, **commit})
+        b.call("OffsetCommit", 8, {"GroupId": simple, **commit})
         member, _ = _member(b, 9, live)
-        b.ask("DeleteGroups", version, {"GroupsNames": [simple, live, missing, ""]}, pick=_by_group)
-        b.ask("DeleteGroups", version, {"GroupsNames": [simple, simple]}, "again, twice", pick=_by_group)
+        b.check("DeleteGroups", version, {"GroupsNames": [simple, live, missing, ""]}, pick=_by_group)
+        b.check("DeleteGroups", version, {"GroupsNames": [simple, simple]}, "again, twice", pick=_by_group)
         _leave(b, 5, live, member)
-        b.ask("DeleteGroups", version, {"GroupsNames": [live]}, "nobody is in it any more")
-        b.ask("OffsetFetch", 7, {"GroupId": simple, "Topics": None}, "of a deleted group")
+        b.check("DeleteGroups", version, {"GroupsNames": [live]}, "nobody is in it any more")
+        b.check("OffsetFetch", 7, {"GroupId": simple, "Topics": None}, "of a deleted group")
 
 
-def _by_group(answer):
-    """Kafka answers partition by partition."""
-    return {**answer, "Results": sorted(answer["Results"], key=lambda result: result["GroupId"])}
+def _by_group(response):
+    """Kafka orders the results by coordinator partition."""
+    return {**response, "Results": sorted(response["Results"], key=lambda result: result["GroupId"])}
 
 
 def written_by_clients(b):
-    """Nobody but brokers writes to the topic of groups."""
+    """Only brokers may write to __consumer_offsets."""
     b.new_group()
     for version in (3, 8, 12):
-        b.ask("Produce", version, produce_body("__consumer_offsets", batch([record(key=b"k")])))
+        b.check("Produce", version, produce_body("__consumer_offsets", batch([record(key=b"k")])))

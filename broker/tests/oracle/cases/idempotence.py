@@ -1,34 +1,34 @@
-"""InitProducerId and what a log makes of producers' sequences."""
+"""InitProducerId, and the validation of producer epochs and sequence numbers."""
 from batches import batch, idempotent
 from session import fetch_body, produce_body
 
 
 def _send(b, topic, raw, note, version=8):
-    return b.ask("Produce", version, produce_body(topic, raw), note)
+    return b.check("Produce", version, produce_body(topic, raw), note)
 
 
 def producer_ids(b):
     b.producer_id()
     for version in range(6):
-        first = b.ask("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 60000})
-        again = b.ask("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 60000}, "again")
+        first = b.check("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 60000})
+        again = b.check("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 60000}, "again")
         b.record("the next id", "", again["ProducerId"] - first["ProducerId"] > 0)
     for timeout in (0, -1, 2147483647):
-        b.ask("InitProducerId", 4, {"TransactionalId": None, "TransactionTimeoutMs": timeout}, f"timeout {timeout}, no transactional id")
+        b.check("InitProducerId", 4, {"TransactionalId": None, "TransactionTimeoutMs": timeout}, f"timeout {timeout}, no transactional id")
     for version in (3, 4, 5):
         known = b.producer_id()
-        b.ask("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 1, "ProducerId": known, "ProducerEpoch": 0}, "with an id and epoch")
-        b.ask("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 1, "ProducerId": known, "ProducerEpoch": -1}, "with an id only")
-        b.ask("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 1, "ProducerId": -1, "ProducerEpoch": 3}, "with an epoch only")
+        b.check("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 1, "ProducerId": known, "ProducerEpoch": 0}, "with an id and epoch")
+        b.check("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 1, "ProducerId": known, "ProducerEpoch": -1}, "with an id only")
+        b.check("InitProducerId", version, {"TransactionalId": None, "TransactionTimeoutMs": 1, "ProducerId": -1, "ProducerEpoch": 3}, "with an epoch only")
     for version in (0, 4):
-        b.ask("InitProducerId", version, {"TransactionalId": "", "TransactionTimeoutMs": 1000}, "an empty transactional id")
+        b.check("InitProducerId", version, {"TransactionalId": "", "TransactionTimeoutMs": 1000}, "an empty transactional id")
 
 
 def in_sequence(b):
     topic, me = b.topic(), b.producer_id()
     for at in (0, 3, 6):
         _send(b, topic, idempotent(me, 0, at, 3), f"{at} to {at + 2}")
-    b.ask("Fetch", 11, fetch_body(topic), "what is stored")
+    b.check("Fetch", 11, fetch_body(topic), "what is stored")
 
 
 def duplicates(b):
@@ -40,7 +40,7 @@ def duplicates(b):
             _send(b, topic, idempotent(me, 0, at), f"{at} again", version)
     for at, count in ((6, 2), (7, 2), (3, 3), (7, 1)):
         _send(b, topic, idempotent(me, 0, at, count), f"{at} to {at + count - 1}, which overlaps")
-    b.ask("Fetch", 11, fetch_body(topic), "what is stored")
+    b.check("Fetch", 11, fetch_body(topic), "what is stored")
 
 
 def duplicates_differ(b):
@@ -49,7 +49,7 @@ def duplicates_differ(b):
         topic, me = b.topic(kind, **configs), b.producer_id()
         _send(b, topic, idempotent(me, 0, 0, 2), "first")
         _send(b, topic, idempotent(me, 0, 0, 2, base_timestamp=1_700_000_999_000), "another content")
-        b.ask("Fetch", 11, fetch_body(topic), "what is stored")
+        b.check("Fetch", 11, fetch_body(topic), "what is stored")
 
 
 def gaps(b):
@@ -97,16 +97,16 @@ def two_producers_and_partitions(b):
         for me in (one, two):
             for partition in (0, 1):
                 body = produce_body(topic, idempotent(me, 0, at), partition)
-                b.ask("Produce", 9, body, f"{at} to {partition}")
+                b.check("Produce", 9, body, f"{at} to {partition}")
     for partition in (0, 1):
-        b.ask("Fetch", 11, fetch_body(topic, partition=partition), f"partition {partition}")
+        b.check("Fetch", 11, fetch_body(topic, partition=partition), f"partition {partition}")
 
 
 def after_delete_records(b):
     topic, me = b.topic(), b.producer_id()
     for at in range(3):
         _send(b, topic, idempotent(me, 0, at), f"{at}")
-    b.ask("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}], "TimeoutMs": 10000}, "all deleted")
+    b.check("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}], "TimeoutMs": 10000}, "all deleted")
     _send(b, topic, idempotent(me, 0, 2), "2 again")
     _send(b, topic, idempotent(me, 0, 5), "5")
     _send(b, topic, idempotent(me, 0, 3), "3")
@@ -115,8 +115,8 @@ def after_delete_records(b):
 def after_topic_deletion(b):
     topic, me = b.topic(), b.producer_id()
     _send(b, topic, idempotent(me, 0, 0), "0")
-    b.quietly("DeleteTopics", 5, {"TopicNames": [topic], "TimeoutMs": 10000})
-    b.gone(topic)
+    b.call("DeleteTopics", 5, {"TopicNames": [topic], "TimeoutMs": 10000})
+    b.await_deletion(topic)
     again = b.topic()
     _send(b, again, idempotent(me, 0, 1), "1 to the new topic")
-    b.ask("Fetch", 11, fetch_body(again), "what is stored")
+    b.check("Fetch", 11, fetch_body(again), "what is stored")

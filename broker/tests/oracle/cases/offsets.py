@@ -12,12 +12,12 @@ def _list(b, version, topic, timestamp, note="", partition=0, **more):
     for field in ("CurrentLeaderEpoch",):
         if field in more:
             part[field] = more.pop(field)
-    return b.ask("ListOffsets", version, {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": [part]}], **more}, note or f"at {timestamp}")
+    return b.check("ListOffsets", version, {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": [part]}], **more}, note or f"at {timestamp}")
 
 
 def special_timestamps(b):
     topic, empty = _filled(b), b.topic("empty")
-    b.quietly("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": 4}]}], "TimeoutMs": 10000})
+    b.call("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": 4}]}], "TimeoutMs": 10000})
     for version in range(1, 12):
         for timestamp in SPECIAL:
             _list(b, version, topic, timestamp)
@@ -41,7 +41,7 @@ def timestamps_after_deletion(b):
     topic = b.topic()
     b.fill(topic, *[batch([record()], base_timestamp=1000 * at, max_timestamp=1000 * at) for at in (5, 9, 7, 8)])
     for before in (1, 2, 3, 4):
-        b.quietly("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": before}]}], "TimeoutMs": 10000})
+        b.call("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": before}]}], "TimeoutMs": 10000})
         for timestamp in (-3, -2, -1, 0, 5000, 7500, 9000, 9001):
             _list(b, 7, topic, timestamp, f"at {timestamp}, first kept {before}")
 
@@ -59,7 +59,7 @@ def timestamps_of_kinds(b):
             _list(b, 7, topic, timestamp, f"at {timestamp if timestamp < now else 'later'}, {kind}")
 
 
-def places(b):
+def partitions_and_topics(b):
     topic = b.topic("t", partitions=2)
     b.fill(topic, batch(), partition=1)
     for version in (1, 4, 5, 6, 11):
@@ -68,9 +68,9 @@ def places(b):
         _list(b, version, b.name("missing"), -1, "unknown topic")
         _list(b, version, "a b", -1, "a bad name")
         parts = [{"PartitionIndex": at, "Timestamp": stamp} for at, stamp in ((1, -1), (1, -2), (0, -1))]
-        b.ask("ListOffsets", version, {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": parts}]}, "a partition twice")
-        b.ask("ListOffsets", version, {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": parts[:1]}] * 2}, "a topic twice")
-        b.ask("ListOffsets", version, {"ReplicaId": -1, "Topics": []}, "none")
+        b.check("ListOffsets", version, {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": parts}]}, "a partition twice")
+        b.check("ListOffsets", version, {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": parts[:1]}] * 2}, "a topic twice")
+        b.check("ListOffsets", version, {"ReplicaId": -1, "Topics": []}, "none")
 
 
 def epochs_and_isolation(b):
@@ -92,68 +92,68 @@ def epochs_and_isolation(b):
 def leader_epochs(b):
     topic, empty = _filled(b), b.topic("empty")
 
-    def ask(version, name, epoch, note="", partition=0, current=-1, **more):
+    def send(version, name, epoch, note="", partition=0, current=-1, **more):
         part = {"Partition": partition, "LeaderEpoch": epoch, "CurrentLeaderEpoch": current}
-        b.ask("OffsetForLeaderEpoch", version, {"Topics": [{"Topic": name, "Partitions": [part]}], **more}, note or f"epoch {epoch}")
+        b.check("OffsetForLeaderEpoch", version, {"Topics": [{"Topic": name, "Partitions": [part]}], **more}, note or f"epoch {epoch}")
 
     for version in (2, 3, 4):
         for epoch in (0, 1, 5, -1, -2, 2147483647):
-            ask(version, topic, epoch)
-            ask(version, empty, epoch, f"epoch {epoch}, empty")
+            send(version, topic, epoch)
+            send(version, empty, epoch, f"epoch {epoch}, empty")
         for current in (0, 1, -1, -2):
-            ask(version, topic, 0, f"current leader epoch {current}", current=current)
-        ask(version, b.name("missing"), 0, "unknown topic")
-        ask(version, "a b", 0, "a bad name")
-        ask(version, topic, 0, "partition 3", partition=3)
-        ask(version, topic, 0, "partition -1", partition=-1)
+            send(version, topic, 0, f"current leader epoch {current}", current=current)
+        send(version, b.name("missing"), 0, "unknown topic")
+        send(version, "a b", 0, "a bad name")
+        send(version, topic, 0, "partition 3", partition=3)
+        send(version, topic, 0, "partition -1", partition=-1)
         twice = [{"Partition": 0, "LeaderEpoch": 0}, {"Partition": 0, "LeaderEpoch": 5}]
-        b.ask("OffsetForLeaderEpoch", version, {"Topics": [{"Topic": topic, "Partitions": twice}]}, "a partition twice")
-        b.ask("OffsetForLeaderEpoch", version, {"Topics": []}, "none")
+        b.check("OffsetForLeaderEpoch", version, {"Topics": [{"Topic": topic, "Partitions": twice}]}, "a partition twice")
+        b.check("OffsetForLeaderEpoch", version, {"Topics": []}, "none")
     for replica in (-1, -2, 0, 4711):
-        ask(4, topic, 0, f"as replica {replica}", ReplicaId=replica)
+        send(4, topic, 0, f"as replica {replica}", ReplicaId=replica)
 
 
 def delete_records(b):
     topic = _filled(b)
 
-    def ask(version, name, offset, note="", partition=0, timeout=10000):
-        b.ask("DeleteRecords", version, {"Topics": [{"Name": name, "Partitions": [{"PartitionIndex": partition, "Offset": offset}]}], "TimeoutMs": timeout}, note or f"before {offset}")
+    def send(version, name, offset, note="", partition=0, timeout=10000):
+        b.check("DeleteRecords", version, {"Topics": [{"Name": name, "Partitions": [{"PartitionIndex": partition, "Offset": offset}]}], "TimeoutMs": timeout}, note or f"before {offset}")
 
     for version, offset in ((0, 2), (1, 4), (2, 7)):
-        ask(version, topic, offset)
-        ask(version, topic, offset, f"before {offset} again")
-        ask(version, topic, 1, "before 1")
+        send(version, topic, offset)
+        send(version, topic, offset, f"before {offset} again")
+        send(version, topic, 1, "before 1")
         for bad in (16, 1 << 40, -2, -5):
-            ask(version, topic, bad)
-        b.ask("Fetch", 11, {"MaxBytes": 1 << 20, "Topics": [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}]}, "what is left")
-        ask(version, b.name("missing"), 1, "unknown topic")
-        ask(version, "a b", 1, "a bad name")
-        ask(version, topic, 1, "partition 9", partition=9)
-        b.ask("DeleteRecords", version, {"Topics": [], "TimeoutMs": 1000}, "none")
-    ask(2, topic, 8, "timeout 0", timeout=0)
-    ask(2, topic, -1, "to the end")
-    ask(2, topic, -1, "to the end again")
+            send(version, topic, bad)
+        b.check("Fetch", 11, {"MaxBytes": 1 << 20, "Topics": [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}]}, "what is left")
+        send(version, b.name("missing"), 1, "unknown topic")
+        send(version, "a b", 1, "a bad name")
+        send(version, topic, 1, "partition 9", partition=9)
+        b.check("DeleteRecords", version, {"Topics": [], "TimeoutMs": 1000}, "none")
+    send(2, topic, 8, "timeout 0", timeout=0)
+    send(2, topic, -1, "to the end")
+    send(2, topic, -1, "to the end again")
     _list(b, 7, topic, -2, "earliest")
     _list(b, 7, topic, -1, "latest")
     b.fill(topic, batch())
-    b.ask("Fetch", 11, {"MaxBytes": 1 << 20, "Topics": [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": 15, "PartitionMaxBytes": 1 << 20}]}]}, "what came after")
+    b.check("Fetch", 11, {"MaxBytes": 1 << 20, "Topics": [{"Topic": topic, "Partitions": [{"Partition": 0, "FetchOffset": 15, "PartitionMaxBytes": 1 << 20}]}]}, "what came after")
     for policy in ("compact", "compact,delete"):
         kept = b.topic(policy.replace(",", "-"), cleanup_policy=policy)
         b.fill(kept, batch())
-        ask(2, kept, 1, policy)
+        send(2, kept, 1, policy)
 
 
 def delete_records_of_internal_topics(b):
     b.new_group()
     for version in range(3):
         for offset in (-1, 0, 5):
-            asked = [{"PartitionIndex": 0, "Offset": offset}, {"PartitionIndex": 4711, "Offset": offset}]
-            b.ask("DeleteRecords", version, {"Topics": [{"Name": "__consumer_offsets", "Partitions": asked}], "TimeoutMs": 10000}, f"{offset}")
+            requested = [{"PartitionIndex": 0, "Offset": offset}, {"PartitionIndex": 4711, "Offset": offset}]
+            b.check("DeleteRecords", version, {"Topics": [{"Name": "__consumer_offsets", "Partitions": requested}], "TimeoutMs": 10000}, f"{offset}")
 
 
 def delete_records_several(b):
     topic, other = b.topic("t", partitions=2), b.topic("u")
     b.fill(topic, batch(), batch())
     parts = [{"PartitionIndex": 0, "Offset": 1}, {"PartitionIndex": 1, "Offset": 5}, {"PartitionIndex": 2, "Offset": 0}]
-    b.ask("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": parts}, {"Name": other, "Partitions": parts[:1]}], "TimeoutMs": 10000})
-    b.ask("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": [parts[0], {"PartitionIndex": 0, "Offset": 2}]}], "TimeoutMs": 10000}, "a partition twice")
+    b.check("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": parts}, {"Name": other, "Partitions": parts[:1]}], "TimeoutMs": 10000})
+    b.check("DeleteRecords", 1, {"Topics": [{"Name": topic, "Partitions": [parts[0], {"PartitionIndex": 0, "Offset": 2}]}], "TimeoutMs": 10000}, "a partition twice")

@@ -1,4 +1,4 @@
-"""Produce: every version, right and wrong batches, acks, topic kinds, and what the log holds afterwards."""
+"""Produce: every version, valid and invalid batches, acks, topic settings, and the resulting log."""
 import struct
 import time
 
@@ -10,15 +10,15 @@ from session import fetch_body, produce_body
 
 def _send(b, version, topic, raw, note="", acks=-1, wire=None, **more):
     by_id = {"by_id": True} if version >= 13 and len(topic) == 22 else {}
-    return b.ask("Produce", version, produce_body(topic, raw, acks=acks, **by_id, **more), note, wire=wire)
+    return b.check("Produce", version, produce_body(topic, raw, acks=acks, **by_id, **more), note, wire=wire)
 
 
 def _stored(b, topic, note="what is stored", partition=0):
-    b.ask("Fetch", 11, fetch_body(topic, partition=partition), note)
+    b.check("Fetch", 11, fetch_body(topic, partition=partition), note)
 
 
 def _in_each_version(b, topic):
-    """(version, how that version names the topic)."""
+    """Returns (version, topic name or id) for each version."""
     found = b.topic_id(topic)
     return [(version, found if version >= 13 else topic) for version in range(3, 14)]
 
@@ -42,18 +42,18 @@ def codecs(b):
 def empty_requests(b):
     topic = b.topic()
     for version in (3, 8, 9, 12):
-        b.ask("Produce", version, {"Acks": -1, "TimeoutMs": 1000, "TopicData": []}, "no topics")
-        b.ask("Produce", version, {"Acks": -1, "TimeoutMs": 1000, "TopicData": [{"Name": topic, "PartitionData": []}]}, "no partitions")
+        b.check("Produce", version, {"Acks": -1, "TimeoutMs": 1000, "TopicData": []}, "no topics")
+        b.check("Produce", version, {"Acks": -1, "TimeoutMs": 1000, "TopicData": [{"Name": topic, "PartitionData": []}]}, "no partitions")
         _send(b, version, topic, b"", "no bytes")
 
 
 def null_records(b):
     topic = b.topic()
     for version in (8, 9):
-        b.ask("Produce", version, produce_body(topic, None), "null records", wire=b.connect(2), patience=2)
+        b.check("Produce", version, produce_body(topic, None), "null records", wire=b.connect(2), timeout=2)
 
 
-def unknown_places(b):
+def unknown_partitions(b):
     topic = b.topic()
     found = b.topic_id(topic)
     for version in (3, 8, 12):
@@ -69,7 +69,7 @@ def unknown_places(b):
 
 def internal_topics(b):
     for name in ("__consumer_offsets", "__transaction_state"):
-        b.ask("Produce", 8, produce_body(name, batch()), name, pick=lambda answer: answer["Responses"][0]["PartitionResponses"][0]["ErrorCode"] in (3, 17))
+        b.check("Produce", 8, produce_body(name, batch()), name, pick=lambda response: response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] in (3, 17))
 
 
 def required_acks(b):
@@ -80,8 +80,9 @@ def required_acks(b):
     _stored(b, topic)
 
 
-def without_an_answer(b):
-    """With acks 0 nothing comes back, and an error closes the connection: the next request tells which."""
+def acks_zero(b):
+    """With acks=0 there is no response, and an error closes the connection, which the next request detects.
+    """
     topic = b.topic()
     found = b.topic_id(topic)
     for note, version, name, raw in (
@@ -91,7 +92,7 @@ def without_an_answer(b):
     ):
         wire = b.connect(3)
         wire.request("Produce", version, produce_body(name, raw, acks=0, by_id=version >= 13) if version >= 13 else produce_body(name, raw, acks=0))
-        b.ask("ApiVersions", 0, b"", f"after acks 0, {note} v{version}", wire=wire, pick=lambda answer: answer["ErrorCode"])
+        b.check("ApiVersions", 0, b"", f"after acks 0, {note} v{version}", wire=wire, pick=lambda response: response["ErrorCode"])
     _stored(b, topic)
 
 
@@ -110,7 +111,7 @@ def wrong_batches(b):
         record_attributes=batch([record(attributes=1)]), max_timestamp_wrong=batch(max_timestamp=1), max_timestamp_future=batch(max_timestamp=4_000_000_000_000),
         timestamp_none=batch(base_timestamp=-1, max_timestamp=-1), timestamp_future=batch(base_timestamp=int(time.time() * 1000) + 7_200_000),
         timestamp_negative=batch(base_timestamp=-5, max_timestamp=-5), log_append_time_bit=batch(flags=8), key_longer_than_record=batch(body=b"\x10\0\0\0\x7fk\0\0\0"),
-        record_length_negative=batch(body=b"\1\0\0\0\2k\2v\0"), record_length_0=batch(body=b"\0\0\0\0\2k\2v\0"), body_cut=batch(body=record()[:-2]), body_extra=batch(body=record() + b"abc"),
+        record_length_negative=batch(body=b"\1\0\0\0\2k\2v\0"), record_length_0=batch(body=b"\0\0\0\0\2k\2v\0"), body_truncated=batch(body=record()[:-2]), body_extra=batch(body=record() + b"abc"),
         headers_negative=batch(body=b"\x0e\0\0\0\2k\2v\1"), header_key_null=batch([record(headers=[(None, b"x")])]), varint_endless=batch(body=b"\xff" * 12),
         producer_without_sequence=batch(producer_id=5, producer_epoch=0), sequence_without_producer=batch(base_sequence=5), epoch_without_producer=batch(producer_epoch=3),
         gzip_garbage=batch(body=b"garbage", flags=1), snappy_garbage=batch(body=b"garbage", flags=2), lz4_garbage=batch(body=b"garbage", flags=3), zstd_garbage=batch(body=b"garbage", flags=4),
@@ -136,10 +137,10 @@ def several_partitions(b):
     parts = [{"Index": 0, "Records": batch()}, {"Index": 3, "Records": batch(crc=5)}, {"Index": 1, "Records": batch(base_offset=3)}, {"Index": 9, "Records": batch()}]
     body = {"Acks": -1, "TimeoutMs": 1000, "TopicData": [{"Name": topic, "PartitionData": parts}, {"Name": other, "PartitionData": parts[:1]}, {"Name": b.name("none"), "PartitionData": parts[:1]}]}
     for version in (3, 8, 9, 12):
-        b.ask("Produce", version, body)
+        b.check("Produce", version, body)
     twice = {"Acks": -1, "TimeoutMs": 1000, "TopicData": [{"Name": other, "PartitionData": parts[:1] * 2}]}
-    b.ask("Produce", 9, twice, "a partition twice")
-    b.ask("Produce", 9, {**twice, "TopicData": [{"Name": other, "PartitionData": parts[:1]}] * 2}, "a topic twice")
+    b.check("Produce", 9, twice, "a partition twice")
+    b.check("Produce", 9, {**twice, "TopicData": [{"Name": other, "PartitionData": parts[:1]}] * 2}, "a topic twice")
     for partition in range(4):
         _stored(b, topic, f"partition {partition}", partition)
     _stored(b, other)
@@ -154,7 +155,7 @@ def topic_kinds(b):
         new_refused=dict(message_timestamp_after_max_ms=1000),
     ).items():
         for codec in ("none", "gzip", "zstd"):
-            # Kafka answers a fetch from one segment: times that lie years apart must not begin another.
+            # Kafka serves a fetch from one segment, so timestamps that are years apart must not roll the log.
             topic = b.topic(f"{kind}-{codec}", segment_ms=10**12, **configs)
             for note, raw in dict(keyed=batch(records((b"a", b"1"), (b"b", b"2")), codec), with_a_null_key=batch(pair, codec), first_key_null=batch(records((None, b"x")), codec),
                                   now=batch(codec=codec, base_timestamp=now), in_two_minutes=batch(codec=codec, base_timestamp=now + 120000),
@@ -175,11 +176,11 @@ def sizes(b):
     plain = b.topic("plain")
     for over in (0, 1):
         raw = batch(records((None, bytes(1048588 - HEADER.size - 15 + over))))
-        b.ask("Produce", 8, produce_body(plain, raw), f"{len(raw)} bytes to at most 1048588")
+        b.check("Produce", 8, produce_body(plain, raw), f"{len(raw)} bytes to at most 1048588")
     unpacked = b.topic("unpacked", max_message_bytes=500, compression_type="uncompressed")
     _send(b, 8, unpacked, batch(records((b"", b"x" * 2000)), "gzip"), "too big only when uncompressed")
     segment = b.topic("segment", segment_bytes=1048576, max_message_bytes=3000000)
-    b.ask("Produce", 8, produce_body(segment, batch(records((None, bytes(1100000))))), "larger than a segment")
+    b.check("Produce", 8, produce_body(segment, batch(records((None, bytes(1100000))))), "larger than a segment")
 
 
 def content(b):
@@ -198,47 +199,48 @@ def transactional(b):
     topic = b.topic()
     raw = idempotent(99, 0, 0, flags=16)
     for version in (8, 11, 12):
-        b.ask("Produce", version, {**produce_body(topic, batch()), "TransactionalId": "tx"}, "a plain batch with a transactional id", pick=_code)
-        b.ask("Produce", version, produce_body(topic, raw), "a transactional batch without an id", pick=_code)
+        b.check("Produce", version, {**produce_body(topic, batch()), "TransactionalId": "tx"}, "a plain batch with a transactional id", pick=_code)
+        b.check("Produce", version, produce_body(topic, raw), "a transactional batch without an id", pick=_code)
 
 
-def transaction_that_nobody_began(b):
+def no_open_transaction(b):
     topic = b.topic()
     raw = idempotent(b.producer_id(), 0, 0, flags=16)
-    ask = lambda: _code(b.quietly("Produce", 8, {**produce_body(topic, raw), "TransactionalId": "unknown"}))
-    # Kafka makes the topic of transactions when it is first asked for a coordinator, and sends producers away until it is read.
-    b.quietly("FindCoordinator", 3, {"Key": "unknown", "KeyType": 1})
-    b.until(lambda: ask() != 19, patience=30, pause=0.2)
+    produce = lambda: _code(b.call("Produce", 8, {**produce_body(topic, raw), "TransactionalId": "unknown"}))
+    # Kafka creates __transaction_state on the first FindCoordinator, and rejects producers until it is
+    # loaded.
+    b.call("FindCoordinator", 3, {"Key": "unknown", "KeyType": 1})
+    b.until(lambda: produce() != 19, timeout=30, pause=0.2)
     for version, name in _in_each_version(b, topic):
-        _send(b, version, name, raw, "no transaction is under way", TransactionalId="unknown")
+        _send(b, version, name, raw, "no open transaction", TransactionalId="unknown")
     _stored(b, topic)
 
 
 def well_compressed(b):
     packed = batch(records((b"k", bytes(5_000_000)), (b"l", b"v")), "gzip")
-    for kind, configs in (("plain", {}), ("compacted", {"cleanup_policy": "compact"}), ("packed-anew", {"compression_type": "lz4"}), ("unpacked", {"compression_type": "uncompressed"})):
+    for kind, configs in (("plain", {}), ("compacted", {"cleanup_policy": "compact"}), ("recompressed", {"compression_type": "lz4"}), ("unpacked", {"compression_type": "uncompressed"})):
         topic = b.topic(kind, max_message_bytes=50000, **configs)
         _send(b, 8, topic, packed, f"5 MB in 5 kB, {kind}")
         _send(b, 8, topic, batch(), f"behind it, {kind}")
         for timestamp in (-1, -3, 1_700_000_000_001):
-            asked = [{"PartitionIndex": 0, "Timestamp": timestamp}]
-            b.ask("ListOffsets", 7, {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": asked}]}, f"at {timestamp}, {kind}")
+            requested = [{"PartitionIndex": 0, "Timestamp": timestamp}]
+            b.check("ListOffsets", 7, {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": requested}]}, f"at {timestamp}, {kind}")
 
 
-def _code(answer):
-    return answer["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
+def _code(response):
+    return response["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
 
 
 def times_out(b):
     topic = b.topic("t", min_insync_replicas=2)
-    _send(b, 8, topic, batch(), "more in-sync replicas asked than exist")
+    _send(b, 8, topic, batch(), "more in-sync replicas required than exist")
     body = produce_body(topic, batch())
     for timeout in (0, -1):
-        b.ask("Produce", 8, {**body, "TimeoutMs": timeout}, f"timeout {timeout}", pick=lambda answer: _code(answer) in (0, 7))
+        b.check("Produce", 8, {**body, "TimeoutMs": timeout}, f"timeout {timeout}", pick=lambda response: _code(response) in (0, 7))
 
 
 def client_limits(b):
     topic = b.topic()
     body = struct.pack(">hhii", -1, -1, 1000, 1) + struct.pack(">h", len(topic)) + topic.encode() + struct.pack(">iii", 1, 0, 2147483647)
-    b.ask("Produce", 8, body, "records longer than the frame", wire=b.connect(3), patience=3)
-    b.ask("Produce", 8, body[:-4] + struct.pack(">i", -5), "records of negative length", wire=b.connect(3), patience=3)
+    b.check("Produce", 8, body, "records longer than the frame", wire=b.connect(3), timeout=3)
+    b.check("Produce", 8, body[:-4] + struct.pack(">i", -5), "records of negative length", wire=b.connect(3), timeout=3)

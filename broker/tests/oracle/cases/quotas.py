@@ -1,11 +1,11 @@
-"""Clients with a quota: what they are told to wait, what they get nevertheless, and that nobody listens to them meanwhile."""
+"""Client quotas: throttle times, what a throttled client receives, and the muting of its connection."""
 import time
 
 from batches import batch, records
 from cases.administration import _limit, _quota
 from session import fetch_body, produce_body
 
-# Over ten seconds, and answers need some time: half a second is as exact as it gets.
+# Bytes a second, averaged over ten seconds. Throttle times are only accurate to about half a second.
 RATE = 1000.0
 
 
@@ -17,17 +17,17 @@ def _client(b, name, **limits):
 
 
 def _about(unit_ms):
-    return lambda answer: {**answer, "ThrottleTimeMs": f"{answer['ThrottleTimeMs'] // unit_ms} times {unit_ms} ms"}
+    return lambda response: {**response, "ThrottleTimeMs": f"{response['ThrottleTimeMs'] // unit_ms} times {unit_ms} ms"}
 
 
-def _asked(b, client, name, version, body, note="", unit_ms=1000, wire=None):
-    return b.ask(name, version, body, note, wire=wire or b.connect(), pick=_about(unit_ms), client=client)
+def _check_throttle(b, client, name, version, body, note="", unit_ms=1000, wire=None):
+    return b.check(name, version, body, note, wire=wire or b.connect(), pick=_about(unit_ms), client=client)
 
 
-def _is_deaf(b, wire, wait_ms):
+def _check_muted(b, wire, wait_ms):
     started = time.monotonic()
     wire.request("ApiVersions", 0, {})
-    wire.answer("ApiVersions", 0)
+    wire.response("ApiVersions", 0)
     b.timed(started, wait_ms)
 
 
@@ -39,10 +39,10 @@ def produced(b):
     topic = b.topic()
     for version in (3, 5, 6, 9, 12):
         client, wire = _client(b, f"p{version}", producer_byte_rate=RATE), b.connect()
-        _asked(b, client, "Produce", version, produce_body(topic, _of(6200)), "within", wire=wire)
-        _asked(b, client, "Produce", version, produce_body(topic, _of(6200)), "beyond", wire=wire)
-        _is_deaf(b, wire, 2000)
-    b.ask("Fetch", 11, fetch_body(topic), "all of it is there")
+        _check_throttle(b, client, "Produce", version, produce_body(topic, _of(6200)), "within", wire=wire)
+        _check_throttle(b, client, "Produce", version, produce_body(topic, _of(6200)), "beyond", wire=wire)
+        _check_muted(b, wire, 2000)
+    b.check("Fetch", 11, fetch_body(topic), "all of it is there")
 
 
 def fetched(b):
@@ -51,26 +51,26 @@ def fetched(b):
     for version in (4, 7, 8, 12):
         client, wire = _client(b, f"f{version}", consumer_byte_rate=RATE), b.connect()
         more = {"SessionId": 0, "SessionEpoch": 0} if version >= 7 else {}
-        found = _asked(b, client, "Fetch", version, fetch_body(topic, **more), "within", wire=wire)
+        found = _check_throttle(b, client, "Fetch", version, fetch_body(topic, **more), "within", wire=wire)
         if version >= 7:
             more = {"SessionId": found["SessionId"], "SessionEpoch": 1}
-        _asked(b, client, "Fetch", version, fetch_body(topic, **more), "beyond", wire=wire)
-        _is_deaf(b, wire, 2000)
+        _check_throttle(b, client, "Fetch", version, fetch_body(topic, **more), "beyond", wire=wire)
+        _check_muted(b, wire, 2000)
 
 
-def whole_fetches_open_no_session(b):
+def throttled_full_fetch_opens_no_session(b):
     topic = b.topic()
     b.fill(topic, _of(6200))
     client = _client(b, "f", consumer_byte_rate=RATE)
     for note in ("within", "beyond"):
-        _asked(b, client, "Fetch", 12, fetch_body(topic, SessionId=0, SessionEpoch=0), note)
+        _check_throttle(b, client, "Fetch", 12, fetch_body(topic, SessionId=0, SessionEpoch=0), note)
 
 
 def mutations(b):
     def create(client, version, name, count, note):
         topic = {"Name": b.name(name), "NumPartitions": count, "ReplicationFactor": 1, "Assignments": [], "Configs": []}
-        pick = lambda answer: {"ThrottleTimeMs": f"{answer['ThrottleTimeMs'] // 10000} times 10 s", "Topics": [(topic["ErrorCode"], topic["ErrorMessage"]) for topic in answer["Topics"]]}
-        b.ask("CreateTopics", version, {"Topics": [topic], "timeoutMs": 30000, "validateOnly": False}, note, wire=b.connect(), pick=pick, client=client)
+        pick = lambda response: {"ThrottleTimeMs": f"{response['ThrottleTimeMs'] // 10000} times 10 s", "Topics": [(topic["ErrorCode"], topic["ErrorMessage"]) for topic in response["Topics"]]}
+        b.check("CreateTopics", version, {"Topics": [topic], "timeoutMs": 30000, "validateOnly": False}, note, wire=b.connect(), pick=pick, client=client)
 
     grown = b.topic("grown")
     for version in (5, 6, 7):
@@ -82,12 +82,12 @@ def mutations(b):
     time.sleep(0.3)
     for version, count in ((3, 2), (2, 2)):
         grow = {"Topics": [{"Name": grown, "Count": count, "Assignments": None}], "TimeoutMs": 30000, "ValidateOnly": False}
-        _asked(b, client, "CreatePartitions", version, grow, "nothing is left", 10000)
+        _check_throttle(b, client, "CreatePartitions", version, grow, "nothing is left", 10000)
     for version in (5, 4):
-        _asked(b, client, "DeleteTopics", version, {"TopicNames": [b.name("c")], "TimeoutMs": 30000}, "nothing is left", 10000)
+        _check_throttle(b, client, "DeleteTopics", version, {"TopicNames": [b.name("c")], "TimeoutMs": 30000}, "nothing is left", 10000)
 
 
-def time_of_cores(b):
+def request_percentage(b):
     client = _client(b, "t", request_percentage=1e-7)
     for name, versions, body in (
         ("ApiVersions", (0, 1, 2, 3, 4), {"ClientSoftwareName": "oracle", "ClientSoftwareVersion": "1"}),
@@ -97,5 +97,5 @@ def time_of_cores(b):
         ("DescribeClientQuotas", (0, 1), {"Components": [{"EntityType": "user", "MatchType": 0, "Match": b.name("nobody")}], "Strict": True}),
     ):
         for version in versions:
-            told = lambda answer: {"ThrottleTimeMs": answer.get("ThrottleTimeMs")}
-            b.ask(name, version, body, wire=b.connect(), pick=told, client=client)
+            throttle_time = lambda response: {"ThrottleTimeMs": response.get("ThrottleTimeMs")}
+            b.check(name, version, body, wire=b.connect(), pick=throttle_time, client=client)

@@ -1,4 +1,6 @@
-"""What clients are told to push of their own metrics, and how their pushes are answered. Apache Kafka answers even where no plug-in takes what is pushed, though it does not advertise it then."""
+"""GetTelemetrySubscriptions and PushTelemetry. Without a plugin, Kafka serves them but does not advertise
+them.
+"""
 import base64
 import gzip
 import hashlib
@@ -9,25 +11,25 @@ SET, DELETE = range(2)
 
 
 def _instance(b, text):
-    """An id that both brokers are told."""
+    """A client instance id that is the same for both brokers."""
     return base64.urlsafe_b64encode(hashlib.md5(f"{b.prefix}{text}".encode()).digest()).decode()[:22]
 
 
 def _subscribe(b, name, instance, **settings):
-    """Acted on a moment later."""
+    """Sets a subscription and waits until the broker has applied it."""
     wanted = {"match": f"client_instance_id={instance}", **{key.replace("_", "."): value for key, value in settings.items()}}
     changes = [{"Name": key, "ConfigOperation": DELETE if value is None else SET, "Value": value} for key, value in wanted.items()]
-    b.quietly("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": CLIENT_METRICS, "ResourceName": b.name(name), "Configs": changes}]})
+    b.call("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": CLIENT_METRICS, "ResourceName": b.name(name), "Configs": changes}]})
     time.sleep(0.5)
 
 
 def _get(b, instance, note, **how):
-    return b.ask("GetTelemetrySubscriptions", 0, {"ClientInstanceId": instance}, note, **how)
+    return b.check("GetTelemetrySubscriptions", 0, {"ClientInstanceId": instance}, note, **how)
 
 
 def _push(b, instance, subscription, note, metrics=b"", codec=0, last=False):
     body = {"ClientInstanceId": instance, "SubscriptionId": subscription, "Terminating": last, "CompressionType": codec, "Metrics": metrics}
-    return b.ask("PushTelemetry", 0, body, note)
+    return b.check("PushTelemetry", 0, body, note)
 
 
 def subscriptions(b):
@@ -45,9 +47,9 @@ def subscriptions(b):
     _get(b, someone, "no more")
     _get(b, _instance(b, "other"), "another client")
     _get(b, "AAAAAAAAAAAAAAAAAAAAAQ", "a reserved id")
-    # The broker makes up an id.
-    made_up = ("ClientInstanceId", "SubscriptionId")
-    _get(b, None, "a new client", pick=lambda answer: {**answer, **{key: bool(answer[key]) for key in made_up}})
+    # The broker generates an id.
+    generated = ("ClientInstanceId", "SubscriptionId")
+    _get(b, None, "a new client", pick=lambda response: {**response, **{key: bool(response[key]) for key in generated}})
 
 
 def patterns(b):
@@ -63,8 +65,8 @@ def pushes(b):
         _push(b, instance, 0, note)
     someone = _instance(b, "someone")
     _subscribe(b, "one", someone, metrics="*", interval_ms="300")
-    _push(b, someone, 7, "unasked")
-    wanted = _get(b, someone, "asked")["SubscriptionId"]
+    _push(b, someone, 7, "without a subscription")
+    wanted = _get(b, someone, "subscribed")["SubscriptionId"]
     time.sleep(0.4)
     _push(b, someone, wanted, "nothing")
     _push(b, someone, wanted, "too soon")
@@ -78,10 +80,10 @@ def pushes(b):
 
 
 def listed(b):
-    mine = lambda answer: {**answer, "ConfigResources": [it for it in answer["ConfigResources"] if it["ResourceName"].startswith(b.prefix)]}
+    mine = lambda response: {**response, "ConfigResources": [it for it in response["ConfigResources"] if it["ResourceName"].startswith(b.prefix)]}
     for note, value in (("set", "5000"), ("unset", None)):
         changes = [{"Name": "interval.ms", "ConfigOperation": SET if value else DELETE, "Value": value}]
-        b.ask("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": CLIENT_METRICS, "ResourceName": b.name("s"), "Configs": changes}]}, note)
+        b.check("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": CLIENT_METRICS, "ResourceName": b.name("s"), "Configs": changes}]}, note)
         time.sleep(0.3)
-        b.ask("ListConfigResources", 0, {}, f"when {note}, the first version", pick=mine)
-        b.ask("ListConfigResources", 1, {"ResourceTypes": [CLIENT_METRICS]}, f"when {note}", pick=mine)
+        b.check("ListConfigResources", 0, {}, f"when {note}, the first version", pick=mine)
+        b.check("ListConfigResources", 1, {"ResourceTypes": [CLIENT_METRICS]}, f"when {note}", pick=mine)

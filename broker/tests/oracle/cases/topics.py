@@ -6,7 +6,7 @@ from codec import ZERO_ID
 
 
 def _create(b, version, *topics, note="", **more):
-    return b.ask("CreateTopics", version, {"Topics": list(topics), "timeoutMs": 30000, **more}, note)
+    return b.check("CreateTopics", version, {"Topics": list(topics), "timeoutMs": 30000, **more}, note)
 
 
 def _topic(name, partitions=1, replicas=1, assigned=(), **configs):
@@ -37,7 +37,7 @@ def validated_only(b):
         name = b.name(f"v{version}")
         _create(b, version, _topic(name, 2), note="validate only", validateOnly=True)
         _create(b, version, _topic(name, 0), note="validate only, bad", validateOnly=True)
-        b.ask("Metadata", 9, {"Topics": [{"Name": name}], "AllowAutoTopicCreation": False}, "not there")
+        b.check("Metadata", 9, {"Topics": [{"Name": name}], "AllowAutoTopicCreation": False}, "not there")
 
 
 def names(b):
@@ -122,58 +122,58 @@ def several(b):
 def timeouts(b):
     for validate in (False, True):
         for timeout in (0, -1):
-            b.ask("CreateTopics", 7, {"Topics": [_topic(b.name(f"t{timeout}{validate}"))], "timeoutMs": timeout, "validateOnly": validate}, f"timeout {timeout} {validate}")
+            b.check("CreateTopics", 7, {"Topics": [_topic(b.name(f"t{timeout}{validate}"))], "timeoutMs": timeout, "validateOnly": validate}, f"timeout {timeout} {validate}")
 
 
 def deleted(b):
     for version in range(1, 6):
         topic = b.topic(f"d{version}")
         body = {"TopicNames": [topic], "TimeoutMs": 10000}
-        b.ask("DeleteTopics", version, body)
-        b.gone(topic)
-        b.ask("DeleteTopics", version, body, "once more")
+        b.check("DeleteTopics", version, body)
+        b.await_deletion(topic)
+        b.check("DeleteTopics", version, body, "once more")
 
 
 def deleted_by_id_and_name(b):
     topics = [b.topic(f"d{at}") for at in range(4)]
     ids = [b.topic_id(topic) for topic in topics]
 
-    def ask(note, *which):
-        b.ask("DeleteTopics", 6, {"Topics": list(which), "TimeoutMs": 10000}, note)
+    def delete(note, *which):
+        b.check("DeleteTopics", 6, {"Topics": list(which), "TimeoutMs": 10000}, note)
 
-    ask("by name", {"Name": topics[0]})
-    ask("by id", {"TopicId": ids[1]})
-    ask("unknown id", {"TopicId": UNKNOWN_ID})
-    ask("zero id", {"TopicId": ZERO_ID})
-    ask("id and name", {"Name": topics[2], "TopicId": ids[2]})
-    ask("unknown name", {"Name": b.name("missing")})
-    ask("a name twice", {"Name": topics[2]}, {"Name": topics[2]})
-    ask("a name twice and another", {"Name": topics[2]}, {"Name": topics[2]}, {"Name": topics[3]})
-    ask("an id twice", {"TopicId": ids[3]}, {"TopicId": ids[3]})
-    ask("by id and by name", {"TopicId": ids[2]}, {"Name": topics[2]})
-    ask("none")
+    delete("by name", {"Name": topics[0]})
+    delete("by id", {"TopicId": ids[1]})
+    delete("unknown id", {"TopicId": UNKNOWN_ID})
+    delete("zero id", {"TopicId": ZERO_ID})
+    delete("id and name", {"Name": topics[2], "TopicId": ids[2]})
+    delete("unknown name", {"Name": b.name("missing")})
+    delete("a name twice", {"Name": topics[2]}, {"Name": topics[2]})
+    delete("a name twice and another", {"Name": topics[2]}, {"Name": topics[2]}, {"Name": topics[3]})
+    delete("an id twice", {"TopicId": ids[3]}, {"TopicId": ids[3]})
+    delete("by id and by name", {"TopicId": ids[2]}, {"Name": topics[2]})
+    delete("none")
     time.sleep(0.5)                                     # Metadata may know of a topic for a while after it is deleted.
     for topic in topics[2:]:
-        b.ask("Metadata", 9, {"Topics": [{"Name": topic}], "AllowAutoTopicCreation": False}, "what is left")
+        b.check("Metadata", 9, {"Topics": [{"Name": topic}], "AllowAutoTopicCreation": False}, "what is left")
 
 
 def deleted_strangely(b):
     for name in BAD_NAMES:
-        b.ask("DeleteTopics", 5, {"TopicNames": [name], "TimeoutMs": 10000}, repr(name[:10]))
+        b.check("DeleteTopics", 5, {"TopicNames": [name], "TimeoutMs": 10000}, repr(name[:10]))
     topic = b.topic("twice")
-    b.ask("DeleteTopics", 5, {"TopicNames": [topic, topic], "TimeoutMs": 10000}, "a name twice")
-    b.ask("DeleteTopics", 5, {"TopicNames": [b.topic("good"), b.name("missing")], "TimeoutMs": 10000}, "one of two")
-    b.ask("DeleteTopics", 5, {"TopicNames": [b.topic("now")], "TimeoutMs": 0}, "timeout 0")
+    b.check("DeleteTopics", 5, {"TopicNames": [topic, topic], "TimeoutMs": 10000}, "a name twice")
+    b.check("DeleteTopics", 5, {"TopicNames": [b.topic("good"), b.name("missing")], "TimeoutMs": 10000}, "one of two")
+    b.check("DeleteTopics", 5, {"TopicNames": [b.topic("now")], "TimeoutMs": 0}, "timeout 0")
 
 
 def partitions_added(b):
     topic = b.topic("p", partitions=2)
     for number, version in enumerate(range(4)):
-        b.ask("CreatePartitions", version, _more(topic, 3 + number))
-        b.leaders(topic, 3 + number)
+        b.check("CreatePartitions", version, _more(topic, 3 + number))
+        b.await_leaders(topic, 3 + number)
         for count in (3 + number, 1, 0, -1):
-            b.ask("CreatePartitions", version, _more(topic, count), f"to {count}")
-    b.ask("Metadata", 9, {"Topics": [{"Name": topic}]}, "in the end", pick=lambda answer: len(answer["Topics"][0]["Partitions"]))
+            b.check("CreatePartitions", version, _more(topic, count), f"to {count}")
+    b.check("Metadata", 9, {"Topics": [{"Name": topic}]}, "in the end", pick=lambda response: len(response["Topics"][0]["Partitions"]))
 
 
 def _more(name, count, assigned=None, **more):
@@ -184,22 +184,22 @@ def _more(name, count, assigned=None, **more):
 def partitions_refused(b):
     me, topic = _node(b), b.topic("p", partitions=2)
     for version in (0, 3):
-        b.ask("CreatePartitions", version, _more(b.name("missing"), 3), "unknown topic")
-        b.ask("CreatePartitions", version, _more(topic, 5, ValidateOnly=True), "validate only")
-        b.ask("CreatePartitions", version, _more(topic, 2147483647, ValidateOnly=True), "two billion")
-        b.ask("CreatePartitions", version, _more(topic, 4, [[me]]), "too few assignments")
-        b.ask("CreatePartitions", version, _more(topic, 3, [[me], [me]]), "too many assignments")
-        b.ask("CreatePartitions", version, _more(topic, 3, [[]]), "no replicas")
-        b.ask("CreatePartitions", version, _more(topic, 3, [[4711]]), "an unknown broker")
-        b.ask("CreatePartitions", version, _more(topic, 3, [[me, me]]), "a replica twice")
-        b.ask("CreatePartitions", version, _more(topic, 4, [[me], [me, 4711]]), "uneven")
-        b.ask("CreatePartitions", version, _more(topic, 3, []), "an empty assignment")
+        b.check("CreatePartitions", version, _more(b.name("missing"), 3), "unknown topic")
+        b.check("CreatePartitions", version, _more(topic, 5, ValidateOnly=True), "validate only")
+        b.check("CreatePartitions", version, _more(topic, 2147483647, ValidateOnly=True), "two billion")
+        b.check("CreatePartitions", version, _more(topic, 4, [[me]]), "too few assignments")
+        b.check("CreatePartitions", version, _more(topic, 3, [[me], [me]]), "too many assignments")
+        b.check("CreatePartitions", version, _more(topic, 3, [[]]), "no replicas")
+        b.check("CreatePartitions", version, _more(topic, 3, [[4711]]), "an unknown broker")
+        b.check("CreatePartitions", version, _more(topic, 3, [[me, me]]), "a replica twice")
+        b.check("CreatePartitions", version, _more(topic, 4, [[me], [me, 4711]]), "uneven")
+        b.check("CreatePartitions", version, _more(topic, 3, []), "an empty assignment")
         twice = _more(topic, 3)
-        b.ask("CreatePartitions", version, {**twice, "Topics": twice["Topics"] * 2}, "a topic twice")
-        b.ask("CreatePartitions", version, {**twice, "Topics": []}, "none")
-        b.ask("CreatePartitions", version, _more("a b", 3), "a bad name")
-        b.ask("CreatePartitions", version, {**_more(topic, 9), "TimeoutMs": 0}, "timeout 0")
-    b.ask("CreatePartitions", 3, _more(topic, _count(b, topic) + 1, [[me]]), "with an assignment")
+        b.check("CreatePartitions", version, {**twice, "Topics": twice["Topics"] * 2}, "a topic twice")
+        b.check("CreatePartitions", version, {**twice, "Topics": []}, "none")
+        b.check("CreatePartitions", version, _more("a b", 3), "a bad name")
+        b.check("CreatePartitions", version, {**_more(topic, 9), "TimeoutMs": 0}, "timeout 0")
+    b.check("CreatePartitions", 3, _more(topic, _count(b, topic) + 1, [[me]]), "with an assignment")
 
 
 def _count(b, topic):

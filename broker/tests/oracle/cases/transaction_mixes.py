@@ -1,13 +1,16 @@
-"""Clients that mix the two transaction protocols: whatever versions its requests have, a transaction ends in all its partitions.
+"""Clients that mix both transaction protocols: with any request versions, a transaction ends in all
+partitions.
 
-Each request has two kinds of version, those before KIP-890 and those with it. Every combination of kinds is run with every ending, and the versions of a kind take turns."""
+Each request has versions from before KIP-890 and versions with it. Every combination of these kinds runs with
+every ending, rotating through the versions of each kind.
+"""
 import itertools
 
 from cases import transaction_timeouts
-from cases.transactions import _Producer, _settled, _topic
+from cases.transactions import _Producer, _check_when_ready, _topic
 from session import fetch_body
 
-# One pair of brokers does for both files.
+# Both files share one pair of brokers.
 SETTINGS = transaction_timeouts.SETTINGS
 # [None]: the request is not sent.
 KINDS = {
@@ -28,7 +31,7 @@ def aborted(b):
 
 
 def replaced(b):
-    _run(b, lambda one, mix: one.introduce("anew", mix["init"]), has_end=False)
+    _run(b, lambda one, mix: one.init_producer_id("again", mix["init"]), has_end=False)
 
 
 def timed_out(b):
@@ -38,7 +41,7 @@ def timed_out(b):
 def _mixes(has_end):
     for turn, kinds in enumerate(itertools.product(*KINDS.values())):
         mix = {"init": turn % 6, **{name: versions[(turn // 7 + at) % len(versions)] for at, (name, versions) in enumerate(zip(KINDS, kinds))}}
-        # Only the new kinds add their partition by themselves.
+        # Only the KIP-890 versions add their partition implicitly.
         adds_all = (mix["add"] is not None or mix["produce"] >= 12) and (mix["add_offsets"] is not None or mix["offsets"] in (5, None))
         if adds_all and (has_end or mix["end"] == 5):
             yield mix
@@ -53,18 +56,18 @@ def _run(b, end, has_end=True, timeout=60000):
         found = {}
 
         def has_ended():
-            part = b.quietly("Fetch", 11, fetch_body(topic, partition=partition, IsolationLevel=1))["Responses"][0]["Partitions"][0]
-            asked = {"Groups": [{"GroupId": group, "Topics": [{"Name": topic, "PartitionIndexes": [partition]}]}], "RequireStable": True}
-            offset = b.quietly("OffsetFetch", 8, asked)["Groups"][0]["Topics"][0]["Partitions"][0]
+            part = b.call("Fetch", 11, fetch_body(topic, partition=partition, IsolationLevel=1))["Responses"][0]["Partitions"][0]
+            requested = {"Groups": [{"GroupId": group, "Topics": [{"Name": topic, "PartitionIndexes": [partition]}]}], "RequireStable": True}
+            offset = b.call("OffsetFetch", 8, requested)["Groups"][0]["Topics"][0]["Partitions"][0]
             found.update(end=part["HighWatermark"], is_aborted=bool(part["AbortedTransactions"]), offset=offset["CommittedOffset"])
             return part["LastStableOffset"] == part["HighWatermark"] > 0 and not offset["ErrorCode"]
-        b.until(has_ended, patience=30)
+        b.until(has_ended, timeout=30)
         b.record(f"ended: {mix}", "", found)
 
 
 def _begin(b, topic, partition, group, mix, timeout):
     one = _Producer(b, f"id{partition}")
-    one.introduce("in its version", mix["init"], timeout)
+    one.init_producer_id("in its version", mix["init"], timeout)
     steps = [lambda: _write(one, topic, partition, mix), lambda: _commit_offset(b, one, topic, partition, group, mix)]
     # The request that added a partition last must not matter either.
     for step in steps[::-1] if partition // 2 % 2 else steps:
@@ -80,7 +83,7 @@ def _write(one, topic, partition, mix):
 
 def _commit_offset(b, one, topic, partition, group, mix):
     if mix["add_offsets"] is not None:
-        _settled(b, "AddOffsetsToTxn", mix["add_offsets"], one.me(GroupId=group))
+        _check_when_ready(b, "AddOffsetsToTxn", mix["add_offsets"], one.me(GroupId=group))
     if mix["offsets"] is not None:
         parts = [{"PartitionIndex": partition, "CommittedOffset": 5, "CommittedMetadata": None}]
-        _settled(b, "TxnOffsetCommit", mix["offsets"], one.me(GroupId=group, Topics=[{"Name": topic, "Partitions": parts}]))
+        _check_when_ready(b, "TxnOffsetCommit", mix["offsets"], one.me(GroupId=group, Topics=[{"Name": topic, "Partitions": parts}]))

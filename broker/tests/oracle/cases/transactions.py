@@ -1,16 +1,19 @@
-"""Transactions of both protocol versions: each request at its right and its wrong moment."""
+"""Transactions of both protocol versions, with each request in valid and invalid states."""
 from batches import batch, idempotent
 from codec import printable
 from session import fetch_body, produce_body
 
-# A coordinator reads its log, or ends the last transaction. Apache Kafka sends clients away meanwhile; others may have them wait.
-NOT_YET = {14, 15, 16, 51}
-# Of the client that gets another epoch with each transaction, and of the one before it: Produce, EndTxn, TxnOffsetCommit.
+# The coordinator is loading, or completing the previous transaction. Kafka returns these errors; another
+# broker may delay the response instead.
+NOT_READY = {14, 15, 16, 51}
+# The versions of Produce, EndTxn and TxnOffsetCommit for each transaction protocol.
 VERSIONS = {2: (12, 5, 5), 1: (11, 4, 4)}
 
 
 def _topic(b, name="t", partitions=1):
-    """Of one segment: markers are much younger than the records here, and Apache Kafka answers a fetch from one segment."""
+    """Creates a topic that never rolls: markers are much newer than the test records, and Kafka serves a
+    fetch from one segment.
+    """
     return b.topic(name, partitions, segment_ms=1 << 62)
 
 
@@ -22,14 +25,14 @@ def _errors(value):
     return set()
 
 
-def _settled(b, name, version, body, note="", pick=None):
-    """Asks until the coordinator has time, and keeps that answer."""
+def _check_when_ready(b, name, version, body, note="", pick=None):
+    """Retries while the coordinator is not ready, and records the final response."""
     found = []
 
-    def ask():
-        found[:] = [b.quietly(name, version, body)]
-        return not _errors(found[0]) & NOT_YET
-    b.until(ask, patience=30)
+    def attempt():
+        found[:] = [b.call(name, version, body)]
+        return not _errors(found[0]) & NOT_READY
+    b.until(attempt, timeout=30)
     b.record(f"{name} v{version} {note}".strip(), printable(body), pick(found[0]) if pick else found[0])
     return found[0]
 
@@ -38,14 +41,14 @@ class _Producer:
     def __init__(self, b, name="id", protocol=2, timeout=60000):
         self.b, self.name, self.protocol, self.sequences = b, b.name(name), protocol, {}
         self.produce, self.end_txn, self.offsets = VERSIONS[protocol]
-        b.until(lambda: b.quietly("FindCoordinator", 3, {"Key": self.name, "KeyType": 1})["ErrorCode"] == 0)
-        self.introduce("introduced", timeout=timeout)
+        b.until(lambda: b.call("FindCoordinator", 3, {"Key": self.name, "KeyType": 1})["ErrorCode"] == 0)
+        self.init_producer_id("initialized", timeout=timeout)
 
     def me(self, **more):
         return {"TransactionalId": self.name, "ProducerId": self.id, "ProducerEpoch": self.epoch, **more}
 
-    def introduce(self, note, version=5, timeout=60000, **more):
-        made = _settled(self.b, "InitProducerId", version, {"TransactionalId": self.name, "TransactionTimeoutMs": timeout, **more}, note)
+    def init_producer_id(self, note, version=5, timeout=60000, **more):
+        made = _check_when_ready(self.b, "InitProducerId", version, {"TransactionalId": self.name, "TransactionTimeoutMs": timeout, **more}, note)
         if not made["ErrorCode"]:
             self.become(made)
         return made
@@ -61,43 +64,43 @@ class _Producer:
             body = {f"V3AndBelow{key}": value for key, value in {**self.me(**more), "Topics": topics}.items()}
         else:
             body = {"Transactions": [{**self.me(**more), "Topics": topics}]}
-        return _settled(self.b, "AddPartitionsToTxn", version, body, note)
+        return _check_when_ready(self.b, "AddPartitionsToTxn", version, body, note)
 
     def write(self, topic, note="", partition=0, version=None, sequence=None, **more):
-        """The code alone: words of a refusal differ."""
+        """Compares only the error code, because the messages differ."""
         at = self.sequences.get(topic, 0) if sequence is None else sequence
         me = {"ProducerId": self.id, "ProducerEpoch": self.epoch, **more}
         raw = idempotent(me["ProducerId"], me["ProducerEpoch"], at, flags=16)
         body = {**produce_body(topic, raw, partition), "TransactionalId": self.name}
-        code = lambda answer: answer["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
-        made = _settled(self.b, "Produce", version or self.produce, body, f"to {topic.removeprefix(self.b.prefix)}, {note}", pick=code)
+        code = lambda response: response["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
+        made = _check_when_ready(self.b, "Produce", version or self.produce, body, f"to {topic.removeprefix(self.b.prefix)}, {note}", pick=code)
         if not code(made) and sequence is None:
             self.sequences[topic] = at + 1
 
     def end(self, commits, note="", version=None, **more):
-        made = _settled(self.b, "EndTxn", self.end_txn if version is None else version, self.me(Committed=commits, **more), f"{'commit' if commits else 'abort'}, {note}")
+        made = _check_when_ready(self.b, "EndTxn", self.end_txn if version is None else version, self.me(Committed=commits, **more), f"{'commit' if commits else 'abort'}, {note}")
         if not made["ErrorCode"] and made.get("ProducerId", -1) != -1:
             self.become(made)
         return made
 
     def described(self, note):
-        """Once its partitions know of the end."""
+        """Records the transaction's state once its markers are written."""
         found = []
 
-        def ask():
-            found[:] = self.b.quietly("DescribeTransactions", 0, {"TransactionalIds": [self.name]})["TransactionStates"]
-            return not found[0]["TransactionState"].startswith("Prepare") and found[0]["ErrorCode"] not in NOT_YET
-        self.b.until(ask)
+        def attempt():
+            found[:] = self.b.call("DescribeTransactions", 0, {"TransactionalIds": [self.name]})["TransactionStates"]
+            return not found[0]["TransactionState"].startswith("Prepare") and found[0]["ErrorCode"] not in NOT_READY
+        self.b.until(attempt)
         started = found[0]["TransactionStartTimeMs"]
         self.b.record(f"described, {note}", "", {**found[0], "TransactionStartTimeMs": started > 0 if started != -1 else -1})
 
 
 def _stored(b, topic, note):
     for level in (0, 1):
-        b.ask("Fetch", 11, fetch_body(topic, IsolationLevel=level), f"isolation {level}, {note}")
+        b.check("Fetch", 11, fetch_body(topic, IsolationLevel=level), f"isolation {level}, {note}")
 
 
-def whole(b):
+def commit_and_abort(b):
     for protocol in (2, 1):
         topic = _topic(b, f"t{protocol}", 2)
         one = _Producer(b, f"id{protocol}", protocol)
@@ -129,11 +132,11 @@ def ends_refused(b):
             for version in (1, 2, one.end_txn):
                 body = one.me(Committed=True, **{})
                 body.update(more)
-                _settled(b, "EndTxn", version, body, note)
+                _check_when_ready(b, "EndTxn", version, body, note)
         one.end(True, "once")
         one.described("committed")
-        _settled(b, "EndTxn", one.end_txn, {**one.me(Committed=True), **before}, "once more")
-        _settled(b, "EndTxn", one.end_txn, {**one.me(Committed=False), **before}, "the other way")
+        _check_when_ready(b, "EndTxn", one.end_txn, {**one.me(Committed=True), **before}, "once more")
+        _check_when_ready(b, "EndTxn", one.end_txn, {**one.me(Committed=False), **before}, "the other way")
 
 
 def partitions_added(b):
@@ -165,7 +168,7 @@ def internal_partitions_added(b):
             one.add(name, name, version)
         topics = [{"Name": name, "Partitions": [0, 999]} for name in ("__consumer_offsets", topic)]
         body = {f"V3AndBelow{key}": value for key, value in one.me(Topics=topics).items()}
-        _settled(b, "AddPartitionsToTxn", version, body, "beside others")
+        _check_when_ready(b, "AddPartitionsToTxn", version, body, "beside others")
     one.described("nothing was added")
     one.add("__consumer_offsets", "as a broker", 4)
     one.end(False)
@@ -178,9 +181,9 @@ def offsets_of_empty_group_id(b):
     parts = [{"PartitionIndex": index, "CommittedOffset": 5, "CommittedMetadata": None} for index in (0, 7)]
     for note in ("nothing was added", "added"):
         for version in range(6):
-            _settled(b, "TxnOffsetCommit", version, one.me(GroupId="", Topics=[{"Name": topic, "Partitions": parts}]), note)
+            _check_when_ready(b, "TxnOffsetCommit", version, one.me(GroupId="", Topics=[{"Name": topic, "Partitions": parts}]), note)
         one.described(note)
-        _settled(b, "AddOffsetsToTxn", 3, one.me(GroupId=""))
+        _check_when_ready(b, "AddOffsetsToTxn", 3, one.me(GroupId=""))
     one.end(False)
 
 
@@ -224,18 +227,18 @@ def replaced(b):
         _stored(b, topic, "in the end")
 
 
-def introduced(b):
+def initialized(b):
     one = _Producer(b)
     for version in range(6):
         for timeout in (0, -1, 900001):
-            one.introduce(f"timeout {timeout}", version, timeout)
-        one.introduce("again", version)
+            one.init_producer_id(f"timeout {timeout}", version, timeout)
+        one.init_producer_id("again", version)
     for version in (3, 4, 5):
         known = {"ProducerId": one.id, "ProducerEpoch": one.epoch}
-        one.introduce("who it was", version, **known)
-        one.introduce("who it was, once more", version, **known)
-        one.introduce("an older one", version, ProducerId=one.id, ProducerEpoch=0)
-        one.introduce("somebody else", version, ProducerId=999999, ProducerEpoch=0)
+        one.init_producer_id("with its id and epoch", version, **known)
+        one.init_producer_id("with its id and epoch, once more", version, **known)
+        one.init_producer_id("an older one", version, ProducerId=one.id, ProducerEpoch=0)
+        one.init_producer_id("another producer id", version, ProducerId=999999, ProducerEpoch=0)
 
 
 def offsets(b):
@@ -245,16 +248,16 @@ def offsets(b):
     def fetched(note):
         for stable in (False, True):
             body = {"Groups": [{"GroupId": group, "Topics": [{"Name": topic, "PartitionIndexes": [0]}]}], "RequireStable": stable}
-            b.ask("OffsetFetch", 8, body, f"stable {stable}, {note}")
+            b.check("OffsetFetch", 8, body, f"stable {stable}, {note}")
 
     for protocol in (2, 1):
         one = _Producer(b, f"id{protocol}", protocol)
-        commit = lambda note, version=None, **more: _settled(b, "TxnOffsetCommit", version or one.offsets, {**one.me(GroupId=group, Topics=[{"Name": topic, "Partitions": parts}]), **more}, note)
+        commit = lambda note, version=None, **more: _check_when_ready(b, "TxnOffsetCommit", version or one.offsets, {**one.me(GroupId=group, Topics=[{"Name": topic, "Partitions": parts}]), **more}, note)
         for commits in (False, True):
             if protocol == 1:
                 commit("nothing was added")
                 for version in range(5):
-                    _settled(b, "AddOffsetsToTxn", version, one.me(GroupId=group))
+                    _check_when_ready(b, "AddOffsetsToTxn", version, one.me(GroupId=group))
             commit("offsets")
             fetched("open")
             commit("of a member that is not there", GenerationIdOrMemberEpoch=3, MemberId="nobody")
@@ -265,26 +268,26 @@ def offsets(b):
             fetched("over")
     for note, more in (("an unknown id", {"TransactionalId": b.name("nobody")}), ("an empty id", {"TransactionalId": ""}), ("another producer", {"ProducerId": 999999}), ("another epoch", {"ProducerEpoch": 77})):
         for version in (1, 3):
-            _settled(b, "AddOffsetsToTxn", version, {**one.me(GroupId=group), **more}, note)
+            _check_when_ready(b, "AddOffsetsToTxn", version, {**one.me(GroupId=group), **more}, note)
 
 
 def listed(b):
     topic = _topic(b)
     one, other = _Producer(b, "one"), _Producer(b, "other")
     one.write(topic)
-    mine = lambda answer: {**answer, "TransactionStates": [it for it in answer["TransactionStates"] if it["TransactionalId"].startswith(b.prefix)]}
+    mine = lambda response: {**response, "TransactionStates": [it for it in response["TransactionStates"] if it["TransactionalId"].startswith(b.prefix)]}
     for version in range(3):
         for states in ([], ["Ongoing"], ["Empty", "Ongoing"], ["Dead"], ["ongoing"], ["Nonsense"], ["Nonsense", "Empty"]):
-            b.ask("ListTransactions", version, {"StateFilters": states}, f"states {states}", pick=mine)
+            b.check("ListTransactions", version, {"StateFilters": states}, f"states {states}", pick=mine)
         for producers in ([one.id], [one.id, 999999], [999999]):
-            b.ask("ListTransactions", version, {"ProducerIdFilters": producers}, f"{len(producers)} producers", pick=mine)
+            b.check("ListTransactions", version, {"ProducerIdFilters": producers}, f"{len(producers)} producers", pick=mine)
         if version:
             for duration in (-1, 0, 3600000):
-                b.ask("ListTransactions", version, {"DurationFilter": duration}, f"for {duration} ms", pick=mine)
+                b.check("ListTransactions", version, {"DurationFilter": duration}, f"for {duration} ms", pick=mine)
         if version > 1:
             for pattern in ("", f"{b.prefix}o.*", f"{b.prefix}one", "one", "(", None):
-                b.ask("ListTransactions", version, {"TransactionalIdPattern": pattern}, f"pattern {pattern}", pick=mine)
-    b.ask("DescribeTransactions", 0, {"TransactionalIds": [b.name("nobody"), ""]}, "nobody")
+                b.check("ListTransactions", version, {"TransactionalIdPattern": pattern}, f"pattern {pattern}", pick=mine)
+    b.check("DescribeTransactions", 0, {"TransactionalIds": [b.name("nobody"), ""]}, "nobody")
     one.end(False)
 
 
@@ -295,7 +298,7 @@ def markers(b):
 
     def write(note, version=1, **more):
         marker = {"ProducerId": one.id, "ProducerEpoch": one.epoch, "TransactionResult": False, "Topics": [{"Name": topic, "PartitionIndexes": [0]}], "CoordinatorEpoch": 0, **more}
-        b.ask("WriteTxnMarkers", version, {"Markers": [marker]}, note)
+        b.check("WriteTxnMarkers", version, {"Markers": [marker]}, note)
 
     write("a partition that is not there", Topics=[{"Name": topic, "PartitionIndexes": [9]}, {"Name": b.name("nah"), "PartitionIndexes": [0]}])
     write("an older epoch", ProducerEpoch=-1)
@@ -312,7 +315,7 @@ def markers(b):
 def coordinators(b):
     for version in range(7):
         key = b.name("id")
-        b.until(lambda: b.quietly("FindCoordinator", 3, {"Key": key, "KeyType": 1})["ErrorCode"] == 0)
+        b.until(lambda: b.call("FindCoordinator", 3, {"Key": key, "KeyType": 1})["ErrorCode"] == 0)
         body = {"CoordinatorKeys": [key, ""], "KeyType": 1} if version >= 4 else {"Key": key, "KeyType": 1}
         if version:
-            b.ask("FindCoordinator", version, body)
+            b.check("FindCoordinator", version, body)
