@@ -19,7 +19,7 @@ mod table;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "A target is NAME-OR-FILE[,fsync=every-ack|os][,label=NAME][,run-in=TIME][,topic.KEY=VALUE]; a broker that
-is already running is external,bootstrap=HOST:PORT[,pid=N][,data=DIR][,version=V]. The first target is the baseline.
+is already running is external,bootstrap=HOST:PORT[,pid=N][,data=DIR][,version=V][,profile=NAME]. The first target is the baseline.
 Each run gets a fresh broker. With run-in, one broker is warmed up for TIME and serves all runs; a JVM needs minutes.
 
 Examples:
@@ -121,15 +121,7 @@ fn run(
 
 impl Comparison {
     fn new(session: &Session, targets: &[Target], workload: &Workload, rounds: u32) -> Self {
-        let targets: Vec<TargetFacts> = targets
-            .iter()
-            .map(|target| TargetFacts {
-                name: target.label.clone(),
-                version: target.version.clone(),
-                fsync: Some(target.fsync.name().to_owned()),
-                ..TargetFacts::default()
-            })
-            .collect();
+        let targets: Vec<TargetFacts> = targets.iter().map(Target::facts).collect();
         let labels: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
         Self {
             heading: FileHeader::of("comparison", session.machine().clone()),
@@ -177,7 +169,10 @@ impl Comparison {
             text += &format!("- {} {version}: {fsync}", target.name);
             for limit in &target.limits {
                 let how = limit.applied.as_deref().unwrap_or("NOT enforced: unsupported on this host");
-                text += &format!("; {} {} ({how})", limit.of, limit.asked);
+                text += &format!("; {} {} ({how})", limit.of, limit.requested);
+            }
+            if let Some(warning) = target.build_warning() {
+                text += &format!("; WARNING: {warning}");
             }
             text += "\n";
         }

@@ -72,8 +72,10 @@ struct Document {
     rounds: u32,
     /// The time from a round's first request to its last response, summed over all rounds.
     seconds: f64,
-    answers: u64,
-    answer_bytes: u64,
+    #[serde(rename = "answers")]
+    responses: u64,
+    #[serde(rename = "answer_bytes")]
+    response_bytes: u64,
     broker: Option<Usage>,
 }
 
@@ -139,8 +141,8 @@ fn measure(args: &Args, broker: &Broker, heading: FileHeader) -> Result<Document
         clients: args.clients,
         rounds: args.rounds,
         seconds: clock::seconds(ns),
-        answers: responses,
-        answer_bytes: response_bytes,
+        responses,
+        response_bytes,
         broker: meter.and_then(|meter| meter.finish(responses)),
     })
 }
@@ -227,8 +229,8 @@ fn markdown(it: &Document) -> String {
     let mut row = |name: &str, unit: &str, value: f64| {
         let _ = writeln!(text, "| {name} | {unit} | {} |", number::plain(value));
     };
-    row("responses", "1/s", it.answers as f64 / it.seconds);
-    row("response size", "KiB", it.answer_bytes as f64 / it.answers.max(1) as f64 / 1024.0);
+    row("responses", "1/s", it.responses as f64 / it.seconds);
+    row("response size", "KiB", it.response_bytes as f64 / it.responses.max(1) as f64 / 1024.0);
     if let Some(broker) = &it.broker {
         let cpu_us = broker.cost.cpu_us_per_record;
         row("broker CPU", "µs/response", cpu_us);

@@ -110,11 +110,13 @@ struct Document {
 /// The results of one round. Times count from the start of the broker's process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 struct RoundResult {
-    empty_answer_ms: f64,
+    #[serde(rename = "empty_answer_ms")]
+    empty_response_ms: f64,
     empty_first_ack_ms: f64,
     filled_bytes: u64,
     fill_mib_per_s: f64,
-    killed_answer_ms: f64,
+    #[serde(rename = "killed_answer_ms")]
+    killed_response_ms: f64,
     /// Until the first partition acknowledges a record.
     killed_first_ack_ms: f64,
     /// Until all partitions have acknowledged a record.
@@ -147,12 +149,12 @@ fn measure(
     let failed = |error: io::Error| Failure::failed(format!("{}: {error}", target.label));
     let mut running = session.start(target, limits, name)?;
     let facts = running.facts().clone();
-    let mut times = RoundResult { empty_answer_ms: start_up_ms(&running), ..RoundResult::default() };
+    let mut times = RoundResult { empty_response_ms: start_up_ms(&running), ..RoundResult::default() };
     let ready_at = Instant::now();
     let mut client = BlockingClient::connect(&facts.bootstrap, TIMEOUT).map_err(failed)?;
     client.create_topic(TOPIC, args.partitions).map_err(failed)?;
     first_acks(&facts.bootstrap, 1, |_, _| {}).map_err(failed)?;
-    times.empty_first_ack_ms = times.empty_answer_ms + ready_at.elapsed().as_secs_f64() * 1e3;
+    times.empty_first_ack_ms = times.empty_response_ms + ready_at.elapsed().as_secs_f64() * 1e3;
     first_acks(&facts.bootstrap, args.partitions, |_, _| {}).map_err(failed)?;
 
     let load = Filler::start(&facts.bootstrap, args.partitions).map_err(failed)?;
@@ -169,7 +171,7 @@ fn measure(
 
     let started = Instant::now();
     running.restart(limits)?;
-    times.killed_answer_ms = start_up_ms(&running);
+    times.killed_response_ms = start_up_ms(&running);
     let all = first_acks(&facts.bootstrap, args.partitions, |partition, base_offset| {
         if times.killed_first_ack_ms == 0.0 {
             times.killed_first_ack_ms = started.elapsed().as_secs_f64() * 1e3;
@@ -315,10 +317,10 @@ fn drop_caches() -> io::Result<()> {
 fn markdown(documents: &[Document]) -> String {
     type Of = fn(&RoundResult) -> f64;
     let rows: [(&str, &str, Of); 7] = [
-        ("empty: first response", "ms", |times| times.empty_answer_ms),
+        ("empty: first response", "ms", |times| times.empty_response_ms),
         ("empty: first record acknowledged", "ms", |times| times.empty_first_ack_ms),
         ("filled at", "MiB/s", |times| times.fill_mib_per_s),
-        ("killed: first response", "ms", |times| times.killed_answer_ms),
+        ("killed: first response", "ms", |times| times.killed_response_ms),
         ("killed: first record acknowledged", "ms", |times| times.killed_first_ack_ms),
         ("killed: a record acknowledged in each partition", "ms", |times| times.killed_all_ack_ms),
         ("acknowledged and lost, at most", "records", |times| times.lost as f64),

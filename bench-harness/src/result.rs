@@ -54,6 +54,9 @@ pub(crate) struct TargetFacts {
     pub(crate) bootstrap: String,
     #[serde(default)]
     pub(crate) version: Option<String>,
+    /// The Cargo profile of a Millstream binary, if the binary reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) build_profile: Option<String>,
     /// `every-ack`, `os`, or unknown.
     #[serde(default)]
     pub(crate) fsync: Option<String>,
@@ -72,7 +75,20 @@ impl TargetFacts {
     pub(crate) fn title(&self) -> String {
         let version = self.version.as_deref().map(|it| format!(" {it}")).unwrap_or_default();
         let fsync = self.fsync.as_deref().unwrap_or("unknown");
-        format!("{}{version}, fsync: {fsync}", self.name())
+        let build = self.slow_profile().map(|it| format!(" ({it} build, not dist)")).unwrap_or_default();
+        format!("{}{version}{build}, fsync: {fsync}", self.name())
+    }
+
+    /// A warning if the broker was not built with the `dist` profile, which published figures use.
+    pub(crate) fn build_warning(&self) -> Option<String> {
+        let (name, profile) = (self.name(), self.slow_profile()?);
+        Some(format!(
+            "{name} is a {profile} build; for representative figures, use cargo build --profile dist"
+        ))
+    }
+
+    fn slow_profile(&self) -> Option<&str> {
+        self.build_profile.as_deref().filter(|profile| *profile != "dist")
     }
 
     /// The target's name, or its address if it has none.
@@ -86,7 +102,8 @@ impl TargetFacts {
 pub(crate) struct Limit {
     /// `cpus`, `memory`, `open-files`.
     pub(crate) of: String,
-    pub(crate) asked: String,
+    #[serde(rename = "asked")]
+    pub(crate) requested: String,
     /// The enforcement mechanism; `None` if the limit is not enforced.
     pub(crate) applied: Option<String>,
 }

@@ -52,8 +52,8 @@ pub(crate) struct Args {
     #[arg(long)]
     verify: bool,
     /// How long the broker may be unreachable before the run is aborted
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
-    patience: Option<f64>,
+    #[arg(long, alias = "patience", value_name = "TIME", value_parser = seconds)]
+    outage_timeout: Option<f64>,
     /// Process IDs of the brokers on this host, to record their CPU and memory usage
     #[arg(long, value_name = "N,...", value_delimiter = ',')]
     pid: Vec<u32>,
@@ -76,7 +76,7 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
         bootstrap: args.bootstrap,
         client: args.client,
         verify: args.verify,
-        outage_timeout: args.patience.map(Duration::from_secs_f64),
+        outage_timeout: args.outage_timeout.map(Duration::from_secs_f64),
         threads: args.threads.map(usize::from),
         spin: args.spin,
         hlog: args.hlog,

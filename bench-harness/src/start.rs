@@ -57,6 +57,7 @@ fn as_external(target: &Target, running: &RunningBroker) -> String {
         format!("bootstrap={}", facts.bootstrap),
     ];
     parts.extend(facts.version.iter().map(|version| format!("version={version}")));
+    parts.extend(facts.build_profile.iter().map(|profile| format!("profile={profile}")));
     parts.extend(facts.pid.map(|pid| format!("pid={pid}")));
     parts.extend(running.directory().map(|directory| format!("data={}", directory.display())));
     parts.join(",")

@@ -147,12 +147,7 @@ impl Sweep {
         args: &Args,
         load: &mut LoadFn<'_>,
     ) -> Result<Self, Failure> {
-        let facts = TargetFacts {
-            name: target.label.clone(),
-            version: target.version.clone(),
-            fsync: Some(target.fsync.name().to_owned()),
-            ..TargetFacts::default()
-        };
+        let facts = target.facts();
         let sweep = Self {
             heading: FileHeader::of("sweep", session.machine().clone()),
             target: facts,
@@ -170,6 +165,9 @@ impl Sweep {
 
     fn markdown(&self) -> String {
         let mut text = format!("## {}: {}\n\n", self.target.name, self.workload.name);
+        if let Some(warning) = self.target.build_warning() {
+            text += &format!("WARNING: {warning}\n\n");
+        }
         text += "| share of the peak | offered, records/s | acknowledged, records/s | p50 ms | p99 ms | \
              p99.9 ms | max ms | |\n";
         text += "|--:|--:|--:|--:|--:|--:|--:|--|";

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
-use file::{Fsync, SHIPPED, TargetFile};
+use file::{Fsync, SHIPPED, Start, TargetFile};
 pub(crate) use limits::Limits;
 pub(crate) use process::RunningBroker;
 
 use crate::failure::Failure;
 use crate::number::seconds;
+use crate::result::TargetFacts;
 
 pub(crate) mod client;
 pub(crate) mod directory;
@@ -72,13 +73,15 @@ pub(crate) fn main(args: Args) -> Result<(), Failure> {
 }
 
 /// A target as specified on the command line:
-/// `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME][,topic.KEY=VALUE]`. An external broker also accepts `bootstrap=HOST:PORT`, `pid=N` (`pid=N+N+N` for a cluster), `data=DIR` and `version=V`.
+/// `NAME-OR-PATH[,fsync=...][,label=...][,run-in=TIME][,topic.KEY=VALUE]`. An external broker also accepts
+/// `bootstrap=HOST:PORT`, `pid=N` (`pid=N+N+N` for a cluster), `data=DIR`, `version=V` and `profile=NAME`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Target {
     pub(crate) label: String,
     pub(crate) file: TargetFile,
     pub(crate) fsync: Fsync,
-    pub(crate) version: Option<String>,
+    version: Option<String>,
+    build_profile: Option<String>,
     /// Seconds of warm-up load before the first run, after which the broker is reused for all runs. With
     /// `None`, each run gets a fresh broker.
     pub(crate) run_in_s: Option<f64>,
@@ -106,6 +109,7 @@ impl Target {
             label: file.name.clone(),
             fsync: file.fsync,
             version: None,
+            build_profile: None,
             run_in_s: None,
             topic_config: BTreeMap::new(),
             bootstrap: None,
@@ -129,7 +133,7 @@ impl Target {
                 "label" if is_name(value) => value.clone_into(&mut target.label),
                 "label" => return Err(invalid("a label may contain only letters, digits, `-`, `_` and `.`")),
                 "run-in" => target.run_in_s = Some(seconds(value).map_err(|why| invalid(&why))?),
-                "bootstrap" | "pid" | "data" | "version" if is_started => {
+                "bootstrap" | "pid" | "data" | "version" | "profile" if is_started => {
                     return Err(invalid("this key is only valid for an external broker"));
                 }
                 "bootstrap" => target.bootstrap = Some(value.to_owned()),
@@ -139,6 +143,7 @@ impl Target {
                 }
                 "data" => target.data = Some(PathBuf::from(value)),
                 "version" => target.version = Some(value.to_owned()),
+                "profile" => target.build_profile = Some(value.to_owned()),
                 _ => return Err(invalid(KNOWN_KEYS)),
             }
         }
@@ -147,7 +152,24 @@ impl Target {
         if target.version.is_none() {
             target.version = target.detect_version()?;
         }
+        if target.build_profile.is_none() {
+            target.build_profile = target.detect_build_profile()?;
+        }
+        if let Some(warning) = target.facts().build_warning() {
+            eprintln!("warning: {warning}");
+        }
         Ok(target)
+    }
+
+    /// The facts that are known before the broker is started.
+    pub(crate) fn facts(&self) -> TargetFacts {
+        TargetFacts {
+            name: self.label.clone(),
+            version: self.version.clone(),
+            build_profile: self.build_profile.clone(),
+            fsync: Some(self.fsync.name().to_owned()),
+            ..TargetFacts::default()
+        }
     }
 
     /// Parses several targets and makes their labels unique. A target may be compared with itself to measure
@@ -201,22 +223,34 @@ impl Target {
         if self.file.version_arguments.is_empty() {
             return Ok(jars::version_in_use(start).or_else(|| self.file.version.clone()));
         }
-        let command = process::find_command(start)?;
-        let mut version_command = Command::new(&command);
-        version_command.args(&self.file.version_arguments);
-        for variable in start.command_variable.iter().chain(&start.jars_variable) {
-            version_command.env_remove(variable);
-        }
-        let output = version_command.output();
-        let output = output
-            .map_err(|error| Failure::failed(format!("cannot start {}: {error}", command.display())))?;
-        let output = String::from_utf8_lossy(&output.stdout).into_owned();
+        let output = command_output(start, &self.file.version_arguments)?;
         // `name 1.2.3` or `1.2.3`
         Ok(output
             .split_whitespace()
             .find(|word| word.starts_with(|c: char| c.is_ascii_digit()))
             .map(str::to_owned))
     }
+
+    fn detect_build_profile(&self) -> Result<Option<String>, Failure> {
+        let arguments = &self.file.profile_arguments;
+        let Some(start) = self.file.start.as_ref().filter(|_| !arguments.is_empty()) else { return Ok(None) };
+        let output = command_output(start, arguments)?;
+        Ok(output.lines().find_map(|line| line.strip_prefix("Build profile: ")).map(str::to_owned))
+    }
+}
+
+/// Runs a target's command with `arguments` and returns its standard output.
+fn command_output(start: &Start, arguments: &[String]) -> Result<String, Failure> {
+    let path = process::find_command(start)?;
+    let mut command = Command::new(&path);
+    command.args(arguments);
+    for variable in start.command_variable.iter().chain(&start.jars_variable) {
+        command.env_remove(variable);
+    }
+    let output = command.output();
+    let output =
+        output.map_err(|error| Failure::failed(format!("cannot start {}: {error}", path.display())))?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Returns the limits of the targets, or an error if they differ.
@@ -231,7 +265,8 @@ pub(crate) fn same_limits(targets: &[Target], overrides: &Limits) -> Result<Limi
     }
 }
 
-const KNOWN_KEYS: &str = "known keys are fsync, label, run-in, topic.KEY, bootstrap, pid, data and version";
+const KNOWN_KEYS: &str =
+    "known keys are fsync, label, run-in, topic.KEY, bootstrap, pid, data, version and profile";
 
 fn is_name(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);

@@ -29,7 +29,11 @@ mod start;
     version,
     about = "A Kafka-compatible broker, built on thread-per-core and io_uring",
     propagate_version = true,
-    after_help = "Exit codes: 0 success, 1 failure, 2 usage error, 4 no broker could be reached."
+    // `millstream-bench` reads the build profile from this text.
+    after_help = concat!(
+        "Exit codes: 0 success, 1 failure, 2 usage error, 4 no broker could be reached.\n\nBuild profile: ",
+        env!("BUILD_PROFILE")
+    )
 )]
 struct Arguments {
     #[command(subcommand)]

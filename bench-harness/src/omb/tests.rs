@@ -1,6 +1,6 @@
 use super::*;
 
-const WORKLOAD: &str = "#\n# A licence.\n#\n\nname: 1 topic / 16 partitions # said shortly\n\ntopics: 2\npartitionsPerTopic: 16\n\
+const WORKLOAD: &str = "#\n# A licence.\n#\n\nname: 1 topic / 16 partitions # a comment\n\ntopics: 2\npartitionsPerTopic: 16\n\
     messageSize: 1024\npayloadFile: \"payload/payload-1Kb.data\"\nsubscriptionsPerTopic: 3\n\
     consumerPerSubscription: 1\nproducersPerTopic: 4\nproducerRate: 50000\nconsumerBacklogSizeGB: 0\n\
     testDurationMinutes: 15\n";

@@ -27,8 +27,8 @@ use crate::failure::Failure;
   millstream-bench raw disk /mnt/nvme --sizes 4096,1048576 --depths 1,32 --seconds 10 --output disk.json")]
 pub(crate) struct Args {
     /// A directory on the disk to measure; a temporary file is created in it
-    #[arg(default_value = ".")]
-    folder: PathBuf,
+    #[arg(default_value = ".", value_name = "DIR")]
+    directory: PathBuf,
     /// Write sizes in bytes, multiples of 4096
     #[arg(long, value_delimiter = ',', default_value = "4096,16384,65536,1048576", value_name = "BYTES,...")]
     sizes: Vec<usize>,
@@ -72,10 +72,10 @@ struct Row {
 
 pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     check(args)?;
-    let failed = |error: io::Error| Failure::failed(format!("{}: {error}", args.folder.display()));
+    let failed = |error: io::Error| Failure::failed(format!("{}: {error}", args.directory.display()));
     println!("{TITLE}");
     let mut rows = Vec::new();
-    let path = args.folder.join(format!("millstream-bench-{}.probe", std::process::id()));
+    let path = args.directory.join(format!("millstream-bench-{}.probe", std::process::id()));
     let probe =
         Probe { path: &path, bytes: args.file_mib << 20, time: Duration::from_secs_f64(args.seconds) };
     for case in cases(args) {
@@ -88,7 +88,7 @@ pub(crate) fn main(args: &Args) -> Result<(), Failure> {
     if rows.iter().any(|row| !row.registered) {
         println!("* {NOT_REGISTERED}");
     }
-    write_document(args.output.as_ref(), "raw-disk", &args.folder, &rows)
+    write_document(args.output.as_ref(), "raw-disk", &args.directory, &rows)
 }
 
 fn check(args: &Args) -> Result<(), Failure> {
@@ -293,7 +293,7 @@ mod tests {
 
     fn args(sizes: &[usize], depths: &[usize]) -> Args {
         Args {
-            folder: env!("CARGO_MANIFEST_DIR").into(),
+            directory: env!("CARGO_MANIFEST_DIR").into(),
             sizes: sizes.to_vec(),
             depths: depths.to_vec(),
             seconds: 0.05,

@@ -27,10 +27,12 @@ pub(super) struct Recovery {
 
 #[derive(Clone, Debug, Deserialize)]
 struct Round {
-    empty_answer_ms: f64,
+    #[serde(rename = "empty_answer_ms")]
+    empty_response_ms: f64,
     empty_first_ack_ms: f64,
     filled_bytes: u64,
-    killed_answer_ms: f64,
+    #[serde(rename = "killed_answer_ms")]
+    killed_response_ms: f64,
     killed_first_ack_ms: f64,
     killed_all_ack_ms: f64,
     lost: u64,
@@ -39,9 +41,9 @@ struct Round {
 type Time = fn(&Round) -> f64;
 
 const TIMES: &[(&str, Time)] = &[
-    ("empty: first response", |round| round.empty_answer_ms),
+    ("empty: first response", |round| round.empty_response_ms),
     ("empty: first ack", |round| round.empty_first_ack_ms),
-    ("killed: first response", |round| round.killed_answer_ms),
+    ("killed: first response", |round| round.killed_response_ms),
     ("killed: first ack", |round| round.killed_first_ack_ms),
     ("killed: all partitions", |round| round.killed_all_ack_ms),
 ];

@@ -111,14 +111,15 @@ impl Run {
     }
 }
 
-/// Caveats about the broker's environment: stolen CPU time and unenforced limits.
+/// Caveats about the broker's environment: a slow build, stolen CPU time and unenforced limits.
 pub(super) fn environment_remarks(target: &TargetFacts, all_cpus: Option<CpuUtilization>) -> Vec<String> {
     let stolen = all_cpus.filter(|cpus| cpus.steal >= STEAL_REMARK_MIN);
     let stolen = stolen
         .map(|cpus| format!("{:.1} % of all CPU time was stolen by other machines", cpus.steal * 100.0));
     let unenforced = target.limits.iter().filter(|limit| limit.applied.is_none());
-    let unenforced = unenforced.map(|limit| format!("limit of {} ({}) not enforced", limit.of, limit.asked));
-    stolen.into_iter().chain(unenforced).collect()
+    let unenforced =
+        unenforced.map(|limit| format!("limit of {} ({}) not enforced", limit.of, limit.requested));
+    target.build_warning().into_iter().chain(stolen).chain(unenforced).collect()
 }
 
 fn validity(result: &RunResult) -> Validity {

@@ -83,7 +83,7 @@ fn report(results: Vec<RunResult>) -> Report {
     let texts: Vec<(String, String)> = results
         .into_iter()
         .enumerate()
-        .map(|(at, result)| (format!("folder/{at}.json"), serde_json::to_string(&result).unwrap()))
+        .map(|(at, result)| (format!("directory/{at}.json"), serde_json::to_string(&result).unwrap()))
         .collect();
     let report = Report::of(&texts);
     assert_eq!(report.skipped, [""; 0]);

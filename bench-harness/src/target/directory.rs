@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     fn parent() -> PathBuf {
-        std::env::temp_dir().join(format!("millstream-bench-folders-{}", std::process::id()))
+        std::env::temp_dir().join(format!("millstream-bench-directories-{}", std::process::id()))
     }
 
     #[test]

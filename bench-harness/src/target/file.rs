@@ -24,6 +24,9 @@ pub(crate) struct TargetFile {
     pub(crate) version: Option<String>,
     #[serde(default)]
     pub(crate) version_arguments: Vec<String>,
+    /// Arguments that make the command print a line `Build profile: NAME`.
+    #[serde(default)]
+    pub(crate) profile_arguments: Vec<String>,
     pub(crate) fsync: Fsync,
     #[serde(default)]
     pub(crate) durability: Durability,
@@ -86,15 +89,16 @@ pub(crate) struct Start {
     /// correctly.
     #[serde(default)]
     pub(crate) version_jar: Option<String>,
-    #[serde(default = "seconds_60")]
-    pub(crate) ready_patience_s: f64,
+    #[serde(default = "seconds_60", alias = "ready_patience_s")]
+    pub(crate) ready_timeout_s: f64,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Stop {
     /// The time from SIGTERM until the broker is killed.
-    pub(crate) patience_s: f64,
+    #[serde(alias = "patience_s")]
+    pub(crate) timeout_s: f64,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -162,8 +166,8 @@ impl TargetFile {
             return Err("start.prepare has an empty command".into());
         }
         for (key, value) in [
-            ("start.ready_patience_s", self.start.as_ref().map_or(1.0, |start| start.ready_patience_s)),
-            ("stop.patience_s", self.stop.patience_s),
+            ("start.ready_timeout_s", self.start.as_ref().map_or(1.0, |start| start.ready_timeout_s)),
+            ("stop.timeout_s", self.stop.timeout_s),
         ] {
             if !(0.0..=86_400.0).contains(&value) {
                 return Err(format!("{key} = {value}: must be 0 to 86400 seconds"));
@@ -214,7 +218,7 @@ impl Fsync {
 
 impl Default for Stop {
     fn default() -> Self {
-        Self { patience_s: 30.0 }
+        Self { timeout_s: 30.0 }
     }
 }
 
@@ -308,8 +312,8 @@ mod tests {
             ("name = \"a b\"\nfsync = \"os\"\n", "may contain only"),
             ("name = \"x\"\nfsync = \"sometimes\"\n", "sometimes"),
             (
-                "name = \"x\"\nfsync = \"os\"\n[start]\ncommand = \"y\"\narguments = [\"{folder}\"]\n",
-                "{folder}",
+                "name = \"x\"\nfsync = \"os\"\n[start]\ncommand = \"y\"\narguments = [\"{directory}\"]\n",
+                "{directory}",
             ),
             (
                 "name = \"x\"\nfsync = \"os\"\n[start]\ncommand = \"y\"\narguments = [\"{durability}\"]\n",

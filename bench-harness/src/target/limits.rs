@@ -95,12 +95,16 @@ pub(crate) fn spawn_under<T>(
     let before = sched_getaffinity(None)?;
     if let (Some(cpus), Some(requested)) = (&cpus, &limits.cpus) {
         let how = set_cpus(cpus).map(|()| "affinity".to_owned());
-        applied.limits.push(Limit { of: "cpus".into(), asked: requested.clone(), applied: how });
+        applied.limits.push(Limit { of: "cpus".into(), requested: requested.clone(), applied: how });
     }
     let files = getrlimit(Resource::Nofile);
     if let Some(requested) = limits.open_files {
         let how = set_open_files(requested, files).map(|()| "RLIMIT_NOFILE".to_owned());
-        applied.limits.push(Limit { of: "open-files".into(), asked: requested.to_string(), applied: how });
+        applied.limits.push(Limit {
+            of: "open-files".into(),
+            requested: requested.to_string(),
+            applied: how,
+        });
     }
     let spawned = spawn();
     // Restore this process's settings. Neither call can fail, because both values were allowed before.
@@ -109,7 +113,7 @@ pub(crate) fn spawn_under<T>(
     let spawned = spawned?;
     if let Some(mib) = limits.memory_mib {
         let how = limit_memory(pid_of(&spawned), mib << 20, &mut applied);
-        applied.limits.push(Limit { of: "memory".into(), asked: format!("{mib} MiB"), applied: how });
+        applied.limits.push(Limit { of: "memory".into(), requested: format!("{mib} MiB"), applied: how });
     }
     Ok((spawned, applied))
 }

@@ -44,13 +44,7 @@ struct BrokerProcess {
 impl RunningBroker {
     /// Starts the broker in a fresh directory, or attaches to an external one. Returns once it responds.
     pub(crate) fn start(target: &Target, limits: &Limits, paths: &BrokerPaths) -> Result<Self, Failure> {
-        let facts = TargetFacts {
-            name: target.label.clone(),
-            version: target.version.clone(),
-            fsync: Some(target.fsync.name().to_owned()),
-            ..TargetFacts::default()
-        };
-        let mut running = Self { target: target.clone(), facts, process: None };
+        let mut running = Self { target: target.clone(), facts: target.facts(), process: None };
         match &target.file.start {
             None => running.attach()?,
             Some(start) => {
@@ -133,7 +127,7 @@ impl RunningBroker {
         self.facts.limits.clone_from(&applied.limits);
         process.child = Some(child);
         process.applied = applied;
-        let timeout = Duration::from_secs_f64(start.ready_patience_s);
+        let timeout = Duration::from_secs_f64(start.ready_timeout_s);
         process
             .wait_until_ready(started, timeout)
             .map_err(|why| Failure::failed(format!("{label} {why}")))?;
@@ -195,7 +189,7 @@ impl RunningBroker {
     /// Stops the broker with SIGTERM, kills it after the stop timeout, and deletes its directory.
     pub(crate) fn stop(mut self) -> Result<(), Failure> {
         let Some(mut process) = self.process.take() else { return Ok(()) };
-        let timeout = Duration::from_secs_f64(self.target.file.stop.patience_s);
+        let timeout = Duration::from_secs_f64(self.target.file.stop.timeout_s);
         let stopped =
             process.stop(timeout).map_err(|why| Failure::failed(format!("{} {why}", self.facts.name)));
         let wiped = process.directory.wipe();

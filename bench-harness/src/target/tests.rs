@@ -114,7 +114,7 @@ fn failed_start_is_reported_with_the_log_tail() {
     let scratch = scratch("silent");
     let mut target = fake("", "");
     let start = target.file.start.as_mut().unwrap();
-    (start.command, start.arguments, start.ready_patience_s) = ("sleep".into(), vec!["60".into()], 0.2);
+    (start.command, start.arguments, start.ready_timeout_s) = ("sleep".into(), vec!["60".into()], 0.2);
     let Err(Failure::Failed(why)) = RunningBroker::start(&target, &Limits::default(), &paths(&scratch))
     else {
         panic!("the start must time out")
@@ -142,6 +142,25 @@ fn external_target_needs_a_reachable_address() {
     };
     assert!(why.contains("bootstrap=HOST:PORT"), "{why}");
     fs::remove_dir_all(scratch).unwrap();
+}
+
+#[test]
+fn build_other_than_dist_is_flagged() {
+    let facts = |output: &str| {
+        let path = scratch("profile").join("echo.toml");
+        let head = format!("name = \"echo\"\nfsync = \"os\"\nprofile_arguments = [{output:?}]\n");
+        fs::write(&path, head + "[start]\ncommand = \"echo\"\n").unwrap();
+        let target = Target::parse(path.to_str().unwrap());
+        fs::remove_dir_all(path.parent().unwrap()).unwrap();
+        target.unwrap().facts()
+    };
+    let release = facts("Usage\nBuild profile: release");
+    assert_eq!(release.title(), "echo (release build, not dist), fsync: os");
+    assert!(release.build_warning().unwrap().contains("--profile dist"));
+    for output in ["Build profile: dist", "a version that reports no profile"] {
+        let facts = facts(output);
+        assert_eq!((facts.title().as_str(), facts.build_warning()), ("echo, fsync: os", None));
+    }
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn document(findings: &GroupsResult, machine: serde_json::Value) -> String {
 }
 
 fn named(texts: impl IntoIterator<Item = String>) -> Vec<(String, String)> {
-    texts.into_iter().enumerate().map(|(at, text)| (format!("folder/g{at:02}.json"), text)).collect()
+    texts.into_iter().enumerate().map(|(at, text)| (format!("directory/g{at:02}.json"), text)).collect()
 }
 
 fn report(all: &[GroupsResult]) -> Report {
@@ -194,7 +194,11 @@ fn loads_match_their_host_with_or_without_disk_facts() {
     let report = Report::of(&texts);
     let counts: Vec<usize> = report.machines.iter().map(|machine| machine.groups.len()).collect();
     assert_eq!(counts, [2, 1]);
-    assert!(report.skipped[0].starts_with("folder/g03.json: not a result of groups"), "{:?}", report.skipped);
+    assert!(
+        report.skipped[0].starts_with("directory/g03.json: not a result of groups"),
+        "{:?}",
+        report.skipped
+    );
     let newer = document(&found, machine("A CPU")).replacen("\"format\":1", "\"format\":99", 1);
     assert!(Report::of(&named([newer])).skipped[0].contains("format 99; this program reads"));
 }
