@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Three Millstream brokers on this machine, with a controller of Apache Kafka: a cluster to try things on. Ctrl-C ends it; started again, it goes on.
+# Runs a local test cluster: Millstream brokers with Apache Kafka's controller. Ctrl-C stops it, and the next
+# start reuses its data.
 #
-#   deploy/cluster.sh [DIR [BROKERS]]      ./millstream-cluster and 3 if not said
+#   deploy/cluster.sh [DIR [BROKERS]]    by default ./millstream-cluster and 3
 #
-# Brokers listen on 127.0.0.1:19092, 29092, 39092 and so on, the controller on 19093. Needs Java 17 and Apache Kafka 4.0 or newer: KAFKA_HOME names the folder
-# it was unpacked to; without it the jars are fetched by Maven. MILLSTREAM_BIN is the broker if not the release build of this checkout.
+# Brokers listen on 127.0.0.1:19092, 29092, 39092 and so on, and the controller on 19093. Needs Java 17 and
+# Apache Kafka 4.0 or newer, from KAFKA_HOME or downloaded with Maven. MILLSTREAM_BIN is the broker binary, by
+# default a release build of this checkout.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 dir=${1:-millstream-cluster} brokers=${2:-3}
@@ -41,7 +43,7 @@ PROPERTIES
 pids=()
 end() {
   trap '' INT TERM HUP
-  # Brokers first: they hand over what they lead.
+  # Stop the brokers first, because their controlled shutdown needs the controller.
   [ ${#pids[@]} -lt 2 ] || kill "${pids[@]:1}" 2> /dev/null || true
   [ ${#pids[@]} -lt 2 ] || wait "${pids[@]:1}" 2> /dev/null || true
   [ ${#pids[@]} = 0 ] || kill "${pids[0]}" 2> /dev/null || true
@@ -56,7 +58,8 @@ if [ ! -f "$dir/100/meta.properties" ]; then
     { tail -5 "$dir/100.log" >&2; exit 1; }
 fi
 cluster=$(sed -n 's/^cluster.id=//p' "$dir/100/meta.properties")
-# In sessions of their own, nodes do not hear Ctrl-C: with `end` it would be two signals, and the second stops a broker at once.
+# With setsid, the nodes do not receive Ctrl-C. They would otherwise get a second signal from `end`, which
+# stops a broker immediately.
 setsid "${kafka[@]}" kafka.Kafka "$dir/100.properties" >> "$dir/100.log" 2>&1 < /dev/null &
 pids+=($!)
 for node in $(seq "$brokers"); do
@@ -75,8 +78,8 @@ done
 echo "$brokers brokers are there, at 127.0.0.1:$(seq -s 9092,127.0.0.1: "$brokers")9092. Their logs and data are in $dir."
 echo "Try:  $millstream topic create orders --partitions 6 --bootstrap 127.0.0.1:19092"
 echo "      $millstream cluster status --bootstrap 127.0.0.1:19092"
-echo "Lose broker $brokers:  kill -9 ${pids[brokers]}"
-echo "Have it back:   $millstream start --config $dir/$brokers.properties"
+echo "Kill broker $brokers:  kill -9 ${pids[brokers]}"
+echo "Restart it:     $millstream start --config $dir/$brokers.properties"
 wait "${pids[0]}" || true
-echo "the controller has ended: see $dir/100.log" >&2
+echo "the controller has exited: see $dir/100.log" >&2
 exit 1

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints what the binary contains of others, and under which terms: each text once, below the crates that it is for."""
+"""Prints the third-party crates in the binary, and each distinct license text with the crates that use it."""
 import collections
 import json
 import pathlib
@@ -10,10 +10,10 @@ def cargo(*arguments):
     return subprocess.run(["cargo", *arguments, "--locked"], check=True, capture_output=True, text=True).stdout
 
 
-def texts(folder):
-    """A crate's licence files; older crates have none and only name their licence."""
+def texts(directory):
+    """A crate's license files. Some older crates have none and only name their license."""
     names = ("license", "licence", "copying", "copyright", "notice")
-    files = sorted(path for path in folder.iterdir() if path.is_file() and path.name.lower().startswith(names))
+    files = sorted(path for path in directory.iterdir() if path.is_file() and path.name.lower().startswith(names))
     return [path.read_text(errors="replace").strip() for path in files]
 
 

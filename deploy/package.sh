@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Builds what other machines install.   package.sh [DIR]     writes the Debian package and the tarball to DIR (target/package)
+# Builds the Debian package, the tarball and the contents of the container image.
 #
-# MILLSTREAM_BIN   packed into both; otherwise two are built, of which the tarball's is static
+#   package.sh [DIR]    writes them to DIR (target/package)
 #
-# Needs Debian's dpkg-dev, debhelper and ca-certificates.
+# Builds two binaries with the `dist` profile, a static one for the tarball and a dynamic one for the package.
+# With MILLSTREAM_BIN, that binary is used for both. Needs Debian's dpkg-dev, debhelper and ca-certificates.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/.."
@@ -11,11 +12,11 @@ mkdir -p "${1:-target/package}"
 out=$(cd "${1:-target/package}" && pwd)
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
 machine=$(uname -m)
-# The same commit gives the same files.
+# Makes the output reproducible.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 export SOURCE_DATE_EPOCH
 
-# lay_out BINARY DIR     everything, as it comes below /usr or /usr/local
+# lay_out BINARY DIR    Creates the tree that is installed under /usr or /usr/local.
 lay_out() {
   local share=$2/share
   rm -rf "$2"
@@ -32,7 +33,7 @@ lay_out() {
   install -m644 "$licenses" "$share/doc/millstream/third-party-licenses"
 }
 
-# Debian's tools want a folder `debian` among what they pack.
+# Debian's tools need a directory `debian` in the tree.
 debian_package() {
   local work=$out/deb/millstream
   lay_out "$1" "$work"
@@ -40,7 +41,7 @@ debian_package() {
   cp "$here/millstream.service" "$work/debian/millstream.service"
   cp "$here/sysusers.conf" "$work/debian/millstream.sysusers"
   cp "$here/broker.toml" "$work/"
-  # Debian has the text of this licence, and the configuration under /etc.
+  # Debian ships this license itself, and the configuration belongs under /etc.
   rm "$work/share/doc/millstream/"{LICENSE,broker.toml}
   printf 'millstream (%s) stable; urgency=medium\n\n  * Release %s.\n\n -- %s  %s\n' "$version" "$version" \
     "$(sed -n 's/^Maintainer: //p' "$here/debian/control")" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" > "$work/debian/changelog"
@@ -53,7 +54,7 @@ tarball() {
   local name=millstream-$version-$machine-linux
   lay_out "$1" "$out/$name"
   tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
-  # The container's image is made of it.
+  # The container image is built from the same tree.
   rm -rf "$out/image" && mv "$out/$name" "$out/image"
   mkdir "$out/image/empty"
   # Mozilla's, not this machine's bundle, which may hold private CAs.
@@ -63,10 +64,11 @@ tarball() {
 licenses=$(mktemp)
 trap 'rm -f "$licenses"' EXIT
 python3 "$here/licenses.py" > "$licenses"
-binary=${MILLSTREAM_BIN:-target/release/millstream}
-# Order: what is built last stays in target/release. With glibc, because the reactor does not build for musl.
-[ -n "${MILLSTREAM_BIN:-}" ] || cargo rustc --release --locked -p broker --bin millstream -- -C target-feature=+crt-static
+binary=${MILLSTREAM_BIN:-${CARGO_TARGET_DIR:-target}/dist/millstream}
+# Order: both builds write the same file. The static one uses glibc, because the reactor does not build for
+# musl.
+[ -n "${MILLSTREAM_BIN:-}" ] || cargo rustc --profile dist --locked -p broker --bin millstream -- -C target-feature=+crt-static
 tarball "$binary"
-[ -n "${MILLSTREAM_BIN:-}" ] || cargo build --release --locked -p broker
+[ -n "${MILLSTREAM_BIN:-}" ] || cargo build --profile dist --locked -p broker
 debian_package "$binary"
 ls "$out"/*.deb "$out"/*.tar.gz

@@ -1,6 +1,6 @@
-# A broker for development: other containers find it as broker:9092, this machine as localhost:9094.
+# A broker for development. Other containers reach it at broker:9092, and the host at localhost:9094.
 #   deploy/package.sh && docker compose -f deploy/container/compose.yaml up
-# With `--profile monitoring` also Prometheus on localhost:9090, and Grafana with the dashboards on localhost:3000.
+# `--profile monitoring` adds Prometheus on localhost:9090, and Grafana with the dashboards on localhost:3000.
 name: millstream
 services:
   broker:
@@ -9,11 +9,12 @@ services:
       context: ../../target/package/image
       dockerfile: ../../../deploy/container/Containerfile
     environment:
-      # Clients are told the address of the listener that they came by, so each side needs one of its own.
+      # The broker advertises the address of the listener that a client used, so each network needs its own
+      # listener.
       MILLSTREAM_LISTENERS: PLAINTEXT://:9092,HOST://:9094
       MILLSTREAM_ADVERTISED_LISTENERS: PLAINTEXT://broker:9092,HOST://localhost:9094
       MILLSTREAM_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
-    # No login is configured, so the ports are open to this machine alone.
+    # Authentication is off, so the ports are published on loopback only.
     ports: ["127.0.0.1:9094:9094", "127.0.0.1:9644:9644"]
     volumes: ["data:/var/lib/millstream"]
     healthcheck:
@@ -22,7 +23,8 @@ services:
       start_period: 1m
     read_only: true
     cap_drop: [ALL]
-    # The runtime's own profile forbids io_uring. The broker runs without it, too, and slower.
+    # The runtime's default seccomp profile blocks io_uring. The broker would then run on epoll, which is
+    # slower.
     security_opt: ["no-new-privileges:true", "seccomp=seccomp.json"]
     ulimits: {memlock: -1, nofile: 1048576}
     # More than shutdown_timeout_ms.

@@ -1,4 +1,4 @@
-# One broker: where clients find it, what it runs with, and its disk.
+# A single broker, with its service, configuration and volume.
 #   kubectl apply -f deploy/kubernetes/local-nvme.yaml -f deploy/kubernetes/millstream.yaml
 apiVersion: v1
 kind: ConfigMap
@@ -12,7 +12,7 @@ data:
     log.dirs = "/var/lib/millstream/data"
     http_listen = ":9644"
 ---
-# Gives the pod a name of its own, millstream-0.millstream, which clients are told.
+# Gives the pod a stable name, millstream-0.millstream, which the broker advertises.
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,8 +25,8 @@ spec:
     - {name: kafka, port: 9092}
     - {name: http, port: 9644}
 ---
-# There is no second broker that could take over, so no drain may evict this one unasked. When its clients can do without it for a
-# while: kubectl delete pod millstream-0
+# No other broker could take over, so a node drain must not evict this one. When its clients can tolerate the
+# downtime, run: kubectl delete pod millstream-0
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -44,7 +44,7 @@ metadata:
   labels: {app.kubernetes.io/name: millstream}
 spec:
   serviceName: millstream
-  # More would be clusters of their own: brokers of one cluster need separate controllers.
+  # Additional replicas would be separate clusters, because a multi-broker cluster needs separate controllers.
   replicas: 1
   selector:
     matchLabels: {app.kubernetes.io/name: millstream}
@@ -55,19 +55,21 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9644"
     spec:
-      # Otherwise the service's address comes as MILLSTREAM_PORT and the like, and the broker warns that these are no settings.
+      # Otherwise Kubernetes sets variables such as MILLSTREAM_PORT, which the broker reports as unknown
+      # settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # More than shutdown_timeout_ms: a stop in order makes the next start fast.
+      # More than shutdown_timeout_ms, because a clean shutdown makes the next start fast.
       terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        # Not all files of a large disk are looked at before each start.
+        # Avoids walking every file of a large volume before each start.
         fsGroupChangePolicy: OnRootMismatch
-        # Without io_uring. For it copy deploy/container/seccomp.json to /var/lib/kubelet/seccomp/millstream.json on each node, and say
+        # This profile blocks io_uring. To allow it, copy deploy/container/seccomp.json to
+        # /var/lib/kubelet/seccomp/millstream.json on each node, and use:
         # {type: Localhost, localhostProfile: millstream.json}
         seccompProfile: {type: RuntimeDefault}
       containers:
@@ -84,7 +86,8 @@ spec:
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: http, containerPort: 9644}
-          # Whole CPUs, and limits that equal the requests: a node with the static CPU policy then gives them to this pod alone.
+          # With integer CPUs and limits equal to the requests, the static CPU manager policy grants exclusive
+          # CPUs.
           resources:
             requests: {cpu: "2", memory: 4Gi}
             limits: {cpu: "2", memory: 4Gi}
@@ -92,13 +95,15 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          # HTTP is there when clients can come. After a crash that may take a while: an hour, before it is begun anew.
+          # HTTP is served once the broker accepts clients. Crash recovery gets an hour before the pod is
+          # restarted.
           startupProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
             timeoutSeconds: 6
             failureThreshold: 1800
-          # A core that does not answer within five seconds is told; one that does not for a minute is stuck.
+          # /livez fails if a core does not respond within five seconds. After a minute, the core counts as
+          # stuck.
           livenessProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10

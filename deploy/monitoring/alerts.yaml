@@ -1,5 +1,5 @@
-# When somebody has to look after a broker. What each alert means, and what to do: runbooks.md, under the alert's name.
-# `critical`: clients cannot work, or soon will not. `warning`: it can wait for the morning.
+# Alerts for Millstream brokers. runbooks.md explains each one under its name.
+# `critical`: clients are affected, or soon will be. `warning`: can wait until the morning.
 groups:
   - name: millstream
     rules:
@@ -8,22 +8,22 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
 
-      # /metrics waits five seconds for a core that does not answer, and then goes on without it.
+      # /metrics waits five seconds for an unresponsive core, and then omits it.
       - alert: MillstreamCoreStuck
         expr: scrape_duration_seconds{job="millstream"} >= 5
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: a core does not answer, and its partitions are not served"
+          summary: "{{ $labels.instance }}: a core does not respond, and its partitions are not served"
 
       - alert: MillstreamDiskFull
         expr: max by (instance) (millstream_disk_full) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: no room is left, and records are refused"
+          summary: "{{ $labels.instance }}: a disk is full, and produce requests are rejected"
 
       - alert: MillstreamPartitionsOffline
         expr: sum by (instance) (millstream_offline_partitions) > 0
@@ -37,15 +37,15 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} partitions have too few replicas in sync, and refuse acks=all"
+          summary: "{{ $labels.instance }}: {{ $value }} partitions are below min.insync.replicas and reject acks=all"
 
-      # A broker that is restarted is back by then.
+      # Long enough for a restarted broker to catch up.
       - alert: MillstreamUnderReplicated
         expr: sum by (instance) (millstream_under_replicated_partitions) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: of {{ $value }} partitions not all replicas are in sync"
+          summary: "{{ $labels.instance }}: {{ $value }} partitions are under-replicated"
 
       - alert: MillstreamReplicasStuck
         expr: sum by (instance) (millstream_stuck_replicas) > 0
@@ -54,13 +54,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} replicas cannot fetch from their leaders"
 
-      # Half a second is a hundred times what a sound disk takes.
+      # Half a second is a hundred times the latency of a healthy disk.
       - alert: MillstreamDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(millstream_flush_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: one write in a hundred takes {{ $value | humanizeDuration }} to be on stable storage"
+          summary: "{{ $labels.instance }}: the p99 latency of durable writes is {{ $value | humanizeDuration }}"
 
       - alert: MillstreamGroupStopped
         expr: |
@@ -69,9 +69,9 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} has {{ $value }} records of {{ $labels.topic }} before it, and reads none"
+          summary: "{{ $labels.group }} has a lag of {{ $value }} records on {{ $labels.topic }} and commits no offsets"
 
-      # At its best in the last half hour further from the end than at its worst an hour before.
+      # The lowest lag of the last half hour exceeds the highest lag of the same period an hour earlier.
       - alert: MillstreamGroupFallsBehind
         expr: |
           sum by (instance, group, topic) (min_over_time(millstream_group_lag[30m]))
@@ -87,7 +87,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: groups wait for {{ $value }} partitions of __consumer_offsets to be read"
+          summary: "{{ $labels.instance }}: groups wait for {{ $value }} partitions of __consumer_offsets to load"
 
       - alert: MillstreamCompactionFailed
         expr: sum by (instance) (millstream_cleaner_failed_logs) > 0
@@ -107,4 +107,4 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} closes connections of clients that have too many"
+          summary: "{{ $labels.instance }} refuses connections above a connection limit"

@@ -1,4 +1,4 @@
-# What Prometheus scrapes, and the rules that it looks after. Name your brokers in `targets`; the rules and dashboards want this job's name.
+# List your brokers in `targets`. The alerts and dashboards depend on this job name.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

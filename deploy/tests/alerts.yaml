@@ -1,4 +1,4 @@
-# Each alert fires when it should, and only then: `promtool test rules`. Broker a is well, and b has everything that there is to have.
+# Tests for `promtool test rules`. Broker a is healthy, and broker b triggers every alert.
 rule_files: [../monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:
@@ -26,7 +26,7 @@ tests:
       - {series: 'millstream_flush_seconds_bucket{instance="b", core="0", le="0.5"}', values: 0x480}
       - {series: 'millstream_flush_seconds_bucket{instance="b", core="0", le="1.0"}', values: 0+100x480}
       - {series: 'millstream_flush_seconds_bucket{instance="b", core="0", le="+Inf"}', values: 0+100x480}
-      # One is at the end and has nothing to do, one has work and does it, one has stopped, one is too slow.
+      # Four groups: one is caught up, one keeps up, one has stopped, and one is too slow.
       - {series: 'millstream_group_lag{instance="a", group="idle", topic="t", partition="0"}', values: 0x480}
       - {series: 'millstream_group_committed_offset{instance="a", group="idle", topic="t", partition="0"}', values: 50x480}
       - {series: 'millstream_group_lag{instance="a", group="busy", topic="t", partition="0"}', values: 70x480}
@@ -51,19 +51,19 @@ tests:
         eval_time: 62m
         exp_alerts:
           - exp_labels: {job: millstream, instance: b, severity: critical}
-            exp_annotations: {summary: b does not answer}
+            exp_annotations: {summary: b does not respond}
       - {alertname: MillstreamCoreStuck, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamCoreStuck
         eval_time: 62m
         exp_alerts:
           - exp_labels: {job: millstream, instance: b, severity: critical}
-            exp_annotations: {summary: "b: a core does not answer, and its partitions are not served"}
+            exp_annotations: {summary: "b: a core does not respond, and its partitions are not served"}
       - {alertname: MillstreamDiskFull, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamDiskFull
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: no room is left, and records are refused"}
+            exp_annotations: {summary: "b: a disk is full, and produce requests are rejected"}
       - {alertname: MillstreamPartitionsOffline, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamPartitionsOffline
         eval_time: 62m
@@ -75,13 +75,13 @@ tests:
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: 2 partitions have too few replicas in sync, and refuse acks=all"}
+            exp_annotations: {summary: "b: 2 partitions are below min.insync.replicas and reject acks=all"}
       - {alertname: MillstreamUnderReplicated, eval_time: 68m, exp_alerts: []}
       - alertname: MillstreamUnderReplicated
         eval_time: 72m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: of 4 partitions not all replicas are in sync"}
+            exp_annotations: {summary: "b: 4 partitions are under-replicated"}
       - {alertname: MillstreamReplicasStuck, eval_time: 62m, exp_alerts: []}
       - alertname: MillstreamReplicasStuck
         eval_time: 67m
@@ -93,13 +93,13 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: "b: one write in a hundred takes 995ms to be on stable storage"}
+            exp_annotations: {summary: "b: the p99 latency of durable writes is 995ms"}
       - {alertname: MillstreamGroupStopped, eval_time: 14m, exp_alerts: []}
       - alertname: MillstreamGroupStopped
         eval_time: 7h
         exp_alerts:
           - exp_labels: {instance: b, group: gone, topic: t, severity: warning}
-            exp_annotations: {summary: "gone has 10 records of t before it, and reads none"}
+            exp_annotations: {summary: "gone has a lag of 10 records on t and commits no offsets"}
       - {alertname: MillstreamGroupFallsBehind, eval_time: 1h, exp_alerts: []}
       - alertname: MillstreamGroupFallsBehind
         eval_time: 7h
@@ -111,7 +111,7 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
-            exp_annotations: {summary: "b: groups wait for 5 partitions of __consumer_offsets to be read"}
+            exp_annotations: {summary: "b: groups wait for 5 partitions of __consumer_offsets to load"}
       - {alertname: MillstreamCompactionFailed, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamCompactionFailed
         eval_time: 60m
@@ -129,4 +129,4 @@ tests:
         eval_time: 70m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
-            exp_annotations: {summary: b closes connections of clients that have too many}
+            exp_annotations: {summary: b refuses connections above a connection limit}

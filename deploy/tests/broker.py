@@ -1,4 +1,4 @@
-"""The binary under test: as a broker on a folder of its own, and as a command."""
+"""Runs the binary under test, as a broker in a temporary directory or as a command."""
 import os
 import pathlib
 import shutil
@@ -11,9 +11,9 @@ import urllib.error
 import urllib.request
 
 BINARY = os.environ["MILLSTREAM_BIN"]
-# Variables that begin so are settings to the broker.
+# The broker would read MILLSTREAM_ variables as settings.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("MILLSTREAM_")}
-PATIENCE_S = 30
+TIMEOUT_S = 30
 
 
 def free_port():
@@ -27,22 +27,22 @@ def free_port():
     raise AssertionError("all ports from 31000 to 31999 are taken")
 
 
-def until(holds, what):
-    """Waits until it does, and gives back what it was."""
-    end = time.monotonic() + PATIENCE_S
+def until(condition, what):
+    """Waits until `condition` returns a true value, and returns that value."""
+    end = time.monotonic() + TIMEOUT_S
     while time.monotonic() < end:
-        found = holds()
+        found = condition()
         if found:
             return found
         time.sleep(0.05)
-    raise AssertionError(f"not within {PATIENCE_S} s: {what}")
+    raise AssertionError(f"not within {TIMEOUT_S} s: {what}")
 
 
-def get(url, timeout=PATIENCE_S):
-    """Status and text of a page; none if nobody listens."""
+def get(url, timeout=TIMEOUT_S):
+    """Returns the status and body of a page. The status is None if the connection fails."""
     try:
-        with urllib.request.urlopen(url, timeout=timeout) as answer:
-            return answer.status, answer.read().decode()
+        with urllib.request.urlopen(url, timeout=timeout) as response:
+            return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
     except OSError:
@@ -50,14 +50,14 @@ def get(url, timeout=PATIENCE_S):
 
 
 class Broker:
-    """Runs until its `with` ends."""
+    """A broker that runs for the duration of a `with` block."""
 
     def __init__(self, *arguments, listen=True, environment=None, command=(BINARY,)):
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="broker-"))
+        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="broker-"))
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
-        self.log = self.folder / "log"
-        options = ["start", "--data-dir", str(self.folder / "data"), "--http", "127.0.0.1:0", "--set", "pinning=off"]
+        self.log = self.directory / "log"
+        options = ["start", "--data-dir", str(self.directory / "data"), "--http", "127.0.0.1:0", "--set", "pinning=off"]
         if listen:
             options += ["--listen", self.address]
         with open(self.log, "w") as log:
@@ -72,32 +72,32 @@ class Broker:
         return self
 
     def _http(self):
-        """Said when clients can come."""
+        """Returns the HTTP address from the startup banner, once the broker accepts clients."""
         if self.process.poll() is not None:
-            raise AssertionError(f"ended with {self.process.returncode}: {self.said()[-600:]}")
-        lines = [line.split()[1] for line in self.said().splitlines() if line.startswith("  metrics ")]
-        return lines[0].removesuffix("/metrics") if lines and "\nTry:" in self.said() else None
+            raise AssertionError(f"exited with {self.process.returncode}: {self.output()[-600:]}")
+        lines = [line.split()[1] for line in self.output().splitlines() if line.startswith("  metrics ")]
+        return lines[0].removesuffix("/metrics") if lines and "\nTry:" in self.output() else None
 
     def __exit__(self, *_):
         if self.process.poll() is None:
             self.process.kill()
             self.process.wait()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
-    def said(self):
+    def output(self):
         return self.log.read_text()
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(PATIENCE_S)
+        return self.process.wait(TIMEOUT_S)
 
     def run(self, *arguments, stdin=""):
         return run(*arguments, "--bootstrap", self.address, stdin=stdin)
 
 
 def run(*arguments, stdin=""):
-    """What the command says; an error if it fails."""
-    done = subprocess.run([BINARY, *arguments], env=ENVIRONMENT, input=stdin, capture_output=True, text=True, timeout=2 * PATIENCE_S)
+    """Returns the command's output, or raises an error if it fails."""
+    done = subprocess.run([BINARY, *arguments], env=ENVIRONMENT, input=stdin, capture_output=True, text=True, timeout=2 * TIMEOUT_S)
     if done.returncode:
-        raise AssertionError(f"millstream {' '.join(arguments)} ended with {done.returncode}: {done.stdout[-300:]}{done.stderr[-300:]}")
+        raise AssertionError(f"millstream {' '.join(arguments)} exited with {done.returncode}: {done.stdout[-300:]}{done.stderr[-300:]}")
     return done.stdout

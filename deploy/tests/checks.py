@@ -1,4 +1,4 @@
-"""Promises are functions; their first line says what is promised. One line is printed for each."""
+"""Runs test functions and prints one line for each, named by the first line of its docstring."""
 import os
 import sys
 import time
@@ -6,17 +6,17 @@ import traceback
 
 
 class NotAllowed(Exception):
-    """Why this machine cannot show it."""
+    """The reason why a test cannot run on this host."""
 
 
-def check(client, *promises):
-    """Keeps all of them and ends the process: with 0 if none was broken."""
+def check(client, *tests):
+    """Runs all tests and exits, with status 0 if none failed."""
     failed = False
-    for promise in promises:
-        what, began = promise.__doc__.splitlines()[0].rstrip("."), time.monotonic()
+    for test in tests:
+        what, started = test.__doc__.splitlines()[0].rstrip("."), time.monotonic()
         try:
-            promise()
-            print(f"ok   {client}: {what} ({time.monotonic() - began:.1f} s)", flush=True)
+            test()
+            print(f"ok   {client}: {what} ({time.monotonic() - started:.1f} s)", flush=True)
         except NotAllowed as why:
             print(f"skip {client}: {what}: {why}", flush=True)
         except Exception as error:

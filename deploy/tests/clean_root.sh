@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Installs the package in a clean Debian, boots that, and looks at the service there.   clean_root.sh ROOT.tar PACKAGES
-# The tarball is unpacked there, too, as its users do.
+# Boots a clean Debian, and tests the package and the tarball in it: clean_root.sh ROOT.tar PACKAGES
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(mktemp -d)
@@ -15,17 +14,17 @@ cat > "$root/etc/systemd/system/installed.service" <<'UNIT'
 After=multi-user.target
 [Service]
 Type=oneshot
-ExecStart=/bin/bash -c '/installed.sh > /said 2>&1'
+ExecStart=/bin/bash -c '/installed.sh > /results 2>&1'
 ExecStopPost=/bin/systemctl --force --force poweroff
 UNIT
 mkdir -p "$root/etc/systemd/system/default.target.wants"
 ln -s ../installed.service "$root/etc/systemd/system/default.target.wants/"
-# Alone on a network of its own, so that the usual ports are free.
+# A private network keeps the default ports free.
 timeout -k 5 180 systemd-nspawn --quiet --register=no --keep-unit --private-network --directory="$root" --boot > "$root/console" 2>&1 || status=$?
-if [ -s "$root/said" ]; then
-  cat "$root/said"
-  # The last line: all was gone through.
-  grep -q '^done$' "$root/said"
+if [ -s "$root/results" ]; then
+  cat "$root/results"
+  # installed.sh prints this line after its last check.
+  grep -q '^done$' "$root/results"
 else
   echo "skip package: systemd does not start in a container here: $(tail -3 "$root/console" | tr '\r\n' '  ')"
 fi

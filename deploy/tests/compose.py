@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""The compose file: valid by the specification's own reader, what it mounts is there, and the broker runs with its settings.
+"""Validates the compose file with the reference parser, and runs a broker with its settings.
 
-usage: compose.py READER      READER is compose-go's command"""
+  compose.py PARSER    PARSER is compose-go's command
+"""
 import json
 import pathlib
 import subprocess
@@ -20,14 +21,14 @@ def read():
 
 
 def is_valid():
-    """The file is valid, and the files that it names are there."""
+    """The file is valid, and the files that it refers to exist."""
     services = read()["services"]
     assert set(services) == {"broker", "prometheus", "grafana"}
     build = services["broker"]["build"]
     files = [pathlib.Path(build["context"]) / build["dockerfile"]]
     files += [FILE.parent / it.removeprefix("seccomp=") for it in services["broker"]["security_opt"] if it.startswith("seccomp=")]
     files += [pathlib.Path(it["source"]) for service in services.values() for it in service.get("volumes", []) if it["type"] == "bind"]
-    # The context is made by package.sh, so the way there may be missing.
+    # package.sh creates the build context, so paths through it are normalized without resolving them.
     missing = [file for file in files if not pathlib.Path(*_normal(file)).exists()]
     assert len(files) == 4 and not missing, (files, missing)
 
@@ -39,10 +40,10 @@ def _normal(path):
     return parts
 
 
-def listeners_tell_their_own_address():
-    """Who comes from another container, and who from this machine, is told an address that he can reach."""
+def listeners_advertise_their_own_address():
+    """Containers and the host are each advertised an address that they can reach."""
     settings = read()["services"]["broker"]["environment"]
-    # Here both sides are this machine, and the usual ports may be taken.
+    # Both listeners are on this host, where the usual ports may be in use.
     with Broker() as other:
         inside, outside = free_port(), other.port
     for name, value in settings.items():
@@ -54,4 +55,4 @@ def listeners_tell_their_own_address():
             assert broker.run("consume", f"by-{port}", "-e") == "hello\n"
 
 
-check("compose", is_valid, listeners_tell_their_own_address)
+check("compose", is_valid, listeners_advertise_their_own_address)

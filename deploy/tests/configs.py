@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The configuration files that come along: each is accepted, and a broker serves records with it."""
+"""Checks that each shipped configuration file is valid, and that a broker serves records with it."""
 import pathlib
 
 from broker import Broker, run
@@ -8,16 +8,16 @@ from checks import check
 DEPLOY = pathlib.Path(__file__).parent.parent
 
 
-def promise(file):
-    def keep():
+def test_for(file):
+    def test():
         assert run("config", "check", str(file)) == f"{file} is fine\n"
         with Broker("--config", str(file)) as broker:
             broker.run("produce", "greetings", stdin="hello\n")
             assert broker.run("consume", "greetings", "-e") == "hello\n"
-            assert broker.stop() == 0, broker.said()
+            assert broker.stop() == 0, broker.output()
 
-    keep.__doc__ = f"{file.name} is accepted, and a broker serves records with it"
-    return keep
+    test.__doc__ = f"{file.name} is accepted, and a broker serves records with it"
+    return test
 
 
-check("configs", *(promise(file) for file in [DEPLOY / "broker.toml", *sorted((DEPLOY / "machines").glob("*.toml"))]))
+check("configs", *(test_for(file) for file in [DEPLOY / "broker.toml", *sorted((DEPLOY / "machines").glob("*.toml"))]))

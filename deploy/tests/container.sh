@@ -1,17 +1,20 @@
 #!/usr/bin/env bash
-# Builds the container's image and runs it with io_uring and without.   container.sh check SCRATCH | clean SCRATCH
+# Builds the container image, and runs it with and without io_uring.
+#
+#   container.sh check SCRATCH
+#   container.sh clean SCRATCH
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../../broker/tests/interop/checks.sh"
 client=container scratch=$2
-# Its images and containers are gone with the folder. runc, because crun wants cgroups of version 2.
+# Images and containers are stored in the scratch directory. Uses runc, because crun needs cgroups v2.
 podman() { command podman --runtime=runc --root "$scratch/podman/root" --runroot "$scratch/podman/run" --storage-driver=vfs --cgroup-manager=cgroupfs --events-backend=none "$@"; }
-# podman would raise what it may not where root is not all-powerful.
+# podman's default limits cannot be set where root lacks some capabilities.
 limits=(--ulimit=nofile=4096:4096 --ulimit=nproc=4096:4096)
 
 [ "$1" = check ] || { podman rm --all --force --time 0; exit; }
 
-# The binary under test may want a C library, which an image from scratch has not.
+# A dynamically linked binary needs its libraries, which an image from scratch lacks.
 builds() {
   local base=scratch
   if ldd "$MILLSTREAM_BIN" | grep -q '=>'; then
@@ -49,9 +52,9 @@ without_io_uring() {
 
 has_ca_certificates() { podman cp ring:/etc/ssl/certs/ca-certificates.crt "$scratch/ca.crt" && grep -q 'BEGIN CERTIFICATE' "$scratch/ca.crt"; }
 
-check "the image is built, and is not root's" builds
+check "the image is built, and does not run as root" builds
 why=$(podman run --rm --network=host "${limits[@]}" millstream --version 2>&1) || { echo "skip $client: no container runs here: $(tail -1 <<< "$why")"; exit $((failed > 0)); }
-check "it serves records on io_uring, with the profile that comes along" with_io_uring
+check "it serves records on io_uring, with the shipped seccomp profile" with_io_uring
 check "it has the certificates of public CAs" has_ca_certificates
 check "it serves records where io_uring is forbidden" without_io_uring
 exit $((failed > 0))

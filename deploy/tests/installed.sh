@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs in a clean Debian that has booted, as root: the package is installed, used, updated and removed.
+# Runs as root in a freshly booted Debian. Installs, uses, updates and removes the package.
 . /checks.sh
 client=package
 records() { millstream consume greetings -e; }
-until_it() { for _ in $(seq 200); do "$@" > /dev/null 2>&1 && return; sleep 0.1; done; echo "not in time: $*"; journalctl -u millstream -n 20 --no-pager; return 1; }
+eventually() { for _ in $(seq 200); do "$@" > /dev/null 2>&1 && return; sleep 0.1; done; echo "not in time: $*"; journalctl -u millstream -n 20 --no-pager; return 1; }
 main_pid() { systemctl show -p MainPID --value millstream; }
 restarts() { systemctl show -p NRestarts --value millstream; }
 restarted() { [ "$(restarts)" -gt "$1" ] && systemctl is-active millstream; }
@@ -12,18 +12,18 @@ installs() { dpkg -i /millstream.deb && systemctl is-active millstream; }
 
 serves() { echo hello | millstream produce greetings && [ "$(records)" = hello ]; }
 
-is_kept_in() {
+is_sandboxed() {
   [ "$(stat -c '%U %a' /var/lib/millstream)" = 'millstream 750' ] && [ "$(stat -c %U "/proc/$(main_pid)")" = millstream ] &&
     systemd-analyze security --no-pager --threshold=25 millstream
 }
 
-# The service's filter lets io_uring through, if anything here does.
+# The unit's system call filter must allow io_uring.
 uses_the_ring() { journalctl -u millstream --no-pager | grep 'reactor   ring'; }
 
 comes_back() {
   local before
   before=$(restarts)
-  systemctl kill -s KILL millstream && until_it restarted "$before" && [ "$(records)" = hello ]
+  systemctl kill -s KILL millstream && eventually restarted "$before" && [ "$(records)" = hello ]
 }
 
 has_marker() { echo more | millstream produce small && [ -d /var/lib/millstream/run-millstream-recover-first ]; }
@@ -32,20 +32,20 @@ has_marker() { echo more | millstream produce small && [ -d /var/lib/millstream/
 is_recovered() {
   local drop_in=/run/systemd/system/millstream.service.d/once.conf count
   mkdir -p "${drop_in%/*}" && printf '[Service]\nRestart=no\n' > "$drop_in" && systemctl daemon-reload &&
-    until_it has_marker && count=$(millstream consume small -e | wc -l) &&
-    systemctl kill -s KILL millstream && until_it systemctl is-failed millstream &&
+    eventually has_marker && count=$(millstream consume small -e | wc -l) &&
+    systemctl kill -s KILL millstream && eventually systemctl is-failed millstream &&
     ! ls /var/lib/millstream | grep -e '^run-millstream' -e '^millstream-commit' &&
     [ "$(millstream log dump --print-data-log /var/lib/millstream/small-0 | grep -c 'payload: more')" = "$count" ] &&
     rm "$drop_in" && systemctl daemon-reload && systemctl start millstream
 }
 
-# Stopped, it gives no sign of life.
+# A stopped process sends no watchdog pings.
 is_watched() {
   local before
   mkdir -p /run/systemd/system/millstream.service.d
   printf '[Service]\nWatchdogSec=2\n' > /run/systemd/system/millstream.service.d/soon.conf
   systemctl daemon-reload && systemctl restart millstream && before=$(restarts) &&
-    systemctl kill -s STOP millstream && until_it restarted "$before" && [ "$(records)" = hello ]
+    systemctl kill -s STOP millstream && eventually restarted "$before" && [ "$(records)" = hello ]
 }
 
 refuses_mistakes() {
@@ -62,12 +62,12 @@ has_manual() {
 updates() {
   local before
   before=$(main_pid)
-  dpkg -i /millstream.deb && [ "$(main_pid)" != "$before" ] && until_it systemctl is-active millstream && [ "$(records)" = hello ]
+  dpkg -i /millstream.deb && [ "$(main_pid)" != "$before" ] && eventually systemctl is-active millstream && [ "$(records)" = hello ]
 }
 
 is_removed() { dpkg --purge millstream && ! systemctl is-active millstream && [ ! -e /etc/millstream/broker.toml ] && [ -d /var/lib/millstream/greetings-0 ]; }
 
-# As README.md says it.
+# The commands from README.md.
 unpacks() {
   hash -r
   tar -xzf /millstream.tar.gz -C /usr/local --strip-components=1 && systemd-sysusers /usr/local/lib/sysusers.d/millstream.conf &&
@@ -76,14 +76,14 @@ unpacks() {
 
 check "the package is installed, and the service runs" installs
 check "records are written and read" serves
-check "it runs as a user of its own, and reaches little else" is_kept_in
+check "it runs as its own user, in a sandbox" is_sandboxed
 check "it has io_uring" uses_the_ring
 check "killed, it comes back with its records" comes_back
 check "killed and not restarted, it leaves all records in its segments" is_recovered
-check "silent, it is started again" is_watched
-check "a mistake in the configuration is told, and not tried again" refuses_mistakes
+check "the watchdog restarts it when it hangs" is_watched
+check "a configuration error is reported, and causes no restart loop" refuses_mistakes
 check "manual, completions and licences are there" has_manual
-check "an update starts it again with its records" updates
+check "an update restarts it with its records" updates
 check "removed, it leaves the records" is_removed
 check "the tarball is a service, too, and takes the records over" unpacks
 echo done

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The manifests for Kubernetes: valid by its own schemas, and what they refer to is there."""
+"""Validates the Kubernetes manifests against its schemas, and checks their cross-references."""
 import pathlib
 import re
 import tempfile
@@ -10,10 +10,10 @@ import yaml
 from broker import Broker, get, run
 from checks import check
 
-FOLDER = pathlib.Path(__file__).parent.parent / "kubernetes"
-# The oldest that is still looked after.
+DIRECTORY = pathlib.Path(__file__).parent.parent / "kubernetes"
+# The oldest supported Kubernetes version.
 VERSION = "1.33"
-OBJECTS = [it for path in sorted(FOLDER.glob("*.yaml")) for it in yaml.safe_load_all(path.read_text())]
+OBJECTS = [it for path in sorted(DIRECTORY.glob("*.yaml")) for it in yaml.safe_load_all(path.read_text())]
 
 
 def one(kind):
@@ -27,13 +27,13 @@ POD = SET["template"]["spec"]
 
 
 def manifests_are_valid():
-    """Each object is valid, without a field that Kubernetes does not know."""
+    """Each object is valid and has no unknown field."""
     for it in OBJECTS:
         kubernetes_validate.validate(it, VERSION, strict=True)
 
 
 def names_fit():
-    """Selectors, ports, volumes and the storage class name what is there."""
+    """Selectors, ports, volumes and the storage class refer to existing objects."""
     labels = SET["template"]["metadata"]["labels"]
     selectors = [SET["selector"]["matchLabels"], one("Service")["spec"]["selector"], one("PodDisruptionBudget")["spec"]["selector"]["matchLabels"]]
     assert all(selector.items() <= labels.items() for selector in selectors), selectors
@@ -51,7 +51,7 @@ def names_fit():
 
 
 def configuration_serves():
-    """A broker runs with the configuration, and the probes find it well."""
+    """A broker runs with the configuration, and the probes succeed."""
     text = one("ConfigMap")["data"]["broker.toml"]
     file = pathlib.Path(tempfile.mkdtemp(prefix="manifest-")) / "broker.toml"
     file.write_text(text)
@@ -60,7 +60,7 @@ def configuration_serves():
         for name in ("startup", "liveness", "readiness"):
             path = CONTAINER[f"{name}Probe"]["httpGet"]["path"]
             assert get(broker.http + path)[0] == 200, path
-    # Probes wait longer than the broker for a core, which is five seconds.
+    # The probes must wait longer than the five seconds that the broker waits for a core.
     assert all(CONTAINER[f"{name}Probe"]["timeoutSeconds"] > 5 for name in ("startup", "liveness", "readiness"))
     assert re.search(r'log.dirs = "([^"]*)"', text)[1].startswith(CONTAINER["volumeMounts"][0]["mountPath"])
 

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Dashboards and alerts against a real Prometheus that scrapes a real broker under a little load.
+"""Tests the dashboards and alerts against a real Prometheus, which scrapes a broker under light load.
 
-usage: monitoring.py BIN      BIN is the folder with prometheus and promtool"""
+  monitoring.py BIN    BIN is the directory with prometheus and promtool
+"""
 import json
 import pathlib
 import re
@@ -18,7 +19,7 @@ from checks import check
 MONITORING = pathlib.Path(__file__).parent.parent / "monitoring"
 TOOLS = pathlib.Path(sys.argv[1])
 DASHBOARDS = {path.stem: json.loads(path.read_text()) for path in sorted((MONITORING / "dashboards").glob("*.json"))}
-# Long enough for a rate of what is scraped each second.
+# The interval is long enough for rates at one scrape a second.
 VARIABLES = {"$__rate_interval": "10s", "$instance": ".*", "$group": ".*"}
 WARM_UP_S = 15
 
@@ -48,7 +49,7 @@ def runbooks_are_complete():
 
 
 def panels_have_places():
-    """Panels of a dashboard have numbers and places of their own."""
+    """The panels of a dashboard have unique ids and do not overlap."""
     for name, dashboard in DASHBOARDS.items():
         taken = set()
         for panel in dashboard["panels"]:
@@ -61,33 +62,33 @@ def panels_have_places():
 
 
 class Prometheus:
-    """Scrapes a broker each second, by the configuration that comes along."""
+    """Scrapes a broker every second, with the shipped configuration."""
 
     def __init__(self, broker):
-        folder = pathlib.Path(tempfile.mkdtemp(prefix="prometheus-"))
+        directory = pathlib.Path(tempfile.mkdtemp(prefix="prometheus-"))
         text = (MONITORING / "prometheus.yml").read_text().replace("15s", "1s").replace("broker:9644", broker.http.removeprefix("http://"))
-        (folder / "prometheus.yml").write_text(text)
-        (folder / "alerts.yaml").write_text((MONITORING / "alerts.yaml").read_text())
+        (directory / "prometheus.yml").write_text(text)
+        (directory / "alerts.yaml").write_text((MONITORING / "alerts.yaml").read_text())
         address = f"127.0.0.1:{free_port()}"
         self.url = f"http://{address}/api/v1"
-        arguments = [f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data", f"--web.listen-address={address}", "--log.level=warn"]
-        self.log = folder / "log"
+        arguments = [f"--config.file={directory}/prometheus.yml", f"--storage.tsdb.path={directory}/data", f"--web.listen-address={address}", "--log.level=warn"]
+        self.log = directory / "log"
         with open(self.log, "w") as log:
             self.process = subprocess.Popen([TOOLS / "prometheus", *arguments], stdout=log, stderr=log)
 
-    def ask(self, path, **parameters):
+    def api(self, path, **parameters):
         status, text = get(f"{self.url}/{path}?{urllib.parse.urlencode(parameters)}")
         assert status == 200, f"{parameters}: {text or self.log.read_text()}"
         return json.loads(text)["data"]
 
     def values(self, query):
-        """Of all series that it gives; none for those that are no number."""
-        values = [float(series["value"][1]) for series in self.ask("query", query=query)["result"]]
+        """Returns the values of all resulting series, without NaNs."""
+        values = [float(series["value"][1]) for series in self.api("query", query=query)["result"]]
         return [value for value in values if value == value]
 
 
 def load(broker, done):
-    """Records come, two groups read them, one compacted topic is among them."""
+    """Produces to a regular and a compacted topic, and moves the offsets of two groups."""
     number = 0
     while not done.is_set():
         lines = "".join(f"key-{n % 50}:{number}-{n}\n" for n in range(500))
@@ -113,7 +114,7 @@ def queries_find_something():
             time.sleep(WARM_UP_S)
             missing = [f"{name}: {query}" for name, query in queries() if not prometheus.values(query)]
             assert not missing, f"{len(missing)} find nothing: {missing}"
-            rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
+            rules = [rule for group in prometheus.api("rules")["groups"] for rule in group["rules"]]
             assert all(rule["health"] == "ok" for rule in rules), rules
             assert not [rule["name"] for rule in rules if rule["state"] == "firing"], rules
         finally:
@@ -124,7 +125,9 @@ def queries_find_something():
 
 
 def queries():
-    """With the place where each stands. An alert's is taken apart: as a whole it finds something only when it fires."""
+    """Yields each query with its location. For alerts, yields their metrics, since the full expression has a
+    result only while it fires.
+    """
     for name, dashboard in DASHBOARDS.items():
         for panel in dashboard["panels"]:
             for target in panel.get("targets", []):

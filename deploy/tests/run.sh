@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
-# What is under deploy/, used as its users will.   run.sh [NAME ...]     the checks are listed below
+# Tests the files under deploy/ the way users use them.
 #
-# MILLSTREAM_BIN  the binary to install (target/release/millstream); the static one gets an image from scratch
-# REQUIRE=1       a check whose tools cannot be had here is a failure, not skipped. What the machine does not allow is skipped in any case.
-# DEPLOY_CACHE    where tools are kept between runs (target/deploy)
+#   run.sh [NAME ...]    the checks are listed below
 #
-# `crates` compiles everything anew, so it runs only when named.
-# One line a promise, `N passed, M failed` at the end.
+#  MILLSTREAM_BIN  the binary to install (target/release/millstream); a static one gets an image from scratch
+#  REQUIRE=1       a check whose tools cannot be installed fails instead of being skipped. Checks that the
+#                  host does not allow are always skipped.
+#  DEPLOY_CACHE    where tools are kept between runs (target/deploy)
+#
+# `crates` compiles everything from scratch, so it runs only when named. Prints one line per check, and `N
+# passed, M failed` at the end.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -19,7 +22,7 @@ export TMPDIR=$scratch PYTHONDONTWRITEBYTECODE=1 MILLSTREAM_BIN=${MILLSTREAM_BIN
 names=("$@")
 [ $# -gt 0 ] || names=(configs watchdog monitoring kubernetes compose package container)
 
-# Each has_* makes a tool available, or says why it cannot.
+# Each has_* function installs a tool, or prints why it cannot.
 has_packages() {
   local missing=() package
   for package in "$@"; do [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2> /dev/null)" = installed ] || missing+=("$package"); done
@@ -35,19 +38,19 @@ has_python() {
   cp "$here/requirements.txt" "$cache/python/"
 }
 
-# Not installed: it would start as a service.
+# Only unpacked, because installing the package would start a service.
 has_prometheus() {
   [ ! -x "$cache/prometheus/usr/bin/promtool" ] || return 0
   (cd "$scratch" && { apt-get update -q; apt-get download prometheus && dpkg -x prometheus_*.deb "$cache/prometheus"; } > apt 2>&1) || { tail -3 "$scratch/apt"; return 1; }
 }
 
-# The reader that docker compose has inside.
+# The parser that docker compose uses.
 has_compose() {
   [ ! -x "$cache/cmd" ] || return 0
   GOBIN=$cache go install github.com/compose-spec/compose-go/v2/cmd@v2.16.2 > "$scratch/go" 2>&1 || { tail -3 "$scratch/go"; return 1; }
 }
 
-# A Debian of the same age as this one, with systemd and nothing else.
+# A minimal Debian of the host's release, with systemd.
 has_clean_root() {
   [ ! -f "$cache/root.tar" ] || return 0
   has_packages debootstrap systemd-container || return
@@ -55,7 +58,7 @@ has_clean_root() {
   tar -C "$scratch/debian" --exclude=./var/cache/apt --exclude=./dev --one-file-system -cf "$cache/root.tar" . && rm -rf "$scratch/debian"
 }
 
-# What the checks install.
+# Builds the package and the tarball.
 has_built() {
   [ ! -d "$scratch/package" ] || return 0
   has_packages debhelper dpkg-dev || return
@@ -94,13 +97,13 @@ for name in "${names[@]}"; do
     echo "$word $name: $why"
     continue
   fi
-  run "$name" > "$scratch/said" 2> "$scratch/errors"
+  run "$name" > "$scratch/output" 2> "$scratch/errors"
   status=$?
-  grep -E '^(ok|FAIL|skip) ' "$scratch/said"
-  passed=$((passed + $(grep -c '^ok ' "$scratch/said")))
-  bad=$(grep -c '^FAIL ' "$scratch/said")
-  # One that ends badly without naming a promise is a failure of its own.
-  [ "$status" = 0 ] || [ "$bad" != 0 ] || { bad=1; echo "FAIL $name: ended with $status: $(tail -c 600 "$scratch/errors" | tr '\n' ' ')"; }
+  grep -E '^(ok|FAIL|skip) ' "$scratch/output"
+  passed=$((passed + $(grep -c '^ok ' "$scratch/output")))
+  bad=$(grep -c '^FAIL ' "$scratch/output")
+  # A script that fails without printing a FAIL line counts as one failure.
+  [ "$status" = 0 ] || [ "$bad" != 0 ] || { bad=1; echo "FAIL $name: exit status $status: $(tail -c 600 "$scratch/errors" | tr '\n' ' ')"; }
   failed=$((failed + bad))
   echo "time $name: $((SECONDS - started)) s"
 done

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What a service manager hears of a broker, and what it does not hear when a single core is stuck."""
+"""Tests the notifications to systemd, including that they stop while one core is stuck."""
 import ctypes
 import os
 import pathlib
@@ -10,13 +10,13 @@ import time
 from broker import Broker, get
 from checks import NotAllowed, check
 
-SIGNS_EVERY_S = 0.5
-# Of ptrace(2) and waitpid(2).
+PING_INTERVAL_S = 0.5
+# Constants of ptrace(2) and waitpid(2).
 SEIZE, INTERRUPT, DETACH, ALL_CHILDREN = 0x4206, 0x4207, 17, 0x40000000
 
 
 class Systemd:
-    """Its end of the notify protocol."""
+    """systemd's side of the sd_notify protocol."""
 
     def __init__(self):
         self.path = f"{tempfile.mkdtemp(prefix='notify-')}/socket"
@@ -24,12 +24,12 @@ class Systemd:
         self.socket.bind(self.path)
 
     def command(self, binary):
-        """The watchdog is for the process that it names, which `exec` keeps."""
-        variables = f"NOTIFY_SOCKET={self.path} WATCHDOG_USEC={int(4e6 * SIGNS_EVERY_S)} WATCHDOG_PID=$$"
+        """WATCHDOG_PID must be the broker's pid, which `exec` preserves."""
+        variables = f"NOTIFY_SOCKET={self.path} WATCHDOG_USEC={int(4e6 * PING_INTERVAL_S)} WATCHDOG_PID=$$"
         return "sh", "-c", f'{variables} exec "$@"', "sh", binary
 
-    def hears(self, word, within_s):
-        """Whether it comes; what else is said meanwhile does not matter."""
+    def receives(self, word, within_s):
+        """Whether this notification arrives in time. Others are ignored."""
         end = time.monotonic() + within_s
         while (left := end - time.monotonic()) > 0:
             self.socket.settimeout(left)
@@ -40,7 +40,7 @@ class Systemd:
                 pass
         return False
 
-    def forget(self):
+    def drain(self):
         self.socket.settimeout(0)
         try:
             while self.socket.recv(4096):
@@ -50,7 +50,7 @@ class Systemd:
 
 
 class Stuck:
-    """A thread that does not go on until `with` ends."""
+    """Suspends a thread for the duration of a `with` block."""
 
     def __init__(self, pid, name):
         tasks = pathlib.Path(f"/proc/{pid}/task")
@@ -71,25 +71,25 @@ class Stuck:
 
 
 def stuck_core():
-    """Signs of life end while one core is stuck, and health and metrics tell."""
+    """Watchdog pings stop while a core is stuck, and /livez and /metrics show it."""
     systemd = Systemd()
     with Broker("--shards", "2", command=systemd.command(os.environ["MILLSTREAM_BIN"])) as broker:
-        assert systemd.hears("READY=1", 10)
-        assert systemd.hears("WATCHDOG=1", 10)
+        assert systemd.receives("READY=1", 10)
+        assert systemd.receives("WATCHDOG=1", 10)
         with Stuck(broker.process.pid, "core-1"):
-            time.sleep(SIGNS_EVERY_S)
-            systemd.forget()
-            assert not systemd.hears("WATCHDOG=1", 4 * SIGNS_EVERY_S), "a stuck core is hidden"
+            time.sleep(PING_INTERVAL_S)
+            systemd.drain()
+            assert not systemd.receives("WATCHDOG=1", 4 * PING_INTERVAL_S), "a stuck core is hidden"
             assert get(f"{broker.http}/livez") == (503, "core 1 does not respond\n")
-            began = time.monotonic()
+            started = time.monotonic()
             _, metrics = get(f"{broker.http}/metrics")
             # The alert MillstreamCoreStuck counts on this.
-            assert 5 <= time.monotonic() - began < 8, time.monotonic() - began
+            assert 5 <= time.monotonic() - started < 8, time.monotonic() - started
             assert 'core="0"' in metrics and 'core="1"' not in metrics
-        assert systemd.hears("WATCHDOG=1", 10)
+        assert systemd.receives("WATCHDOG=1", 10)
         assert get(f"{broker.http}/readyz") == (200, "ok\n")
-        assert broker.stop() == 0, broker.said()
-        assert systemd.hears("STOPPING=1", 10)
+        assert broker.stop() == 0, broker.output()
+        assert systemd.receives("STOPPING=1", 10)
 
 
 check("watchdog", stuck_core)
