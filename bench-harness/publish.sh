@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# The published comparison of Millstream and Apache Kafka. Needs a machine that does nothing else, Java and Python 3.
+# Runs the published comparison of Millstream and Apache Kafka. Needs an idle machine, Java and Python 3.
 #
-#   bench-harness/publish.sh --quick [RESULTS [SCRATCH]]    the README's figures: a quarter of an hour, 5 GiB of disk
+#   bench-harness/publish.sh --quick [RESULTS [SCRATCH]]    the published figures: 15 minutes, 5 GiB of disk
 #   bench-harness/publish.sh [RESULTS [SCRATCH]]            those and more, with more rounds: two hours, 30 GiB
 #
-# RESULTS is bench-harness/results by default, and then the README's section "Measured" is rewritten; otherwise that section
-# is printed. The results of the previous run are replaced at the end, all at once; --quick keeps those in RESULTS/long.
+# RESULTS is bench-harness/results by default, in which case the figures in README.md and docs/benchmarking.md
+# are rewritten too. The previous results are replaced only at the end; --quick keeps those in RESULTS/long.
 #
-# BENCH_BIN, MILLSTREAM_BIN  prebuilt binaries; what is not given is built with `cargo build --release`
+# BENCH_BIN, MILLSTREAM_BIN  prebuilt binaries; by default built with `cargo build --profile dist`
 # BUILD                      how the given MILLSTREAM_BIN was built, for the record
 # ROUNDS                     5; with --quick 3
 # PEAK_ROUNDS, LARGE_ROUNDS  of the partition sweep, at peak and above 1,000 partitions: 5 and 3; with --quick 1 and 1
@@ -16,8 +16,8 @@
 # PARTITIONS                 of the sweep: 8,100,1000,10000
 # RECOVERY_GIB               on disk when a broker is killed: 1
 # RATE                       records a second of the part "paced": 10000
-# PACED_CPUS                 CPUs that broker and load of "paced" keep to, as in 0-3,6. For a virtual machine whose host
-#                            stops it when all its CPUs and its disk are busy: the generator is late then, and no run counts
+# PACED_CPUS                 CPUs for the broker and the load of "paced", as in 0-3,6. For a virtual machine whose host
+#                            pauses it when all CPUs and the disk are busy, which invalidates every run
 set -uo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 mode=full
@@ -31,21 +31,22 @@ else
 fi
 : "${PARTITIONS:=8,100,1000,10000}" "${RECOVERY_GIB:=1}" "${RATE:=10000}"
 default=kafka,fsync=os,label=kafka-default
-# Millstream needs no warm-up. It stays for all runs as the others do: what it keeps of one is counted in the next.
+# Millstream needs no warm-up. `run-in` keeps it running across runs, like the other targets, so that retained
+# memory is counted.
 ours=millstream,run-in=1s
 timed=(--duration "${SECONDS_EACH}s" --warm-up "${WARM_UP}s" --rounds "$ROUNDS" --scratch "$scratch")
 sweep=(--counts "$PARTITIONS" --peak-rounds "$PEAK_ROUNDS" --large-rounds "$LARGE_ROUNDS" "${timed[@]}" --output partitions)
 commits=(--scratch "$scratch" --groups 50 --members 1 --sets 50)
-troubles=0 cpus='' kafka_starter=''
+failures=0 cpus='' kafka_starter=''
 
 fail() { echo "publish.sh: $*" >&2; exit 1; }
 
-# part NAME COMMAND ...    a failure is reported and the rest goes on: a run that is not counted is a result, too
+# part NAME COMMAND ...    Reports a failure and continues, since an invalid run is a result too.
 part() {
   local name=$1 began=$SECONDS
   shift
   echo "== $name"
-  ${cpus:+taskset --cpu-list "$cpus"} "$bench" "$@" ${cpus:+--cpus "$cpus"} || { echo "== $name ended with exit code $?"; troubles=$((troubles + 1)); }
+  ${cpus:+taskset --cpu-list "$cpus"} "$bench" "$@" ${cpus:+--cpus "$cpus"} || { echo "== $name ended with exit code $?"; failures=$((failures + 1)); }
   echo "== $name took $((SECONDS - began)) s"
 }
 
@@ -54,10 +55,10 @@ build() {
   [ -n "${BENCH_BIN:-}" ] || packages+=(-p bench-harness)
   if [ -z "${MILLSTREAM_BIN:-}" ]; then
     packages+=(-p broker)
-    BUILD=$(env | grep -E '^(CARGO_PROFILE_RELEASE_|RUSTFLAGS=)' | sort | tr '\n' ' ')"cargo build --release"
+    BUILD=$(env | grep -E '^(CARGO_PROFILE_(RELEASE|DIST)_|RUSTFLAGS=)' | sort | tr '\n' ' ')"cargo build --profile dist"
   fi
-  if [ ${#packages[@]} -gt 0 ]; then (cd "$root" && cargo build --release --locked "${packages[@]}") || exit 1; fi
-  local built=${CARGO_TARGET_DIR:-$root/target}/release
+  if [ ${#packages[@]} -gt 0 ]; then (cd "$root" && cargo build --profile dist --locked "${packages[@]}") || exit 1; fi
+  local built=${CARGO_TARGET_DIR:-$root/target}/dist
   bench=$(realpath -e "${BENCH_BIN:-$built/millstream-bench}") || exit 1
   MILLSTREAM_BIN=$(realpath -e "${MILLSTREAM_BIN:-$built/millstream}") || exit 1
   export MILLSTREAM_BIN
@@ -105,7 +106,7 @@ full() {
   part partitions partitions --target "$ours" --target "$default,$warm" "${sweep[@]}"
   part sweep sweep "${all[@]}" --workload paced-1k --shares 30,60,90 --duration 8s --warm-up 2s --scratch "$scratch" --output sweep
   part recovery recovery --target millstream --target kafka --gib "$RECOVERY_GIB" --rounds 2 --scratch "$scratch" --output recovery
-  # Writing the 20 GiB is its run-in.
+  # Writing the 20 GiB backlog serves as the warm-up.
   part lagging compare --target millstream --target "$default" --workload lagging --rate $((10 * RATE)) --duration 15s \
     --rounds "$ROUNDS" --scratch "$scratch" --output long/lagging
   # With --sets each member has a connection of its own, as a consumer has; `ulimit -Hn` must allow 10,000 on both sides.
@@ -129,7 +130,7 @@ reports() {
 [ -f "$results/doctor.txt" ] || [ -z "$(ls -A "$results" 2> /dev/null)" ] \
   || fail "$results holds other files than results, which could be replaced; name an empty directory"
 build
-python3 --version > /dev/null || fail "python3 is needed to write the README's section"
+python3 --version > /dev/null || fail "python3 is needed to write the result tables"
 "$bench" target get kafka || exit 1
 # One file for each of 10,000 partitions, and more.
 ulimit -Sn "$(ulimit -Hn)"
@@ -154,15 +155,15 @@ END
 reports . && "$bench" report partitions --output latency.svg && python3 "$root/bench-harness/readme.py" notes . > README.md \
   && section=$(python3 "$root/bench-harness/readme.py" section .) \
   || fail "failed to write the reports; $results is unchanged, and the new results are in $staging"
-if [ $mode = full ]; then cp build.txt long/ && reports long || troubles=$((troubles + 1)); rm -rf "$results/long"; fi
+if [ $mode = full ]; then cp build.txt long/ && reports long || failures=$((failures + 1)); rm -rf "$results/long"; fi
 
-# Nothing of an earlier build stays beside the new figures.
+# Remove the results of earlier builds.
 (cd "$results" && rm -rf paced small durable lagging sweep partitions recovery raw-{disk,echo}.json groups-{steady,commits}-*.json)
 tar --exclude='*.log' -cf - . | tar -C "$results" --no-overwrite-dir -xf - || fail "failed to copy $staging to $results"
 if [ "$results" = "$(realpath "$root/bench-harness/results")" ]; then
-  python3 "$root/bench-harness/readme.py" update "$root/README.md" <<< "$section" || troubles=$((troubles + 1))
+  python3 "$root/bench-harness/readme.py" update "$results" "$root" || failures=$((failures + 1))
 fi
 printf '\n%s\n\n' "$section"
-echo "$((SECONDS / 60)) min $((SECONDS % 60)) s, $troubles parts with trouble; the page is $results/report.html"
-[ "$troubles" = 0 ] || fail "the brokers' logs are in $staging"
+echo "$((SECONDS / 60)) min $((SECONDS % 60)) s, $failures parts failed; the page is $results/report.html"
+[ "$failures" = 0 ] || fail "the brokers' logs are in $staging"
 rm -rf "$staging"

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """The text that publish.sh derives from its results. Medians are the harness's own, so they equal the report's.
 
-    readme.py section RESULTS               print the README's section "Measured"
-    readme.py update README                 replace that section with standard input
+    readme.py section RESULTS               print the section "Results" of docs/benchmarking.md
+    readme.py update RESULTS ROOT           rewrite that section and the README's headline figures in a checkout
     readme.py notes RESULTS                 print RESULTS/README.md
     readme.py shorten BENCH SCRATCH FILE... remove this machine's paths from result files
 """
@@ -14,8 +14,9 @@ import sys
 import textwrap
 from pathlib import Path
 
-HEADING = "## Measured"
-OURS, FLUSHING, DEFAULT, DISK = "millstream", "kafka", "kafka-default", "bare disk"
+RESULTS_LINK = "../bench-harness/results"
+OURS, FSYNCING, DEFAULT, DISK = "millstream", "kafka", "kafka-default", "bare disk"
+TARGETS = {OURS: "Millstream", FSYNCING: "Kafka, fsync before ack", DEFAULT: "Kafka default, no fsync"}
 MISSING = "–"
 # Below this share of the rate, latency is that of a growing queue. The report uses the same limit.
 KEPT_UP = 0.97
@@ -35,7 +36,7 @@ def number(value, unit="", divisor=1):
 
 
 def latencies(p50_us, p99_us):
-    return MISSING if p50_us is None else f"{number(p50_us, divisor=1e3)} and {number(p99_us, 'ms', 1e3)}"
+    return MISSING if p50_us is None else f"{number(p50_us, divisor=1e3)} / {number(p99_us, 'ms', 1e3)}"
 
 
 def table(headings, rows):
@@ -63,34 +64,42 @@ def sweep_table(sweep):
 
     rows, targets = [], (OURS, DEFAULT, DISK)
     for count in sorted({count for _, count, _ in points}):
-        rows.append([f"{count:,} partitions: acknowledged, p50 and p99", *(latency(it, count) for it in targets)])
+        rows.append([f"{count:,} partitions: ack latency p50 / p99", *(latency(it, count) for it in targets)])
         cpu = (number(median(it, count, "paced", "cpu_us_per_record"), "µs") for it in targets)
-        rows.append(["&ensp;CPU for a record", *cpu])
-        rows.append(["&ensp;peak, records a second", *(number(median(it, count, "peak", "acked_per_s")) for it in targets)])
-    text = table(["Millstream", "Kafka's default, not flushing", "bare disk, flushing"], rows)
+        rows.append(["&ensp;CPU per record", *cpu])
+        rows.append(["&ensp;peak, records/s", *(number(median(it, count, "peak", "acked_per_s")) for it in targets)])
+    text = table([TARGETS[OURS], TARGETS[DEFAULT], "Bare disk, with fsync"], rows)
     notes = {
         "†": "The load generator was late in some of these runs; its delay is included.",
         "‡": f"Less than {KEPT_UP:.0%} of the rate was acknowledged in time: latency may grow with the length of the run.",
-        MISSING: "No run was counted; the report says why.",
+        MISSING: "No valid run; the report gives the reason.",
     }
     notes = " ".join(f"{mark} {note}" for mark, note in notes.items() if mark in text)
     return f"{text}\n\n{paragraph(notes)}".strip()
 
 
+def compared(results, part, target, name, unit):
+    """The median of one figure of a comparison, or None."""
+    figures = (load(results / part / "comparison.json") or {}).get("table", {"labels": []})
+    if target not in figures["labels"]:
+        return None
+    row = next((row for row in figures["rows"] if (row["name"], row["unit"]) == (name, unit)), None)
+    return row and (row["figures"][figures["labels"].index(target)] or {}).get("median")
+
+
+def cells(results, part, name, unit, shown_unit=""):
+    return [number(compared(results, part, target, name, unit), shown_unit) for target in TARGETS]
+
+
+def single_record_latencies(results):
+    names = ("ack p50", "ack p99")
+    return [latencies(*(compared(results, "durable", it, name, "µs") for name in names)) for it in TARGETS]
+
+
 def other_table(results):
-    def compared(part, target, name, unit):
-        figures = (load(results / part / "comparison.json") or {}).get("table", {"labels": []})
-        if target not in figures["labels"]:
-            return None
-        row = next((row for row in figures["rows"] if (row["name"], row["unit"]) == (name, unit)), None)
-        return row and (row["figures"][figures["labels"].index(target)] or {}).get("median")
-
-    def row(title, part, name, unit, shown_unit=""):
-        return [title, *(number(compared(part, it, name, unit), shown_unit) for it in targets)]
-
-    def commits(target, shown):
-        found = load(results / f"groups-commits-{target}.json")
-        return shown(found["commits"]) if found and not found["why_incomplete"] else MISSING
+    def commits(shown):
+        runs = (load(results / f"groups-commits-{target}.json") for target in TARGETS)
+        return [shown(run["commits"]) if run and not run["why_incomplete"] else MISSING for run in runs]
 
     def recovery(target):
         found = load(results / "recovery" / f"recovery-{target}.json")
@@ -98,50 +107,72 @@ def other_table(results):
             return MISSING
         return number(statistics.median(it["killed_first_ack_ms"] for it in found["rounds"]), "s", 1e3)
 
-    targets = (OURS, FLUSHING, DEFAULT)
-    single = (latencies(*(compared("durable", it, name, "µs") for name in ("ack p50", "ack p99"))) for it in targets)
     gib = (load(results / "recovery" / f"recovery-{OURS}.json") or {}).get("gib")
     rows = [
-        row("100-byte values as fast as they are taken: acknowledged a second", "small", "acknowledged", "records/s"),
-        row("&ensp;read by a consumer at the same time", "small", "delivered", "records/s"),
-        row("&ensp;broker CPU for a record", "small", "broker CPU", "µs/record", "µs"),
-        row("&ensp;memory", "small", "memory", "MiB", "MiB"),
-        ["one record at a time: acknowledged, p50 and p99", *single],
-        row("&ensp;broker CPU for a record", "durable", "broker CPU", "µs/record", "µs"),
-        ["50 consumers, a group each: offset commits a second", *(commits(it, lambda c: number(c["per_s"])) for it in targets)],
-        ["&ensp;p99", *(commits(it, lambda c: number(c["latency"]["p99_us"], "ms", 1e3)) for it in targets)],
-        [f"killed with {number(gib, 'GiB')} of data: first record acknowledged after", *map(recovery, targets)],
+        ["100-byte records, peak: acknowledged records/s", *cells(results, "small", "acknowledged", "records/s")],
+        ["&ensp;consumed at the same time, records/s", *cells(results, "small", "delivered", "records/s")],
+        ["&ensp;broker CPU per record", *cells(results, "small", "broker CPU", "µs/record", "µs")],
+        ["&ensp;memory", *cells(results, "small", "memory", "MiB", "MiB")],
+        ["One record at a time: ack latency p50 / p99", *single_record_latencies(results)],
+        ["&ensp;broker CPU per record", *cells(results, "durable", "broker CPU", "µs/record", "µs")],
+        ["50 consumers, one group each: offset commits/s", *commits(lambda it: number(it["per_s"]))],
+        ["&ensp;latency p99", *commits(lambda it: number(it["latency"]["p99_us"], "ms", 1e3))],
+        [f"Killed with {number(gib, 'GiB')} of data: time to the first acknowledgement", *map(recovery, TARGETS)],
     ]
-    return table(["Millstream", "Kafka, flushing", "Kafka's default, not flushing"], rows)
+    return table(TARGETS.values(), rows)
+
+
+def setup(sweep):
+    """Kafka's version, and a description of the machine."""
+    machine = sweep["machine"]
+    version = next((it["version"] for it in sweep["targets"] if it["name"] == DEFAULT), "")
+    kind = "virtual machine" if machine.get("virtualisation") else "machine"
+    return version, f"one {kind} with {machine['cpu']['logical']} CPUs"
+
+
+def build_warning(sweep):
+    """A list with one sentence if Millstream was not a `dist` build, and otherwise an empty one."""
+    profiles = {it.get("build_profile") for it in sweep["targets"]} - {None, "dist"}
+    return [f"**Measured on a `{profile}` build of Millstream, not `dist`.**" for profile in profiles]
+
+
+def headline(results):
+    sweep = load(results / "partitions" / "partitions.json")
+    version, machine = setup(sweep)
+    rows = [
+        ["Peak throughput, 100-byte records/s", *cells(results, "small", "acknowledged", "records/s")],
+        ["Memory under that load", *cells(results, "small", "memory", "MiB", "MiB")],
+        ["Ack latency of one record at a time, p50 / p99", *single_record_latencies(results)],
+    ]
+    link = "[all results and the method](docs/benchmarking.md#results)"
+    caption = f"Apache Kafka {version}, `acks=all`, {machine} ({link})."
+    return "\n\n".join([table(TARGETS.values(), rows), caption, *build_warning(sweep)])
 
 
 def section(results):
     sweep = load(results / "partitions" / "partitions.json")
     record = (results / "build.txt").read_text()
     setting = dict(re.findall(r"(\w+)=(\S+)", record.split("settings:")[1]))
-    machine, workload = sweep["machine"], sweep["workload"]
-    version = next((it["version"] for it in sweep["targets"] if it["name"] == DEFAULT), "")
-    kind = "virtual machine" if machine.get("virtualisation") else "machine"
+    (version, machine), workload = setup(sweep), sweep["workload"]
     recoveries = len((load(results / "recovery" / f"recovery-{OURS}.json") or {}).get("rounds", []))
     parts = [
-        HEADING,
-        paragraph(f"""Millstream and Apache Kafka {version} on one {kind} with {machine["cpu"]["logical"]} CPUs
-            ({machine["cpu"]["model"]}), which broker and load share; `acks=all`. Millstream flushes before it acknowledges,
-            always. Kafka does so with `flush.messages=1`; by default it leaves the flush to the operating system."""),
-        "![Latency to acknowledgement by the number of partitions](bench-harness/results/latency.svg)",
-        paragraph(f"""{workload["produce"]["rate"]:,.0f} records of {workload["records"]["bytes"]:,} bytes a second, read by one
-            consumer; then as fast as they are taken. The bare disk is one thread that makes the same records durable, with no
-            network."""),
+        paragraph(f"""Millstream and Apache Kafka {version} on {machine} ({sweep["machine"]["cpu"]["model"]}),
+            shared by the broker and the load generator, with `acks=all`. Millstream always fsyncs before it
+            acknowledges. Kafka does so with `flush.messages=1`, but not by default."""),
+        *build_warning(sweep),
+        f"![Ack latency by the number of partitions]({RESULTS_LINK}/latency.svg)",
+        paragraph(f"""Latency and CPU are measured at {workload["produce"]["rate"]:,.0f} records/s of
+            {workload["records"]["bytes"]:,} bytes, with one consumer; the peak is the maximum throughput. The bare
+            disk is one thread that makes the same records durable, without a network."""),
         sweep_table(sweep),
         other_table(results),
-        paragraph(f"""Medians of runs of {setting["SECONDS_EACH"]} s, targets in turn. Rounds: {setting["ROUNDS"]}; for the
-            sweep's peaks {setting["PEAK_ROUNDS"]}, above 1,000 partitions at most {setting["LARGE_ROUNDS"]}, for offset commits 1, for the kill {recoveries}. Except for the kill, Kafka has had
-            load for at least {setting["RUN_IN"]} s before, so that its JVM has compiled. Each row with its spread is in
-            [the\0report](bench-harness/results/report.md) (with plots: `bench-harness/results/report.html`), beside
-            [how\0these\0results\0were\0made](bench-harness/results/README.md). A consumer 20 GiB behind and 10,000 group members
-            have [a\0report\0of\0their\0own](bench-harness/results/long/report.md). `bench-harness/publish.sh\0--quick` renews this
-            section on your machine; [docs/benchmarking.md](docs/benchmarking.md) says how it is measured, and what such
-            figures cannot say.""").replace("\0", " "),
+        paragraph(f"""Medians of interleaved runs of {setting["SECONDS_EACH"]} s. Rounds: {setting["ROUNDS"]}, but
+            {setting["PEAK_ROUNDS"]} for the partition sweep's peaks, at most {setting["LARGE_ROUNDS"]} above 1,000
+            partitions, 1 for offset commits and {recoveries} for the kill. Except for the kill, Kafka first runs
+            under load for at least {setting["RUN_IN"]} s to warm up its JIT compiler.
+            [The\0report]({RESULTS_LINK}/report.md) has the spread of each figure (with plots:
+            `bench-harness/results/report.html`), and [these\0notes]({RESULTS_LINK}/README.md) describe the build and
+            the machine. `bench-harness/publish.sh\0--quick` regenerates this section on your machine.""").replace("\0", " "),
     ]
     return "\n\n".join(parts)
 
@@ -154,20 +185,28 @@ def notes(results):
 ```
 
 [report.md](report.md) has every figure with its spread, `report.html` has the plots, and each JSON file has the command, the
-seed, the machine and the limits. `doctor.txt` lists what on the machine spoils figures. `long/` holds the parts that `--quick`
-does not renew, with a `build.txt` of their own.
+seed, the machine and the limits. `doctor.txt` lists the properties of the machine that distort results. `long/` holds the parts that `--quick`
+does not regenerate, with their own `build.txt`.
 
 - While a program fsyncs often, the host of a virtual machine may stop the whole machine for 5 to 15 ms at a time. That shows in
   the p99 of everything that fsyncs, the bare disk included, and makes the load generator late.
-- A run of a few seconds fits into the page cache, so the disk does not limit a Kafka that does not flush."""
+- A run of a few seconds fits into the page cache, so the disk does not limit a Kafka that does not fsync."""
 
 
-def update(readme, text):
-    pattern = re.compile(rf"^{HEADING}\n.*?(?=^## |\Z)", re.M | re.S)
-    updated, count = pattern.subn(lambda _: text.strip() + "\n\n", readme.read_text())
+def with_block(page, name, text):
+    """Returns the page with `text` between its markers of this name."""
+    begin, end = f"<!-- {name}:begin -->\n", f"<!-- {name}:end -->"
+    updated, count = re.subn(f"{begin}.*?{end}", lambda _: f"{begin}{text}\n{end}", page.read_text(), flags=re.S)
     if count != 1:
-        sys.exit(f"{readme} must have exactly one heading '{HEADING}'; paste the section by hand")
-    readme.write_text(updated)
+        sys.exit(f"{page} must have exactly one block from {begin.strip()} to {end}")
+    return updated
+
+
+def update(results, root):
+    """Rewrites both pages, or neither."""
+    blocks = [(root / "README.md", "headline", headline), (root / "docs/benchmarking.md", "results", section)]
+    for page, text in [(page, with_block(page, name, write(results))) for page, name, write in blocks]:
+        page.write_text(text)
 
 
 def shorten(bench, scratch, files):
@@ -181,8 +220,8 @@ if __name__ == "__main__":
             print(section(Path(results)))
         case ["notes", results]:
             print(notes(Path(results)))
-        case ["update", readme]:
-            update(Path(readme), sys.stdin.read())
+        case ["update", results, root]:
+            update(Path(results), Path(root))
         case ["shorten", bench, scratch, *files]:
             shorten(bench, scratch, files)
         case _:

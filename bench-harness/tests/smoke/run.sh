@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Compares Millstream with Apache Kafka for half a minute and looks whether the results are whole and no record was lost.
-# Who is faster is no matter here: this machine may be doing anything else meanwhile.
+# Compares Millstream with Apache Kafka for half a minute, and checks that the results are complete and no
+# record was lost. Speed is not checked, because the host may be busy.
 #
-# BENCH_BIN       millstream-bench; the release build if not said
-# MILLSTREAM_BIN  the broker; the release build if not said
-# Needs Java 17, and Maven or curl the first time.
+# BENCH_BIN and MILLSTREAM_BIN name the binaries, by default the release builds. Needs Java 17, and Maven or
+# curl the first time.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
@@ -15,7 +14,7 @@ output=$(mktemp -d "$root/target/smoke/XXXXXX")
 trap 'rm -rf "$output"' EXIT
 
 "$bench" target get kafka
-# Exit code 1 may say that this machine was too busy for the schedule to be kept: the results tell.
+# Exit code 1 may only mean that the host was too busy to keep the schedule. check.py decides.
 status=0
 "$bench" compare --target millstream --target kafka,fsync=os --workload "$here/workload.toml" --rounds 2 --settle 0s \
   --output "$output" || status=$?
