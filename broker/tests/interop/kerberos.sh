@@ -71,7 +71,7 @@ broker_of_another_realm() {
   KAFKA_OPTS="-Djava.security.auth.login.config=$scratch/jaas.conf -Djava.security.krb5.conf=$scratch/other.conf" \
     "$here/broker.sh" start "$scratch/other" "$plain" "listeners=PLAINTEXT://127.0.0.1:$plain,SASL_PLAINTEXT://localhost:$gssapi"
 }
-of_another_realm() { ! with_a_ticket && grep -q 'login refused.*alice@MILL.TEST.*default realm is OTHER.TEST' "$scratch/other/server.log"; }
+of_another_realm() { ! with_a_ticket && grep -q 'authentication failed.*alice@MILL.TEST.*default realm is OTHER.TEST' "$scratch/other/server.log"; }
 known() { grep -q 'client authenticated.*GSSAPI.*User:alice' "$scratch/broker/server.log"; }
 
 check "the KDC has keys for the broker and the client" create_kdc

@@ -8,6 +8,7 @@
 # ORACLE     a running Apache Kafka; otherwise one is started (needs Java, and Maven the first time)
 # SERIAL=1   run one broker configuration at a time instead of three
 #
+# Needs Python 3 and zstd.
 # Running brokers must have the settings in `no_delays`. Cases that need other settings are then left out.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)

@@ -58,6 +58,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("eprint!", PRINTERS),
 ];
 const PRINTERS: &[&str] = &[
+    "broker/build.rs",
     "broker/cli/",
     "broker/src/cli",
     "broker/src/main.rs",

@@ -1,20 +1,19 @@
-"""Record batches collected from Apache Kafka itself, where a file of them is at hand (BATCHES, tab-separated: magic, codec, kind, hex)."""
-import os
+"""Produces and fetches record batches that Apache Kafka wrote. Needs the zstd command."""
 import pathlib
+import subprocess
 
 from session import fetch_body, produce_body
 
-FILE = pathlib.Path(os.environ.get("BATCHES", pathlib.Path(__file__).resolve().parents[4] / ".." / "shared" / "kafka" / "batches" / "batches.tsv"))
+# Tab-separated: magic, codec, kind, hex.
+FILE = pathlib.Path(__file__).resolve().parents[4] / "protocol/tests/fixtures/batches.tsv.zst"
 KINDS = {"plain": {}, "append": {"message_timestamp_type": "LogAppendTime"}, "compact": {"cleanup_policy": "compact"}, "uncompressed": {"compression_type": "uncompressed"}}
-# With a producer id that the file's batches share, a transactional batch needs the coordinator.
+# Transactional and control batches would need an open transaction.
 LEFT_OUT = ("transactional", "control_commit", "control_abort", "compacted_empty_control_batch")
 
 
 def appended(b):
-    if not FILE.exists():
-        return
-    with open(FILE, encoding="utf-8") as lines:
-        rows = [line.split("\t") for line in list(lines)[1:]]
+    table = subprocess.run(["zstd", "-dc", FILE], check=True, capture_output=True).stdout.decode()
+    rows = [line.split("\t") for line in table.rstrip("\n").split("\n")[1:]]
     for kind, configs in KINDS.items():
         for number, (magic, codec, name, content, *_) in enumerate(rows):
             if any(part in name for part in LEFT_OUT):
