@@ -59,6 +59,7 @@ descendants() {
 # Background jobs ignore Ctrl-C, so the running suites are terminated here.
 clean_up() {
   local job
+  trap '' TERM
   # shellcheck disable=SC2046
   for job in $(jobs -pr); do kill "$job" $(descendants "$job") 2> /dev/null; done
   wait
@@ -66,6 +67,7 @@ clean_up() {
   rm -rf "$scratch"
 }
 trap clean_up EXIT
+trap 'exit 143' TERM
 
 # Each has_* function installs a client, or prints why it cannot.
 has_kcat() {

@@ -35,7 +35,9 @@ stop() {
   for pid in $pids; do kill "-$1" "$pid" 2> /dev/null || true; done
   for pid in $pids; do for _ in $(seq 100); do kill -0 "$pid" 2> /dev/null || break; sleep 0.1; done; done
 }
-trap 'stop KILL "$scratch"/*/*/pid; wait; rm -rf "$scratch"' EXIT
+# `timeout` sends SIGTERM twice, and the second must not interrupt the cleanup.
+trap 'trap "" TERM; stop KILL "$scratch"/*/*/pid; wait; rm -rf "$scratch"' EXIT
+trap 'exit 143' TERM
 
 # start_node SCRIPT ACTION DIR PORT [SETTING ...]
 start_node() {

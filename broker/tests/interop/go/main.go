@@ -1,8 +1,8 @@
 // The franz-go checks.
 //
-//   go run . HOST:PORT                          checks with manually assigned partitions
-//   go run . member name=value ...              a group member
-//   go run . transform HOST:PORT INPUT OUTPUT   copies records in transactions
+//	go run . HOST:PORT                          checks with manually assigned partitions
+//	go run . member name=value ...              a group member
+//	go run . transform HOST:PORT INPUT OUTPUT   copies records in transactions
 package main
 
 import (
@@ -117,7 +117,7 @@ func same(found, wanted any, what string) {
 }
 
 func open(options ...kgo.Opt) *kgo.Client {
-	base := append(security(), kgo.SeedBrokers(address), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(1 << 20), kgo.MetadataMinAge(50*time.Millisecond))
+	base := append(security(), kgo.SeedBrokers(address), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(1<<20), kgo.MetadataMinAge(50*time.Millisecond))
 	client, err := kgo.NewClient(append(base, options...)...)
 	must(err)
 	return client
