@@ -14,6 +14,7 @@ use crate::result::TargetFacts;
 
 pub(crate) mod client;
 pub(crate) mod directory;
+mod executable;
 mod file;
 mod jars;
 mod limits;

@@ -11,8 +11,8 @@ use std::process::{Command, Stdio};
 
 use sha2::{Digest, Sha256};
 
+use super::executable::in_path;
 use super::file::Start;
-use super::process::in_path;
 use crate::failure::Failure;
 
 /// Returns the directory of a list's jars: the one in the environment variable, or the cache that `get`

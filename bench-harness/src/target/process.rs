@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -15,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::client::BlockingClient;
 use super::directory::ScratchDir;
+use super::executable::{in_path, is_executable};
 use super::file::{Start, expanded};
 use super::limits::{Applied, Limits, spawn_under};
 use super::{BrokerPaths, Target, jars};
@@ -389,15 +389,6 @@ fn java_version(output: &str) -> Option<u32> {
         1 => parts.next()?.parse().ok(),
         version => Some(version),
     }
-}
-
-pub(crate) fn in_path(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|directory| directory.join(name)).find(|path| is_executable(path))
-}
-
-fn is_executable(path: &Path) -> bool {
-    fs::metadata(path).is_ok_and(|facts| facts.is_file() && facts.permissions().mode() & 0o111 != 0)
 }
 
 /// Finds two adjacent free ports below the ephemeral range, so that no outgoing connection takes them

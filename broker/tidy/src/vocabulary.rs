@@ -37,8 +37,8 @@ const RETIRED: &[(&[&str], &str)] = &[
 /// for any), and their exact spellings.
 const EXCEPTIONS: &[(&str, &[&str])] = &[
     // Kafka, Java and Linux.
-    ("", &["sasl.login.", "LoginModule", "auth.login.config", "`Login`"]),
-    ("", &["HOME", "/home/", "user.home", "ProtectHome", "cut -"]),
+    ("", &["sasl.login.", "LoginModule", "auth.login.config", "OAuthBearerLogin", "`Login`"]),
+    ("", &["HOME", "/home/", "user.home", "ProtectHome", "cut -", "strings.Cut"]),
     // Settings, metrics and public items.
     ("", &["http_login", "logins_refused", "parsers::login", "fn login(bytes"]),
     (".rs", &[".folders", "folders:", "::Damaged", "Damaged(String)"]),
@@ -49,9 +49,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("/log/", &["\"Damaged ", "\"damaged", "} damaged"]),
     // The harness's flags and keys.
     ("", &["--patience", "patience_s", "asked_per_s", "_answer_ms"]),
-    ("bench-harness/", &["answers:", ".answers", "answer_bytes", "asked:", ".asked", "\"asked\""]),
-    ("bench-harness/src/run.rs", &["patience:", ".patience"]),
-    ("bench-harness/src/raw/disk.rs", &["folder:", ".folder"]),
+    ("bench-harness/", &["\"answers\"", "\"answer_bytes\"", "\"asked\"", "\"patience\""]),
 ];
 
 /// Parts of the paths of files that are generated, recorded or written by others, or that list old names.

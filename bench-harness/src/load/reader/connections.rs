@@ -263,6 +263,13 @@ impl Reader {
                 self.tally.consumer_lag += left - mem::replace(&mut lag[slot as usize], left);
             }
         }
+        self.handle_partition_errors(at, conn, has_partition_error);
+        Ok(true)
+    }
+
+    /// Backs off after a response with failed partitions, and looks up their leaders or offsets again.
+    fn handle_partition_errors(&mut self, at: usize, conn: usize, has_partition_error: bool) {
+        let it = &mut self.consumers[at].connections[conn];
         if has_partition_error || !it.out_of_range.is_empty() {
             it.resumes_ns = self.now_ns + RETRY_BACKOFF_NS;
             it.previous_response_ns = NO_READER_DELAY;
@@ -276,7 +283,6 @@ impl Reader {
             it.resumes_ns = i64::MAX;
             self.cluster.connector.submit(ConnectorTask::Bounds { ticket: token(at, conn) });
         }
-        Ok(true)
     }
 
     fn on_disconnect(&mut self, at: usize, conn: usize) {
