@@ -48,6 +48,9 @@ pub const MARKER: &str = "run-millstream-recover-first";
 
 /// The largest [`Limits::segment_write_bytes`].
 pub const SEGMENT_WRITE_BYTES_MAX: usize = WRITE_BYTES_MAX / 2;
+
+/// The number of concurrent segment writes. A group commit queues behind them in the device.
+const WRITES_IN_FLIGHT: usize = 4;
 /// A log with more pending bytes than this writes directly to its segment, which is just as fast and writes
 /// them only once.
 const FRAME_BYTES_MAX: usize = 256 << 10;

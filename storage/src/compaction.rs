@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use crate::disk::LocalFuture;
-use crate::log::SegmentInfo;
+use crate::segment::info::SegmentInfo;
 
 /// The state of a log that is needed to decide whether to compact it.
 #[derive(Clone, Debug)]

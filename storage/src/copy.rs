@@ -13,19 +13,10 @@ use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, Disk, Entry, LocalFuture, Mode, Sync};
 use crate::format::{PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::log::Log;
+pub use crate::segment::info::StableSegment;
 
 /// Awaited after each step with the number of bytes copied. An error aborts the copy.
 pub type CopyThrottle = Rc<dyn Fn(usize) -> LocalFuture<'static, Result<(), Error>>>;
-
-/// The part of a segment that only compaction can still change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StableSegment {
-    pub base_offset: i64,
-    /// Size of the durable content.
-    pub bytes: u32,
-    /// The segment is sealed, so all its files are stable.
-    pub is_sealed: bool,
-}
 
 /// An in-progress copy of a log's directory to another disk.
 pub struct LogCopier {

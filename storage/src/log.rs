@@ -35,19 +35,15 @@ mod write;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::VecDeque;
-use std::fmt;
 use std::num::NonZero;
 use std::rc::Rc;
 
-use protocol::ids::Uuid;
 use protocol::records::batch::NO_TIMESTAMP;
 
 use self::activity::{Activities, Activity};
 pub use self::append::{AppendError, Appended, Offsets, Stamp};
 use self::commit::Committer;
 use self::deferred::DeferredJob;
-pub(crate) use self::files::{read_aborted, read_indexes};
-pub use self::flush::Flushed;
 pub use self::lookup::TimestampAndOffset;
 pub use self::read::{ReadOutcome, Slices};
 use self::read_ahead::ReadAhead;
@@ -59,49 +55,17 @@ use self::waiters::Waiters;
 use crate::Error;
 use crate::cache::{ChunkList, TailCache};
 pub use crate::config::{Durability, LogConfig};
-use crate::copy::StableSegment;
-use crate::data_dir::partition_dir_name;
 use crate::disk::{Disk, LocalFuture};
+pub use crate::flushed::Flushed;
 use crate::format::{SegmentFile, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
+pub use crate::log_identity::LogIdentity;
 pub use crate::partition_dir::Removal;
 use crate::producers::{Producer, Producers};
 use crate::recovery::TruncatedRange;
+pub use crate::segment::info::SegmentInfo;
+use crate::segment::info::StableSegment;
 use crate::segment::{OnDisk, OpenSegment, Segment};
-
-/// Identifies the partition that a log belongs to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogIdentity {
-    pub topic: String,
-    pub partition: i32,
-    /// Zero if unknown. `partition.metadata` is then neither written nor checked.
-    pub topic_id: Uuid,
-}
-
-impl LogIdentity {
-    /// The log's directory, `<topic>-<partition>`, relative to the data directory.
-    pub fn directory(&self) -> String {
-        partition_dir_name(&self.topic, self.partition)
-    }
-}
-
-impl fmt::Display for LogIdentity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.directory())
-    }
-}
-
-/// A segment, as retention and `DescribeLogDirs` see it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SegmentInfo {
-    pub base_offset: i64,
-    /// One past its last offset.
-    pub next_offset: i64,
-    pub bytes: u32,
-    /// -1 if no batch has a timestamp.
-    pub max_timestamp: i64,
-    pub is_active: bool,
-}
 
 pub struct Log {
     disk: Rc<dyn Disk>,

@@ -63,12 +63,14 @@ use self::listing::Listing;
 use crate::Error;
 use crate::catalogue::{self, Entry};
 use crate::checkpoint::{parse_epochs, parse_partition_metadata, read_small_file};
+use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::format::{Corruption, LEADER_EPOCHS, PARTITION_METADATA, SegmentFile, segment_file_name};
 use crate::leader_epochs::LeaderEpochs;
-use crate::log::{LogConfig, LogIdentity, read_aborted};
+use crate::log_identity::LogIdentity;
 use crate::producers::{Producers, decode_snapshot};
 use crate::segment::Segment;
+use crate::segment::index_files::read_aborted;
 
 /// The state of a recovered log.
 pub(crate) struct Recovered {

@@ -1,7 +1,7 @@
 //! Decides which segments to delete, following Kafka's retention rules. Does no I/O: it computes the new log
 //! start offset from the segments, the limits and the current time.
 
-use crate::log::SegmentInfo;
+use crate::segment::info::SegmentInfo;
 
 /// The retention limits of a log. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,6 +5,8 @@
 //! appends.
 
 pub mod aborted_index;
+pub(crate) mod index_files;
+pub(crate) mod info;
 pub mod offset_index;
 pub(crate) mod reader;
 pub(crate) mod tail;

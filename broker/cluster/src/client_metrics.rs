@@ -10,7 +10,7 @@ use protocol::crc32c::crc32c;
 use protocol::ids::Uuid;
 
 use crate::groups::subscription::TopicPattern as Pattern;
-use crate::metadata::Overrides;
+use crate::metadata::{DescribedConfig, Layers, Overrides};
 use crate::setting::Default::Text;
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Int, List};
@@ -116,6 +116,13 @@ impl Subscription {
 pub fn interval_ms(set: &Overrides) -> Result<i32, InvalidValue> {
     let interval_ms = value(set, INTERVAL_MS)?.as_i64().expect("interval.ms is an integer");
     Ok(i32::try_from(interval_ms).expect("interval.ms has type int"))
+}
+
+impl Layers<'_> {
+    /// The DescribeConfigs entries of a client metrics resource, sorted by name.
+    pub fn describe_client_metrics(&self) -> Vec<DescribedConfig> {
+        self.describe_all(CLIENT_METRICS_SETTINGS.iter().map(|setting| (setting, [].as_slice())))
+    }
 }
 
 fn value(set: &Overrides, name: &str) -> Result<Value, InvalidValue> {

@@ -3,7 +3,9 @@
 //! A group inherits unset configs from its broker, and the broker's settings bound the values that a group
 //! may set.
 
-use crate::metadata::{Layers, Overrides};
+use std::borrow::Cow;
+
+use crate::metadata::{DescribedConfig, Layers, Overrides, Source};
 use crate::setting::Default::{self, Text};
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Boolean, Int, List, Long, String};
@@ -25,6 +27,20 @@ pub struct GroupSetting {
 /// Finds a group config by name.
 pub fn find(name: &str) -> Option<&'static GroupSetting> {
     GROUP_SETTINGS.iter().find(|group| group.setting.name == name)
+}
+
+impl<'a> Layers<'a> {
+    /// As [`Layers::resolve`], for a group config.
+    pub fn resolve_group(&self, group: &GroupSetting) -> (Option<Cow<'a, str>>, Source) {
+        self.look_up(&group.setting, group.synonyms)
+    }
+
+    /// The DescribeConfigs entries of a group, sorted by name.
+    pub fn describe_group(&self) -> Vec<DescribedConfig> {
+        let is_set = |name: &str| self.own.is_some_and(|own| own.get(name).is_some());
+        let shown = GROUP_SETTINGS.iter().filter(|group| !group.is_internal || is_set(group.setting.name));
+        self.describe_all(shown.map(|group| (&group.setting, group.synonyms)))
+    }
 }
 
 /// Validates a group's configs. `layers` holds them together with the broker's.
@@ -235,7 +251,6 @@ const SESSIONS: [(&str, &str); 3] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::Source;
 
     fn checked(own: &[(&str, &str)], statics: &[(&str, &str)]) -> Result<(), std::string::String> {
         let (own, statics) = (own.iter().copied().collect(), statics.iter().copied().collect());

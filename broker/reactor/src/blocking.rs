@@ -12,7 +12,7 @@ use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
 
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps};
-use crate::runtime::DataDir;
+use crate::plan::DataDir;
 
 pub(crate) struct BlockingDisk {
     ctx: Rc<CoreContext>,

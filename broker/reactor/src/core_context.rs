@@ -19,8 +19,8 @@ use crate::clock::{Clock, Random};
 use crate::host::Job;
 use crate::limits;
 use crate::mailbox::Mailbox;
+use crate::plan::{CorePlan, DataDir};
 use crate::pool::Pool;
-use crate::runtime::{CorePlan, DataDir};
 use crate::sys;
 
 const CORES_PER_HANDSHAKE_THREAD: usize = 4;

@@ -16,6 +16,7 @@ mod limits;
 pub mod log_limit;
 mod mailbox;
 pub mod offload;
+mod plan;
 mod pool;
 mod portable;
 pub mod probe;

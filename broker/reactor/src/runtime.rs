@@ -8,10 +8,8 @@ mod memory;
 
 use std::fs;
 use std::io;
-use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use storage::disk::LocalFuture;
 
@@ -23,90 +21,14 @@ use crate::core_context::{CoreContext, Shared};
 use crate::host::Job;
 use crate::limits;
 use crate::mailbox::Mailbox;
+use crate::plan::DataDir;
+pub use crate::plan::{CorePlan, Kind, Pin, Plan, Shares};
 use crate::portable;
 use crate::probe::{self, ProbeError};
 use crate::ring;
 
 /// The main task that every core runs, with [`crate::host()`] set.
 pub type Main = Arc<dyn Fn() -> LocalFuture<'static, ()> + Send + Sync>;
-
-/// The configuration of a runtime.
-#[derive(Clone, Debug)]
-pub struct Plan {
-    pub kind: Kind,
-    /// One entry per core.
-    pub cores: Vec<CorePlan>,
-    /// Existing directories; [`crate::Host::disks`] preserves their order.
-    pub data_dirs: Vec<PathBuf>,
-    pub pin: Pin,
-}
-
-impl Plan {
-    /// A plan for `cores` identical cores, with kind and pinning chosen automatically.
-    pub fn new(cores: usize, data_dirs: Vec<PathBuf>) -> Self {
-        Self { kind: Kind::Auto, cores: vec![CorePlan::default(); cores], data_dirs, pin: Pin::Auto }
-    }
-}
-
-/// The event loop implementation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// `Ring` if io_uring is available, otherwise `Portable`.
-    Auto,
-    /// glommio and io_uring.
-    Ring,
-    /// tokio, epoll and helper threads for files.
-    Portable,
-}
-
-/// Whether each core's thread is pinned to one CPU.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pin {
-    /// Pin only if this process has exclusive use of its CPUs: on a shared CPU a pinned thread is 10 to 25
-    /// times slower, an unpinned one at most twice.
-    Auto,
-    On,
-    Off,
-}
-
-/// One core of a [`Plan`].
-#[derive(Clone, Debug)]
-pub struct CorePlan {
-    /// The CPU to pin to; if `None`, one of the allowed CPUs is chosen.
-    pub cpu: Option<usize>,
-    /// Upper limit on memory registered with the kernel for direct I/O. Allocated on demand.
-    pub registered_bytes: usize,
-    pub shares: Shares,
-    /// How long an idle core busy-polls before it sleeps.
-    pub spin: Duration,
-}
-
-impl Default for CorePlan {
-    fn default() -> Self {
-        Self { cpu: None, registered_bytes: 64 << 20, shares: Shares::default(), spin: Duration::ZERO }
-    }
-}
-
-/// The CPU shares of the task classes on a saturated core.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shares {
-    pub append: usize,
-    pub read: usize,
-    pub background: usize,
-}
-
-impl Default for Shares {
-    fn default() -> Self {
-        Self { append: 1000, read: 400, background: 50 }
-    }
-}
-
-/// A data directory and whether its filesystem supports direct I/O.
-#[derive(Clone, Debug)]
-pub(crate) struct DataDir {
-    pub(crate) path: PathBuf,
-    pub(crate) direct: bool,
-}
 
 /// A running runtime, returned by [`start`].
 pub struct Runtime {

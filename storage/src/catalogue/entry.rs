@@ -6,8 +6,8 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::checkpoint::EpochStart;
 use crate::compaction::CompactionSummary;
 use crate::format::SEGMENT_BYTES_MAX;
-use crate::log::SegmentInfo;
 use crate::producers::{Producer, Producers, Sequence};
+use crate::segment::info::SegmentInfo;
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {

@@ -6,13 +6,10 @@ use std::rc::Rc;
 use futures_util::future::{OptionFuture, join};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::CommitLog;
 use super::space::SpaceTask;
+use super::{CommitLog, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::disk::LocalFuture;
-
-/// The number of concurrent segment writes. A group commit queues behind them in the device.
-pub(super) const WRITES_IN_FLIGHT: usize = 4;
 
 impl CommitLog {
     /// Whether [`Self::maintain`] has work to do. Cheap enough to call after each flush.

@@ -6,9 +6,8 @@ use std::rc::Rc;
 use futures_util::stream::{self, StreamExt};
 
 use super::group::FileHeader;
-use super::maintenance::WRITES_IN_FLIGHT;
 use super::regions::{Participant, Step};
-use super::{CommitLog, MARKER, Member};
+use super::{CommitLog, MARKER, Member, WRITES_IN_FLIGHT};
 use crate::Error;
 use crate::disk::{BLOCK_BYTES, Class, File, LocalFuture, Mode, Sync};
 

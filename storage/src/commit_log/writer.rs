@@ -10,7 +10,7 @@ use super::regions::Slot;
 use super::{CommitLog, Member, Membership, WriteStats};
 use crate::Error;
 use crate::disk::{Class, File, Sync};
-use crate::log::Flushed;
+use crate::flushed::Flushed;
 
 /// Groups are numbered in the order in which they are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::rc::{Rc, Weak};
 
 use super::activity::Activity;
-use super::{Durability, Flushed, Log, State};
+use super::{Durability, Log, State};
 use crate::Error;
 use crate::commit_log::{CommitLog, FrameHeader, Member, Membership, Staging, TailSize};
 use crate::disk::{BLOCK_BYTES, LocalFuture};
@@ -170,11 +170,5 @@ impl Member for Log {
         !state.unsynced_deletions.is_empty()
             || state.first_unwritten(i64::MAX).is_some()
             || state.first_unsynced(i64::MAX).is_some()
-    }
-}
-
-impl Flushed {
-    pub(crate) fn committed(batches: usize, bytes: usize) -> Self {
-        Self { batches: u32::try_from(batches).expect("the batch count fits in u32"), bytes: bytes as u64 }
     }
 }

@@ -15,7 +15,7 @@ use protocol::records::compression::Decompressor;
 use self::windows::{WindowReader, scan_window};
 use super::activity::{Activity, closing_error};
 use super::remove::FILES;
-use super::{Log, State, read_aborted};
+use super::{Log, State};
 use crate::Error;
 use crate::compaction::key_offsets::KeyOffsets;
 use crate::compaction::rewrite::{BatchFilter, KeyCollector, last_written};
@@ -29,6 +29,7 @@ use crate::format::{CLEANED, SegmentFile};
 use crate::recovery::scan::first_timestamp;
 use crate::segment::Segment;
 use crate::segment::aborted_index::AbortedTransaction;
+use crate::segment::index_files::read_aborted;
 
 impl Log {
     /// The state needed to decide whether to compact this log.

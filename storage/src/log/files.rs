@@ -7,13 +7,13 @@ use std::rc::Rc;
 use super::activity::Activity;
 use super::{Log, LogConfig};
 use crate::Error;
-use crate::checkpoint::{print_partition_metadata, read_small_file, write_atomically};
-use crate::disk::{Class, Disk, File, Mode};
+use crate::checkpoint::{print_partition_metadata, write_atomically};
+use crate::disk::{Class, File, Mode};
 use crate::format::{
     Corruption, OFFSET_INDEX_ENTRY_BYTES, PARTITION_METADATA, SegmentFile, bytes_at, segment_file_name,
 };
 use crate::recovery::scan::{first_timestamp, index_segment};
-use crate::segment::aborted_index::AbortedIndex;
+use crate::segment::index_files::{read_aborted, read_indexes};
 use crate::segment::offset_index::OffsetIndex;
 use crate::segment::time_index::TimeIndex;
 use crate::segment::{Indexes, OnDisk, PaddedFile, Segment};
@@ -302,52 +302,6 @@ impl Segment {
     }
 }
 
-/// Reads a segment's index files. Returns `None` if the offset or time index is missing or corrupt and has to
-/// be rebuilt.
-pub(crate) async fn read_indexes(
-    disk: &dyn Disk,
-    directory: &str,
-    base_offset: i64,
-    config: &LogConfig,
-) -> Result<Option<Indexes>, Error> {
-    let path = |file| format!("{directory}/{}", segment_file_name(base_offset, file));
-    let index_bytes = config.segment_index_bytes as usize;
-    let bytes_max = index_bytes.max(INDEX_BYTES_MAX);
-    let Some(bytes) =
-        ignore_corruption(read_small_file(disk, &path(SegmentFile::OffsetIndex), bytes_max).await)?
-    else {
-        return Ok(None);
-    };
-    let Ok(offsets) = OffsetIndex::decode(base_offset, index_bytes, &bytes) else { return Ok(None) };
-    let Some(bytes) =
-        ignore_corruption(read_small_file(disk, &path(SegmentFile::TimeIndex), bytes_max).await)?
-    else {
-        return Ok(None);
-    };
-    let Ok(times) = TimeIndex::decode(base_offset, index_bytes, &bytes) else { return Ok(None) };
-    let aborted = read_aborted(disk, directory, base_offset).await?;
-    Ok(Some(Indexes { offsets, times, aborted, ..Indexes::new(base_offset, config) }))
-}
-
-/// Reads a segment's aborted transaction index; most segments have no such file. A corrupt file is an error,
-/// because rebuilding it requires the producer state at the start of the segment.
-pub(crate) async fn read_aborted(
-    disk: &dyn Disk,
-    directory: &str,
-    base_offset: i64,
-) -> Result<AbortedIndex, Error> {
-    let path = format!("{directory}/{}", segment_file_name(base_offset, SegmentFile::AbortedIndex));
-    let bytes = read_small_file(disk, &path, INDEX_BYTES_MAX).await?.unwrap_or_default();
-    AbortedIndex::decode(&bytes).map_err(|corruption| corruption.at(&path))
-}
-
-fn ignore_corruption<T>(read: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
-    match read {
-        Err(Error::Corrupt { .. }) => Ok(None),
-        read => read,
-    }
-}
-
 fn segment_not_found(base_offset: i64) -> Error {
     Error::io(&segment_file_name(base_offset, SegmentFile::Log), io::ErrorKind::NotFound.into())
 }
@@ -356,5 +310,3 @@ fn segment_not_found(base_offset: i64) -> Error {
 const READER_INTERVAL_BYTES: u32 = 64 << 10;
 /// The number of sealed segments whose files and indexes one log keeps open.
 const READERS_MAX: usize = 4;
-/// An index file larger than this is corrupt.
-const INDEX_BYTES_MAX: usize = 256 << 20;

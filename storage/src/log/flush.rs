@@ -6,20 +6,12 @@ use std::rc::Rc;
 
 use super::activity::Activity;
 use super::write::WriteScope;
-use super::{Log, State};
+use super::{Flushed, Log, State};
 use crate::Error;
 use crate::commit_log::Staging;
 use crate::disk::LocalFuture;
 use crate::format::SegmentFile;
 use crate::segment::Mark;
-
-/// What one flush made durable. Zero if the flush failed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Flushed {
-    pub batches: u32,
-    /// Bytes written: padded blocks for a segment write, or just the batches for a commit log.
-    pub bytes: u64,
-}
 
 impl Log {
     /// Whether there are pending batches and a flush can start. If so, pass the log to a

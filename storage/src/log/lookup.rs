@@ -10,11 +10,12 @@ use protocol::records::compression::Decompressor;
 use protocol::records::legacy::Entry;
 
 use super::read::{BatchValidator, SegmentExtent};
-use super::{Log, has_timestamp, read_aborted};
+use super::{Log, has_timestamp};
 use crate::Error;
 use crate::disk::LocalFuture;
 use crate::format::{Corruption, SegmentFile};
 use crate::segment::aborted_index::AbortedTransaction;
+use crate::segment::index_files::read_aborted;
 use crate::segment::reader::{BatchCursor, Step};
 
 /// The result of a timestamp lookup.

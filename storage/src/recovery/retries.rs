@@ -8,7 +8,7 @@ use super::scan::{ScanStart, scan};
 use crate::Error;
 use crate::batch_info::BatchOrigin;
 use crate::format::SegmentFile;
-use crate::log::read_indexes;
+use crate::segment::index_files::read_indexes;
 use crate::segment::offset_index::OffsetIndex;
 
 /// How far back to scan: five batches of Kafka's default maximum size.

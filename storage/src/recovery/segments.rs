@@ -14,7 +14,7 @@ use crate::Error;
 use crate::catalogue;
 use crate::disk::{BLOCK_BYTES, Class, File, Mode, Sync};
 use crate::format::{Corruption, SEGMENT_BYTES_MAX, SegmentFile};
-use crate::log::{read_aborted, read_indexes};
+use crate::segment::index_files::{read_aborted, read_indexes};
 use crate::segment::reader::SCAN_BYTES;
 use crate::segment::tail::{BatchBoundary, WRITE_BYTES_MAX};
 use crate::segment::{Indexes, Mark, MaxTimestamp, OnDisk, Segment};

@@ -3,8 +3,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::client_metrics::CLIENT_METRICS_SETTINGS;
-use crate::group_settings::{GROUP_SETTINGS, GroupSetting};
 use crate::setting::{Kind, Setting, Value};
 use crate::topic_settings::{Synonym, TOPIC_SETTINGS, TopicSetting};
 
@@ -193,18 +191,13 @@ impl<'a> Layers<'a> {
         self.look_up(&topic.setting, topic.synonyms)
     }
 
-    /// As [`Layers::resolve`], for a group config.
-    pub fn resolve_group(&self, group: &GroupSetting) -> (Option<Cow<'a, str>>, Source) {
-        self.look_up(&group.setting, group.synonyms)
-    }
-
     /// The effective value of a broker setting. `own` is ignored.
     pub fn of_broker(&self, setting: &Setting) -> Option<Value> {
         let mut texts = self.broker_layers().filter_map(|(set, _)| set.get(setting.name));
         texts.find_map(|text| setting.parse(text).ok()).or_else(|| setting.default_value())
     }
 
-    fn look_up(&self, setting: &Setting, synonyms: &[Synonym]) -> (Option<Cow<'a, str>>, Source) {
+    pub(crate) fn look_up(&self, setting: &Setting, synonyms: &[Synonym]) -> (Option<Cow<'a, str>>, Source) {
         if let Some(text) = self.own.and_then(|set| set.get(setting.name)) {
             return (Some(Cow::Borrowed(text)), self.own_source);
         }
@@ -225,19 +218,7 @@ impl<'a> Layers<'a> {
         self.describe_all(shown.map(|topic| (&topic.setting, topic.synonyms)))
     }
 
-    /// The DescribeConfigs entries of a group, sorted by name.
-    pub fn describe_group(&self) -> Vec<DescribedConfig> {
-        let is_set = |name: &str| self.own.is_some_and(|own| own.get(name).is_some());
-        let shown = GROUP_SETTINGS.iter().filter(|group| !group.is_internal || is_set(group.setting.name));
-        self.describe_all(shown.map(|group| (&group.setting, group.synonyms)))
-    }
-
-    /// The DescribeConfigs entries of a client metrics resource, sorted by name.
-    pub fn describe_client_metrics(&self) -> Vec<DescribedConfig> {
-        self.describe_all(CLIENT_METRICS_SETTINGS.iter().map(|setting| (setting, [].as_slice())))
-    }
-
-    fn describe_all<'s>(
+    pub(crate) fn describe_all<'s>(
         &self,
         settings: impl Iterator<Item = (&'s Setting, &'s [Synonym])>,
     ) -> Vec<DescribedConfig> {

@@ -5,8 +5,6 @@ use protocol::messages::{
     BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord,
 };
 
-use super::record::MetadataRecord;
-
 /// Kafka 3.3. Earlier releases lack this feature and cannot read today's records.
 pub const METADATA_VERSION_MIN: i16 = 7;
 /// The newest that this version can read: Kafka 4.4.
@@ -36,20 +34,7 @@ pub(crate) fn is_lossless(from: i16, to: i16) -> bool {
     !METADATA_CHANGED.iter().any(|level| (to + 1..=from).contains(level))
 }
 
-impl MetadataRecord {
-    /// Clears the fields that this metadata version cannot encode.
-    pub fn lower_to(&mut self, metadata_version: i16) {
-        match self {
-            Self::RegisterBroker(it) => lower_registration(it, metadata_version),
-            Self::BrokerRegistrationChange(it) => lower_registration_change(it, metadata_version),
-            Self::Partition(it) => lower_partition(it, metadata_version),
-            Self::PartitionChange(it) => lower_partition_change(it, metadata_version),
-            _ => {}
-        }
-    }
-}
-
-fn lower_registration(record: &mut RegisterBrokerRecord, metadata_version: i16) {
+pub(super) fn lower_registration(record: &mut RegisterBrokerRecord, metadata_version: i16) {
     if metadata_version < DIRECTORIES_SINCE {
         record.log_dirs.clear();
     }
@@ -58,7 +43,7 @@ fn lower_registration(record: &mut RegisterBrokerRecord, metadata_version: i16) 
     }
 }
 
-fn lower_registration_change(record: &mut BrokerRegistrationChangeRecord, metadata_version: i16) {
+pub(super) fn lower_registration_change(record: &mut BrokerRegistrationChangeRecord, metadata_version: i16) {
     if metadata_version < DIRECTORIES_SINCE {
         record.log_dirs.clear();
     }
@@ -67,7 +52,7 @@ fn lower_registration_change(record: &mut BrokerRegistrationChangeRecord, metada
     }
 }
 
-fn lower_partition(record: &mut PartitionRecord, metadata_version: i16) {
+pub(super) fn lower_partition(record: &mut PartitionRecord, metadata_version: i16) {
     if metadata_version < DIRECTORIES_SINCE {
         record.directories.clear();
     }
@@ -77,7 +62,7 @@ fn lower_partition(record: &mut PartitionRecord, metadata_version: i16) {
     }
 }
 
-fn lower_partition_change(record: &mut PartitionChangeRecord, metadata_version: i16) {
+pub(super) fn lower_partition_change(record: &mut PartitionChangeRecord, metadata_version: i16) {
     if metadata_version < DIRECTORIES_SINCE {
         record.directories = None;
     }
@@ -110,6 +95,7 @@ mod tests {
     use protocol::ids::Uuid;
 
     use super::*;
+    use crate::metadata::MetadataRecord;
 
     /// The frame version, record type and record version.
     fn head(record: &MetadataRecord, metadata_version: i16) -> [u8; 3] {

@@ -9,7 +9,10 @@ use bytes::Bytes;
 use protocol::messages::*;
 use protocol::primitives::{DecodeError, EncodeError, Reader, Writer};
 
-use super::metadata_version::{METADATA_VERSION_MAX, partition_version, registration_version};
+use super::metadata_version::{
+    METADATA_VERSION_MAX, lower_partition, lower_partition_change, lower_registration,
+    lower_registration_change, partition_version, registration_version,
+};
 
 const FRAME_VERSION: u32 = 1;
 
@@ -58,6 +61,17 @@ pub enum RecordError {
 }
 
 impl MetadataRecord {
+    /// Clears the fields that this metadata version cannot encode.
+    pub fn lower_to(&mut self, metadata_version: i16) {
+        match self {
+            Self::RegisterBroker(it) => lower_registration(it, metadata_version),
+            Self::BrokerRegistrationChange(it) => lower_registration_change(it, metadata_version),
+            Self::Partition(it) => lower_partition(it, metadata_version),
+            Self::PartitionChange(it) => lower_partition_change(it, metadata_version),
+            _ => {}
+        }
+    }
+
     /// Encodes the framed record for the newest metadata version.
     pub fn to_bytes(&self) -> Bytes {
         self.to_bytes_of(METADATA_VERSION_MAX)

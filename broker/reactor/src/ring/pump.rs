@@ -25,7 +25,7 @@ use super::timers::Timers;
 use super::wakeups::DeferredWakeups;
 use crate::core_context::CoreContext;
 use crate::mailbox::Wakeup;
-use crate::runtime::Shares;
+use crate::plan::Shares;
 
 pub(super) struct Eventfd(OwnedFd);
 

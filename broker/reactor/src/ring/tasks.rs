@@ -141,7 +141,7 @@ mod tests {
     use super::*;
     use crate::core_context::{CoreContext, Shared};
     use crate::mailbox::Wakeup;
-    use crate::runtime::CorePlan;
+    use crate::plan::CorePlan;
 
     struct NoopWakeup;
 

@@ -5,8 +5,8 @@ use std::fmt;
 use super::cpus::AllowedCpus;
 use super::dirs::DirInfo;
 use super::memory::Memory;
-use super::{Kind, Pin};
 use crate::limits::Memlock;
+use crate::plan::{Kind, Pin};
 use crate::probe::{ProbeError, RingFeatures};
 
 /// What was detected and chosen at startup. `Display` prints the banner, one line per item.
