@@ -71,11 +71,22 @@ impl fmt::Display for BatchError {
 
 impl std::error::Error for BatchError {}
 
+/// The size that the batch (of any magic) at the start of `bytes` declares in its length field, including
+/// [`LENGTH_OVERHEAD_BYTES`]. `None` if the field is incomplete or negative. Nothing else is validated.
+#[inline]
+pub fn declared_len(bytes: &[u8]) -> Option<usize> {
+    Some(LENGTH_OVERHEAD_BYTES + usize::try_from(length_field(bytes)?).ok()?)
+}
+
+#[inline]
+fn length_field(bytes: &[u8]) -> Option<i32> {
+    bytes.get(LENGTH_AT..)?.first_chunk().copied().map(i32::from_be_bytes)
+}
+
 /// Returns the size of the batch (of any magic) at the start of `bytes`, or `None` if it is incomplete.
 /// Kafka: the length is validated first, then the magic, then whether the batch is complete.
 pub fn next_len(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
-    let Some(length) = bytes.get(LENGTH_AT..LENGTH_AT + 4) else { return Ok(None) };
-    let length = i32::from_be_bytes(length.try_into().expect("four bytes"));
+    let Some(length) = length_field(bytes) else { return Ok(None) };
     if length < LENGTH_MIN {
         return Err(BatchError::BadLength(length));
     }
@@ -454,6 +465,16 @@ mod tests {
         builder.append(1_000, Some(b"k"), Some(b"v"), &[]).unwrap();
         builder.append(1_005, Some(b"k"), Some(b"w"), &[]).unwrap();
         builder.build().unwrap()
+    }
+
+    #[test]
+    fn declared_length_needs_only_a_nonnegative_length_field() {
+        let head = |length: i32| [[0xff; 8].as_slice(), &length.to_be_bytes()].concat();
+        assert_eq!(declared_len(&head(0)), Some(12));
+        assert_eq!(declared_len(&head(i32::MAX)), Some(12 + i32::MAX as usize));
+        assert_eq!(declared_len(&head(-1)), None);
+        assert_eq!(declared_len(&head(49)[..11]), None);
+        assert_eq!(declared_len(&[]), None);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::io;
 use std::rc::Rc;
 
 use protocol::crc32c::crc32c;
-use protocol::records::batch::{BatchView, HEADER_BYTES, LENGTH_OVERHEAD_BYTES};
+use protocol::records::batch::{BatchView, HEADER_BYTES, LENGTH_OVERHEAD_BYTES, declared_len};
 
 use crate::batch_info::BatchInfo;
 use crate::config::{Durability, LogConfig};
@@ -64,7 +64,7 @@ pub(super) async fn is_incomplete(
     len: u32,
 ) -> io::Result<bool> {
     let header = file.read_at(u64::from(position), HEADER_BYTES, Class::Background).await?;
-    let end = u64::from(position) + claimed_bytes(&header).max(LENGTH_OVERHEAD_BYTES) as u64;
+    let end = u64::from(position) + declared_len(&header).unwrap_or(LENGTH_OVERHEAD_BYTES) as u64;
     Ok(content == position || end > u64::from(len) || end > u64::from(content).next_multiple_of(BLOCK))
 }
 
@@ -101,7 +101,7 @@ impl InvalidBatch {
     /// The position at which the batch ends according to its header, if that is present.
     fn claimed_end(&self) -> Option<u64> {
         let has_header = self.header.len() == HEADER_BYTES && (0..=2).contains(&self.header[MAGIC_AT]);
-        let claimed = claimed_bytes(&self.header);
+        let claimed = declared_len(&self.header)?;
         (has_header && claimed > HEADER_BYTES).then(|| self.position() + claimed as u64)
     }
 
@@ -187,7 +187,7 @@ impl InvalidBatch {
         const CHECKED_FROM: usize = 21;
         // A length field that spans a sector boundary may be torn.
         let in_first = SECTOR_BYTES - self.position() % SECTOR_BYTES;
-        if claimed_bytes(&self.header) <= LENGTH_OVERHEAD_BYTES || (9..12).contains(&in_first) {
+        if !has_positive_length(&self.header) || (9..12).contains(&in_first) {
             return Ok(false);
         }
         let bytes = usize::try_from(end - self.position()).expect("the length fits in usize");
@@ -231,30 +231,26 @@ async fn next_batch(file: &dyn File, mut from: u64, offset: i64, len: u64) -> io
 
 /// Whether the magic, length and base offset are plausible for a batch at or after `offset`.
 fn may_be_batch(bytes: &[u8], offset: i64) -> bool {
-    let length = i32::from_be_bytes(bytes[8..12].try_into().expect("the slice has four bytes"));
     let base_offset = i64::from_be_bytes(bytes[..8].try_into().expect("the slice has eight bytes"));
-    bytes[MAGIC_AT] == 2 && length > 0 && (offset..offset.saturating_add(1 << 31)).contains(&base_offset)
+    bytes[MAGIC_AT] == 2
+        && has_positive_length(bytes)
+        && (offset..offset.saturating_add(1 << 31)).contains(&base_offset)
+}
+
+fn has_positive_length(header: &[u8]) -> bool {
+    declared_len(header).is_some_and(|bytes| bytes > LENGTH_OVERHEAD_BYTES)
 }
 
 async fn is_batch(file: &dyn File, position: u64, header: &[u8]) -> io::Result<bool> {
-    let bytes = claimed_bytes(header);
-    if bytes > BATCH_BYTES_MAX {
+    let Some(bytes) = declared_len(header).filter(|bytes| *bytes <= BATCH_BYTES_MAX) else {
         return Ok(false);
-    }
+    };
     Ok(parse_valid_batch(&file.read_at(position, bytes, Class::Background).await?).is_some())
 }
 
 fn parse_valid_batch(bytes: &[u8]) -> Option<BatchInfo> {
     let batch = BatchView::parse(bytes).ok().filter(|batch| batch.verify_crc().is_ok())?;
     BatchInfo::of(&batch)
-}
-
-/// The batch size according to its length field, or 0 if the field is missing or negative.
-fn claimed_bytes(header: &[u8]) -> usize {
-    let length = header
-        .get(8..12)
-        .map(|length| i32::from_be_bytes(length.try_into().expect("the slice has four bytes")));
-    length.and_then(|length| usize::try_from(length).ok()).map_or(0, |length| LENGTH_OVERHEAD_BYTES + length)
 }
 
 const MAGIC_AT: usize = 16;

@@ -4,7 +4,7 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use protocol::records::batch::{BatchError, LENGTH_OVERHEAD_BYTES};
+use protocol::records::batch::{BatchError, LENGTH_OVERHEAD_BYTES, declared_len};
 use protocol::records::legacy::entry_len;
 
 use crate::disk::{BLOCK_BYTES, Class, File};
@@ -98,11 +98,11 @@ impl BatchCursor {
         }
         let rest = self.window.get((self.position - self.window_start) as usize..).unwrap_or_default();
         let left = (self.end - self.position) as usize;
-        let wanted = wanted_bytes(rest);
-        if wanted.is_some_and(|wanted| wanted <= rest.len()) {
+        // A negative length is left for the parser to reject.
+        let wanted = declared_len(rest).unwrap_or(LENGTH_OVERHEAD_BYTES);
+        if wanted <= rest.len() {
             return Ok(self.parse_batch());
         }
-        let wanted = wanted.unwrap_or(LENGTH_OVERHEAD_BYTES);
         if wanted > left {
             return Ok(
                 self.invalid(format!("batch of {wanted} bytes exceeds the {left} bytes left in the segment"))
@@ -149,14 +149,6 @@ impl BatchCursor {
         self.window = data;
         Ok(())
     }
-}
-
-/// The size of the batch at the start of `rest`, or `None` if its length field is incomplete.
-fn wanted_bytes(rest: &[u8]) -> Option<usize> {
-    let length = rest.get(LENGTH_OVERHEAD_BYTES - 4..LENGTH_OVERHEAD_BYTES)?;
-    let length = i32::from_be_bytes(length.try_into().expect("the slice has four bytes"));
-    // A negative length is left for the parser to reject.
-    Some(usize::try_from(length).map_or(0, |length| LENGTH_OVERHEAD_BYTES + length))
 }
 
 #[cfg(test)]

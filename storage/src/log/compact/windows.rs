@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use protocol::records::batch::{BatchError, BatchView, HEADER_BYTES, LENGTH_OVERHEAD_BYTES};
+use protocol::records::batch::{BatchError, BatchView, HEADER_BYTES, declared_len};
 use protocol::records::legacy::Entry;
 
 use crate::Error;
@@ -115,7 +115,7 @@ pub(super) fn scan_window(
                 }
             }
             Err(BatchError::TooShort) => {
-                progress.wanted = declared_batch_bytes(rest);
+                progress.wanted = declared_len(rest).unwrap_or(0).max(HEADER_BYTES);
                 break;
             }
             Err(error) => {
@@ -133,14 +133,6 @@ fn check(batch: &BatchView<'_>, expected: i64) -> Result<(), String> {
         return Err(format!("batch starts at offset {}, expected at least {expected}", batch.base_offset()));
     }
     Ok(())
-}
-
-/// The size of the batch at the start of `rest` according to its length field, and at least one header.
-fn declared_batch_bytes(rest: &[u8]) -> usize {
-    let length = rest.get(LENGTH_OVERHEAD_BYTES - 4..LENGTH_OVERHEAD_BYTES);
-    let length =
-        length.map_or(0, |length| i32::from_be_bytes(length.try_into().expect("the slice has four bytes")));
-    (LENGTH_OVERHEAD_BYTES + usize::try_from(length).unwrap_or(0)).max(HEADER_BYTES)
 }
 
 /// Bytes per read, which is a few milliseconds of work.
