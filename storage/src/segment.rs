@@ -9,6 +9,7 @@ pub(crate) mod index_files;
 pub(crate) mod info;
 pub mod offset_index;
 pub(crate) mod reader;
+mod sparse_index;
 pub(crate) mod tail;
 pub mod time_index;
 

@@ -2,7 +2,8 @@
 //!
 //! Missing entries make reads slower, never wrong. Stored as Kafka's `.index`, with 8-byte entries.
 
-use crate::format::{Corruption, OFFSET_INDEX_ENTRY_BYTES as ENTRY_BYTES, bytes_at};
+use super::sparse_index::{IndexEntry, SparseIndex};
+use crate::format::{Corruption, OFFSET_INDEX_ENTRY_BYTES, bytes_at};
 
 /// A batch's last offset, relative to the segment's base offset, and its start position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,130 +13,106 @@ struct Entry {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetIndex {
-    base_offset: i64,
-    entries_max: usize,
-    /// Invariant: offsets and positions both increase strictly.
-    entries: Vec<Entry>,
-}
+pub struct OffsetIndex(SparseIndex<Entry>);
 
 impl OffsetIndex {
     /// An empty index of at most `segment_index_bytes` on disk.
     pub fn new(base_offset: i64, segment_index_bytes: usize) -> Self {
-        Self { base_offset, entries_max: segment_index_bytes / ENTRY_BYTES, entries: Vec::new() }
+        Self(SparseIndex::new(base_offset, segment_index_bytes))
     }
 
     /// Decodes Kafka's format, ignoring the trailing zeros of a preallocated file that was never trimmed.
     pub fn decode(base_offset: i64, segment_index_bytes: usize, bytes: &[u8]) -> Result<Self, Corruption> {
-        let mut index = Self::new(base_offset, segment_index_bytes);
-        let used = bytes.len() - bytes.iter().rev().take_while(|byte| **byte == 0).count();
-        let bytes = &bytes[..used.next_multiple_of(ENTRY_BYTES).min(bytes.len())];
-        if !bytes.len().is_multiple_of(ENTRY_BYTES) {
-            return Err(Corruption::new(bytes.len(), "incomplete index entry"));
-        }
-        index.entries.reserve_exact(bytes.len() / ENTRY_BYTES);
-        for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
-            let entry = Entry {
-                relative_offset: u32::from_be_bytes(bytes_at(entry, 0)),
-                position: u32::from_be_bytes(bytes_at(entry, 4)),
-            };
-            if !index.may_follow(entry) {
-                let found = format!("index entry {entry:?} does not follow the previous entry");
-                return Err(Corruption::new(count * ENTRY_BYTES, found));
-            }
-            index.entries.push(entry);
-        }
-        Ok(index)
+        SparseIndex::decode(base_offset, segment_index_bytes, bytes).map(Self)
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.entries.len() * ENTRY_BYTES);
-        for entry in &self.entries {
-            out.extend(entry.relative_offset.to_be_bytes());
-            out.extend(entry.position.to_be_bytes());
-        }
-        out
+        self.0.encode()
     }
 
     /// Records that the batch ending with `last_offset` starts at `position`. Returns false and ignores the
     /// entry if the index is full or the entry is out of order.
     pub fn append(&mut self, last_offset: i64, position: u32) -> bool {
-        let Some(relative_offset) = relative(self.base_offset, last_offset) else { return false };
-        let entry = Entry { relative_offset, position };
-        let is_accepted = !self.is_full() && self.may_follow(entry);
-        if is_accepted {
-            self.entries.push(entry);
-        }
-        is_accepted
+        self.0
+            .relative(last_offset)
+            .is_some_and(|relative_offset| self.0.append(Entry { relative_offset, position }))
     }
 
     /// Whether the segment has to roll before the next entry.
     pub fn is_full(&self) -> bool {
-        self.entries.len() >= self.entries_max
+        self.0.free_slots() == 0
     }
 
     /// The position from which to search for `offset`. No earlier batch holds it.
     pub fn lookup(&self, offset: i64) -> u32 {
-        let target = offset.saturating_sub(self.base_offset);
-        let after = self.entries.partition_point(|entry| i64::from(entry.relative_offset) <= target);
-        after.checked_sub(1).map_or(0, |at| self.entries[at].position)
+        let (entries, target) = (self.0.entries(), offset.saturating_sub(self.0.base_offset));
+        let after = entries.partition_point(|entry| i64::from(entry.relative_offset) <= target);
+        after.checked_sub(1).map_or(0, |at| entries[at].position)
     }
 
     /// The position of the first indexed batch at least `bytes` beyond `position`. Reading up to it yields at
     /// least that many bytes.
     pub fn position_beyond(&self, position: u32, bytes: u32) -> Option<u32> {
-        let wanted = position.saturating_add(bytes);
-        let at = self.entries.partition_point(|entry| entry.position < wanted);
-        self.entries.get(at).map(|entry| entry.position)
+        let (entries, wanted) = (self.0.entries(), position.saturating_add(bytes));
+        let at = entries.partition_point(|entry| entry.position < wanted);
+        entries.get(at).map(|entry| entry.position)
     }
 
     /// Offset and position of each entry.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (i64, u32)> {
-        self.entries.iter().map(|entry| (self.base_offset + i64::from(entry.relative_offset), entry.position))
+        self.0.entries().iter().map(|entry| (self.0.offset(*entry), entry.position))
     }
 
     /// The last entry's offset and position.
     pub fn last(&self) -> Option<(i64, u32)> {
-        let entry = self.entries.last()?;
-        Some((self.base_offset + i64::from(entry.relative_offset), entry.position))
+        self.0.entries().last().map(|entry| (self.0.offset(*entry), entry.position))
     }
 
     /// Removes the entries at `offset` and above.
     pub fn truncate(&mut self, offset: i64) {
-        let target = offset.saturating_sub(self.base_offset);
-        let kept = self.entries.partition_point(|entry| i64::from(entry.relative_offset) < target);
-        self.entries.truncate(kept);
+        self.0.truncate(offset);
     }
 
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.0.entries().len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.0.entries().is_empty()
     }
 
     /// Frees spare capacity when the segment is sealed.
     pub fn shrink(&mut self) {
-        self.entries.shrink_to_fit();
-    }
-
-    fn may_follow(&self, entry: Entry) -> bool {
-        let is_signed = entry.relative_offset <= i32::MAX as u32 && entry.position <= i32::MAX as u32;
-        let is_offset = self.base_offset.checked_add(i64::from(entry.relative_offset)).is_some();
-        is_signed
-            && is_offset
-            && self.entries.last().is_none_or(|last| {
-                entry.relative_offset > last.relative_offset && entry.position > last.position
-            })
+        self.0.shrink();
     }
 }
 
-/// Converts an offset to the relative form used in Kafka's indexes. `None` if it is out of the segment's
-/// range.
-pub(super) fn relative(base_offset: i64, offset: i64) -> Option<u32> {
-    let relative = i32::try_from(offset.checked_sub(base_offset)?).ok()?;
-    u32::try_from(relative).ok()
+impl IndexEntry for Entry {
+    const BYTES: usize = OFFSET_INDEX_ENTRY_BYTES;
+
+    fn decode(bytes: &[u8]) -> Self {
+        Self {
+            relative_offset: u32::from_be_bytes(bytes_at(bytes, 0)),
+            position: u32::from_be_bytes(bytes_at(bytes, 4)),
+        }
+    }
+
+    fn encode(self, out: &mut Vec<u8>) {
+        out.extend(self.relative_offset.to_be_bytes());
+        out.extend(self.position.to_be_bytes());
+    }
+
+    fn relative_offset(self) -> u32 {
+        self.relative_offset
+    }
+
+    /// Offsets and positions both increase strictly.
+    fn may_follow(self, previous: Option<Self>) -> bool {
+        self.position <= i32::MAX as u32
+            && previous.is_none_or(|last| {
+                self.relative_offset > last.relative_offset && self.position > last.position
+            })
+    }
 }
 
 #[cfg(test)]

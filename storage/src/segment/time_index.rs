@@ -3,8 +3,10 @@
 //! Stored as Kafka's `.timeindex`, with 12-byte entries and strictly increasing timestamps. The last entry of
 //! a sealed segment holds its largest timestamp.
 
-use super::offset_index::relative;
-use crate::format::{Corruption, TIME_INDEX_ENTRY_BYTES as ENTRY_BYTES, bytes_at};
+use protocol::records::batch::NO_TIMESTAMP;
+
+use super::sparse_index::{IndexEntry, SparseIndex};
+use crate::format::{Corruption, TIME_INDEX_ENTRY_BYTES, bytes_at};
 
 /// The largest timestamp so far, and the offset of the first batch that had it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,49 +16,21 @@ struct Entry {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TimeIndex {
-    base_offset: i64,
-    entries_max: usize,
-    /// Invariant: timestamps increase strictly, offsets do not decrease.
-    entries: Vec<Entry>,
-}
+pub struct TimeIndex(SparseIndex<Entry>);
 
 impl TimeIndex {
     /// An empty index of at most `segment_index_bytes` on disk.
     pub fn new(base_offset: i64, segment_index_bytes: usize) -> Self {
-        Self { base_offset, entries_max: segment_index_bytes / ENTRY_BYTES, entries: Vec::new() }
+        Self(SparseIndex::new(base_offset, segment_index_bytes))
     }
 
     /// Decodes Kafka's format, ignoring the trailing zeros of a preallocated file that was never trimmed.
     pub fn decode(base_offset: i64, segment_index_bytes: usize, bytes: &[u8]) -> Result<Self, Corruption> {
-        let mut index = Self::new(base_offset, segment_index_bytes);
-        let used = bytes.len() - bytes.iter().rev().take_while(|byte| **byte == 0).count();
-        let bytes = &bytes[..used.next_multiple_of(ENTRY_BYTES).min(bytes.len())];
-        if !bytes.len().is_multiple_of(ENTRY_BYTES) {
-            return Err(Corruption::new(bytes.len(), "incomplete index entry"));
-        }
-        index.entries.reserve_exact(bytes.len() / ENTRY_BYTES);
-        for (count, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
-            let entry = Entry {
-                timestamp: i64::from_be_bytes(bytes_at(entry, 0)),
-                relative_offset: u32::from_be_bytes(bytes_at(entry, 8)),
-            };
-            if !index.may_follow(entry) {
-                let found = format!("index entry {entry:?} does not follow the previous entry");
-                return Err(Corruption::new(count * ENTRY_BYTES, found));
-            }
-            index.entries.push(entry);
-        }
-        Ok(index)
+        SparseIndex::decode(base_offset, segment_index_bytes, bytes).map(Self)
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.entries.len() * ENTRY_BYTES);
-        for entry in &self.entries {
-            out.extend(entry.timestamp.to_be_bytes());
-            out.extend(entry.relative_offset.to_be_bytes());
-        }
-        out
+        self.0.encode()
     }
 
     /// Records the largest timestamp so far, alongside an offset index entry. Returns false and ignores it if
@@ -67,75 +41,80 @@ impl TimeIndex {
 
     /// As [`Self::append`], for the final entry when the segment is sealed. One slot is reserved for it.
     pub fn append_last(&mut self, timestamp: i64, offset: i64) -> bool {
-        let Some(relative_offset) = relative(self.base_offset, offset) else { return false };
-        let entry = Entry { timestamp, relative_offset };
-        let is_accepted = self.entries.len() < self.entries_max && self.may_follow(entry);
-        if is_accepted {
-            self.entries.push(entry);
-        }
-        is_accepted
+        self.0
+            .relative(offset)
+            .is_some_and(|relative_offset| self.0.append(Entry { timestamp, relative_offset }))
     }
 
     /// Whether the segment has to roll before the next entry. One slot is reserved for the final entry.
     pub fn is_full(&self) -> bool {
-        self.entries.len() + 1 >= self.entries_max
+        self.0.free_slots() <= 1
     }
 
     /// The offset from which to search for the first record at or after `timestamp`. All records below it are
     /// older.
     pub fn lookup(&self, timestamp: i64) -> i64 {
+        let entries = self.0.entries();
         // Only a strictly smaller maximum proves that all records up to its entry are too old.
-        let after = self.entries.partition_point(|entry| entry.timestamp < timestamp);
-        after.checked_sub(1).map_or(self.base_offset, |at| self.offset(self.entries[at]))
+        let after = entries.partition_point(|entry| entry.timestamp < timestamp);
+        after.checked_sub(1).map_or(self.0.base_offset, |at| self.0.offset(entries[at]))
     }
 
     /// Timestamp and offset of each entry.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (i64, i64)> {
-        self.entries.iter().map(|entry| (entry.timestamp, self.offset(*entry)))
+        self.0.entries().iter().map(|entry| (entry.timestamp, self.0.offset(*entry)))
     }
 
     /// The last entry's timestamp and offset: the segment's largest timestamp once it is sealed.
     pub fn last(&self) -> Option<(i64, i64)> {
-        let entry = self.entries.last()?;
-        Some((entry.timestamp, self.offset(*entry)))
+        self.0.entries().last().map(|entry| (entry.timestamp, self.0.offset(*entry)))
     }
 
     /// Removes the entries at `offset` and above.
     pub fn truncate(&mut self, offset: i64) {
-        let target = offset.saturating_sub(self.base_offset);
-        let kept = self.entries.partition_point(|entry| i64::from(entry.relative_offset) < target);
-        self.entries.truncate(kept);
+        self.0.truncate(offset);
     }
 
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.0.entries().len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.0.entries().is_empty()
     }
 
     /// Frees spare capacity when the segment is sealed.
     pub fn shrink(&mut self) {
-        self.entries.shrink_to_fit();
-    }
-
-    fn offset(&self, entry: Entry) -> i64 {
-        self.base_offset + i64::from(entry.relative_offset)
-    }
-
-    fn may_follow(&self, entry: Entry) -> bool {
-        // Kafka: -1 means "no timestamp" and is never indexed.
-        let last =
-            self.entries.last().map_or((NO_TIMESTAMP, 0), |last| (last.timestamp, last.relative_offset));
-        entry.timestamp > last.0
-            && entry.relative_offset >= last.1
-            && entry.relative_offset <= i32::MAX as u32
-            && self.base_offset.checked_add(i64::from(entry.relative_offset)).is_some()
+        self.0.shrink();
     }
 }
 
-const NO_TIMESTAMP: i64 = -1;
+impl IndexEntry for Entry {
+    const BYTES: usize = TIME_INDEX_ENTRY_BYTES;
+
+    fn decode(bytes: &[u8]) -> Self {
+        Self {
+            timestamp: i64::from_be_bytes(bytes_at(bytes, 0)),
+            relative_offset: u32::from_be_bytes(bytes_at(bytes, 8)),
+        }
+    }
+
+    fn encode(self, out: &mut Vec<u8>) {
+        out.extend(self.timestamp.to_be_bytes());
+        out.extend(self.relative_offset.to_be_bytes());
+    }
+
+    fn relative_offset(self) -> u32 {
+        self.relative_offset
+    }
+
+    /// Timestamps increase strictly, and offsets do not decrease.
+    fn may_follow(self, previous: Option<Self>) -> bool {
+        // Kafka: -1 means "no timestamp" and is never indexed.
+        let last = previous.unwrap_or(Self { timestamp: NO_TIMESTAMP, relative_offset: 0 });
+        self.timestamp > last.timestamp && self.relative_offset >= last.relative_offset
+    }
+}
 
 #[cfg(test)]
 mod tests {
