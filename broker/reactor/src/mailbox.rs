@@ -87,11 +87,17 @@ impl Mailbox {
 const JOBS_PER_BATCH: usize = 256;
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod testing {
     use std::sync::Arc;
-    use std::sync::atomic::AtomicUsize;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use super::*;
+    use super::{Mailbox, Wakeup};
+
+    /// A mailbox, and the number of times that it has woken its receiver.
+    pub(crate) fn counting_mailbox() -> (Arc<Mailbox>, Arc<AtomicUsize>) {
+        let signals = Arc::new(AtomicUsize::new(0));
+        (Arc::new(Mailbox::new(Box::new(CountingWakeup(Arc::clone(&signals))))), signals)
+    }
 
     struct CountingWakeup(Arc<AtomicUsize>);
 
@@ -100,11 +106,16 @@ mod tests {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
     }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::testing::counting_mailbox;
+    use super::*;
 
     #[test]
     fn burst_wakes_once_and_only_a_sleeping_receiver() {
-        let signals = Arc::new(AtomicUsize::new(0));
-        let mailbox = Mailbox::new(Box::new(CountingWakeup(signals.clone())));
+        let (mailbox, signals) = counting_mailbox();
         assert!(!mailbox.post(Box::new(|| {})));
         assert_eq!(signals.load(Ordering::Relaxed), 0);
         assert!(!mailbox.begin_wait(), "a job is queued");
@@ -117,7 +128,7 @@ mod tests {
 
     #[test]
     fn job_flood_does_not_starve_other_tasks() {
-        let mailbox = Mailbox::new(Box::new(CountingWakeup(Arc::default())));
+        let (mailbox, _) = counting_mailbox();
         for _ in 0..=JOBS_PER_BATCH {
             mailbox.post(Box::new(|| {}));
         }

@@ -140,17 +140,11 @@ mod tests {
 
     use super::*;
     use crate::core_context::{CoreContext, Shared};
-    use crate::mailbox::Wakeup;
+    use crate::mailbox::testing::counting_mailbox;
     use crate::plan::CorePlan;
 
-    struct NoopWakeup;
-
-    impl Wakeup for NoopWakeup {
-        fn signal(&self) {}
-    }
-
     fn test_context() -> Rc<CoreContext> {
-        let mailbox = Arc::new(Mailbox::new(Box::new(NoopWakeup)));
+        let (mailbox, _) = counting_mailbox();
         let shared = Shared::new(vec![mailbox], Vec::new(), Vec::new());
         Rc::new(CoreContext::new(0, None, CorePlan::default(), Arc::new(shared)))
     }

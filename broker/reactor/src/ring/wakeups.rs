@@ -57,23 +57,14 @@ impl DeferredWakeups {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::Ordering;
 
     use super::*;
-    use crate::mailbox::Wakeup;
-
-    struct CountingWakeup(Arc<AtomicUsize>);
-
-    impl Wakeup for CountingWakeup {
-        fn signal(&self) {
-            self.0.fetch_add(1, Ordering::Relaxed);
-        }
-    }
+    use crate::mailbox::testing::counting_mailbox;
 
     #[test]
     fn a_sleeping_core_is_woken_once_when_the_sender_is_done_or_late() {
-        let signals = Arc::new(AtomicUsize::new(0));
-        let mailbox = Arc::new(Mailbox::new(Box::new(CountingWakeup(signals.clone()))));
+        let (mailbox, signals) = counting_mailbox();
         let wakeups = DeferredWakeups::new(vec![mailbox.clone()]);
         let send = |now_ns| (wakeups.send(0, Box::new(|| {}), || now_ns), signals.load(Ordering::Relaxed));
         assert!(mailbox.begin_wait());
