@@ -278,6 +278,29 @@ impl Machine for Groups {
     }
 }
 
+/// These methods of [`Machine`] can also be called without importing the trait.
+impl Groups {
+    /// See [`Machine::apply_pending`].
+    pub fn apply_pending(&mut self, record: &GroupRecord, producer_id: i64) {
+        Machine::apply_pending(self, record, producer_id);
+    }
+
+    /// See [`Machine::end_transaction`].
+    pub fn end_transaction(&mut self, producer_id: i64, is_committed: bool) {
+        Machine::end_transaction(self, producer_id, is_committed);
+    }
+
+    /// See [`Machine::loaded`].
+    pub fn loaded(&mut self, image: &Image, now: Moment) -> Decision<GroupRecord, Vec<TicketReply>> {
+        Machine::loaded(self, image, now)
+    }
+
+    /// See [`Machine::deadline`].
+    pub fn deadline(&self) -> Option<Uptime> {
+        Machine::deadline(self)
+    }
+}
+
 impl Groups {
     fn decide_now(
         &mut self,
