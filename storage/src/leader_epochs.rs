@@ -40,6 +40,12 @@ impl LeaderEpochs {
         if self.latest() != Some(epoch) {
             self.entries.push(EpochStart { epoch, start_offset: offset });
         }
+        assert!(
+            self.entries
+                .last_chunk()
+                .is_none_or(|[a, b]| a.epoch < b.epoch && a.start_offset < b.start_offset),
+            "leader epochs and their start offsets must increase: {self:?}"
+        );
         true
     }
 

@@ -238,7 +238,20 @@ impl Leadership {
             self.is_in_maximal_isr(it.id) || (is_close(it) && may_join(it.id, it.broker_epoch))
         };
         let ends = self.followers.iter().filter(counts).map(|follower| follower.end_offset);
-        ends.fold(leader_end, i64::min).max(high_watermark)
+        let reached = ends.fold(leader_end, i64::min);
+        if reached <= high_watermark {
+            return high_watermark;
+        }
+        // Invariant: every replica that may be elected has all records below a new high watermark.
+        debug_assert!(
+            self.isr
+                .iter()
+                .chain(self.proposed.iter().flatten())
+                .filter_map(|id| self.follower(*id))
+                .all(|it| it.end_offset >= reached),
+            "the high watermark {reached} is beyond an ISR member: {self:?}"
+        );
+        reached
     }
 
     /// The lowest log start offset among the leader and its live followers.
@@ -287,6 +300,13 @@ impl Leadership {
     }
 
     fn propose(&mut self, isr: Vec<i32>) -> IsrProposal {
+        // Invariant: one proposal is in flight, and it keeps the leader in the ISR. The committed ISR and its
+        // epochs come from the controller, so nothing is asserted about them.
+        assert!(self.proposed.is_none(), "an ISR proposal is already in flight: {self:?}");
+        assert!(
+            isr.contains(&self.node_id) || !self.isr.contains(&self.node_id),
+            "the proposed ISR {isr:?} drops the leader: {self:?}"
+        );
         let epoch = |id: i32| self.follower(id).map_or(-1, |follower| follower.broker_epoch);
         let proposal = IsrProposal {
             leader_epoch: self.leader_epoch,

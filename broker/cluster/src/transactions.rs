@@ -294,6 +294,13 @@ impl Transactions {
 
     /// Sets an id's new state and appends its record.
     fn write(&mut self, id: &Name, transaction: Transaction, draft: &mut PendingDecision) {
+        // Invariant: a decision makes only valid transitions, whatever state was loaded from the log.
+        if let Some(before) = self.ids.get(id) {
+            assert!(
+                before.may_become(&transaction),
+                "transactional id {id}: {before:?} became {transaction:?}"
+            );
+        }
         let transaction = Transaction { updated_ms: draft.now.wall.0, ..transaction };
         draft.bytes += id.len() + partition_bytes(&transaction.partitions);
         draft.records.push(TransactionRecord {

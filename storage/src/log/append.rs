@@ -207,6 +207,7 @@ impl State {
     }
 
     fn push_batch(&mut self, batch: &[u8], info: &BatchInfo, stamp: &Stamp, now_ms: i64) {
+        assert!(info.base_offset >= self.end_offset, "an append must not reuse an offset");
         if let Some(producer_id) = info.origin.producer_id() {
             let before = self.producers.get(producer_id).cloned();
             let sequence = match &info.origin {

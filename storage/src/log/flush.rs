@@ -104,6 +104,10 @@ impl Log {
             }
             let before = std::mem::replace(&mut state.durable_offset, mark.end.offset);
             assert!(before < mark.end.offset, "the durable offset must increase");
+            debug_assert!(
+                mark.end.offset <= state.end_offset,
+                "the durable offset must not pass the log end"
+            );
             state.prune_undo(before);
             state.is_maintenance_paused = false;
             state.is_removal_paused = false;

@@ -39,6 +39,8 @@ impl Controller {
             // Kafka: the last replica stays in the ISR; otherwise no leader could ever be elected.
             isr = partition.isr.to_vec();
         }
+        // Invariant: the ISR contains the leader.
+        assert!(leader.is_none_or(|id| isr.contains(&id)), "leader {leader:?} is not in the ISR {isr:?}");
         // Kafka: the last known ELR holds one replica, the last leader.
         let last_known_elr = match leader {
             Some(_) => Vec::new(),

@@ -129,6 +129,20 @@ impl Transaction {
         matches!(self.state, TransactionState::PrepareCommit | TransactionState::CompleteCommit)
     }
 
+    /// Whether `next` is a valid successor. An open transaction ends only by a decision, a decision is final,
+    /// and the epoch never falls, except that a new producer id starts at 0.
+    pub(super) fn may_become(&self, next: &Self) -> bool {
+        let is_valid_state = match self.state {
+            TransactionState::Ongoing => next.state == TransactionState::Ongoing || next.is_decided(),
+            TransactionState::PrepareCommit => next.state == TransactionState::CompleteCommit,
+            TransactionState::PrepareAbort => next.state == TransactionState::CompleteAbort,
+            TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
+                !next.is_decided()
+            }
+        };
+        is_valid_state && (next.epoch >= self.epoch || next.epoch == 0)
+    }
+
     /// The producer id and epoch that the client uses next.
     pub(super) fn next_producer(&self) -> ProducerEpoch {
         match self.next_producer_id {
@@ -197,4 +211,27 @@ impl From<&TransactionLogValue> for Transaction {
 // Kafka: the last epoch is reserved for the coordinator to fence a producer.
 pub(super) fn is_exhausted(epoch: i16) -> bool {
     epoch >= i16::MAX - 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TransactionState::{
+        CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit,
+    };
+    use super::*;
+
+    #[test]
+    fn a_decision_is_final_and_the_epoch_never_falls() {
+        let at = |state, epoch| Transaction {
+            state,
+            ..Transaction::empty(ProducerEpoch { producer_id: 7, epoch }, 1000)
+        };
+        assert!(at(Ongoing, 3).may_become(&at(PrepareCommit, 4)));
+        assert!(at(PrepareCommit, i16::MAX).may_become(&at(CompleteCommit, 0)));
+        assert!(!at(PrepareCommit, 3).may_become(&at(CompleteAbort, 3)));
+        assert!(!at(PrepareAbort, 3).may_become(&at(Ongoing, 3)));
+        assert!(!at(Ongoing, 3).may_become(&at(Empty, 4)));
+        assert!(!at(Empty, 3).may_become(&at(PrepareCommit, 3)));
+        assert!(!at(Empty, 3).may_become(&at(Empty, 2)));
+    }
 }

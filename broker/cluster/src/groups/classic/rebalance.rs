@@ -139,6 +139,8 @@ impl ClassicGroup {
     /// Starts the next generation with the members that have joined and all static members, which may be
     /// absent for a while.
     fn complete_join(&mut self, ctx: &mut DecisionContext<'_>) {
+        // Invariant: a generation starts only at the end of a rebalance.
+        assert_eq!(self.state, State::PreparingRebalance, "group {} is not rebalancing", self.id);
         self.join_alarm.stop();
         self.initial_delay = None;
         let missing = self.members.values().filter(|it| it.joining.is_none() && it.instance.is_none());
@@ -161,6 +163,13 @@ impl ClassicGroup {
     }
 
     fn start_generation(&mut self, ctx: &mut DecisionContext<'_>) {
+        // Invariant: the leader gets a JoinGroup response, or no member would compute the assignment.
+        let leader = self.leader.as_ref().and_then(|id| self.members.get(id));
+        assert!(
+            leader.is_some_and(|it| it.joining.is_some()),
+            "the leader of group {} has not joined",
+            self.id
+        );
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let members = if self.is_leader(&id) { self.members_for_leader() } else { Vec::new() };
             let response = JoinGroupResponse { members, ..self.join_response(&id) };
