@@ -3,6 +3,7 @@
 mod acls;
 mod authorizer;
 mod certificate_names;
+mod codes;
 mod filter;
 mod java_regex;
 mod kerberos_names;
@@ -11,16 +12,15 @@ mod mapping_tests;
 mod patterns;
 mod principal;
 mod rules;
-mod types;
 
 pub use acls::Acls;
 pub use authorizer::{Authorizer, RequestIdentity, Rule};
 pub use certificate_names::CertificateNames;
+pub use codes::{
+    ANY, CLUSTER_NAME, MATCH, Operation, PatternType, PermissionType, Resource, ResourceType, WILDCARD,
+};
 pub use filter::AclFilter;
 pub use java_regex::{BacktrackLimitExceeded, JavaRegex};
 pub use kerberos_names::KerberosNames;
 pub use principal::Principal;
 pub use rules::Network;
-pub use types::{
-    ANY, CLUSTER_NAME, MATCH, Operation, PatternType, PermissionType, Resource, ResourceType, WILDCARD,
-};

@@ -8,9 +8,9 @@ use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
 
 use super::Principal;
+use super::codes::{Operation, PatternType, PermissionType, Resource, ResourceType};
 use super::patterns::{Content, Pattern, Patterns};
 use super::rules::{AclEntry, Host, HostEntries};
-use super::types::{Operation, PatternType, PermissionType, Resource, ResourceType};
 
 #[derive(Clone, Default)]
 pub struct Acls {

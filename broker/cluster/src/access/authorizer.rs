@@ -8,7 +8,7 @@ use protocol::ids::Uuid;
 
 use super::Principal;
 use super::acls::Acls;
-use super::types::{Operation, PatternType, PermissionType, Resource, ResourceType};
+use super::codes::{Operation, PatternType, PermissionType, Resource, ResourceType};
 
 /// The authorizer's static configuration.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -4,7 +4,7 @@ use protocol::messages::AccessControlEntryRecord;
 use protocol::messages::DescribeAclsRequest;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
 
-use super::types::{ANY, MATCH, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
+use super::codes::{ANY, MATCH, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
 
 /// A null string or `ANY` matches everything. `MATCH` selects every pattern that applies to the named
 /// resource.

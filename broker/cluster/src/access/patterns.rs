@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use super::types::{PatternType, ResourceType, WILDCARD};
+use super::codes::{PatternType, ResourceType, WILDCARD};
 
 /// The nodes of all trees are stored in one vector, so dropping a deep tree does not recurse.
 #[derive(Clone, Debug)]

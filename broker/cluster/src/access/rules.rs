@@ -6,8 +6,8 @@ use std::ops::Bound;
 
 use protocol::ids::Uuid;
 
+use super::codes::{Operation, PermissionType, WILDCARD};
 use super::patterns::Content;
-use super::types::{Operation, PermissionType, WILDCARD};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct HostEntries {

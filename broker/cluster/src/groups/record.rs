@@ -34,8 +34,8 @@ macro_rules! group_records {
         }
 
         $(impl From<KeyedRecord<$key, $value>> for GroupRecord {
-            fn from(said: KeyedRecord<$key, $value>) -> Self {
-                Self::$name(said)
+            fn from(record: KeyedRecord<$key, $value>) -> Self {
+                Self::$name(record)
             }
         })*
 
@@ -46,9 +46,9 @@ macro_rules! group_records {
             /// If a string is too long for Kafka's format.
             pub fn to_bytes(&self) -> Result<KeyValue, EncodeError> {
                 match self {
-                    $(Self::$name(said) => {
+                    $(Self::$name(record) => {
                         let version: fn(&$value) -> i16 = $version;
-                        key_value($kind, &said.key, said.value.as_ref().map(|value| (version(value), value)))
+                        key_value($kind, &record.key, record.value.as_ref().map(|value| (version(value), value)))
                     })*
                 }
             }

@@ -1,7 +1,7 @@
 //! Kafka's ACL operations, resource types, pattern types and permission types, with their wire codes.
 
 /// Defines an enum with wire codes and Kafka's names. `from_code` returns `None` for any other code.
-macro_rules! words {
+macro_rules! coded_enum {
     ($(#[$doc:meta])* $name:ident { $($(#[$of:meta])* $variant:ident = $code:literal $text:literal,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,7 +26,7 @@ macro_rules! words {
     };
 }
 
-words! {
+coded_enum! {
     /// The operation of a request or an ACL.
     Operation {
         All = 2 "ALL",
@@ -46,7 +46,7 @@ words! {
     }
 }
 
-words! {
+coded_enum! {
     ResourceType {
         Topic = 2 "TOPIC",
         Group = 3 "GROUP",
@@ -57,7 +57,7 @@ words! {
     }
 }
 
-words! {
+coded_enum! {
     /// How an ACL's resource name is matched.
     PatternType {
         /// The resource with that name, or all resources if the name is `*`.
@@ -67,7 +67,7 @@ words! {
     }
 }
 
-words! {
+coded_enum! {
     PermissionType {
         Deny = 2 "DENY",
         Allow = 3 "ALLOW",
