@@ -1,4 +1,5 @@
 use protocol::messages::AccessControlEntryRecord;
+use storage::disk::memory::Random;
 
 use super::*;
 use crate::access::{AclFilter, Network};
@@ -128,18 +129,8 @@ fn cidr_parsing_gives_kafkas_errors() {
     }
 }
 
-/// A deterministic random number generator.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % end
-    }
-
-    fn one<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len())]
-    }
+fn one<T: Copy>(random: &mut Random, of: &[T]) -> T {
+    of[random.below(of.len() as u64) as usize]
 }
 
 /// Reference implementation of Kafka's rules over a plain list. Returns whether the operation is allowed and
@@ -186,22 +177,26 @@ fn index_agrees_with_list_under_inserts_and_removals() {
     let hosts = ["*", "10.0.0.1", "10.0.0.2", "10.0.0.0/8", "10.0.0.0/31", "1.1.1.1", "nowhere"];
     let users = ["User:a", "User:b", "User:*", "Group:a"];
     let operations = [Operation::Read, Operation::Write, Operation::Describe, Operation::All];
-    let mut random = Random(7);
+    let mut random = Random::new(7);
     for round in 0..60 {
         let (mut list, mut acls) = (Vec::<AccessControlEntryRecord>::new(), Acls::default());
         for step in 0..120 {
             if !list.is_empty() && random.below(3) == 0 {
-                let gone = list.swap_remove(random.below(list.len()));
+                let gone = list.swap_remove(random.below(list.len() as u64) as usize);
                 assert!(acls.remove(gone.id));
             } else {
                 let words = [
-                    random.one(&["ALLOW", "ALLOW", "DENY"]),
-                    random.one(&users),
-                    random.one(&operations).name(),
+                    one(&mut random, &["ALLOW", "ALLOW", "DENY"]),
+                    one(&mut random, &users),
+                    one(&mut random, &operations).name(),
                 ];
-                let pattern = random.one(&["TOPIC:LITERAL", "TOPIC:PREFIXED", "GROUP:LITERAL"]);
-                let text =
-                    format!("{} {pattern}:{} {}", words.join(" "), random.one(&names), random.one(&hosts));
+                let pattern = one(&mut random, &["TOPIC:LITERAL", "TOPIC:PREFIXED", "GROUP:LITERAL"]);
+                let text = format!(
+                    "{} {pattern}:{} {}",
+                    words.join(" "),
+                    one(&mut random, &names),
+                    one(&mut random, &hosts)
+                );
                 let acl = acl(round * 1000 + step, &text);
                 assert_eq!(
                     acls.contains_equivalent(&acl),
@@ -210,8 +205,8 @@ fn index_agrees_with_list_under_inserts_and_removals() {
                 acls.insert(acl.clone());
                 list.push(acl);
             }
-            let (user, from) = (random.one(&users[..2]), random.one(&hosts[1..3]));
-            let (wants, name) = (random.one(&operations[..3]), random.one(&names));
+            let (user, from) = (one(&mut random, &users[..2]), one(&mut random, &hosts[1..3]));
+            let (wants, name) = (one(&mut random, &operations[..3]), one(&mut random, &names));
             let (allowed, is_known) = decide_by_list(&list, user, from, wants, name);
             let rule = decide(&acls, user, from, wants, Resource::topic(name));
             assert_eq!(rule.allows(), allowed, "{user} {from} {wants:?} {name}: {rule:?} of {list:?}");

@@ -4,19 +4,10 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use protocol::ids::Uuid;
+use storage::disk::memory::Random;
 
 use super::super::assignment::Assignment;
 use super::{Assignor, Subscriber, TopicSize};
-
-/// A small seeded random number generator. Failures report the seed.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
-    }
-}
 
 struct Member {
     id: String,
@@ -134,7 +125,7 @@ impl World {
 
 fn worlds(homogeneous: bool, mut check: impl FnMut(&mut World, u64)) {
     for seed in 0..150 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut world = World::default();
         for _ in 0..60 {
             world.change(&mut random, homogeneous);

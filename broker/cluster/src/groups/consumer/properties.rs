@@ -11,26 +11,13 @@ use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::*;
 use protocol::primitives::Writer;
+use storage::disk::memory::Random;
 
 use crate::groups::consumer_protocol::parse_assignment;
 use crate::groups::group::Kind;
 use crate::groups::{Client, Command, GroupRecord, GroupSettings, Groups, IncomingRequest, Reply};
 use crate::machine::{Machine, Moment, Ticket, Timestamp, Uptime};
 use crate::metadata::{Image, MetadataRecord};
-
-/// A small seeded random number generator. Failures report the seed.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
-    }
-
-    fn one_in(&mut self, of: u64) -> bool {
-        self.below(of) == 0
-    }
-}
 
 type Parts = BTreeSet<(Uuid, i32)>;
 
@@ -76,7 +63,7 @@ impl World {
         });
         let mut world = Self {
             seed,
-            random: Random(seed),
+            random: Random::new(seed),
             groups: Groups::new(settings.clone()),
             settings,
             image: Image::new("c"),
