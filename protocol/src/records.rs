@@ -2,11 +2,12 @@
 //!
 //! ```text
 //!  0  base offset             i64   stamped by the leader    \
-//!  8  length of what follows  i32                             | outside the checksum: the leader gives a batch its
-//! 12  partition leader epoch  i32   stamped by the leader     | offset and epoch without touching the rest
+//!  8  length of what follows  i32                             | outside the checksum, so the leader sets
+//! 12  partition leader epoch  i32   stamped by the leader     | offset and epoch without recomputing it
 //! 16  magic                   i8    2                         |
 //! 17  CRC-32C of all below    u32                            /
-//! 21  attributes              i16   bits 0-2 codec, 3 log append time, 4 transactional, 5 control, 6 delete horizon
+//! 21  attributes              i16   bits 0-2 codec, 3 log append time, 4 transactional, 5 control,
+//!                                   6 delete horizon
 //! 23  last offset delta       i32   compaction leaves it, so that offsets stay known
 //! 27  base timestamp          i64   of the first record; with bit 6 the time at which tombstones here may go
 //! 35  max timestamp           i64   with bit 3 the time of every record

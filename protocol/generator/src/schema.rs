@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! message NAME type=T [key=N] versions=V flexible=V [listeners=a,b] [latestVersionUnstable] [deprecated=V]
-//!   FIELD TYPE versions=V [nullable=V] [tag=N tagged=V] [flexible=V] [default=D] [mapKey] [ignorable] [zeroCopy] [entity=E]
+//!   FIELD TYPE versions=V [nullable=V] [tag=N tagged=V] [flexible=V] [default=D]
+//!              [mapKey] [ignorable] [zeroCopy] [entity=E]
 //!     NESTED_FIELD ...
 //!   struct NAME versions=V          a structure that several fields of the message share
 //!     FIELD ...

@@ -1,9 +1,11 @@
 //! The catalogue file format: a header, then one frame per partition, each with its own checksum.
 //!
 //! ```text
-//! header   magic 8, version 4, checksum 4 (of the 64 bytes that follow), core 4, flags 4, sequence 8, directory id 16,
-//!          broker epoch 8, recovery points' checksum 4, frames 4, bytes of all frames 8, epoch 4, unused 4
-//! frame    bytes 4 (of what follows, without padding), checksum 4 (of length and payload), 8 unused, payload (rkyv), padding to 16
+//! header   magic 8, version 4, checksum 4 (of the 64 bytes that follow), core 4, flags 4, sequence 8,
+//!          directory id 16, broker epoch 8, recovery points' checksum 4, frames 4, bytes of all frames 8,
+//!          epoch 4, unused 4
+//! frame    bytes 4 (of what follows, without padding), checksum 4 (of length and payload), 8 unused,
+//!          payload (rkyv), padding to 16
 //! ```
 //! All numbers are little-endian.
 

@@ -2,11 +2,12 @@
 //! with one write. A group holds one frame per log.
 //!
 //! ```text
-//! header magic 8, version 4, checksum 4 (of all that follows), salt 8, region size 8, first live generation 8,
-//!        padding to the block size
+//! header magic 8, version 4, checksum 4 (of all that follows), salt 8, region size 8,
+//!        first live generation 8, padding to the block size
 //! group  magic 8, version 4, checksum 4 (of the salt and all that follows, without padding), generation 8,
 //!        sequence 4, bytes of all frames 4, frames, padding to the block size
-//! frame  topic id 16, partition 4, bytes 4, follows 8 (the log's previous end offset), batches as stored in the log
+//! frame  topic id 16, partition 4, bytes 4, follows 8 (the log's previous end offset),
+//!        batches as stored in the log
 //! ```
 //! All numbers are little-endian. The salt is a random number unknown to clients, so no produced data can be
 //! mistaken for a group. Each use of a region gets the next generation, and each group the next sequence

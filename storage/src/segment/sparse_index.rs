@@ -1,5 +1,5 @@
-//! What the offset index and the time index share: a bounded, ordered list of fixed-size entries, each with an
-//! offset relative to the segment's base offset.
+//! What the offset index and the time index share: a bounded, ordered list of fixed-size entries, each with
+//! an offset relative to the segment's base offset.
 
 use std::fmt::Debug;
 
