@@ -4,6 +4,7 @@
 mod admin;
 mod api;
 mod cli;
+mod compat;
 mod config;
 mod controller;
 mod coordinator;
@@ -22,6 +23,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use client::peer;
+pub use compat::*;
 use reactor::{log_limit, timeout};
 pub use server::simulated;
 

@@ -26,6 +26,8 @@ pub use response_view::{
 
 use std::ops::RangeInclusive;
 
+pub use crate::compat::fetch::*;
+
 pub const VERSIONS: RangeInclusive<i16> = 4..=18;
 
 const LOG_START_OFFSET_FROM: i16 = 5;

@@ -37,3 +37,5 @@ pub mod outline;
 pub mod produced;
 pub mod record;
 mod skim;
+
+pub use crate::compat::records::*;

@@ -28,6 +28,7 @@ use protocol::ids::Uuid;
 
 use crate::Error;
 use crate::checkpoint::read_small_file;
+pub use crate::compat::catalogue::*;
 use crate::disk::{Class, Disk, Mode, Sync};
 use crate::format::{Corruption, TEMP_SUFFIX};
 

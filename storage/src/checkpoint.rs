@@ -9,6 +9,7 @@ use bytes::Bytes;
 use protocol::ids::Uuid;
 
 use crate::Error;
+pub use crate::compat::checkpoint::*;
 use crate::disk::{Class, Disk, Mode, Sync};
 use crate::format::{
     CHECKPOINT_VERSION, CLEAN_SHUTDOWN_VERSION, Corruption, META_PROPERTIES_VERSION,

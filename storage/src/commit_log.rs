@@ -39,6 +39,7 @@ use self::space::Space;
 use self::writer::Writer;
 pub(crate) use self::writer::{GroupId, Staging};
 use crate::Error;
+pub use crate::compat::commit_log::*;
 use crate::disk::{BLOCK_BYTES, Disk, LocalFuture};
 use crate::segment::tail::WRITE_BYTES_MAX;
 

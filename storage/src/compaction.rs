@@ -18,6 +18,7 @@ pub(crate) mod transactions;
 use std::ops::Range;
 use std::rc::Rc;
 
+pub use crate::compat::compaction::*;
 use crate::disk::LocalFuture;
 use crate::segment::info::SegmentInfo;
 

@@ -9,6 +9,7 @@ pub mod catalogue;
 pub mod checkpoint;
 pub mod commit_log;
 pub mod compaction;
+mod compat;
 mod config;
 pub mod copy;
 pub mod data_dir;
@@ -26,4 +27,5 @@ pub mod recovery;
 pub mod retention;
 pub mod segment;
 
+pub use compat::root::*;
 pub use error::Error;

@@ -54,6 +54,7 @@ pub use self::waiters::Durable;
 use self::waiters::Waiters;
 use crate::Error;
 use crate::cache::{ChunkList, TailCache};
+pub use crate::compat::log::*;
 pub use crate::config::{Durability, LogConfig};
 use crate::disk::{Disk, LocalFuture};
 pub use crate::flushed::Flushed;

@@ -55,6 +55,7 @@ pub(crate) mod truncation;
 
 pub use self::report::{TruncatedRange, TruncationReason};
 pub use self::tail::{TailVerdict, classify_tail};
+pub use crate::compat::recovery::*;
 pub use crate::segment::tail::BatchBoundary;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -13,6 +13,7 @@ mod patterns;
 mod principal;
 mod rules;
 
+pub use crate::compat::access::*;
 pub use acls::Acls;
 pub use authorizer::{Authorizer, RequestIdentity, Rule};
 pub use certificate_names::CertificateNames;

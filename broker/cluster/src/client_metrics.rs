@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use protocol::crc32c::crc32c;
 use protocol::ids::Uuid;
 
+pub use crate::compat::client_metrics::*;
 use crate::groups::subscription::TopicPattern as Pattern;
 use crate::metadata::{DescribedConfig, Layers, Overrides};
 use crate::setting::Default::Text;

@@ -43,6 +43,7 @@ use protocol::messages::{
     UpdateFeaturesResponse,
 };
 
+pub use crate::compat::controller::*;
 use crate::machine::Decision;
 use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{ApplyError, Image, MetadataRecord, Overrides, Partition, Topic};

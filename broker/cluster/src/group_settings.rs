@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+pub use crate::compat::group_settings::*;
 use crate::metadata::{DescribedConfig, Layers, Overrides, Source};
 use crate::setting::Default::{self, Text};
 use crate::setting::Importance::Medium;

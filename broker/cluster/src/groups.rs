@@ -42,6 +42,7 @@ use protocol::messages::{
 };
 use protocol::primitives::EncodeError;
 
+pub use crate::compat::groups::*;
 use crate::machine::{Decision, KeyValue, Machine, Moment, ProducerEpoch, Uptime, Write};
 use crate::metadata::Image;
 pub use command::{Client, Command, FetchOffsets, IncomingRequest, Reply, TicketReply, TransactionalCommit};
@@ -122,7 +123,7 @@ impl Machine for Groups {
     type Command = Command;
     type Record = GroupRecord;
     type Reply = Reply;
-    type Corruption = RecordError;
+    type Damage = RecordError;
 
     const SUBJECT: &'static str = "groups";
 

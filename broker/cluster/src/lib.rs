@@ -16,6 +16,7 @@
 
 pub mod access;
 pub mod client_metrics;
+mod compat;
 pub mod controller;
 pub mod data_dirs;
 pub mod group_settings;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use protocol::primitives::EncodeError;
 
+pub use crate::compat::machine::*;
 use crate::metadata::Image;
 
 /// Milliseconds since the Unix epoch. Always passed in, because this crate reads no clock.
@@ -130,7 +131,7 @@ pub trait Machine: Sized {
     type Record;
     type Reply;
     /// The error for a corrupt record.
-    type Corruption: std::error::Error;
+    type Damage: std::error::Error;
 
     /// What the partition holds, as named in log messages.
     const SUBJECT: &'static str;
@@ -210,5 +211,5 @@ pub trait Machine: Sized {
 
     /// Decodes a log record of any version. Returns `None` for an unknown record type, which is skipped as in
     /// Kafka.
-    fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, Self::Corruption>;
+    fn from_bytes(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, Self::Damage>;
 }

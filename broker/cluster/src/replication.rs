@@ -7,6 +7,7 @@
 
 use protocol::error_code::ErrorCode;
 
+pub use crate::compat::replication::*;
 use crate::metadata::Partition;
 
 /// A leader's replication state for one partition in one leader epoch.

@@ -8,6 +8,8 @@ use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+pub use crate::compat::setting::*;
+
 /// A row of a settings table.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {

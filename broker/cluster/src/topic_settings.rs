@@ -4,6 +4,7 @@
 //!
 //! To add a config, add a row to the table. The part after `=>` declares its field in [`TopicConfig`].
 
+pub use crate::compat::topic_settings::*;
 use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::Medium;
 use crate::setting::Kind::{self, Boolean, Double, Int, List, Long, String};

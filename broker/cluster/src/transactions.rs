@@ -25,6 +25,7 @@ use std::sync::Arc;
 use protocol::error_code::ErrorCode;
 use protocol::primitives::{DecodeError, EncodeError};
 
+pub use crate::compat::transactions::*;
 use crate::machine::{
     Barriers, Change, Decision, KeyValue, Machine, Moment, ProducerEpoch, Ticket, Uptime, Write,
 };
@@ -127,7 +128,7 @@ impl Machine for Transactions {
     type Command = Command;
     type Record = TransactionRecord;
     type Reply = Reply;
-    type Corruption = DecodeError;
+    type Damage = DecodeError;
 
     const SUBJECT: &'static str = "transactions";
     const PAUSES_IN_STALLS: bool = false;

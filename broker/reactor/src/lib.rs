@@ -9,6 +9,7 @@
 mod blocking;
 mod bytes_pool;
 mod clock;
+mod compat;
 mod core_context;
 mod dir_ops;
 pub mod host;
@@ -27,6 +28,7 @@ mod sys;
 pub mod timeout;
 
 pub use bytes_pool::BytesPool;
+pub use compat::root::*;
 pub use host::{Conn, Host, Job, Listener, Load, Socket, Stream, host};
 pub use limits::Memlock;
 pub use runtime::{CorePlan, Environment, Handle, Kind, Pin, Plan, Runtime, Shares, start};

@@ -64,7 +64,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         );
     }
 
-    async fn read(self: &Rc<Self>) -> Result<Ready<M>, LoadError<M::Corruption>> {
+    async fn read(self: &Rc<Self>) -> Result<Ready<M>, LoadError<M::Damage>> {
         let log = self.partition.opened().await.map_err(ReadError::Log)?;
         // Order: only durable records are read, and a replica that was a follower until now may have more.
         // Records whose write fails are not in the log.
@@ -91,7 +91,7 @@ impl<M: Machine + 'static> Coordinator<M> {
     }
 
     /// Activates the loaded state machine and writes the records that it produces on load.
-    fn activate(&self, mut machine: M, log: Rc<Log>) -> Result<Ready<M>, LoadError<M::Corruption>> {
+    fn activate(&self, mut machine: M, log: Rc<Log>) -> Result<Ready<M>, LoadError<M::Damage>> {
         let now = self.now(&log);
         let records = machine.loaded(&self.image.borrow(), now).records;
         if let Some(warning) = machine.warning() {
@@ -119,7 +119,7 @@ fn replay_record<M: Machine>(
     machine: &mut M,
     placed: &StoredRecord<'_>,
     high_watermark: i64,
-) -> Result<(), LoadError<M::Corruption>> {
+) -> Result<(), LoadError<M::Damage>> {
     let key = placed.record.key.unwrap_or_default();
     let read = M::from_bytes(key, placed.record.value);
     let record = read.map_err(|why| LoadError::Record { offset: placed.offset, why })?;

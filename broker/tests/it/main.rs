@@ -10,6 +10,7 @@ mod authorization;
 mod bandwidth_quotas;
 mod cli;
 mod clients;
+mod compat;
 mod connection_migration;
 mod core_nodes;
 mod data_dirs;

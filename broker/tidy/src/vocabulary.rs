@@ -40,8 +40,8 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("", &["sasl.login.", "LoginModule", "auth.login.config", "OAuthBearerLogin", "`Login`"]),
     ("", &["HOME", "/home/", "user.home", "ProtectHome", "cut -", "strings.Cut"]),
     // Settings, metrics and public items.
-    ("", &["http_login", "logins_refused", "parsers::login", "fn login(bytes"]),
-    (".rs", &[".folders", "folders:", "::Damaged", "Damaged(String)"]),
+    ("", &["http_login", "logins_refused"]),
+    (".rs", &[".folders", "folders:", "::Damage", "type Damage", "Damaged(String)"]),
     ("storage/src/catalogue", &[".damage", "damage:"]),
     // Log lines and output that operators match on.
     ("", &["folders that belong", "room on the data directory", "is missing or damaged", "login refused"]),

@@ -12,6 +12,7 @@ use super::builder::{BatchBuilder, BatchFull};
 use super::compression::{Codec, DecompressError, Decompressor};
 use super::record::{Record, RecordError};
 use super::skim::RecordsSummary;
+pub use crate::compat::records_produced::*;
 use crate::error_code::ErrorCode;
 
 /// First version of Produce that may carry zstd.

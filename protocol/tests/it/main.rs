@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read files of the source tree")]
 
 mod batches;
+mod compat;
 mod generated_is_current;
 mod golden;
 mod hostile;

@@ -5,6 +5,7 @@ mod append_read;
 mod arbitrary_bytes;
 mod commit_log;
 mod compaction;
+mod compat;
 mod crash_recovery;
 mod faults;
 mod kafka_directories;

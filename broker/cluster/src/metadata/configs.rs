@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+pub use crate::compat::metadata_configs::*;
 use crate::setting::{Kind, Setting, Value};
 use crate::topic_settings::{Synonym, TOPIC_SETTINGS, TopicSetting};
 
