@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
-use protocol::records::batch::{BatchError, LENGTH_OVERHEAD_BYTES, next_len};
+use protocol::records::batch::{BatchError, declared_len, next_len};
 use protocol::records::legacy::Entry;
 
 pub(super) struct BatchFile {
@@ -35,7 +35,6 @@ pub(super) struct Stopped {
 const READ_BYTES: usize = 1 << 20;
 /// The header bytes up to and including the magic byte, which are enough to determine the batch length.
 const HEAD_BYTES: u64 = 17;
-const LENGTH_POSITION: usize = 8;
 
 impl BatchFile {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
@@ -60,7 +59,7 @@ impl BatchFile {
                 return self.stopped("the file ends within a batch's header");
             }
             Err(error) => return self.stopped(&error.to_string()),
-            Ok(_) => LENGTH_OVERHEAD_BYTES as u64 + u64::from(self.length_field()),
+            Ok(_) => declared_len(&self.batch).expect("the length field was validated") as u64,
         };
         if batch_bytes > left {
             return self.stopped(&format!("a batch of {batch_bytes} bytes where {left} are left"));
@@ -81,12 +80,6 @@ impl BatchFile {
 
     fn read_more(&mut self, bytes: u64) -> io::Result<()> {
         (&mut self.reader).take(bytes).read_to_end(&mut self.batch).map(|_| ())
-    }
-
-    /// Returns the batch's length field. The header must have been read and validated.
-    fn length_field(&self) -> u32 {
-        let field = self.batch[LENGTH_POSITION..].first_chunk().expect("the header contains the length");
-        u32::from_be_bytes(*field)
     }
 
     fn stopped(&mut self, why: &str) -> io::Result<Next<'_>> {

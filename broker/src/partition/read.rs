@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cluster::replication::FollowerFetch;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::AbortedTransaction;
+use protocol::records::batch::{LENGTH_OVERHEAD_BYTES, declared_len};
 use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
@@ -345,17 +346,17 @@ pub(crate) fn truncate_to_batches(parts: &mut Vec<Bytes>, bytes_max: usize) -> u
 
 /// The length of the batch at byte position `at`. A part may end anywhere, even inside the batch header.
 fn batch_bytes(parts: &[Bytes], at: usize) -> Option<usize> {
-    let mut left = at + 8;
-    let mut length = [0; 4];
+    let mut left = at;
+    let mut head = [0; LENGTH_OVERHEAD_BYTES];
     let mut filled = 0;
     for part in parts {
         let rest = part.get(left..).unwrap_or_default();
         left = left.saturating_sub(part.len());
-        let taken = rest.len().min(length.len() - filled);
-        length[filled..filled + taken].copy_from_slice(&rest[..taken]);
+        let taken = rest.len().min(head.len() - filled);
+        head[filled..filled + taken].copy_from_slice(&rest[..taken]);
         filled += taken;
-        if filled == length.len() {
-            return Some(12 + u32::from_be_bytes(length) as usize);
+        if filled == head.len() {
+            return declared_len(&head);
         }
     }
     None
