@@ -1,7 +1,7 @@
 //! Resolves a topic's effective configuration from the layers in which it may be set.
 
 use super::configs::Layers;
-use crate::topic_settings::TopicConfig;
+pub use crate::topic_settings::{CompressionType, TimestampType, TopicConfig};
 
 impl TopicConfig {
     /// Values are validated before they are recorded. One that a later version wrote and this one cannot
