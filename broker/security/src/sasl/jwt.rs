@@ -3,9 +3,9 @@
 //! Only asymmetric signatures are accepted. A token's `alg` must match the type of the key that it names, so
 //! neither `none` nor a public key used as an HMAC secret can authenticate a client.
 //!
-//! The signatures are verified by AWS-LC. The `jsonwebtoken` crate is not used, because it differs from Kafka:
-//! it lacks ES512, accepts a list as the issuer, and ignores a key's `use` and `key_ops`. It also reads the
-//! system clock.
+//! The signatures are verified by AWS-LC. The `jsonwebtoken` crate is not used, because it differs from
+//! Kafka: it lacks ES512, accepts a list as the issuer, and ignores a key's `use` and `key_ops`. It also
+//! reads the system clock.
 
 mod keys;
 mod object;
