@@ -195,7 +195,7 @@ fn a_metadata_log_with_a_gap_is_refused_and_left_unchanged() {
     }
     let before = files(&server.data());
     let output = server.expect_refusal();
-    assert!(output.contains("begins at offset 254, and no snapshot reaches there"), "{output}");
+    assert!(output.contains("starts at offset 254 and no snapshot covers the earlier records"), "{output}");
     assert_eq!(files(&server.data()), before);
 }
 
