@@ -89,7 +89,7 @@ fn is_closed(wire: &mut Wire) -> bool {
 #[test]
 fn clients_authenticate_with_each_mechanism() {
     let broker = SaslBroker::start("sasl", &[]);
-    broker.add_user("alice", "wonder=land,");
+    broker.add_user("alice", "pass=word,");
     let address = broker.address.to_string();
     let client = |password: &str| -> BaseConsumer {
         let mut config = ClientConfig::new();
@@ -109,7 +109,7 @@ fn clients_authenticate_with_each_mechanism() {
         matches!(runtime.block_on(connecting), Ok(Ok(_)))
     };
     for config in [SaslConfig::ScramSha256, SaslConfig::ScramSha512] {
-        assert!(can_authenticate(config, "wonder=land,") && !can_authenticate(config, "wonderland"));
+        assert!(can_authenticate(config, "pass=word,") && !can_authenticate(config, "password"));
     }
 }
 

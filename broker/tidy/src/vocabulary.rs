@@ -47,6 +47,9 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("", &["folders that belong", "room on the data directory", "is missing or damaged", "login refused"]),
     ("", &["nothing is damaged", "LAST HEARD"]),
     ("/log/", &["\"Damaged ", "\"damaged", "} damaged"]),
+    ("leftovers.rs", &["folder = "]),
+    // A record in the fixtures that earlier versions wrote.
+    ("stored_data/", &["b\"home\""]),
     // The harness's flags and keys.
     ("", &["--patience", "patience_s", "asked_per_s", "_answer_ms"]),
     ("bench-harness/", &["\"answers\"", "\"answer_bytes\"", "\"asked\"", "\"patience\""]),

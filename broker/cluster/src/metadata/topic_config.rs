@@ -18,7 +18,6 @@ impl TopicConfig {
 mod tests {
     use super::*;
     use crate::metadata::configs::{Overrides, Source};
-    use crate::topic_settings::{CompressionType, TimestampType};
 
     #[test]
     fn nearest_layer_wins_and_units_are_converted() {
