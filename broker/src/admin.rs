@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use crate::config::{Config, HttpListener};
 use crate::metrics::Snapshot;
 use crate::promise::spawn_task;
-use crate::shard::{current_shard, periodic};
+use crate::shard::{current_shard, gauges};
 use crate::transport::key::TlsKey;
 
 mod accept_header;
@@ -159,7 +159,7 @@ async fn unresponsive_core(handle: &Handle) -> Option<usize> {
 
 /// Collects each core's metrics; `None` for a core that does not respond in time.
 async fn collect_snapshots(handle: &Handle) -> Vec<Option<Snapshot>> {
-    query_cores(handle, 0..handle.cores(), || periodic::collect_metrics(&current_shard())).await
+    query_cores(handle, 0..handle.cores(), || gauges::collect_metrics(&current_shard())).await
 }
 
 /// Collects the end offsets of the partitions for which groups have committed offsets.
@@ -173,7 +173,9 @@ async fn end_offsets(handle: &Handle, cores: &[Option<Snapshot>]) -> prometheus:
     // Skip cores that already timed out, or the scrape itself would time out.
     let responsive = (0..handle.cores()).filter(|core| cores[*core].is_some());
     let partitions = wanted.clone();
-    let found = query_cores(handle, responsive, move || current_shard().local_end_offsets(&partitions)).await;
+    let found =
+        query_cores(handle, responsive, move || current_shard().coordinators.local_end_offsets(&partitions))
+            .await;
     let by_partition = |(topic, index, end)| ((topic, index), end);
     let mut end_offsets: prometheus::EndOffsets =
         found.into_iter().flatten().flatten().map(by_partition).collect();
@@ -181,9 +183,9 @@ async fn end_offsets(handle: &Handle, cores: &[Option<Snapshot>]) -> prometheus:
     if let Some(core) = cores.iter().position(Option::is_some).filter(|_| !missing.is_empty()) {
         let (sender, receiver) = oneshot::channel();
         let query_leaders = move || {
-            drop(spawn_task(
-                async move { drop(sender.send(current_shard().remote_end_offsets(missing).await)) },
-            ))
+            drop(spawn_task(async move {
+                drop(sender.send(current_shard().coordinators.clone().remote_end_offsets(missing).await))
+            }))
         };
         handle.send(core, Box::new(query_leaders));
         if let Ok(Ok(found)) = tokio::time::timeout(CORE_TIMEOUT, receiver).await {

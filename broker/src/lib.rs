@@ -3,21 +3,36 @@
 
 mod admin;
 mod api;
+mod auth;
+mod auto_creation;
+mod broker_connections;
 mod cli;
 mod compat;
 mod config;
-mod controller;
+mod connections;
+mod context;
 mod coordinator;
+mod dynamic_config;
+mod fetch;
 #[cfg(test)]
 mod generated_docs;
 mod loggers;
+mod mailbox;
+mod maintenance;
+mod metadata;
 mod metrics;
 mod net;
 mod partition;
+mod placement;
+mod produce;
 mod promise;
+mod quota;
+mod replication;
+mod request;
 mod server;
 mod shard;
 mod telemetry;
+mod vec_pool;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -2,7 +2,7 @@
 //! persisted.
 
 use std::collections::BTreeSet;
-use std::sync::OnceLock;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use cluster::controller::{ApiError, Change, operation};
 use protocol::error_code::ErrorCode;
@@ -12,7 +12,11 @@ use tracing_subscriber::Registry;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::reload::{self, Handle};
 
-/// The modules that log. Their submodules can also have their own level.
+mod names;
+
+use names::{LOGGER_NAMES, by_module};
+
+/// The loggers that are always listed. The names below them can also have their own level.
 const MODULES: &[&str] = &[
     "glommio",
     "millstream::admin",
@@ -49,12 +53,17 @@ const LEVELS: [(&str, LevelFilter); 6] = [
 
 /// The handle for changing the filter of the process's only log subscriber.
 static FILTER: OnceLock<Handle<Targets, Registry>> = OnceLock::new();
+/// The levels as the operator has set them, by logger name.
+static CONFIGURED: Mutex<Option<Targets>> = Mutex::new(None);
 
 /// Creates the reloadable filter for the log subscriber, with the initial levels.
 pub(crate) fn filter(levels: Targets) -> reload::Layer<Targets, Registry> {
-    let (filter, handle) = reload::Layer::new(with_audit(levels));
+    let levels = with_audit(levels);
+    let (filter, handle) = reload::Layer::new(by_module(&levels));
     // Ignore a second call, because a second subscriber could not be installed anyway.
-    let _ = FILTER.set(handle);
+    if FILTER.set(handle).is_ok() {
+        *configured() = Some(levels);
+    }
     filter
 }
 
@@ -65,7 +74,7 @@ fn with_audit(levels: Targets) -> Targets {
 
 /// Returns every logger with its effective level.
 pub(crate) fn all() -> Vec<(String, String)> {
-    let levels = current();
+    let levels = configured().clone().unwrap_or_default();
     let modules = MODULES.iter().copied().chain([BROKER, ROOT]).map(str::to_owned);
     let all: BTreeSet<String> = modules.chain(levels.iter().map(|(name, _)| name.to_owned())).collect();
     all.into_iter()
@@ -78,19 +87,21 @@ pub(crate) fn all() -> Vec<(String, String)> {
 
 /// Applies level changes atomically.
 pub(crate) fn alter(changes: &[Change], validate_only: bool) -> Result<(), ApiError> {
-    let mut levels = current();
+    let mut configured = configured();
+    let mut levels = configured.clone().unwrap_or_default();
     for change in changes {
         levels = altered(levels, change)?;
     }
     if !validate_only && let Some(filter) = FILTER.get() {
         // Reloading fails only if the subscriber no longer exists.
-        let _ = filter.reload(levels);
+        let _ = filter.reload(by_module(&levels));
+        *configured = Some(levels);
     }
     Ok(())
 }
 
-fn current() -> Targets {
-    FILTER.get().and_then(Handle::clone_current).unwrap_or_default()
+fn configured() -> MutexGuard<'static, Option<Targets>> {
+    CONFIGURED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn altered(levels: Targets, change: &Change) -> Result<Targets, ApiError> {
@@ -134,7 +145,13 @@ fn exists(levels: &Targets, name: &str) -> bool {
     let is_in = |module: &&str| {
         name.strip_prefix(*module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
     };
-    [BROKER, ROOT].contains(&name) || MODULES.iter().any(is_in) || levels.iter().any(|(set, _)| set == name)
+    let is_path = |(module, _): &(&str, &str)| {
+        module.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+    };
+    [BROKER, ROOT].contains(&name)
+        || LOGGER_NAMES.iter().any(is_path)
+        || MODULES.iter().any(is_in)
+        || levels.iter().any(|(set, _)| set == name)
 }
 
 /// Returns a logger's effective level: that of the closest enclosing module that has one.
@@ -199,28 +216,43 @@ mod tests {
         assert!(altered(levels, &change("other", operation::SET, Some("DEBUG"))).is_ok());
     }
 
-    /// Fails if a module that logs is missing from `MODULES`.
+    /// Fails if a module that logs has no logger in `MODULES`, or if either table has a stale row.
     #[test]
     #[allow(clippy::disallowed_methods, reason = "a test of the source tree")]
     fn modules_are_those_that_log() {
-        fn logs(path: &std::path::Path) -> bool {
+        fn logging_modules(path: &std::path::Path, module: &str) -> Vec<String> {
             if path.is_dir() {
-                return std::fs::read_dir(path).unwrap().any(|entry| logs(&entry.unwrap().path()));
+                let entries = std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+                let child =
+                    |path: &std::path::Path| format!("{module}::{}", path.file_stem().unwrap().display());
+                return entries.flat_map(|path| logging_modules(&path, &child(&path))).collect();
             }
             let text = std::fs::read_to_string(path).unwrap_or_default();
-            ["error", "warn", "info", "debug", "trace"]
+            let logs = ["error", "warn", "info", "debug", "trace"]
                 .iter()
-                .any(|level| text.contains(&format!("tracing::{level}!(")))
+                .any(|level| text.contains(&format!("tracing::{level}!(")));
+            logs.then(|| module.to_owned()).into_iter().collect()
         }
-        let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let entries = std::fs::read_dir(source).unwrap().map(|entry| entry.unwrap().path());
-        let logging = entries
-            .filter(|path| logs(path))
-            .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned());
+        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+        let crates =
+            [("src", BROKER), ("cli/src", "cli"), ("client/src", "client"), ("security/src", "security")];
+        let modules = crates.map(|(source, name)| logging_modules(&root.join(source), name)).concat();
+        for (module, _) in LOGGER_NAMES {
+            assert!(modules.iter().any(|it| it == module), "{module} does not log");
+        }
+        let logger = |module: &String| {
+            let name = match LOGGER_NAMES.iter().find(|(it, _)| it == module) {
+                Some((_, name)) => *name,
+                None if module.ends_with("::audit") => AUDIT,
+                None => module.as_str(),
+            };
+            name.split("::").take(2).collect::<Vec<_>>().join("::")
+        };
         // `security` no longer logs, but operators may have configured a level for it.
-        let logging: BTreeSet<String> = logging.chain(["security".to_owned()]).collect();
+        let logging: BTreeSet<String> =
+            modules.iter().map(logger).chain(["millstream::security".to_owned()]).collect();
         let known: BTreeSet<String> =
-            MODULES.iter().filter_map(|it| it.strip_prefix("millstream::")).map(str::to_owned).collect();
+            MODULES.iter().filter(|it| it.starts_with(BROKER)).map(|it| (*it).to_owned()).collect();
         assert_eq!(logging, known);
     }
 }

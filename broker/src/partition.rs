@@ -26,6 +26,7 @@ pub(crate) mod kafka_checkpoints;
 pub(crate) mod leftovers;
 pub(crate) mod log_dir;
 pub(crate) mod maintenance_report;
+pub(crate) mod partitions;
 pub(crate) mod read;
 pub(crate) mod records;
 pub(crate) mod recovery_report;
@@ -189,7 +190,7 @@ impl Partition {
                 tracing::error!(partition = %self.dir, %error, "log cannot be opened; the partition is offline");
                 let is_corruption = matches!(error, Error::Corrupt { .. } | Error::Io { .. });
                 if !self.is_sole_replica() && is_corruption && !self.log_dir().probe_failed().await {
-                    (self.log_dir().cluster.repair)(self.clone());
+                    self.log_dir().cluster().repair(self.clone());
                 }
                 State::Offline(error.clone())
             }
@@ -237,7 +238,7 @@ impl Partition {
         if lost_records || may_have_lost_tail {
             // Order: raise the epoch before the lost offsets are reused, and before the commit log and the
             // catalogue forget that they were used.
-            (log_dir.cluster.start_leader_epoch)(self.clone()).await?;
+            log_dir.cluster().start_leader_epoch(self.clone()).await?;
         }
         log_dir.unreplayed.borrow_mut().remove(&(self.dir.topic_id, self.dir.partition));
         if let Some(commit_log) = &*log_dir.commit_log.borrow() {
@@ -314,7 +315,7 @@ impl Partition {
             {
                 tracing::error!(partition = %this.dir, %error, "the log has failed; records are refused until the broker is started again");
                 if !this.is_sole_replica() {
-                    (log_dir.cluster.repair)(this);
+                    log_dir.cluster().repair(this);
                 }
             }
         };

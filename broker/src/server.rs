@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
-use cluster::data_dirs::DataDir;
+use cluster::data_dirs::{Assignment, DataDir};
 use cluster::groups::Groups;
 use cluster::transactions::Transactions;
 use protocol::ids::Uuid;
@@ -18,16 +18,20 @@ use reactor::{Handle, Plan, host};
 use storage::disk::{Class, LocalFuture};
 
 use crate::admin::{self, systemd};
+use crate::auth::Auth;
 use crate::config::Config;
-use crate::controller::{Controller, ControllerError, Epochs, Node, ReplayedMetadata, removed_topics};
+use crate::context::CoreContext;
+use crate::maintenance::catalogues::LastShutdown;
+use crate::maintenance::unsynced;
+use crate::metadata::service::Role;
+use crate::metadata::{
+    ControllerError, Epochs, MetadataService, Node, ReplayedMetadata, Voter, removed_topics,
+};
 use crate::metrics::Metrics;
 use crate::net::listener::{accept_all, open};
 use crate::partition::leftovers;
-use crate::partition::log_dir::{ClusterHooks, DirLocation, LogDir};
-use crate::shard::catalogues::LastShutdown;
-use crate::shard::member::alter_partition::propose;
-use crate::shard::repair::repair;
-use crate::shard::{self, Shard, current_shard, leader_epochs, periodic, unsynced};
+use crate::partition::log_dir::{DirLocation, LogDir};
+use crate::shard::{Shard, current_shard, periodic, publisher};
 use crate::transport::stores::StoreError;
 
 mod ballast;
@@ -147,25 +151,20 @@ fn stop(handle: &Handle) {
     }
 }
 
-const CLUSTER_HOOKS: ClusterHooks =
-    ClusterHooks { start_leader_epoch: leader_epochs::start, propose_isr: propose, repair };
-
 /// The main function of a core, from startup to shutdown.
 async fn run_core(start: Arc<Startup>) {
     let metrics = Rc::new(Metrics::default());
-    let log_dirs = LogDir::for_all_dirs(&start.config, &start.locations, &metrics, CLUSTER_HOOKS);
-    let shard = Rc::new(Shard::new(start.config.clone(), &start.cluster_id, log_dirs, metrics));
-    *shard.tls_keys.borrow_mut() = start.keys.of_listeners.clone();
-    *shard.client_keys.borrow_mut() = start.keys.client_keys();
-    *shard.credentials.borrow_mut() = start.keys.to_brokers.clone();
-    shard::set_current_shard(&shard);
-    // Order: no job may reach a core before its shard is set.
+    let log_dirs = LogDir::for_all_dirs(&start.config, &start.locations, &metrics);
+    let context = Rc::new(CoreContext::new(start.config.clone(), &start.cluster_id, metrics));
+    let auth = Auth::new(context.clone(), start.keys.of_listeners.clone(), start.keys.client_keys());
+    let shard = Shard::install(context, log_dirs, auth, start.keys.to_brokers.clone());
+    // Order: no job may reach a core before its components are registered.
     start.cores_ready.fetch_add(1, Ordering::AcqRel);
-    while start.cores_ready.load(Ordering::Acquire) < shard.cores {
+    while start.cores_ready.load(Ordering::Acquire) < shard.context.cores {
         host().breathe().await;
     }
-    if shard.core == 0 {
-        let opened = match shard.config.membership.is_some() {
+    if shard.context.core == 0 {
+        let opened = match shard.context.is_cluster_member() {
             true => membership::join(&shard, &start).await,
             false => start_standalone(&shard, &start).await,
         };
@@ -176,11 +175,11 @@ async fn run_core(start: Arc<Startup>) {
         }
         periodic::start(&shard).await;
     }
-    shard.closing_waiter().await;
-    if shard.core == 0 {
+    shard.context.closing.wait().await;
+    if shard.context.core == 0 {
         shut_down(&shard, start.is_open.load(Ordering::Acquire)).await;
     }
-    shard.release_waiter().await;
+    shard.context.released.wait().await;
 }
 
 /// Starts a standalone broker on core 0: binds the ports, loads the metadata and finally accepts clients.
@@ -192,12 +191,13 @@ async fn start_standalone(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<Boun
     let listening = bind(shard).await?;
     let ports: Vec<u16> = listening.iter().map(|it| it.addresses[0].port()).collect();
     let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("the lock is not poisoned"));
-    let (metadata_log_dir, found) = (&shard.log_dirs[start.metadata_log], &dirs[start.metadata_log]);
+    let (metadata_log_dir, found) =
+        (&shard.partitions.log_dirs[start.metadata_log], &dirs[start.metadata_log]);
     let metadata_dir = found.id.unwrap_or(found.fresh_id);
     let mut node = Node::new(&start.config, &ports, &start.cluster_id, metadata_dir);
     let found = ReplayedMetadata::read(metadata_log_dir, &node).await.map_err(metadata)?;
     tracing::info!(topics = found.image().topics.len(), "loaded the metadata");
-    let log_dirs = shard.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count();
+    let log_dirs = shard.partitions.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count();
     let placement = placement::evaluate(shard, &mut dirs[..log_dirs], found.image()).await?;
     // Order: a start that is refused before this point has changed nothing. From here on a crash needs
     // recovery, and free space is needed.
@@ -206,49 +206,71 @@ async fn start_standalone(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<Boun
     node.metadata_dir = metadata_log_dir.directory_id.get();
     node.directory_ids = placement.ids;
     let stops = take_shutdown_markers(shard).await.map_err(storage)?;
-    let (controller, replayed) = Controller::become_leader(found, &node).await.map_err(metadata)?;
-    let epochs = controller.epochs();
+    let (voter, replayed) = Voter::become_leader(found, &node).await.map_err(metadata)?;
+    let epochs = voter.epochs();
     tracing::info!(
         epoch = epochs.current,
         ours_since = epochs.millstream_since,
         "became leader of the metadata log"
     );
-    exit_on_failure(controller.failed());
+    exit_on_failure(voter.failed());
     let removed = removed_topics(replayed.records.iter().map(|(_, record)| record));
     // Order: publish the metadata first, because a catalogue entry is valid only in the directory that the
     // metadata assigns.
-    shard.publish_replayed(replayed).await;
+    publisher::publish_replayed(&shard.context.mailbox, replayed).await;
     prepare_logs(shard, stops, epochs).await.map_err(storage)?;
     filter_checkpointed_offsets(shard, removed.keys().cloned().collect()).await;
     // Order: the raised leader epochs are durable before the marker that requests them is removed.
-    let left_behind = unsynced::has_leftover_marker(&shard.log_dirs).await.map_err(storage)?;
-    shard
-        .start_local_controller(controller, &node, placement.assignments, left_behind)
-        .await
-        .map_err(metadata)?;
-    unsynced::mark_run(&shard.log_dirs).await.map_err(storage)?;
+    let left_behind = unsynced::has_leftover_marker(&shard.partitions.log_dirs).await.map_err(storage)?;
+    register(shard, voter, &node, placement.assignments, left_behind).await.map_err(metadata)?;
+    unsynced::mark_run(&shard.partitions.log_dirs).await.map_err(storage)?;
     clear_leftovers(shard, &removed).await?;
     start_periodic_tasks(shard).await;
-    shard.load_security_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
+    shard
+        .auth
+        .load_security_keys()
+        .await
+        .map_err(|(listener, source)| ServerError::Keys { listener, source })?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
-        shard.own_coordinators::<Groups>();
-        shard.own_coordinators::<Transactions>();
+        shard.coordinators.own_coordinators::<Groups>();
+        shard.coordinators.own_coordinators::<Transactions>();
         accept(shard);
-        host().spawn(Class::Background, Box::pin(shard.clone().resume_moves()));
+        host().spawn(Class::Background, Box::pin(shard.replication.clone().resume_moves()));
         Box::pin(ready(()))
     };
     start.is_open.store(true, Ordering::Release);
-    shard.on_every_core(open).await;
-    shard.spawn_commit_log_replay();
+    shard.context.mailbox.on_every_core(open).await;
+    shard.maintenance.spawn_commit_log_replay();
     Ok(listening)
+}
+
+/// Starts the metadata service, reports the replicas' log directories, and registers and unfences this
+/// broker.
+async fn register(
+    shard: &Shard,
+    voter: Rc<Voter>,
+    node: &Node,
+    assignments: Vec<Assignment>,
+    new_leader_epochs: bool,
+) -> Result<(), ControllerError> {
+    let subscriber = publisher::for_voter(shard.context.clone());
+    shard.controller.connect_local(MetadataService::new(
+        shard.context.clone(),
+        Role::Voter(voter),
+        subscriber,
+    ));
+    // Order: assign before registering. The old registration lists the missing directories, and the new one
+    // does not.
+    shard.replication.assign_to_dirs(assignments).await?;
+    shard.controller.register_locally(node, new_leader_epochs).await
 }
 
 /// Starts the periodic tasks on every core except core 0, which starts its own when startup is complete.
 async fn start_periodic_tasks(shard: &Rc<Shard>) {
-    let starting = shard.on_every_core(|shard| {
+    let starting = shard.context.mailbox.on_every_core(|shard: &Rc<Shard>| {
         let shard = shard.clone();
         Box::pin(async move {
-            if shard.core != 0 {
+            if shard.context.core != 0 {
                 periodic::start(&shard).await;
             }
         })
@@ -258,7 +280,7 @@ async fn start_periodic_tasks(shard: &Rc<Shard>) {
 
 /// Removes the directories of deleted topics that earlier runs left behind.
 async fn clear_leftovers(shard: &Shard, removed: &HashMap<String, Vec<Uuid>>) -> Result<(), ServerError> {
-    for log_dir in &shard.log_dirs {
+    for log_dir in &shard.partitions.log_dirs {
         let cleared = leftovers::clear(log_dir.disk.clone(), removed).await;
         cleared.map_err(|error| ServerError::DataDir(error.to_string()))?;
     }
@@ -280,14 +302,18 @@ fn exit_on_failure(failed: LocalFuture<'static, Option<storage::Error>>) {
 /// Binds every listener on the core that will accept on it: its dedicated core, or core 0.
 async fn bind(shard: &Rc<Shard>) -> Result<Vec<BoundListener>, ServerError> {
     let mut bound = Vec::new();
-    for (index, listener) in shard.config.listeners.iter().enumerate() {
-        let opening = shard.on(listener.core.unwrap_or(0), move |shard| {
+    for (index, listener) in shard.context.config.listeners.iter().enumerate() {
+        let opening = shard.context.mailbox.on(listener.core.unwrap_or(0), move |shard: &Rc<Shard>| {
             let shard = shard.clone();
             Box::pin(async move {
-                let config = &shard.config;
+                let config = &shard.context.config;
                 let sockets = open(&config.listeners[index], config.socket_listen_backlog).await?;
                 let addresses: Vec<SocketAddr> = sockets.iter().map(|socket| socket.local()).collect();
-                shard.bound_listeners.borrow_mut().extend(sockets.into_iter().map(|socket| (index, socket)));
+                shard
+                    .connections
+                    .bound_listeners
+                    .borrow_mut()
+                    .extend(sockets.into_iter().map(|socket| (index, socket)));
                 Ok(addresses)
             })
         });
@@ -300,7 +326,7 @@ async fn bind(shard: &Rc<Shard>) -> Result<Vec<BoundListener>, ServerError> {
 
 /// Starts accepting clients on this core's sockets.
 fn accept(shard: &Rc<Shard>) {
-    for (index, socket) in shard.bound_listeners.take() {
+    for (index, socket) in shard.connections.bound_listeners.take() {
         host().spawn(Class::Append, Box::pin(accept_all(shard.clone(), socket, index)));
     }
 }
@@ -308,7 +334,7 @@ fn accept(shard: &Rc<Shard>) {
 /// Reads and removes the clean shutdown marker of each directory.
 async fn take_shutdown_markers(shard: &Rc<Shard>) -> Result<Vec<LastShutdown>, storage::Error> {
     let mut stops = Vec::new();
-    for log_dir in &shard.log_dirs {
+    for log_dir in &shard.partitions.log_dirs {
         stops.push(LastShutdown::take(&*log_dir.disk).await?);
     }
     Ok(stops)
@@ -321,23 +347,23 @@ async fn prepare_logs(
     stops: Vec<LastShutdown>,
     epochs: Epochs,
 ) -> Result<(), storage::Error> {
-    let gathered = shard.gather_catalogues(epochs).await?;
-    let loading = shard.on_every_core(move |shard| {
+    let gathered = shard.maintenance.gather_catalogues(epochs).await?;
+    let loading = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
         let (shard, stops) = (shard.clone(), stops.clone());
-        Box::pin(async move { shard.load_catalogues(stops, epochs).await })
+        Box::pin(async move { shard.maintenance.load_catalogues(stops, epochs).await })
     });
     for loaded in loading.await {
         loaded?;
     }
-    let writing = shard.on_every_core(move |shard| {
+    let writing = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
         let (shard, gathered) = (shard.clone(), gathered.clone());
-        Box::pin(async move { shard.rewrite_catalogues(&gathered).await })
+        Box::pin(async move { shard.maintenance.rewrite_catalogues(&gathered).await })
     });
     for written in writing.await {
         written?;
     }
-    shard.remove_stale_catalogues().await?;
-    shard.load_commit_logs().await
+    shard.maintenance.remove_stale_catalogues().await?;
+    shard.maintenance.load_commit_logs().await
 }
 
 /// Filters the offsets from Kafka's checkpoint files, which have no topic ids. An entry is kept only on the
@@ -345,14 +371,17 @@ async fn prepare_logs(
 async fn filter_checkpointed_offsets(shard: &Rc<Shard>, removed: HashSet<String>) {
     let removed = Arc::new(removed);
     shard
-        .on_every_core(move |shard| {
+        .context
+        .mailbox
+        .on_every_core(move |shard: &Rc<Shard>| {
             let is_here = |topic: &str, index: i32| {
-                let is_stored = |id| shard.config.membership.is_none() || shard.has_replica(id);
+                let is_stored = |id| shard.context.is_single_node() || shard.context.has_replica(id);
                 shard
+                    .context
                     .partition_id(topic, index)
-                    .is_ok_and(|id| shard.owner(id) == shard.core && is_stored(id))
+                    .is_ok_and(|id| shard.context.owner(id) == shard.context.core && is_stored(id))
             };
-            for log_dir in &shard.log_dirs {
+            for log_dir in &shard.partitions.log_dirs {
                 let mut checkpointed = log_dir.checkpointed.borrow_mut();
                 checkpointed.retain(|_, it| !removed.contains(&it.topic) && is_here(&it.topic, it.partition));
             }
@@ -365,39 +394,43 @@ async fn filter_checkpointed_offsets(shard: &Rc<Shard>, removed: HashSet<String>
 /// start has almost nothing to read. If a core hangs here, a second signal or the shutdown timeout ends the
 /// process.
 async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
-    let timeout = shard.config.shutdown_timeout() / 2;
+    let timeout = shard.context.config.shutdown_timeout() / 2;
     shard
-        .on_every_core(move |shard| {
+        .context
+        .mailbox
+        .on_every_core(move |shard: &Rc<Shard>| {
             // This may reach the core before the stop signal does.
             shard.start_closing();
             let shard = shard.clone();
-            Box::pin(async move { shard.drain(timeout).await })
+            Box::pin(async move { shard.connections.drain(timeout).await })
         })
         .await;
     if was_open {
         // Order: replay before this run's commit logs are removed, since they may record that batches of
         // earlier ones were truncated.
-        shard.replay_leftover_commit_logs().await;
+        shard.maintenance.replay_leftover_commit_logs().await;
     }
-    let closing = shard.on_every_core(|shard| {
+    let closing = shard.context.mailbox.on_every_core(|shard: &Rc<Shard>| {
         let shard = shard.clone();
         Box::pin(async move { shard.close_partitions().await })
     });
     let closed: Vec<_> = closing.await.into_iter().flatten().collect();
     if was_open {
-        shard.remove_commit_log_markers().await;
+        shard.maintenance.remove_commit_log_markers().await;
     }
-    let broker_epoch = shard.broker_epoch();
-    if shard.controller.borrow().is_some() || membership::leave(shard).await {
-        shard.stop_local_controller().await;
-        if let Err(error) = shard.seal(&closed, broker_epoch).await {
+    let broker_epoch = shard.context.broker_epoch();
+    if let Some(metadata) = shard.controller.take_service() {
+        metadata.close().await;
+        if let Err(error) = shard.maintenance.seal(&closed, broker_epoch).await {
             tracing::error!(%error, "failed to write the clean shutdown state: the stop is not marked clean; the next start \
                  recovers");
         }
     }
     shard
-        .on_every_core(|shard| {
-            shard.release();
+        .context
+        .mailbox
+        .on_every_core(|shard: &Rc<Shard>| {
+            shard.context.released.set();
             Box::pin(ready(()))
         })
         .await;

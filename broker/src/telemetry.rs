@@ -17,6 +17,7 @@ use protocol::records::compression::{Codec, DecompressError, decompress};
 use crate::metrics::clients::{ClientMetrics, Series};
 
 mod otlp;
+pub(crate) mod service;
 
 pub(crate) use otlp::Pushed;
 

@@ -16,9 +16,9 @@ use tokio::sync::Semaphore;
 
 use super::connection_limit::LimitedListener;
 use super::https::HttpsListener;
+use crate::auth::authorization::audit;
 use crate::loggers;
 use crate::security::scram::{Credential, Hash};
-use crate::shard::access::audit;
 use crate::shard::current_shard;
 
 /// The client address of an HTTP request.
@@ -52,7 +52,7 @@ pub(super) async fn check(handle: &Handle, headers: &HeaderMap, peer: Peer) -> R
         let name = &name;
         [Hash::Sha256, Hash::Sha512].map(|hash| {
             let shard = current_shard();
-            let image = shard.image.borrow();
+            let image = shard.context.image.borrow();
             let found = Credential::find(&image.security, hash, name);
             // An unknown user gets a dummy credential, so that timing does not reveal which users exist.
             let is_known = found.is_some();
@@ -86,20 +86,23 @@ pub(super) async fn check(handle: &Handle, headers: &HeaderMap, peer: Peer) -> R
 
 /// Counts a failed authentication and logs it, rate-limited.
 fn report_failure(Peer(peer): Peer) {
-    if let Some(suppressed) = current_shard().metrics.auth.count_failure(peer.ip(), "HTTP", host().now_ns()) {
+    if let Some(suppressed) =
+        current_shard().context.metrics.auth.count_failure(peer.ip(), "HTTP", host().now_ns())
+    {
         tracing::info!(target: loggers::AUDIT, %peer, suppressed, "HTTP authentication failed");
     }
 }
 
 fn may_describe(user: &str, Peer(address): Peer) -> bool {
     let shard = current_shard();
-    let Some(authorizer) = &shard.config.authorizer else { return true };
+    let Some(authorizer) = &shard.context.config.authorizer else { return true };
     let principal = Principal::user(user);
     let requester = RequestIdentity { principal: &principal, address: address.ip().to_canonical() };
     let (operation, resource) = (Operation::Describe, Resource::CLUSTER);
-    let decision = authorizer.decide(&shard.image.borrow().security.acls, requester, operation, resource);
-    if shard.config.audit_log.logs(decision.allows(), true) {
-        audit::record(&shard, requester, "/metrics", operation, resource, decision);
+    let decision =
+        authorizer.decide(&shard.context.image.borrow().security.acls, requester, operation, resource);
+    if shard.context.config.audit_log.logs(decision.allows(), true) {
+        audit::record(&shard.auth, requester, "/metrics", operation, resource, decision);
     }
     decision.allows()
 }

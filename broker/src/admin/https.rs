@@ -14,10 +14,10 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::connection_limit::{LimitedListener, LimitedStream};
+use crate::auth::tls_keys::ssl_settings;
 use crate::config::HTTP;
 use crate::config::values::Values;
 use crate::shard::current_shard;
-use crate::shard::tls_keys::ssl_settings;
 use crate::transport::configs::ServerConfigs;
 use crate::transport::failure::{HandshakeLog, explain_io};
 use crate::transport::key::TlsKey;
@@ -52,7 +52,7 @@ pub(super) async fn load_key(handle: &Handle) -> Result<TlsKey, String> {
 async fn current_settings(handle: &Handle) -> Option<Values> {
     let now = || {
         let shard = current_shard();
-        shard.config.current_values(&shard.image.borrow())
+        shard.context.config.current_values(&shard.context.image.borrow())
     };
     super::query_cores(handle, [0].into_iter(), now).await.pop().flatten()
 }

@@ -12,8 +12,9 @@ use cluster::transactions::{AddPartitions, ClientVersion};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use super::{Caller, Reply, Request, map_fenced_error};
 use crate::config::groups::OFFSETS_TOPIC;
+use crate::connections::Caller;
+use crate::request::{Reply, Request, map_fenced_error};
 use crate::shard::Shard;
 
 const FENCED_FROM: i16 = 2;
@@ -21,7 +22,7 @@ const FENCED_FROM: i16 = 2;
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AddOffsetsToTxnRequest>) -> Reply {
     let (header, body, shard) = (request.header, request.body, shard.clone());
     let response = |error: ErrorCode| AddOffsetsToTxnResponse { error_code: error.0, ..Default::default() };
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     if !permissions.allow(Operation::Write, Resource::transactional_id(&body.transactional_id)) {
         return header.reply(&response(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
     }
@@ -31,7 +32,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AddOff
     if body.transactional_id.is_empty() {
         return header.reply(&response(ErrorCode::INVALID_REQUEST));
     }
-    let Some(partition) = shard.coordinator_partition::<Groups>(&body.group_id) else {
+    let Some(partition) = shard.coordinators.coordinator_partition::<Groups>(&body.group_id) else {
         return header.reply(&response(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     };
     Reply::Later(Box::pin(async move {
@@ -41,7 +42,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<AddOff
             partitions: vec![(OFFSETS_TOPIC.to_owned(), partition.index)],
             client_version: ClientVersion::KeepsEpoch,
         };
-        let error = shard.add_partitions(request).await;
+        let error = shard.coordinators.add_partitions(request).await;
         header.reply(&response(map_fenced_error(error, header.version >= FENCED_FROM)))
     }))
 }

@@ -20,9 +20,10 @@ use protocol::messages::add_partitions_to_txn_response::{
 };
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::{Caller, Reply, Request, map_fenced_error};
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::request::{Reply, Request, check_partition_count, map_fenced_error};
 use crate::shard::Shard;
-use crate::shard::access::Permissions;
 
 const BATCHED_FROM: i16 = 4;
 const RAISES_EPOCH_FROM: i16 = 5;
@@ -46,10 +47,10 @@ pub(crate) fn handle(
         false => body.transactions,
     };
     let partitions = transactions.iter().flat_map(|it| &it.topics).map(|topic| topic.partitions.len());
-    if let Some(rejection) = super::check_partition_count(partitions) {
+    if let Some(rejection) = check_partition_count(partitions) {
         return rejection;
     }
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     if !is_from_client && !permissions.allow(Operation::ClusterAction, Resource::CLUSTER) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
         return header.reply(&AddPartitionsToTxnResponse { error_code, ..Default::default() });
@@ -96,7 +97,7 @@ fn authorization_errors(
     let allowed: BTreeSet<&str> =
         names.iter().copied().filter(|name| !is_internal_topic(name)).filter(may_write).collect();
     (allowed != names).then(|| {
-        each(&|topic, at| match shard.partition_id(topic, at) {
+        each(&|topic, at| match shard.context.partition_id(topic, at) {
             _ if !allowed.contains(topic) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
             Err(error) => error,
             Ok(_) => ErrorCode::OPERATION_NOT_ATTEMPTED,
@@ -113,7 +114,7 @@ async fn add(
         transaction;
     let partitions: Vec<(String, i32)> =
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| (topic.name.clone(), *at))).collect();
-    let is_known = |(topic, index): &(String, i32)| shard.partition_id(topic, *index).is_ok();
+    let is_known = |(topic, index): &(String, i32)| shard.context.partition_id(topic, *index).is_ok();
     let errors = if !partitions.iter().all(is_known) {
         // Kafka: either all partitions are added or none.
         let error = |it: &(String, i32)| match is_known(it) {
@@ -134,8 +135,11 @@ async fn add(
         };
         match () {
             () if request.id.is_empty() => vec![ErrorCode::INVALID_REQUEST; count],
-            () if verify_only => shard.verify_partitions(request).await,
-            () => vec![map_fenced_error(shard.add_partitions(request).await, version >= FENCED_FROM); count],
+            () if verify_only => shard.coordinators.verify_partitions(request).await,
+            () => {
+                let error = shard.coordinators.add_partitions(request).await;
+                vec![map_fenced_error(error, version >= FENCED_FROM); count]
+            }
         }
     };
     AddPartitionsToTxnResult { transactional_id, topic_results: by_topic(topics, errors) }

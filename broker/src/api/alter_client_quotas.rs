@@ -1,18 +1,17 @@
 //! AlterClientQuotas (49), versions 0-1.
 //!
-//! Decided by the controller. The quotas are in effect when the response is sent (`shard/quotas.rs`). v1:
+//! Decided by the controller. The quotas are in effect when the response is sent (`quota.rs`). v1:
 //! flexible encoding.
 
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
-use protocol::messages::alter_client_quotas_request;
 use protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
-use protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+use protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, alter_client_quotas_request};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
 pub(crate) fn handle(
@@ -22,18 +21,17 @@ pub(crate) fn handle(
 ) -> Reply {
     let (header, body) = (request.header, request.body);
     let entities: Vec<_> = body.entries.iter().map(|entry| entry.entity.clone()).collect();
-    if !shard.permissions(caller, header.key).allow(Operation::AlterConfigs, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::AlterConfigs, Resource::CLUSTER) {
         let denied = |entity| {
             error_response(entity, ErrorCode::CLUSTER_AUTHORIZATION_FAILED, "Cluster authorization failed.")
         };
         let entries = entities.into_iter().map(denied).collect();
         return header.reply(&AlterClientQuotasResponse { entries, ..AlterClientQuotasResponse::default() });
     }
-    let decision = shard.decide(Command::AlterClientQuotas(body));
+    let decision = shard.controller.send(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::AlterClientQuotas(response)) => header.reply(&response),
-            Ok(other) => unreachable!("unexpected controller reply to AlterClientQuotas: {other:?}"),
+            Ok(response) => header.reply(&response),
             Err(error) => {
                 let failed =
                     |entity| error_response(entity, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string());

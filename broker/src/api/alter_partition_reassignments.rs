@@ -5,16 +5,16 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
 use protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -22,16 +22,13 @@ pub(crate) fn handle(
     request: Request<AlterPartitionReassignmentsRequest>,
 ) -> Reply {
     let (header, body) = (request.header, request.body);
-    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         return header.reply(&unauthorized_response(body));
     }
-    let decision = shard.decide(Command::AlterPartitionReassignments(body));
+    let decision = shard.controller.send(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::AlterPartitionReassignments(response)) => header.reply(&response),
-            Ok(other) => {
-                unreachable!("unexpected controller reply to AlterPartitionReassignments: {other:?}")
-            }
+            Ok(response) => header.reply(&response),
             Err(error) => header.reply(&AlterPartitionReassignmentsResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
                 error_message: Some(error.to_string()),

@@ -17,9 +17,11 @@ use protocol::messages::alter_replica_log_dirs_response::{
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use storage::data_dir::{PartitionDirState, suffixed_dir_name};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
 use crate::partition::log_dir::LogDir;
-use crate::shard::{PartitionId, Shard};
+use crate::placement::PartitionId;
+use crate::request::{Reply, Request, check_partition_count};
+use crate::shard::Shard;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -28,10 +30,10 @@ pub(crate) fn handle(
 ) -> Reply {
     let (header, body) = (request.header, request.body);
     let topics = body.dirs.iter().flat_map(|dir| &dir.topics);
-    if let Some(rejection) = super::check_partition_count(topics.map(|topic| topic.partitions.len())) {
+    if let Some(rejection) = check_partition_count(topics.map(|topic| topic.partitions.len())) {
         return rejection;
     }
-    let may_move = shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER);
+    let may_move = shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER);
     let mut response = AlterReplicaLogDirsResponse::default();
     let (mut work_items, mut positions) = (Vec::new(), Vec::new());
     for (topic_index, (topic_name, topic)) in targets_by_partition(shard, body).into_iter().enumerate() {
@@ -50,8 +52,8 @@ pub(crate) fn handle(
         }
         response.results.push(AlterReplicaLogDirTopicResult { topic_name, partitions });
     }
-    let moving = shard.scatter(work_items, |shard, id, log_dir: usize| {
-        let moved = shard.start_log_move(id, &shard.log_dirs[log_dir]);
+    let moving = shard.context.mailbox.scatter(work_items, |shard: &Rc<Shard>, id, log_dir: usize| {
+        let moved = shard.replication.start_log_move(id, &shard.partitions.log_dirs[log_dir]);
         Box::pin(std::future::ready(moved.err().unwrap_or(ErrorCode::NONE)))
     });
     Reply::Later(Box::pin(async move {
@@ -83,13 +85,16 @@ fn targets_by_partition(
 
 fn target(shard: &Shard, path: &str) -> Target {
     let is_requested = |dir: &Path| std::path::absolute(dir).is_ok_and(|dir| dir == Path::new(path));
-    if !shard.config.log_dirs.iter().any(|dir| is_requested(dir)) {
+    if !shard.context.config.log_dirs.iter().any(|dir| is_requested(dir)) {
         return Err(ErrorCode::LOG_DIR_NOT_FOUND);
     }
     // The directory is configured, but may have been unusable at startup or failed since.
     let is_online = |log_dir: &LogDir| log_dir.location.is_log_dir && !log_dir.is_offline.get();
-    let found =
-        shard.log_dirs.iter().position(|log_dir| is_online(log_dir) && is_requested(&log_dir.location.path));
+    let found = shard
+        .partitions
+        .log_dirs
+        .iter()
+        .position(|log_dir| is_online(log_dir) && is_requested(&log_dir.location.path));
     found.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)
 }
 
@@ -105,8 +110,8 @@ fn validate_move(
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
     let log_dir = log_dir?;
-    if !shard.image.borrow().names_directories() {
+    if !shard.context.image.borrow().names_directories() {
         return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
-    Ok((shard.partition_id(topic, index)?, log_dir))
+    Ok((shard.context.partition_id(topic, index)?, log_dir))
 }

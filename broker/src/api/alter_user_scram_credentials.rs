@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
 use protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
 pub(crate) fn handle(
@@ -22,7 +22,7 @@ pub(crate) fn handle(
     let (header, body) = (request.header, request.body);
     let deleted = body.deletions.iter().map(|it| &it.name);
     let users: Vec<_> = deleted.chain(body.upsertions.iter().map(|it| &it.name)).cloned().collect();
-    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let users: BTreeSet<_> = users.into_iter().collect();
         return header.reply(&error_response(
             users,
@@ -30,11 +30,10 @@ pub(crate) fn handle(
             "Cluster authorization failed.",
         ));
     }
-    let decision = shard.decide(Command::AlterUserScramCredentials(body));
+    let decision = shard.controller.send(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::AlterUserScramCredentials(response)) => header.reply(&response),
-            Ok(other) => unreachable!("unexpected controller reply to AlterUserScramCredentials: {other:?}"),
+            Ok(response) => header.reply(&response),
             Err(error) => {
                 header.reply(&error_response(users, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string()))
             }

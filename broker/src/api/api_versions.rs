@@ -15,9 +15,11 @@ use protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey,
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 
-use super::{APIS, Caller, CloseReason, Reply, Request};
+use super::APIS;
+use crate::connections::Caller;
+use crate::metadata::client::forward::CLUSTER_ONLY_APIS;
+use crate::request::{CloseReason, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::member::forward::CLUSTER_ONLY_APIS;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
     let header = &request.header;
@@ -58,16 +60,17 @@ const NO_NODE: i32 = -1;
 fn is_expected_node(shard: &Shard, caller: &Caller, request: &ApiVersionsRequest) -> bool {
     let Some(cluster_id) = &request.cluster_id else { return true };
     let is_core = || {
-        let cores = shard.core_nodes(caller);
-        cores.is_some_and(|cores| (0..shard.cores).any(|core| cores.id(core) == request.node_id))
+        let cores = shard.context.core_nodes(&caller.listener);
+        cores.is_some_and(|cores| (0..shard.context.cores).any(|core| cores.id(core) == request.node_id))
     };
-    *cluster_id == shard.image.borrow().cluster_id && (request.node_id == shard.config.node_id || is_core())
+    *cluster_id == shard.context.image.borrow().cluster_id
+        && (request.node_id == shard.context.config.node_id || is_core())
 }
 
 fn build_response(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let levels = image.features.iter().map(|(name, level)| (name.as_str(), *level));
-    let kraft = Some((KRAFT_VERSION.name, shard.kraft_version.get())).filter(|(_, level)| *level > 0);
+    let kraft = Some((KRAFT_VERSION.name, shard.context.kraft_version.get())).filter(|(_, level)| *level > 0);
     let finalized = levels.chain(kraft);
     let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
         name: name.to_owned(),
@@ -75,7 +78,7 @@ fn build_response(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
         min_version_level: level,
     });
     let supported = supported().filter(|feature| version >= 4 || feature.min > 0);
-    let forwarded = CLUSTER_ONLY_APIS.into_iter().filter(|_| shard.config.membership.is_some());
+    let forwarded = CLUSTER_ONLY_APIS.into_iter().filter(|_| shard.context.is_cluster_member());
     ApiVersionsResponse {
         api_keys: APIS
             .iter()
@@ -100,7 +103,7 @@ fn build_response(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
 /// else.
 fn is_advertised(shard: &Shard, key: ApiKey) -> bool {
     let is_telemetry = matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry);
-    !is_telemetry || shard.config.http.is_some()
+    !is_telemetry || shard.context.config.http.is_some()
 }
 
 fn range_of(key: ApiKey) -> ApiVersion {

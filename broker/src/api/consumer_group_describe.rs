@@ -3,26 +3,20 @@
 //! Describes groups that use the consumer protocol (KIP-848). v1: each member's protocol type (KIP-1099).
 
 use std::collections::BTreeSet;
+use std::future::ready;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::consumer_group_describe_response::DescribedGroup;
 use protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 
-use super::{Caller, GroupCall, Reply, Request, Requester};
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::coordinator::command::DescribeConsumerGroup;
+use crate::request::group::Requester;
+use crate::request::{Reply, Request, check_group_count};
 use crate::shard::Shard;
-use crate::shard::access::Permissions;
-
-const GROUP_CALL: GroupCall<String, Result<DescribedGroup, ErrorCode>> = GroupCall {
-    command: Command::DescribeConsumerGroup,
-    extract: |reply| match reply {
-        GroupReply::DescribeConsumerGroup(response) => Some(Ok(response)),
-        _ => None,
-    },
-    on_error: Err,
-};
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -31,15 +25,15 @@ pub(crate) fn handle(
 ) -> Reply {
     let requester = Requester::new(caller, &request);
     let (header, body) = (request.header, request.body);
-    if let Some(rejection) = super::check_group_count(body.group_ids.len()) {
+    if let Some(rejection) = check_group_count(body.group_ids.len()) {
         return rejection;
     }
     let include_operations = body.include_authorized_operations;
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let pending = body.group_ids.into_iter().map(|group| {
         let pending = match permissions.allow(Operation::Describe, Resource::group(&group)) {
-            true => GROUP_CALL.send(shard, requester.clone(), &group, group.clone()),
-            false => GROUP_CALL.reject(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+            true => requester.clone().send(&shard.coordinators, &group, DescribeConsumerGroup(group.clone())),
+            false => Box::pin(ready(Err(ErrorCode::GROUP_AUTHORIZATION_FAILED))),
         };
         (group, pending)
     });
@@ -49,7 +43,7 @@ pub(crate) fn handle(
         let mut groups = Vec::with_capacity(pending.len());
         for (group_id, described) in pending {
             let described = described.await.and_then(check_group_id);
-            let permissions = shard.permissions(&caller, header.key);
+            let permissions = shard.auth.permissions(&caller, header.key);
             let mut group = described.map_or_else(
                 |error| DescribedGroup { group_id, error_code: error.0, ..DescribedGroup::default() },
                 |group| redact_unauthorized(permissions, group),

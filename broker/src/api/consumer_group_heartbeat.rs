@@ -7,28 +7,20 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use super::{Caller, GroupCall, Reply, Request, Requester};
+use crate::connections::Caller;
+use crate::request::group::Requester;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-
-const GROUP_CALL: GroupCall<ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse> = GroupCall {
-    command: Command::ConsumerGroupHeartbeat,
-    extract: |reply| match reply {
-        GroupReply::ConsumerGroupHeartbeat(response) => Some(response),
-        _ => None,
-    },
-    on_error: error_response,
-};
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
     caller: &Caller,
     request: Request<ConsumerGroupHeartbeatRequest>,
 ) -> Reply {
-    let permissions = shard.permissions(caller, request.header.key);
+    let permissions = shard.auth.permissions(caller, request.header.key);
     if !permissions.allow(Operation::Read, Resource::group(&request.body.group_id)) {
         return request.header.reply(&error_response(ErrorCode::GROUP_AUTHORIZATION_FAILED));
     }
@@ -37,8 +29,8 @@ pub(crate) fn handle(
         return request.header.reply(&error_response(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     }
     let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
-    let pending = GROUP_CALL.send(shard, requester, &group, request.body);
-    Reply::Later(Box::pin(async move { request.header.reply(&pending.await) }))
+    let pending = requester.send(&shard.coordinators, &group, request.body);
+    Reply::Later(Box::pin(async move { request.header.reply(&pending.await.unwrap_or_else(error_response)) }))
 }
 
 fn error_response(error: ErrorCode) -> ConsumerGroupHeartbeatResponse {

@@ -6,15 +6,16 @@
 use std::rc::Rc;
 
 use cluster::access::{ANY, MATCH, Operation, Resource};
-use cluster::controller::{Command, CreateAcls, Reply as Decided};
+use cluster::controller::CreateAcls;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_acls_response::AclCreationResult;
 use protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use protocol::primitives::DecodeError;
 
-use super::{Caller, CloseReason, Reply, Request, random_ids};
+use crate::auth::authorization::{NO_AUTHORIZER, denial_message};
+use crate::connections::Caller;
+use crate::request::{CloseReason, Reply, Request, random_ids};
 use crate::shard::Shard;
-use crate::shard::access::{NO_AUTHORIZER, denial_message};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreateAclsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -31,11 +32,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
         let result = AclCreationResult { error_code: error.0, error_message: message };
         CreateAclsResponse { results: vec![result; count], ..CreateAclsResponse::default() }
     };
-    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&error_response(error, denial_message(error)));
     }
-    if shard.config.authorizer.is_none() {
+    if shard.context.config.authorizer.is_none() {
         return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
     // Kafka: ANY and MATCH are valid only in filters.
@@ -47,11 +48,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
         return header.reply(&error_response(ErrorCode::UNKNOWN_SERVER_ERROR, None));
     }
     let ids = random_ids(count);
-    let decision = shard.decide(Command::CreateAcls(CreateAcls { request: body, ids }));
+    let decision = shard.controller.send(CreateAcls { request: body, ids });
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::CreateAcls(response)) => header.reply(&response),
-            Ok(other) => unreachable!("unexpected controller reply to CreateAcls: {other:?}"),
+            Ok(response) => header.reply(&response),
             Err(error) => {
                 header.reply(&error_response(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())))
             }

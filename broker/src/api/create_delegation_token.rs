@@ -6,14 +6,15 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Principal, Resource, ResourceType};
-use cluster::controller::{Command, CreateDelegationToken, Reply as Decided};
+use cluster::controller::CreateDelegationToken;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord,
 };
 use reactor::host;
 
-use super::{Caller, Reply, Request, random_ids};
+use crate::connections::Caller;
+use crate::request::{Reply, Request, random_ids};
 use crate::security::token::token_hmac;
 use crate::shard::Shard;
 
@@ -42,7 +43,7 @@ pub(crate) fn handle(
         base_response.token_requester_principal_type = requester.kind.to_string();
         base_response.token_requester_principal_name = requester.name.to_string();
     }
-    let token_config = match shard.delegation_token_config(caller) {
+    let token_config = match shard.auth.delegation_token_config(caller) {
         Ok(token_config) => token_config.clone(),
         Err(error) => {
             return header.reply(&CreateDelegationTokenResponse { error_code: error.0, ..base_response });
@@ -54,14 +55,14 @@ pub(crate) fn handle(
     };
     let owner_resource = Resource { kind: ResourceType::User, name: &owner.to_string() };
     if owner != *requester
-        && !shard.permissions(caller, header.key).allow(Operation::CreateTokens, owner_resource)
+        && !shard.auth.permissions(caller, header.key).allow(Operation::CreateTokens, owner_resource)
     {
         let error_code = ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED.0;
         return header.reply(&CreateDelegationTokenResponse { error_code, ..base_response });
     }
     // Kafka: a lifetime that is not positive selects the default, which is also the maximum.
     let requested_ms = Some(body.max_lifetime_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX);
-    let decision = shard.decide(Command::CreateDelegationToken(CreateDelegationToken {
+    let decision = shard.controller.send(CreateDelegationToken {
         owner,
         requester: (*requester).clone(),
         renewers: body.renewers.iter().map(renewer).collect(),
@@ -69,18 +70,18 @@ pub(crate) fn handle(
         now_ms: host().wall_ms(),
         max_lifetime_ms: token_config.max_lifetime_ms.min(requested_ms),
         lifetime_ms: token_config.lifetime_ms,
-    }));
+    });
     Reply::Later(Box::pin(async move {
         let error_response =
             |error: ErrorCode| CreateDelegationTokenResponse { error_code: error.0, ..base_response.clone() };
         header.reply(&match decision.await {
-            Ok(Decided::CreateDelegationToken(Ok(DelegationTokenRecord {
+            Ok(Ok(DelegationTokenRecord {
                 issue_timestamp,
                 max_timestamp,
                 expiration_timestamp,
                 token_id,
                 ..
-            }))) => CreateDelegationTokenResponse {
+            })) => CreateDelegationTokenResponse {
                 issue_timestamp_ms: issue_timestamp,
                 expiry_timestamp_ms: expiration_timestamp,
                 max_timestamp_ms: max_timestamp,
@@ -88,8 +89,7 @@ pub(crate) fn handle(
                 token_id,
                 ..base_response
             },
-            Ok(Decided::CreateDelegationToken(Err(error))) => error_response(error.code),
-            Ok(other) => unreachable!("unexpected controller reply to CreateDelegationToken: {other:?}"),
+            Ok(Err(error)) => error_response(error.code),
             Err(_) => error_response(ErrorCode::KAFKA_STORAGE_ERROR),
         })
     }))

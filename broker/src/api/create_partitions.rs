@@ -6,35 +6,37 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, CreatePartitions, Reply as Decided};
+use cluster::controller::CreatePartitions;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use reactor::host;
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::Permissions;
 
 /// The first version in which a request over the controller mutation quota is rejected (KIP-599).
 const STRICT_QUOTA_FROM: i16 = 3;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreatePartitionsRequest>) -> Reply {
-    let mutator =
-        shard.mutation_quota(caller, &request.client_id, request.header.version >= STRICT_QUOTA_FROM);
+    let mutation_quota = shard.quotas.mutation_quota(
+        &caller.quota_client(&request.client_id),
+        request.header.version >= STRICT_QUOTA_FROM,
+    );
     let (header, mut body) = (request.header, request.body);
-    let denied = remove_unauthorized(shard.permissions(caller, header.key), &mut body);
+    let denied = remove_unauthorized(shard.auth.permissions(caller, header.key), &mut body);
     let names: Vec<_> = body.topics.iter().map(|topic| topic.name.clone()).collect();
     let command = CreatePartitions { request: body, random: host().random() };
-    let decision = shard.decide_with_quota(Command::CreatePartitions(command), mutator);
+    let decision = shard.controller.send_with_quota(command, mutation_quota);
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::CreatePartitions(mut response)) => {
+            Ok(mut response) => {
                 response.results.extend(denied);
                 header.reply(&response)
             }
-            Ok(other) => unreachable!("unexpected controller reply to CreatePartitions: {other:?}"),
             Err(error) => {
                 tracing::error!(%error, "failed to create partitions");
                 header.reply(&storage_error_response(names))

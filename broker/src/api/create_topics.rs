@@ -8,40 +8,42 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, CreateTopics, Reply as Decided};
+use cluster::controller::CreateTopics;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use reactor::host;
 
-use super::{Caller, Reply, Request, random_ids};
-use crate::controller::METADATA_NAME;
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::metadata::METADATA_NAME;
+use crate::request::{Reply, Request, random_ids};
 use crate::shard::Shard;
-use crate::shard::access::Permissions;
 
 /// The first version in which a request over the controller mutation quota is rejected (KIP-599).
 const STRICT_QUOTA_FROM: i16 = 6;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<CreateTopicsRequest>) -> Reply {
-    let mutator =
-        shard.mutation_quota(caller, &request.client_id, request.header.version >= STRICT_QUOTA_FROM);
+    let mutation_quota = shard.quotas.mutation_quota(
+        &caller.quota_client(&request.client_id),
+        request.header.version >= STRICT_QUOTA_FROM,
+    );
     let (header, mut body) = (request.header, request.body);
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let denied = remove_unauthorized(permissions, &mut body);
     let names: Vec<_> = body.topics.iter().map(|topic| topic.name.clone()).collect();
     let topic_ids = random_ids(names.len());
     let command = CreateTopics { request: body, topic_ids, random: host().random() };
-    let decision = shard.decide_with_quota(Command::CreateTopics(command), mutator);
+    let decision = shard.controller.send_with_quota(command, mutation_quota);
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::CreateTopics(mut response)) => {
-                redact_configs(shard.permissions(&caller, header.key), &mut response);
+            Ok(mut response) => {
+                redact_configs(shard.auth.permissions(&caller, header.key), &mut response);
                 response.topics.extend(denied);
                 header.reply(&response)
             }
-            Ok(other) => unreachable!("unexpected controller reply to CreateTopics: {other:?}"),
             Err(error) => {
                 tracing::error!(%error, "failed to create topics");
                 header.reply(&storage_error_response(names))

@@ -7,15 +7,15 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use protocol::primitives::DecodeError;
 
-use super::{Caller, CloseReason, Reply, Request};
+use crate::auth::authorization::{NO_AUTHORIZER, denial_message};
+use crate::connections::Caller;
+use crate::request::{CloseReason, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::{NO_AUTHORIZER, denial_message};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteAclsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -33,18 +33,17 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
             DeleteAclsFilterResult { error_code: error.0, error_message: message, matching_acls: Vec::new() };
         DeleteAclsResponse { filter_results: vec![result; count], ..DeleteAclsResponse::default() }
     };
-    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&error_response(error, denial_message(error)));
     }
-    if shard.config.authorizer.is_none() {
+    if shard.context.config.authorizer.is_none() {
         return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
-    let decision = shard.decide(Command::DeleteAcls(body));
+    let decision = shard.controller.send(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::DeleteAcls(response)) => header.reply(&response),
-            Ok(other) => unreachable!("unexpected controller reply to DeleteAcls: {other:?}"),
+            Ok(response) => header.reply(&response),
             Err(error) => {
                 header.reply(&error_response(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())))
             }

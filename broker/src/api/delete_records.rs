@@ -17,10 +17,12 @@ use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
 use crate::partition::{Partition, error_code};
+use crate::placement::PartitionId;
 use crate::promise::promise;
-use crate::shard::{PartitionId, Shard};
+use crate::request::{Reply, Request, check_partition_count};
+use crate::shard::Shard;
 
 const TO_HIGH_WATERMARK: i64 = -1;
 /// How often the low watermark is polled. A follower reports its new log start offset in its second fetch
@@ -30,11 +32,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteRecordsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
     if let Some(error_response) =
-        super::check_partition_count(body.topics.iter().map(|topic| topic.partitions.len()))
+        check_partition_count(body.topics.iter().map(|topic| topic.partitions.len()))
     {
         return error_response;
     }
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let deadline_ns = host().now_ns() + u64::try_from(body.timeout_ms).unwrap_or(0) * 1_000_000;
     let mut response = DeleteRecordsResponse::default();
     let (mut work_items, mut positions) = (Vec::new(), Vec::new());
@@ -43,7 +45,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
         let may_delete = permissions.allow(Operation::Delete, Resource::topic(&name));
         for (at, partition) in topic.into_values().enumerate() {
             let mut result = error_response(partition.partition_index, ErrorCode::NONE);
-            match shard.partition_id(&name, partition.partition_index) {
+            match shard.context.partition_id(&name, partition.partition_index) {
                 _ if !may_delete => result.error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
                 Ok(_) if is_internal_topic(&name) => {
                     result.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
@@ -59,11 +61,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
         response.topics.push(DeleteRecordsTopicResult { name, partitions });
     }
     let ids: Vec<PartitionId> = work_items.iter().map(|(id, _)| *id).collect();
-    let deleting = shard.scatter(work_items, delete);
+    let deleting = shard.context.mailbox.scatter(work_items, delete);
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
         let deleted = ids.into_iter().zip(deleting.await).map(|(id, offset)| (id, (offset, deadline_ns)));
-        let results = shard.scatter(deleted.collect(), wait_for_replicas).await;
+        let results = shard.context.mailbox.scatter(deleted.collect(), wait_for_replicas).await;
         for ((topic, at), result) in positions.into_iter().zip(results) {
             response.topics[topic].partitions[at] = result;
         }
@@ -86,7 +88,7 @@ fn error_response(partition_index: i32, error: ErrorCode) -> DeleteRecordsPartit
 }
 
 fn delete(shard: &Rc<Shard>, id: PartitionId, offset: i64) -> LocalFuture<'static, Result<i64, ErrorCode>> {
-    let partition = shard.partition(id);
+    let partition = shard.partitions.get(id);
     Box::pin(async move { delete_before(&partition?, offset).await })
 }
 
@@ -99,11 +101,11 @@ fn wait_for_replicas(
     let shard = shard.clone();
     let waiting = async move {
         loop {
-            let (offset, partition) = (offset?, shard.partition(id)?);
+            let (offset, partition) = (offset?, shard.partitions.get(id)?);
             let log = partition.opened().await.map_err(|error| error_code(&error))?;
             partition.check_leader()?;
             let low_watermark = partition.low_watermark(&log);
-            if low_watermark >= offset || host().now_ns() >= deadline_ns || shard.is_closing() {
+            if low_watermark >= offset || host().now_ns() >= deadline_ns || shard.context.is_closing() {
                 let error =
                     if low_watermark >= offset { ErrorCode::NONE } else { ErrorCode::REQUEST_TIMED_OUT };
                 return Ok(DeleteRecordsPartitionResult { low_watermark, ..error_response(id.index, error) });

@@ -6,39 +6,41 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, DeleteTopics, Reply as Decided};
+use cluster::controller::DeleteTopics;
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::{Permissions, denial_message};
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::{Permissions, denial_message};
 
 /// The first version in which a request over the controller mutation quota is rejected (KIP-599).
 const STRICT_QUOTA_FROM: i16 = 5;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DeleteTopicsRequest>) -> Reply {
-    let mutator =
-        shard.mutation_quota(caller, &request.client_id, request.header.version >= STRICT_QUOTA_FROM);
+    let mutation_quota = shard.quotas.mutation_quota(
+        &caller.quota_client(&request.client_id),
+        request.header.version >= STRICT_QUOTA_FROM,
+    );
     let (header, mut body) = (request.header, request.body);
     // Kafka: if topic deletion is disabled, every caller gets that error and authorization is skipped.
-    let denied = match shard.config.delete_topic_enable {
-        true => remove_unauthorized(shard, shard.permissions(caller, header.key), &mut body),
+    let denied = match shard.context.config.delete_topic_enable {
+        true => remove_unauthorized(shard, shard.auth.permissions(caller, header.key), &mut body),
         false => Vec::new(),
     };
     let error_response = storage_error_response(&body, header.version);
     let command = DeleteTopics { request: body, version: header.version };
-    let decision = shard.decide_with_quota(Command::DeleteTopics(command), mutator);
+    let decision = shard.controller.send_with_quota(command, mutation_quota);
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::DeleteTopics(mut response)) => {
+            Ok(mut response) => {
                 response.responses.extend(denied);
                 header.reply(&response)
             }
-            Ok(other) => unreachable!("unexpected controller reply to DeleteTopics: {other:?}"),
             Err(error) => {
                 tracing::error!(%error, "failed to delete topics");
                 header.reply(&error_response)
@@ -62,7 +64,7 @@ fn remove_unauthorized(
     let mut count = |name, id| *counts.entry((name, id)).or_default() += 1;
     request.topic_names.iter().for_each(|name| count(Some(name.clone()), Uuid::ZERO));
     request.topics.iter().for_each(|topic| count(topic.name.clone(), topic.topic_id));
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let mut denied = Vec::new();
     let mut is_passed_on = |name: &Option<String>, id: Uuid| {
         // The controller rejects these regardless of its image: duplicates, and entries with both or neither

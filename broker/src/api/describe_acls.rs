@@ -12,9 +12,10 @@ use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsRes
 use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use protocol::primitives::DecodeError;
 
-use super::{Caller, CloseReason, Reply, Request};
+use crate::auth::authorization::{NO_AUTHORIZER, denial_message};
+use crate::connections::Caller;
+use crate::request::{CloseReason, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::{NO_AUTHORIZER, denial_message};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeAclsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -29,15 +30,15 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         error_message: message,
         ..DescribeAclsResponse::default()
     };
-    if !shard.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&error_response(error, denial_message(error)));
     }
-    if shard.config.authorizer.is_none() {
+    if shard.context.config.authorizer.is_none() {
         return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
     let filter = AclFilter::from(body);
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let mut resources: BTreeMap<(i8, &str, i8), Vec<AclDescription>> = BTreeMap::new();
     for acl in image.security.acls.iter().filter(|acl| filter.matches(acl)) {
         let pattern = (acl.resource_type, acl.resource_name.as_str(), acl.pattern_type);

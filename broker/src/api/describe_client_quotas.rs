@@ -12,9 +12,10 @@ use protocol::messages::describe_client_quotas_request::ComponentData;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 /// The condition on one component of a quota entity.
 #[derive(Debug, PartialEq)]
@@ -33,7 +34,7 @@ pub(crate) fn handle(
 ) -> Reply {
     let (header, body) = (request.header, request.body);
     let may_describe =
-        shard.permissions(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER);
+        shard.auth.permissions(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER);
     let denied = || {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         Err((error, denial_message(error).unwrap_or_default()))
@@ -49,7 +50,7 @@ pub(crate) fn handle(
             });
         }
     };
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let wanted =
         image.security.quotas.iter().filter(|(entity, _)| matches_filter(entity, &filter, body.strict));
     let entries = wanted.map(|(entity, limits)| EntryData {

@@ -9,7 +9,8 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
 const BROKERS: i8 = 1;
@@ -20,7 +21,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     if body.endpoint_type != BROKERS {
         return header.reply(&wrong_endpoint(body.endpoint_type));
     }
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let listed = image.brokers.values().filter(|broker| body.include_fenced_brokers || !broker.is_fenced);
     let brokers = listed.filter_map(|broker| {
         let endpoint = broker.endpoint(&caller.listener)?;
@@ -34,13 +35,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     });
     let mut response = DescribeClusterResponse {
         cluster_id: image.cluster_id.clone(),
-        controller_id: shard.advertised_controller_id(),
+        controller_id: shard.context.advertised_controller_id(),
         brokers: brokers.collect(),
         error_message: None,
         ..DescribeClusterResponse::default()
     };
-    if let Some(cores) = shard.core_nodes(caller) {
-        let this_broker = response.brokers.iter().position(|broker| broker.broker_id == shard.config.node_id);
+    if let Some(cores) = shard.context.core_nodes(&caller.listener) {
+        let this_broker =
+            response.brokers.iter().position(|broker| broker.broker_id == shard.context.config.node_id);
         let this_broker = this_broker.map(|at| response.brokers.remove(at)).unwrap_or_default();
         response.brokers.extend(cores.endpoints(&image).map(|(broker_id, endpoint)| DescribeClusterBroker {
             broker_id,
@@ -51,7 +53,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         response.controller_id = cores.id(0);
     }
     if body.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = shard.permissions(caller, header.key).cluster_operations();
+        response.cluster_authorized_operations =
+            shard.auth.permissions(caller, header.key).cluster_operations();
     }
     header.reply(&response)
 }

@@ -17,17 +17,18 @@ use protocol::messages::describe_configs_response::{
 };
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
 use crate::config::describe;
+use crate::connections::Caller;
 use crate::loggers;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeConfigsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
     // Unlike Kafka, describe a repeated resource only once, so that a small request cannot cause a huge
     // response.
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let mut seen = HashSet::new();
     let unique = body.resources.iter().filter(|resource| seen.insert(dedup_key(resource)));
     let may_describe = |it: &DescribeConfigsResource| {
@@ -61,8 +62,8 @@ fn describe(
     shard: &Shard,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribedConfig>, (ErrorCode, String)> {
-    let image = shard.image.borrow();
-    let (config, name) = (&shard.config, resource.resource_name.as_str());
+    let image = shard.context.image.borrow();
+    let (config, name) = (&shard.context.config, resource.resource_name.as_str());
     match ResourceKind::from_code(resource.resource_type) {
         Some(ResourceKind::Topic) => {
             if let Some(reason) = invalid_topic_name(name) {

@@ -13,8 +13,9 @@ use protocol::messages::{
     DelegationTokenRecord, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
 };
 
-use super::{Caller, Reply, Request};
 use crate::config::sasl::DelegationTokens;
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::security::token::token_hmac;
 use crate::shard::Shard;
 
@@ -27,7 +28,7 @@ pub(crate) fn handle(
     request: Request<DescribeDelegationTokenRequest>,
 ) -> Reply {
     let header = &request.header;
-    let token_config = match shard.delegation_token_config(caller) {
+    let token_config = match shard.auth.delegation_token_config(caller) {
         Ok(token_config) => token_config,
         Err(error) => {
             let error_code = error.0;
@@ -42,7 +43,7 @@ pub(crate) fn handle(
         owners.iter().map(name).collect::<Vec<_>>()
     });
     let principal = caller.principal().to_string();
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     // A token is as sensitive as a password, so other users' tokens need an ACL.
     let may_describe = |it: &DelegationTokenRecord| {
         let (token, owner) = (ResourceType::DelegationToken, ResourceType::User);
@@ -54,7 +55,7 @@ pub(crate) fn handle(
     let is_selected = |it: &&DelegationTokenRecord| {
         owners.as_ref().is_none_or(|owners| owners.iter().any(|one| involves(it, one))) && may_describe(it)
     };
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let tokens = image
         .security
         .tokens

@@ -3,38 +3,32 @@
 //! Describes classic groups. v3: authorized operations (KIP-430). v4: static members (KIP-345). v6: an
 //! unknown group is an error (KIP-1043).
 
+use std::future::ready;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-use super::{Caller, GroupCall, Reply, Request, Requester};
+use crate::connections::Caller;
+use crate::coordinator::command::DescribeGroup;
+use crate::request::group::Requester;
+use crate::request::{Reply, Request, check_group_count};
 use crate::shard::Shard;
-
-const GROUP_CALL: GroupCall<String, Result<DescribedGroup, ErrorCode>> = GroupCall {
-    command: Command::DescribeGroup,
-    extract: |reply| match reply {
-        GroupReply::DescribeGroup(response) => Some(Ok(response)),
-        _ => None,
-    },
-    on_error: Err,
-};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeGroupsRequest>) -> Reply {
     let requester = Requester::new(caller, &request);
     let (header, body) = (request.header, request.body);
-    if let Some(rejection) = super::check_group_count(body.groups.len()) {
+    if let Some(rejection) = check_group_count(body.groups.len()) {
         return rejection;
     }
     let include_operations = body.include_authorized_operations;
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let pending = body.groups.into_iter().map(|group| {
         let pending = match permissions.allow(Operation::Describe, Resource::group(&group)) {
-            true => GROUP_CALL.send(shard, requester.clone(), &group, group.clone()),
-            false => GROUP_CALL.reject(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+            true => requester.clone().send(&shard.coordinators, &group, DescribeGroup(group.clone())),
+            false => Box::pin(ready(Err(ErrorCode::GROUP_AUTHORIZATION_FAILED))),
         };
         (group, pending)
     });
@@ -49,7 +43,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
                 ..DescribedGroup::default()
             });
             if include_operations && group.error_code == ErrorCode::NONE.0 {
-                let permissions = shard.permissions(&caller, header.key);
+                let permissions = shard.auth.permissions(&caller, header.key);
                 group.authorized_operations =
                     permissions.authorized_operations(Resource::group(&group.group_id));
             }

@@ -17,14 +17,15 @@ use protocol::messages::describe_log_dirs_response::{
 };
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
 use crate::partition::log_dir::LogDir;
+use crate::partition::partitions::stored_replicas::PartitionFilter;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::log_dirs::PartitionFilter;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeLogDirsRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
-    if !shard.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
         return header.reply(&DescribeLogDirsResponse { error_code, ..DescribeLogDirsResponse::default() });
     }
@@ -32,9 +33,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
         let stored = shard
-            .on_every_core(move |shard| {
+            .context
+            .mailbox
+            .on_every_core(move |shard: &Rc<Shard>| {
                 let (shard, wanted) = (shard.clone(), wanted.clone());
-                Box::pin(async move { shard.stored_replicas(wanted).await })
+                Box::pin(async move { shard.partitions.stored_replicas(wanted).await })
             })
             .await;
         let mut by_directory: HashMap<Uuid, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
@@ -53,8 +56,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
                 .or_default()
                 .push(partition);
         }
-        let results = shard.config.log_dirs.iter().map(|path| {
+        let results = shard.context.config.log_dirs.iter().map(|path| {
             let log_dir = shard
+                .partitions
                 .log_dirs
                 .iter()
                 .find(|log_dir| log_dir.location.is_log_dir && log_dir.location.path == *path);
@@ -88,8 +92,9 @@ fn describe_log_dir(
         partitions.sort_unstable_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name: name.to_string(), partitions }
     });
-    let image = shard.image.borrow();
-    let cordoned = image.brokers.get(&shard.config.node_id).and_then(|it| it.cordoned_log_dirs.as_ref());
+    let image = shard.context.image.borrow();
+    let cordoned =
+        image.brokers.get(&shard.context.config.node_id).and_then(|it| it.cordoned_log_dirs.as_ref());
     DescribeLogDirsResult {
         log_dir: absolute(&log_dir.location.path),
         topics: topics.collect(),

@@ -14,10 +14,12 @@ use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use storage::disk::LocalFuture;
 use storage::producers::Producer;
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
 use crate::partition::error_code;
-use crate::shard::access::denial_message;
-use crate::shard::{PartitionId, Shard};
+use crate::placement::PartitionId;
+use crate::request::{Reply, Request, check_partition_count};
+use crate::shard::Shard;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -26,11 +28,11 @@ pub(crate) fn handle(
 ) -> Reply {
     let (header, body) = (request.header, request.body);
     if let Some(error_response) =
-        super::check_partition_count(body.topics.iter().map(|topic| topic.partition_indexes.len()))
+        check_partition_count(body.topics.iter().map(|topic| topic.partition_indexes.len()))
     {
         return error_response;
     }
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let mut response = DescribeProducersResponse::default();
     let (mut work_items, mut positions) = (Vec::new(), Vec::new());
     for (topic_index, topic) in body.topics.into_iter().enumerate() {
@@ -45,8 +47,8 @@ pub(crate) fn handle(
         // Skip duplicates, so that a small request cannot cause a huge response.
         let mut seen = HashSet::new();
         let unique = topic.partition_indexes.into_iter().filter(|index| seen.insert(*index));
-        let partitions =
-            unique.enumerate().map(|(at, index)| match (&invalid, shard.partition_id(&topic.name, index)) {
+        let partitions = unique.enumerate().map(|(at, index)| {
+            match (&invalid, shard.context.partition_id(&topic.name, index)) {
                 (Some((error, reason)), _) => error_response(index, *error, reason.clone()),
                 (None, Ok(id)) => {
                     work_items.push((id, ()));
@@ -58,7 +60,8 @@ pub(crate) fn handle(
                     error,
                     Some("This server does not host this topic-partition.".to_owned()),
                 ),
-            });
+            }
+        });
         let partitions = partitions.collect();
         response.topics.push(TopicResponse { name: topic.name, partitions });
     }
@@ -68,7 +71,7 @@ pub(crate) fn handle(
         for (work_items, positions) in
             work_items.chunks(CHUNK_PARTITIONS).zip(positions.chunks(CHUNK_PARTITIONS))
         {
-            let found = shard.scatter(work_items.to_vec(), describe).await;
+            let found = shard.context.mailbox.scatter(work_items.to_vec(), describe).await;
             for (&(topic, at), found) in positions.iter().zip(found) {
                 let slot = &mut response.topics[topic].partitions[at];
                 *slot = PartitionResponse { partition_index: slot.partition_index, ..found };
@@ -99,7 +102,7 @@ fn error_response(partition_index: i32, error: ErrorCode, message: Option<String
 }
 
 fn describe(shard: &Rc<Shard>, id: PartitionId, (): ()) -> LocalFuture<'static, PartitionResponse> {
-    let partition = shard.partition(id);
+    let partition = shard.partitions.get(id);
     Box::pin(async move {
         let opened = match partition {
             Ok(partition) => partition.opened().await.map_err(|error| error_code(&error)),

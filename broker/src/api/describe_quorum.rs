@@ -13,16 +13,17 @@ use protocol::messages::describe_quorum_response::{Listener, Node, PartitionData
 use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request};
 use reactor::host;
 
-use super::{Caller, Reply, Request};
-use crate::controller::{METADATA_NAME, QuorumStatus};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::metadata::{METADATA_NAME, QuorumStatus};
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 const DIRECTORIES_FROM: i16 = 2;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeQuorumRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
-    if !shard.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&DescribeQuorumResponse {
             error_code: error.0,
@@ -35,7 +36,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
     }
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
-        match shard.quorum_status().await {
+        match shard.controller.quorum_status().await {
             Ok(quorum) => {
                 let response = build_response(&shard, &quorum);
                 header.reply(&if header.version < DIRECTORIES_FROM {
@@ -70,7 +71,7 @@ fn is_metadata_log(topics: &[describe_quorum_request::TopicData]) -> bool {
 }
 
 fn build_response(shard: &Shard, quorum: &QuorumStatus) -> DescribeQuorumResponse {
-    let (node_id, now_ms) = (shard.config.node_id, host().wall_ms());
+    let (node_id, now_ms) = (shard.context.config.node_id, host().wall_ms());
     let voter = ReplicaState {
         replica_id: node_id,
         replica_directory_id: quorum.directory_id,
@@ -85,7 +86,7 @@ fn build_response(shard: &Shard, quorum: &QuorumStatus) -> DescribeQuorumRespons
         current_voters: vec![voter],
         ..PartitionData::default()
     };
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let endpoints = image.brokers.get(&node_id).into_iter().flat_map(|broker| &broker.endpoints);
     let listener = |it: &cluster::metadata::Endpoint| Listener {
         name: it.listener.clone(),

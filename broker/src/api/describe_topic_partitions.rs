@@ -15,9 +15,11 @@ use protocol::messages::describe_topic_partitions_response::{
 };
 use protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
-use super::{Caller, Reply, Request};
-use crate::shard::access::Permissions;
-use crate::shard::{PartitionId, Shard};
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::placement::PartitionId;
+use crate::request::{Reply, Request};
+use crate::shard::Shard;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -25,16 +27,17 @@ pub(crate) fn handle(
     request: Request<DescribeTopicPartitionsRequest>,
 ) -> Reply {
     let (header, body) = (request.header, request.body);
-    let limit = body.response_partition_limit.min(shard.config.max_request_partition_size_limit).max(1);
+    let limit =
+        body.response_partition_limit.min(shard.context.config.max_request_partition_size_limit).max(1);
     let from =
         body.cursor.as_ref().map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     // Kafka: if the request lists topics, the cursor's topic must be one of them.
     let is_cursor_listed = body.topics.is_empty() || body.topics.iter().any(|topic| topic.name == from.0);
     if body.cursor.is_some() && (from.1 < 0 || !is_cursor_listed) {
         return header.reply(&error_response(&body, ErrorCode::INVALID_REQUEST));
     }
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     if body.topics.is_empty() {
         let may_describe = |name: &String| permissions.is_visible(Operation::Describe, Resource::topic(name));
         let names = image.topics.from(from.0).map(|topic| topic.name.to_string()).filter(may_describe);
@@ -73,7 +76,7 @@ fn with_core_nodes(
     caller: &Caller,
     mut response: DescribeTopicPartitionsResponse,
 ) -> DescribeTopicPartitionsResponse {
-    let Some(cores) = shard.core_nodes(caller) else { return response };
+    let Some(cores) = shard.context.core_nodes(&caller.listener) else { return response };
     for topic in &mut response.topics {
         for partition in &mut topic.partitions {
             let id = PartitionId { topic: topic.topic_id, index: partition.partition_index };

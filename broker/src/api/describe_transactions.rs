@@ -6,15 +6,17 @@ use std::future::ready;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::transactions::{Command, DescribedTransaction, Reply as Decided, Transactions};
+use cluster::transactions::DescribedTransaction;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 use storage::disk::LocalFuture;
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::coordinator::command::DescribeTransaction;
+use crate::request::{Reply, Request, check_group_count};
 use crate::shard::Shard;
-use crate::shard::access::Permissions;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -22,33 +24,30 @@ pub(crate) fn handle(
     request: Request<DescribeTransactionsRequest>,
 ) -> Reply {
     let (header, ids) = (request.header, request.body.transactional_ids);
-    if let Some(error_response) = super::check_group_count(ids.len()) {
+    if let Some(error_response) = check_group_count(ids.len()) {
         return error_response;
     }
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let pending = ids.into_iter().map(|id| {
         if !permissions.allow(Operation::Describe, Resource::transactional_id(&id)) {
             let error_response: LocalFuture<'static, _> =
                 Box::pin(ready(Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)));
             return (id, error_response);
         }
-        let owned_id = id.clone();
-        let command = Box::new(move |ticket| Command::Describe(ticket, owned_id));
-        let pending = shard.submit_to_coordinator::<Transactions>(&id, command);
-        (id, pending)
+        let pending = shard.coordinators.submit(&id, DescribeTransaction(id.clone()));
+        (id, Box::pin(pending))
     });
     let pending: Vec<_> = pending.collect();
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         let mut transaction_states = Vec::with_capacity(pending.len());
         for (id, pending) in pending {
-            let permissions = shard.permissions(&caller, header.key);
+            let permissions = shard.auth.permissions(&caller, header.key);
             transaction_states.push(match pending.await {
                 Err(error @ ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED) => error_response(id, error),
-                Ok(Decided::Describe(Some(described))) => transaction_state(permissions, id, described),
+                Ok(Some(described)) => transaction_state(permissions, id, described),
                 _ if id.is_empty() => error_response(id, ErrorCode::INVALID_REQUEST),
-                Ok(Decided::Describe(None)) => error_response(id, ErrorCode::TRANSACTIONAL_ID_NOT_FOUND),
-                Ok(other) => unreachable!("unexpected coordinator reply to DescribeTransactions: {other:?}"),
+                Ok(None) => error_response(id, ErrorCode::TRANSACTIONAL_ID_NOT_FOUND),
                 Err(error) => error_response(id, error),
             });
         }

@@ -13,19 +13,20 @@ use protocol::messages::describe_user_scram_credentials_response::{
 };
 use protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
     caller: &Caller,
     request: Request<DescribeUserScramCredentialsRequest>,
 ) -> Reply {
-    if !shard.permissions(caller, request.header.key).allow(Operation::Describe, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, request.header.key).allow(Operation::Describe, Resource::CLUSTER) {
         return request.header.reply(&unauthorized_response(request.body));
     }
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     // How often each user is listed. An empty list selects all users.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.body.users.iter().flatten() {

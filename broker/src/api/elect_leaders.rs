@@ -5,29 +5,28 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::request::{Reply, Request, check_partition_count};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ElectLeadersRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
     let partitions = body.topic_partitions.iter().flatten().map(|topic| topic.partitions.len());
-    if let Some(rejection) = super::check_partition_count(partitions) {
+    if let Some(rejection) = check_partition_count(partitions) {
         return rejection;
     }
-    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         return header.reply(&unauthorized_response(body, header.version));
     }
-    let decision = shard.decide(Command::ElectLeaders(body));
+    let decision = shard.controller.send(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
-            Ok(Decided::ElectLeaders(response)) => header.reply(&response),
-            Ok(other) => unreachable!("unexpected controller reply to ElectLeaders: {other:?}"),
+            Ok(response) => header.reply(&response),
             Err(_) => header.reply(&ElectLeadersResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
                 ..ElectLeadersResponse::default()

@@ -12,7 +12,8 @@ use cluster::transactions::{ClientVersion, EndTxn};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
 
-use super::{Caller, Reply, Request, map_fenced_error};
+use crate::connections::Caller;
+use crate::request::{Reply, Request, map_fenced_error};
 use crate::shard::Shard;
 
 const FENCED_FROM: i16 = 2;
@@ -22,7 +23,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<EndTxn
     let (header, body, shard) = (request.header, request.body, shard.clone());
     let error_response =
         |error: ErrorCode| EndTxnResponse { error_code: error.0, ..EndTxnResponse::default() };
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     if !permissions.allow(Operation::Write, Resource::transactional_id(&body.transactional_id)) {
         return header.reply(&error_response(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
     }
@@ -40,7 +41,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<EndTxn
             },
             fresh_producer_id: None,
         };
-        header.reply(&match shard.end_txn(request).await {
+        header.reply(&match shard.coordinators.end_txn(request).await {
             Ok(next) => EndTxnResponse {
                 producer_id: next.producer_id,
                 producer_epoch: next.epoch,

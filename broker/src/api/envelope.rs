@@ -10,12 +10,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
-use protocol::messages::{self as m, Message};
+use protocol::messages as m;
+use protocol::messages::Message;
 use protocol::primitives::{DecodeError, Reader};
 
-use super::{Caller, CloseReason, Reply, Request};
+use crate::connections::Caller;
+use crate::metadata::client::forward::FORWARD_TIMEOUT_MAX;
+use crate::request::response::Response;
+use crate::request::{CloseReason, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::member::forward::FORWARD_TIMEOUT_MAX;
 
 /// The first version of DeleteTopics that has TOPIC_DELETION_DISABLED.
 const DELETION_DISABLED_FROM: i16 = 3;
@@ -23,22 +26,29 @@ const DELETION_DISABLED_FROM: i16 = 3;
 /// Forwards `request` to the controller. `frame` holds its raw bytes, including the header.
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>, frame: Bytes) -> Reply {
     let (key, version) = (request.header.key, request.header.version);
-    let forwarded = Forwarded { budget: shard.config.request_weight_max(request.body.len()), request };
+    let forwarded =
+        Forwarded { budget: shard.context.config.request_weight_max(request.body.len()), request };
     // Check `delete.topic.enable` here, because the controllers know only their own value.
-    if key == ApiKey::DeleteTopics && !shard.config.delete_topic_enable {
+    if key == ApiKey::DeleteTopics && !shard.context.config.delete_topic_enable {
         let error = match version {
             DELETION_DISABLED_FROM.. => ErrorCode::TOPIC_DELETION_DISABLED,
             _ => ErrorCode::INVALID_REQUEST,
         };
         return forwarded.fail(error);
     }
-    let response = shard.forward(key, frame, caller, forwarded.timeout().unwrap_or(FORWARD_TIMEOUT_MAX));
+    let response = shard.controller.forward(
+        key,
+        frame,
+        &caller.forwarded_client(),
+        caller.disconnect_check(),
+        forwarded.timeout().unwrap_or(FORWARD_TIMEOUT_MAX),
+    );
     Reply::Later(Box::pin(async move {
         match response.await {
             Ok(response) => {
                 let length = i32::try_from(response.len()).expect("a response under 2 GiB");
                 let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), response];
-                Reply::Now(super::Response { parts })
+                Reply::Now(Response { parts })
             }
             // Kafka: close the connection, so that the client reconnects and renegotiates versions.
             Err(ErrorCode::UNSUPPORTED_VERSION) => Reply::Close(CloseReason::UnsupportedVersion),
@@ -212,8 +222,8 @@ fn delete_acls(request: m::DeleteAclsRequest, error_code: i16) -> m::DeleteAclsR
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Header;
-    use crate::shard::member::forward::is_forwarded;
+    use crate::metadata::client::forward::is_forwarded;
+    use crate::request::Header;
 
     /// An empty request, for the APIs whose error response depends on the request.
     fn empty_body(key: ApiKey, version: i16) -> Bytes {

@@ -4,12 +4,13 @@
 
 use std::rc::Rc;
 
-use cluster::controller::{Command, RenewDelegationToken, Reply as Decided};
+use cluster::controller::RenewDelegationToken;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 use reactor::host;
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
 pub(crate) fn handle(
@@ -20,24 +21,23 @@ pub(crate) fn handle(
     let (header, body) = (request.header, request.body);
     let error_response =
         |error: ErrorCode| ExpireDelegationTokenResponse { error_code: error.0, ..Default::default() };
-    let token_config = match shard.delegation_token_config(caller) {
+    let token_config = match shard.auth.delegation_token_config(caller) {
         Ok(token_config) => token_config,
         Err(error) => return header.reply(&error_response(error)),
     };
-    let Some(id) = shard.find_token_by_hmac(token_config, &body.hmac) else {
+    let Some(id) = shard.auth.find_token_by_hmac(token_config, &body.hmac) else {
         return header.reply(&error_response(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
     };
     let lifetime_ms = body.expiry_time_period_ms;
     let by = (*caller.principal()).clone();
     let command = RenewDelegationToken { id, by, now_ms: host().wall_ms(), lifetime_ms };
-    let decision = shard.decide(Command::RenewDelegationToken(command));
+    let decision = shard.controller.send(command);
     Reply::Later(Box::pin(async move {
         header.reply(&match decision.await {
-            Ok(Decided::RenewDelegationToken(Ok(expiry_timestamp_ms))) => {
+            Ok(Ok(expiry_timestamp_ms)) => {
                 ExpireDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }
             }
-            Ok(Decided::RenewDelegationToken(Err(error))) => error_response(error.code),
-            Ok(other) => unreachable!("unexpected controller reply to ExpireDelegationToken: {other:?}"),
+            Ok(Err(error)) => error_response(error.code),
             Err(_) => error_response(ErrorCode::KAFKA_STORAGE_ERROR),
         })
     }))

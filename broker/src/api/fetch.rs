@@ -1,6 +1,6 @@
 //! Fetch (1), versions 4-18.
 //!
-//! Reads records for consumers and followers. v7: fetch sessions (KIP-227, `fetch_sessions.rs`). v9: leader
+//! Reads records for consumers and followers. v7: fetch sessions (KIP-227, `fetch/sessions.rs`). v9: leader
 //! epoch checks (KIP-320). v12: flexible encoding, diverging epochs (KIP-595). v13: topics by id (KIP-516).
 //! v16: node endpoints (KIP-951). v18: the follower's high watermark. A consumer that sends its rack may be
 //! redirected to a replica in that rack (KIP-392).
@@ -14,18 +14,17 @@ use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::FetchRequestView;
 use reactor::host;
-use storage::disk::LocalFuture;
 
-use super::{Caller, CloseReason, Header, Reply, Request};
-use crate::shard::access::Permissions;
-use crate::shard::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
-use crate::shard::fetch::partitions::{
-    CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef,
-};
-use crate::shard::fetch::{FetcherLease, release};
-use crate::shard::fetch_sessions::{self, FINAL_EPOCH, INITIAL_EPOCH, NewSession};
-use crate::shard::throttles::ThrottleSide;
-use crate::shard::{PartitionId, Shard, current_shard};
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
+use crate::fetch::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef};
+use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH, NewSession};
+use crate::fetch::{Admission, FetcherLease};
+use crate::placement::PartitionId;
+use crate::replication::throttles::ThrottleSide;
+use crate::request::{CloseReason, Header, Reply, Request};
+use crate::shard::Shard;
 
 mod response;
 
@@ -59,32 +58,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     }))
 }
 
-enum Admission {
-    Local(Result<(), ErrorCode>),
-    /// The session is on another core. Calls to that core eventually move the connection there.
-    Remote(LocalFuture<'static, Result<(), ErrorCode>>),
-}
-
 /// Checks an incremental request against its session.
 fn admit(shard: &Rc<Shard>, request: &FetchRequestView<'_>, version: i16) -> Admission {
     let (id, epoch) = (request.session_id, request.session_epoch);
     if matches!(epoch, FINAL_EPOCH | INITIAL_EPOCH) {
         return Admission::Local(Ok(()));
     }
-    let advance = move |session_core: &Shard| {
-        session_core.fetch_sessions.borrow_mut().advance(
-            id,
-            epoch,
-            version >= TOPIC_IDS_FROM,
-            host().wall_ms(),
-        )
-    };
-    match fetch_sessions::session_core(id, shard.cores) {
-        session_core if session_core == shard.core => Admission::Local(advance(shard)),
-        session_core => Admission::Remote(
-            shard.on(session_core, move |session_core| Box::pin(std::future::ready(advance(session_core)))),
-        ),
-    }
+    shard.fetch.advance_session(id, epoch, version >= TOPIC_IDS_FROM)
 }
 
 /// The first version that names topics by id.
@@ -114,8 +94,7 @@ impl Fetch<'_> {
     async fn lease(&self) -> Result<(FetcherLease, FetchKind), ErrorCode> {
         let (shard, id, epoch) = (self.shard, self.request.session_id, self.request.session_epoch);
         if !matches!(epoch, FINAL_EPOCH | INITIAL_EPOCH) {
-            let mut lease =
-                FetcherLease::take(shard, fetch_sessions::session_core(id, shard.cores), id).await?;
+            let mut lease = FetcherLease::take(&shard.fetch, id).await?;
             lease.fetcher().partitions.update(&self.request);
             if !lease.fetcher().partitions.is_empty() {
                 return Ok((lease, FetchKind::Incremental));
@@ -124,9 +103,9 @@ impl Fetch<'_> {
             // partitions that it also lists as forgotten.
         }
         if id != 0 {
-            close_session(shard, id);
+            shard.fetch.close_session(id);
         }
-        let mut lease = self.caller.fetch_state.lease(shard);
+        let mut lease = self.caller.fetch_state.lease(&shard.fetch);
         lease.fetcher().partitions.replace_all(&self.request);
         Ok((lease, if epoch == INITIAL_EPOCH { FetchKind::Opening } else { FetchKind::Sessionless }))
     }
@@ -135,8 +114,8 @@ impl Fetch<'_> {
         let Self { shard, caller, header, .. } = *self;
         let mut session_id = if kind == FetchKind::Incremental { self.request.session_id } else { 0 };
         let is_valid = self.read(lease.fetcher()).await;
-        let members = &mut lease.fetcher().partitions;
-        let throttle_ms = if is_valid { self.throttle_time_ms(members) } else { 0 };
+        let partitions = &mut lease.fetcher().partitions;
+        let throttle_ms = if is_valid { self.throttle_time_ms(partitions) } else { 0 };
         let reply = if !is_valid {
             response::invalid_request(shard, header, &self.request)
         } else if throttle_ms > 0 {
@@ -146,23 +125,24 @@ impl Fetch<'_> {
         } else {
             match kind {
                 FetchKind::Sessionless => {}
-                FetchKind::Opening if members.is_oversized() => {}
-                FetchKind::Opening => session_id = self.open_session(members).await,
-                FetchKind::Incremental => members.select_incremental(),
+                FetchKind::Opening if partitions.is_oversized() => {}
+                FetchKind::Opening => session_id = self.open_session(partitions).await,
+                FetchKind::Incremental => partitions.select_incremental(),
             }
             // Omit leader endpoints for followers, and for clients that see cores as nodes; those must send
             // Metadata.
-            let caller = Some(caller).filter(|it| !self.is_follower() && shard.core_nodes(it).is_none());
-            response::partitions(shard, caller, header, session_id, members)
+            let caller = Some(caller)
+                .filter(|it| !self.is_follower() && shard.context.core_nodes(&it.listener).is_none());
+            response::partitions(shard, caller, header, session_id, partitions)
         };
-        members.end_fetch(is_valid && throttle_ms <= 0);
-        let is_oversized = members.is_oversized();
+        partitions.end_fetch(is_valid && throttle_ms <= 0);
+        let is_oversized = partitions.is_oversized();
         match session_id {
             0 if is_oversized => drop(lease),
             // As after an eviction, the client continues with a full fetch.
-            id if is_oversized => close_session(shard, id),
+            id if is_oversized => shard.fetch.close_session(id),
             0 => caller.fetch_state.keep(lease),
-            id => lease.put_back(fetch_sessions::session_core(id, shard.cores), id).await,
+            id => lease.put_back(id).await,
         }
         reply
     }
@@ -173,22 +153,29 @@ impl Fetch<'_> {
         let Self { shard, caller, request, .. } = self;
         let bytes_max = request.max_bytes.min(self.bytes_max());
         let isolation_is_known = matches!(request.isolation_level, 0 | 1);
-        let metadata_version = shard.fetches.metadata_version();
+        let metadata_version = shard.fetch.metadata_version();
         // Kafka: an unknown isolation level is rejected, unless no partition is readable anyway.
         let is_rejected = self.route(fetcher, bytes_max < 0, !isolation_is_known) && !isolation_is_known;
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-        let goal = FetchLimits {
+        let limits = FetchLimits {
             bytes_min: usize::try_from(request.min_bytes.min(bytes_max)).unwrap_or(0),
             bytes_max: usize::try_from(bytes_max).unwrap_or(0),
             deadline_ns: if is_rejected { 0 } else { host().now_ns() + wait.as_nanos() as u64 },
         };
-        caller.quota_state.add_cpu_time(fetcher.read(shard, goal, &caller.fetch_state, &caller.timer).await);
-        if shard.fetches.metadata_version() != metadata_version {
+        caller
+            .quota_state
+            .add_cpu_time(fetcher.read(&shard.fetch, limits, &caller.fetch_state, &caller.timer).await);
+        if shard.fetch.metadata_version() != metadata_version {
             fetcher.partitions.withhold_revoked(may_read(self.permissions(), self.is_follower()));
         }
         if self.is_follower() {
             for (id, bytes) in fetcher.partitions.bytes_by_partition() {
-                shard.count_throttled(ThrottleSide::Leader, id, request.replica_id, bytes);
+                shard.replication.throttles.count_throttled(
+                    ThrottleSide::Leader,
+                    id,
+                    request.replica_id,
+                    bytes,
+                );
             }
         }
         !is_rejected
@@ -200,17 +187,17 @@ impl Fetch<'_> {
         let follower = self.is_follower().then_some((request.replica_id, request.replica_epoch));
         let needs_leader = self.header.version < FOLLOWER_READS_FROM;
         // Kafka: a consumer without a rack is served by the leader.
-        let rack =
-            Some(request.rack_id).filter(|rack| !rack.is_empty() && shard.config.replication.is_rack_aware);
+        let rack = Some(request.rack_id)
+            .filter(|rack| !rack.is_empty() && shard.context.config.replication.is_rack_aware);
         let rack = rack.map(String::from_utf8_lossy);
-        let terms = RoutingContext {
+        let routing = RoutingContext {
             mode: FetchMode { read_committed: request.isolation_level == 1, follower, rejects_first },
             needs_leader,
             rack: rack.as_deref().map(str::to_owned),
             principal: caller.principal(),
             address: caller.peer.ip(),
-            core: shard.core,
-            metadata_version: shard.fetches.metadata_version(),
+            core: shard.context.core,
+            metadata_version: shard.fetch.metadata_version(),
         };
         let mut may_read = may_read(self.permissions(), self.is_follower());
         let resolve = |key: &PartitionKey| {
@@ -218,82 +205,77 @@ impl Fetch<'_> {
             if !may_read(&key.topic) {
                 return Err(Rejection::Hidden(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
             }
-            let id = shard.find_partition(key.topic.key(), key.partition).map_err(Rejection::Hidden)?;
-            if needs_leader && shard.remote_leader(id).is_some() {
+            let id =
+                shard.context.find_partition(key.topic.key(), key.partition).map_err(Rejection::Hidden)?;
+            if needs_leader && shard.context.remote_leader(id).is_some() {
                 return Err(Rejection::NotLeader);
             }
             Ok(Route {
                 id,
                 preferred_replica: rack
                     .as_deref()
-                    .and_then(|rack| shard.preferred_read_replica(id, rack))
+                    .and_then(|rack| shard.context.preferred_read_replica(id, rack))
                     .unwrap_or(-1),
             })
         };
         // If allowed operations are audited, every fetch must be authorized again so that it is logged.
-        let is_audited = !self.permissions().is_unrestricted() && shard.config.audit_log.logs(true, true);
-        fetcher.route(terms, resolves_all || is_audited, resolve)
+        let is_audited =
+            !self.permissions().is_unrestricted() && shard.context.config.audit_log.logs(true, true);
+        fetcher.route(routing, resolves_all || is_audited, resolve)
     }
 
     /// The size limit of a response. Kafka: it is capped at the most that the client's quota could ever
     /// allow.
     fn bytes_max(&self) -> i32 {
-        let bytes_max = self.shard.config.fetch_max_bytes;
+        let bytes_max = self.shard.context.config.fetch_max_bytes;
         if self.is_follower() || !self.shard.quotas.are_set() {
             return bytes_max;
         }
-        let allowed = self.shard.fetch_bytes_max(self.caller, self.client_id);
+        let allowed = self.shard.quotas.fetch_bytes_max(&self.caller.quota_client(self.client_id));
         i32::try_from(allowed).map_or(bytes_max, |max| max.min(bytes_max))
     }
 
     /// How long the client is throttled instead of receiving the records. Followers are exempt from client
     /// quotas.
-    fn throttle_time_ms(&self, members: &CachedPartitions) -> i32 {
+    fn throttle_time_ms(&self, partitions: &CachedPartitions) -> i32 {
         if self.is_follower() {
             self.caller.quota_state.discard_cpu_time();
         }
         if self.is_follower() || !self.shard.quotas.are_set() {
             return 0;
         }
-        self.shard.record_fetch_usage(self.caller, self.client_id, members.bytes())
+        self.shard.quotas.record_fetch_usage(&self.caller.quota_client(self.client_id), partitions.bytes())
     }
 
     /// Creates a fetch session for these partitions. Returns its id, or 0 if the session cache is full.
-    async fn open_session(&self, members: &mut CachedPartitions) -> i32 {
+    async fn open_session(&self, partitions: &mut CachedPartitions) -> i32 {
         let is_follower =
             self.is_follower() && self.permissions().allow(Operation::ClusterAction, Resource::CLUSTER);
         let opening = NewSession {
             uses_ids: self.header.version >= TOPIC_IDS_FROM,
             is_follower,
-            partitions: members.len(),
+            partitions: partitions.len(),
         };
-        let opened = self.shard.on(self.choose_session_core(members), move |session_core| {
-            let new_id = || (host().random() >> 33) as i32;
-            let opened = session_core.fetch_sessions.borrow_mut().open(opening, new_id, host().wall_ms());
-            let (id, evicted) = opened.unwrap_or_default();
-            release(session_core, evicted);
-            Box::pin(std::future::ready(id))
-        });
-        let id = opened.await;
+        let id = self.shard.fetch.open_session(self.choose_session_core(partitions), opening).await;
         if id != 0 {
-            members.start_session();
+            partitions.start_session();
         }
         id
     }
 
     /// Chooses the core for a new session. Each core of a Millstream follower fetches the partitions of one
     /// core here, so the session is created on that core and the connection later moves there.
-    fn choose_session_core(&self, members: &CachedPartitions) -> usize {
+    fn choose_session_core(&self, partitions: &CachedPartitions) -> usize {
         let shard = self.shard;
         let owner = |key: &PartitionKey| match key.topic {
             // The topic may not be in this core's image yet.
             TopicRef::Id(topic) if self.is_follower() => {
-                shard.owner(PartitionId { topic, index: key.partition })
+                shard.context.owner(PartitionId { topic, index: key.partition })
             }
-            TopicRef::Id(_) | TopicRef::Name(_) => shard.core,
+            TopicRef::Id(_) | TopicRef::Name(_) => shard.context.core,
         };
-        let mut owners = members.response_keys().map(owner);
-        owners.next().filter(|first| owners.all(|other| other == *first)).unwrap_or(shard.core)
+        let mut owners = partitions.response_keys().map(owner);
+        owners.next().filter(|first| owners.all(|other| other == *first)).unwrap_or(shard.context.core)
     }
 
     fn is_follower(&self) -> bool {
@@ -301,18 +283,7 @@ impl Fetch<'_> {
     }
 
     fn permissions(&self) -> Permissions<'_> {
-        self.shard.permissions(self.caller, ApiKey::Fetch)
-    }
-}
-
-fn close_session(shard: &Rc<Shard>, id: i32) {
-    let close = move |session_core: &Rc<Shard>| {
-        let closed = session_core.fetch_sessions.borrow_mut().close(id);
-        release(session_core, closed);
-    };
-    match fetch_sessions::session_core(id, shard.cores) {
-        session_core if session_core == shard.core => close(shard),
-        session_core => _ = host().send(session_core, Box::new(move || close(&current_shard()))),
+        self.shard.auth.permissions(self.caller, ApiKey::Fetch)
     }
 }
 

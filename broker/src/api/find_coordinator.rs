@@ -14,10 +14,11 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
-use super::{Caller, Header, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::coordinator::Coordinated;
+use crate::request::{Header, Reply, Request, check_group_count};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
-use crate::shard::coordinators::Coordinated;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -27,11 +28,11 @@ const SEVERAL_KEYS_FROM: i16 = 4;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<FindCoordinatorRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
-    if let Some(rejection) = super::check_group_count(body.coordinator_keys.len()) {
+    if let Some(rejection) = check_group_count(body.coordinator_keys.len()) {
         return rejection;
     }
     let keys = if header.version < SEVERAL_KEYS_FROM { vec![body.key] } else { body.coordinator_keys };
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let denied = |kind, error| {
         let denied =
             keys.iter().filter(|name| !permissions.allow(Operation::Describe, Resource { kind, name }));
@@ -75,11 +76,12 @@ fn find<M: Coordinated>(
     keys: Vec<String>,
     denied: Denied,
 ) -> Reply {
-    let topic_exists = shard.image.borrow().topics.by_name(&M::topic(&shard.config).name).is_some();
+    let topic_exists =
+        shard.context.image.borrow().topics.by_name(&M::topic(&shard.context.config).name).is_some();
     if topic_exists || keys.iter().all(|key| denied.keys.contains(key)) {
         return respond(&header, keys, |key| denied.or_else(key, |key| coordinator::<M>(shard, caller, key)));
     }
-    let creating = shard.create_coordinator_topic::<M>();
+    let creating = shard.coordinators.create_coordinator_topic::<M>();
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         creating.await;
@@ -90,23 +92,27 @@ fn find<M: Coordinated>(
 /// The leader of the key's coordinator partition, with its endpoint on the caller's listener.
 /// COORDINATOR_NOT_AVAILABLE if the partition is offline.
 fn coordinator<M: Coordinated>(shard: &Shard, caller: &Caller, key: &str) -> Coordinator {
-    let image = shard.image.borrow();
-    let partition = shard.coordinator_partition::<M>(key).filter(|id| shard.log_dir(*id).is_some());
-    let leader = shard.coordinator_partition::<M>(key).and_then(|id| shard.remote_leader(id));
-    let found = match (shard.core_nodes(caller), partition) {
+    let image = shard.context.image.borrow();
+    let partition = shard
+        .coordinators
+        .coordinator_partition::<M>(key)
+        .filter(|id| shard.partitions.log_dir(*id).is_some());
+    let leader =
+        shard.coordinators.coordinator_partition::<M>(key).and_then(|id| shard.context.remote_leader(id));
+    let found = match (shard.context.core_nodes(&caller.listener), partition) {
         _ if leader.is_some() => {
             let broker = leader.and_then(|id| image.brokers.get(&id)).filter(|broker| !broker.is_fenced);
             broker.and_then(|broker| Some((broker.id, broker.endpoint(&caller.listener)?)))
         }
         (_, None) => None,
         (Some(cores), Some(id)) => {
-            let core = shard.owner(id);
+            let core = shard.context.owner(id);
             cores.endpoint(&image, core).map(|endpoint| (cores.id(core), endpoint))
         }
         _ => {
-            let broker = image.brokers.get(&shard.config.node_id).filter(|broker| !broker.is_fenced);
+            let broker = image.brokers.get(&shard.context.config.node_id).filter(|broker| !broker.is_fenced);
             let endpoint = broker.and_then(|broker| broker.endpoint(&caller.listener));
-            endpoint.map(|endpoint| (shard.config.node_id, endpoint))
+            endpoint.map(|endpoint| (shard.context.config.node_id, endpoint))
         }
     };
     match found {

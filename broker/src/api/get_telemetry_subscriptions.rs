@@ -7,7 +7,8 @@ use std::rc::Rc;
 
 use protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 
-use super::{Caller, Reply, Request, random_ids};
+use crate::connections::Caller;
+use crate::request::{Reply, Request, random_ids};
 use crate::shard::Shard;
 use crate::telemetry::CODECS;
 
@@ -18,8 +19,8 @@ pub(crate) fn handle(
 ) -> Reply {
     let (header, requested_id) = (request.header, request.body.client_instance_id);
     let client_instance_id = if requested_id.is_zero() { random_ids(1)[0] } else { requested_id };
-    let telemetry_max_bytes = shard.config.telemetry_max_bytes as i32;
-    let pending = shard.telemetry_subscription(caller, &request.client_id, client_instance_id);
+    let telemetry_max_bytes = shard.context.config.telemetry_max_bytes as i32;
+    let pending = shard.telemetry.subscription(caller, &request.client_id, client_instance_id);
     Reply::Later(Box::pin(async move {
         let response = match pending.await {
             Ok(subscription) => GetTelemetrySubscriptionsResponse {

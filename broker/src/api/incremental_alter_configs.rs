@@ -9,9 +9,10 @@ use std::rc::Rc;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
+use crate::dynamic_config::{AlterConfigResult, ConfigEditor};
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::configs::AlterConfigResult;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -19,7 +20,8 @@ pub(crate) fn handle(
     request: Request<IncrementalAlterConfigsRequest>,
 ) -> Reply {
     let (header, body) = (request.header, request.body);
-    let altering = shard.alter_configs(caller, shard.permissions(caller, header.key), body.into());
+    let editor = ConfigEditor::new(&shard.context, &shard.controller);
+    let altering = editor.alter_configs(caller, shard.auth.permissions(caller, header.key), body.into());
     Reply::Later(Box::pin(async move {
         let responses = altering.await.into_iter().map(resource_response).collect();
         header.reply(&IncrementalAlterConfigsResponse {

@@ -12,7 +12,8 @@ use cluster::transactions::InitProducerId;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
-use super::{Caller, Reply, Request, map_fenced_error};
+use crate::connections::Caller;
+use crate::request::{Reply, Request, map_fenced_error};
 use crate::shard::Shard;
 
 const FENCED_FROM: i16 = 4;
@@ -25,7 +26,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitPr
         producer_epoch: -1,
         ..InitProducerIdResponse::default()
     };
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     // Kafka: Write on any topic also permits idempotent writes.
     let (is_authorized, error) = match &body.transactional_id {
         Some(id) => (
@@ -57,7 +58,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitPr
                 fresh_producer_id: None,
             };
             return Reply::Later(Box::pin(async move {
-                header.reply(&match shard.init_transactional_producer(request).await {
+                header.reply(&match shard.coordinators.init_transactional_producer(request).await {
                     Ok(producer) => InitProducerIdResponse {
                         producer_id: producer.producer_id,
                         producer_epoch: producer.epoch,
@@ -69,7 +70,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<InitPr
         }
     }
     Reply::Later(Box::pin(async move {
-        let response = match shard.next_producer_id().await {
+        let response = match shard.coordinators.producer_ids.next_producer_id().await {
             Ok(producer_id) => InitProducerIdResponse { producer_id, ..InitProducerIdResponse::default() },
             Err(error) => {
                 tracing::debug!(%error, "failed to allocate a producer id");

@@ -8,24 +8,16 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use super::{Caller, GroupCall, Header, Reply, Request, Requester};
+use crate::connections::Caller;
+use crate::request::group::Requester;
+use crate::request::{Header, Reply, Request};
 use crate::shard::Shard;
 
-const GROUP_CALL: GroupCall<JoinGroupRequest, JoinGroupResponse> = GroupCall {
-    command: Command::JoinGroup,
-    extract: |reply| match reply {
-        GroupReply::JoinGroup(response) => Some(response),
-        _ => None,
-    },
-    on_error: error_response,
-};
-
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<JoinGroupRequest>) -> Reply {
-    let permissions = shard.permissions(caller, request.header.key);
+    let permissions = shard.auth.permissions(caller, request.header.key);
     if !permissions.allow(Operation::Read, Resource::group(&request.body.group_id)) {
         return reject(&request.header, ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
@@ -33,9 +25,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<JoinGr
         return reject(&request.header, ErrorCode::INVALID_GROUP_ID);
     }
     let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
-    let pending = GROUP_CALL.send(shard, requester, &group, request.body);
+    let pending = requester.send(&shard.coordinators, &group, request.body);
     Reply::Later(Box::pin(async move {
-        let mut response = pending.await;
+        let mut response = pending.await.unwrap_or_else(error_response);
         if response.error_code != ErrorCode::NONE.0 {
             response.protocol_name = no_protocol(request.header.version);
         }

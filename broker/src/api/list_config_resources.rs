@@ -12,7 +12,8 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::list_config_resources_response::ConfigResource;
 use protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
 pub(crate) fn handle(
@@ -21,7 +22,7 @@ pub(crate) fn handle(
     request: Request<ListConfigResourcesRequest>,
 ) -> Reply {
     let (header, body) = (request.header, request.body);
-    if !shard.permissions(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::DescribeConfigs, Resource::CLUSTER) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
         return header.reply(&ListConfigResourcesResponse { error_code, ..Default::default() });
     }
@@ -29,7 +30,7 @@ pub(crate) fn handle(
         let error_code = ErrorCode::UNSUPPORTED_VERSION.0;
         return header.reply(&ListConfigResourcesResponse { error_code, ..Default::default() });
     };
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let config_resources = kinds.into_iter().flat_map(|kind| resources(&image, kind)).collect();
     header.reply(&ListConfigResourcesResponse { config_resources, ..Default::default() })
 }

@@ -17,10 +17,12 @@ use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use storage::disk::LocalFuture;
 use storage::log::Log;
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
 use crate::partition::read::Reader;
 use crate::partition::{Partition, error_code};
-use crate::shard::{PartitionId, Shard};
+use crate::placement::PartitionId;
+use crate::request::{Reply, Request};
+use crate::shard::Shard;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -55,7 +57,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
         _ => Reader::Follower,
     };
     let needs_leader = body.replica_id != DEBUGGER;
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let mut response = ListOffsetsResponse::default();
     let (mut work_items, mut positions) = (Vec::new(), Vec::new());
     for (topic_index, (name, topic)) in deduplicate(body).into_iter().enumerate() {
@@ -69,6 +71,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
                     Err(ErrorCode::UNSUPPORTED_VERSION)
                 }
                 Some(partition) => shard
+                    .context
                     .partition_id(&name, index)
                     .map(|id| (id, OffsetLookup { partition, reader, needs_leader })),
             };
@@ -80,7 +83,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
         }
         response.topics.push(ListOffsetsTopicResponse { name, partitions });
     }
-    let lookups = shard.scatter(work_items, look_up);
+    let lookups = shard.context.mailbox.scatter(work_items, look_up);
     let has_epochs = version >= LEADER_EPOCHS_FROM;
     Reply::Later(Box::pin(async move {
         for ((topic, at), found) in positions.into_iter().zip(lookups.await) {
@@ -142,7 +145,7 @@ fn look_up(
     id: PartitionId,
     lookup: OffsetLookup,
 ) -> LocalFuture<'static, ListOffsetsPartitionResponse> {
-    let partition = shard.partition(id);
+    let partition = shard.partitions.get(id);
     Box::pin(async move {
         let found = match partition {
             Ok(partition) => find(&partition, &lookup).await,

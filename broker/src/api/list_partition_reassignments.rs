@@ -9,9 +9,10 @@ use cluster::access::{Operation, Resource};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -19,7 +20,8 @@ pub(crate) fn handle(
     request: Request<ListPartitionReassignmentsRequest>,
 ) -> Reply {
     let header = request.header;
-    let may_describe = shard.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER);
+    let may_describe =
+        shard.auth.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER);
     let error = if may_describe { ErrorCode::NONE } else { ErrorCode::CLUSTER_AUTHORIZATION_FAILED };
     header.reply(&ListPartitionReassignmentsResponse {
         error_code: error.0,

@@ -7,12 +7,12 @@ use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
 use cluster::groups::subscription::TopicPattern;
-use cluster::transactions::{Command, ListFilter, Reply as Decided, TransactionState, Transactions};
+use cluster::transactions::{ListFilter, ListedTransaction, TransactionState};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, list_transactions_response};
 
-use super::{Caller, Reply, Request};
-use crate::coordinator::{CommandBuilder, CoordinatorResult};
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTransactionsRequest>) -> Reply {
@@ -35,16 +35,12 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTr
         producer_ids: body.producer_id_filters,
         duration_ms: body.duration_filter,
     };
-    let command = move || -> CommandBuilder<Transactions> {
-        let filter = filter.clone();
-        Box::new(move |ticket| Command::List(ticket, filter))
-    };
-    let pending = shard.submit_to_all_coordinators::<Transactions>(command);
+    let pending = shard.coordinators.submit_to_all(filter);
     let (shard, caller) = (shard.clone(), caller.clone());
     Reply::Later(Box::pin(async move {
         let mut response = response(pending.await);
         response.unknown_state_filters = unknown_state_filters;
-        let permissions = shard.permissions(&caller, header.key);
+        let permissions = shard.auth.permissions(&caller, header.key);
         let may_describe =
             |id: &str| permissions.is_visible(Operation::Describe, Resource::transactional_id(id));
         response.transaction_states.retain(|it| may_describe(&it.transactional_id));
@@ -56,21 +52,18 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListTr
 }
 
 /// Kafka: the response has an error while any coordinator partition is still loading.
-fn response(replies: Vec<CoordinatorResult<Transactions>>) -> ListTransactionsResponse {
+fn response(replies: Vec<Result<Vec<ListedTransaction>, ErrorCode>>) -> ListTransactionsResponse {
     let mut response = ListTransactionsResponse::default();
     for listed in replies {
         match listed {
-            Ok(Decided::List(ids)) => {
-                let state = |it: cluster::transactions::ListedTransaction| {
-                    list_transactions_response::TransactionState {
-                        transactional_id: it.id,
-                        producer_id: it.producer_id,
-                        transaction_state: it.state.to_owned(),
-                    }
+            Ok(ids) => {
+                let state = |it: ListedTransaction| list_transactions_response::TransactionState {
+                    transactional_id: it.id,
+                    producer_id: it.producer_id,
+                    transaction_state: it.state.to_owned(),
                 };
                 response.transaction_states.extend(ids.into_iter().map(state));
             }
-            Ok(other) => unreachable!("unexpected coordinator reply to ListTransactions: {other:?}"),
             Err(error) => response.error_code = error.0,
         }
     }

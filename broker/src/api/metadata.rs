@@ -26,22 +26,24 @@ use protocol::messages::metadata_response::{
 use protocol::messages::{Message, MetadataRequest, MetadataResponse};
 use protocol::primitives::EncodeError;
 
-use super::{Caller, Header, Reply, Request};
+use crate::auth::authorization::Permissions;
+use crate::auto_creation::{Creator, default_topic};
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
-use crate::shard::access::Permissions;
-use crate::shard::auto_creation::{Creator, default_topic};
-use crate::shard::coordinators::Coordinated;
-use crate::shard::core_nodes::CoreNodes;
+use crate::connections::Caller;
+use crate::context::core_nodes::CoreNodes;
+use crate::coordinator::Coordinated;
+use crate::placement::PartitionId;
+use crate::request::{Header, Reply, Request};
+use crate::shard::Shard;
 use crate::shard::metadata_cache::MetadataCacheKey;
-use crate::shard::{PartitionId, Shard};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<MetadataRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
     if let Some(error) = validation_error(&body, header.version) {
         return header.reply(&error_response(&body, error));
     }
-    let (image, permissions) = (shard.image.borrow(), shard.permissions(caller, header.key));
+    let (image, permissions) = (shard.context.image.borrow(), shard.auth.permissions(caller, header.key));
     let operations = operations(&header, &body);
     let topics = match &body.topics {
         // Version 0 has no null list, so an empty list selects all topics.
@@ -58,7 +60,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Metada
             return header.reply(&response(shard, caller, &image, topics, operations, header.version));
         }
     };
-    let creates = shard.config.auto_create_topics_enable && body.allow_auto_topic_creation;
+    let creates = shard.context.config.auto_create_topics_enable && body.allow_auto_topic_creation;
     let mut missing = Vec::new();
     let topics = deduplicate(topics)
         .into_iter()
@@ -127,17 +129,17 @@ fn response(
     let mut response = MetadataResponse {
         brokers: brokers.collect(),
         cluster_id: Some(image.cluster_id.clone()),
-        controller_id: shard.advertised_controller_id(),
+        controller_id: shard.context.advertised_controller_id(),
         topics,
         ..MetadataResponse::default()
     };
     if version == 0 {
         omit_unlisted_replicas(&mut response);
     }
-    if let Some(cores) = shard.core_nodes(caller) {
-        advertise_cores(&cores, image, shard.config.node_id, &mut response);
+    if let Some(cores) = shard.context.core_nodes(&caller.listener) {
+        advertise_cores(&cores, image, shard.context.config.node_id, &mut response);
     }
-    let permissions = shard.permissions(caller, ApiKey::Metadata);
+    let permissions = shard.auth.permissions(caller, ApiKey::Metadata);
     if operations.of_topics {
         for topic in response.topics.iter_mut().filter(|topic| topic.error_code != DENIED.0) {
             if let Some(name) = &topic.name {
@@ -324,7 +326,7 @@ fn describe_partition(image: &Image, caller: &Caller, partition: &Partition) -> 
 /// Creates missing topics in the background, as Kafka does; the client retries. One command creates at most
 /// `CREATED_PARTITIONS_MAX` partitions, and the remaining topics are created on later retries.
 fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: Vec<String>) {
-    let config = &shard.config;
+    let config = &shard.context.config;
     let partitions = usize::try_from(config.num_partitions).unwrap_or(1).max(1);
     names.truncate((CREATED_PARTITIONS_MAX / partitions).max(1));
     for internal in names.extract_if(.., |name| is_internal_topic(name)) {
@@ -332,21 +334,26 @@ fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: 
             OFFSETS_TOPIC => Groups::topic(config),
             TRANSACTIONS_TOPIC => Transactions::topic(config),
             _ => {
-                shard.log_creation_failure(
+                shard.auto_creation.log_creation_failure(
                     &internal,
                     "the feature that uses this internal topic is not supported yet",
                 );
                 continue;
             }
         };
-        shard.auto_create_topics(vec![topic.clone()], Creator { caller, client_id, mutation_quota: None });
+        shard.auto_creation.create_topics(
+            vec![topic.clone()],
+            Creator { client: caller.forwarded_client(), client_id, mutation_quota: None },
+        );
     }
     if names.is_empty() {
         return;
     }
     let topics = names.into_iter().map(|name| default_topic(config, name)).collect();
-    let mutator = shard.mutation_quota(caller, client_id, true);
-    shard.auto_create_topics(topics, Creator { caller, client_id, mutation_quota: mutator });
+    let mutation_quota = shard.quotas.mutation_quota(&caller.quota_client(client_id), true);
+    shard
+        .auto_creation
+        .create_topics(topics, Creator { client: caller.forwarded_client(), client_id, mutation_quota });
 }
 
 /// Most partitions that one request may auto-create.

@@ -6,36 +6,26 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use super::{Caller, GroupCall, Reply, Request, Requester};
+use crate::connections::Caller;
+use crate::request::group::Requester;
+use crate::request::offset_commit::{error_response, merge, validate_topic};
+use crate::request::{Reply, Request, check_partition_count};
 use crate::shard::Shard;
-use crate::shard::offset_commit::{error_response, merge, validate_topic};
 
 const TOPIC_IDS_FROM: i16 = 10;
 
-type CommitRequest = OffsetCommitRequest;
-
-const GROUP_CALL: GroupCall<CommitRequest, Result<OffsetCommitResponse, ErrorCode>> = GroupCall {
-    command: Command::OffsetCommit,
-    extract: |reply| match reply {
-        GroupReply::OffsetCommit(response) => Some(Ok(response)),
-        _ => None,
-    },
-    on_error: Err,
-};
-
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<OffsetCommitRequest>) -> Reply {
     let partitions = request.body.topics.iter().map(|topic| topic.partitions.len());
-    if let Some(rejection) = super::check_partition_count(partitions) {
+    if let Some(rejection) = check_partition_count(partitions) {
         return rejection;
     }
     let requester = Requester::new(caller, &request);
     let (header, mut body) = (request.header, request.body);
     let by_id = header.version >= TOPIC_IDS_FROM;
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let mut response = OffsetCommitResponse::default();
     if !permissions.allow(Operation::Read, Resource::group(&body.group_id)) {
         let denied = |topic| error_response(topic, ErrorCode::GROUP_AUTHORIZATION_FAILED);
@@ -43,7 +33,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
         return header.reply(&response);
     }
     {
-        let image = shard.image.borrow();
+        let image = shard.context.image.borrow();
         let topics = std::mem::take(&mut body.topics);
         let known = topics
             .into_iter()
@@ -54,7 +44,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
         return header.reply(&response);
     }
     let (group, failed) = (body.group_id.clone(), body.topics.clone());
-    let pending = GROUP_CALL.send(shard, requester, &group, body);
+    let pending = requester.send(&shard.coordinators, &group, body);
     Reply::Later(Box::pin(async move {
         let topics = match pending.await {
             Ok(committed) => committed.topics,

@@ -5,37 +5,29 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-use super::{Caller, GroupCall, Reply, Request, Requester};
+use crate::connections::Caller;
+use crate::request::group::Requester;
+use crate::request::{Reply, Request, check_partition_count};
 use crate::shard::Shard;
-
-const GROUP_CALL: GroupCall<OffsetDeleteRequest, OffsetDeleteResponse> = GroupCall {
-    command: Command::OffsetDelete,
-    extract: |reply| match reply {
-        GroupReply::OffsetDelete(response) => Some(response),
-        _ => None,
-    },
-    on_error: |error| OffsetDeleteResponse { error_code: error.0, ..OffsetDeleteResponse::default() },
-};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<OffsetDeleteRequest>) -> Reply {
     let partitions = request.body.topics.iter().map(|topic| topic.partitions.len());
-    if let Some(rejected) = super::check_partition_count(partitions) {
+    if let Some(rejected) = check_partition_count(partitions) {
         return rejected;
     }
     let requester = Requester::new(caller, &request);
     let (header, mut body) = (request.header, request.body);
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     if !permissions.allow(Operation::Delete, Resource::group(&body.group_id)) {
-        return header.reply(&(GROUP_CALL.on_error)(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+        return header.reply(&group_error_response(ErrorCode::GROUP_AUTHORIZATION_FAILED));
     }
     if body.group_id.is_empty() {
-        return header.reply(&(GROUP_CALL.on_error)(ErrorCode::INVALID_GROUP_ID));
+        return header.reply(&group_error_response(ErrorCode::INVALID_GROUP_ID));
     }
     let (mut known, mut failed) = (Vec::new(), Vec::new());
     for topic in std::mem::take(&mut body.topics) {
@@ -52,9 +44,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
     }
     body.topics = known;
     let group = body.group_id.clone();
-    let pending = GROUP_CALL.send(shard, requester, &group, body);
+    let pending = requester.send(&shard.coordinators, &group, body);
     Reply::Later(Box::pin(async move {
-        let mut response = pending.await;
+        let mut response = pending.await.unwrap_or_else(group_error_response);
         if response.error_code == ErrorCode::NONE.0 {
             for rejected in failed {
                 match response.topics.iter_mut().find(|topic| topic.name == rejected.name) {
@@ -73,7 +65,7 @@ fn split(
     topic: OffsetDeleteRequestTopic,
 ) -> (Option<OffsetDeleteRequestTopic>, Option<OffsetDeleteRequestTopic>) {
     let name = topic.name;
-    let exists = |index: i32| shard.partition_id(&name, index).is_ok();
+    let exists = |index: i32| shard.context.partition_id(&name, index).is_ok();
     let (existing, missing): (Vec<_>, Vec<_>) =
         topic.partitions.into_iter().partition(|partition| exists(partition.partition_index));
     let part = |partitions: Vec<_>| {
@@ -88,4 +80,8 @@ fn error_response(topic: OffsetDeleteRequestTopic, error: ErrorCode) -> OffsetDe
         name: topic.name,
         partitions: topic.partitions.iter().map(|it| partition(it.partition_index)).collect(),
     }
+}
+
+fn group_error_response(error: ErrorCode) -> OffsetDeleteResponse {
+    OffsetDeleteResponse { error_code: error.0, ..OffsetDeleteResponse::default() }
 }

@@ -4,10 +4,11 @@
 //! epochs. v7: `require_stable`, which excludes offsets pending in a transaction. v8: several groups
 //! (KIP-709). v9: member epochs of the consumer protocol (KIP-848). v10: topics by id.
 
+use std::future::ready;
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, FetchOffsets, Reply as GroupReply};
+use cluster::groups::FetchOffsets;
 use cluster::metadata::Image;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -19,37 +20,28 @@ use protocol::messages::offset_fetch_response::{
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use storage::disk::LocalFuture;
 
-use super::{Caller, GroupCall, Reply, Request, Requester};
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
+use crate::request::group::Requester;
+use crate::request::{Reply, Request, check_group_count, check_partition_count};
 use crate::shard::Shard;
-use crate::shard::access::Permissions;
 
 const TOP_LEVEL_ERROR_FROM: i16 = 2;
 const SEVERAL_GROUPS_FROM: i16 = 8;
 const TOPIC_IDS_FROM: i16 = 10;
 const NOTHING_COMMITTED: i64 = -1;
 
-type Fetched = Result<OffsetFetchResponseGroup, ErrorCode>;
-
-const GROUP_CALL: GroupCall<FetchOffsets, Fetched> = GroupCall {
-    command: Command::OffsetFetch,
-    extract: |reply| match reply {
-        GroupReply::OffsetFetch(response) => Some(Ok(response)),
-        _ => None,
-    },
-    on_error: Err,
-};
-
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<OffsetFetchRequest>) -> Reply {
     let requester = Requester::new(caller, &request);
     let (header, body) = (request.header, request.body);
-    if let Some(rejection) = super::check_group_count(body.groups.len()) {
+    if let Some(rejection) = check_group_count(body.groups.len()) {
         return rejection;
     }
     let version = header.version;
     let require_stable = body.require_stable;
     let groups = if version < SEVERAL_GROUPS_FROM { vec![only_group(body)] } else { body.groups };
     let topics = groups.iter().flat_map(|group| group.topics.iter().flatten());
-    if let Some(rejection) = super::check_partition_count(topics.map(|topic| topic.partition_indexes.len())) {
+    if let Some(rejection) = check_partition_count(topics.map(|topic| topic.partition_indexes.len())) {
         return rejection;
     }
     let start = {
@@ -64,7 +56,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
     // A cluster member reads offsets below the high watermark, so it would miss a commit that precedes this
     // request on the same connection. In that case start in the waiting part, which runs only after earlier
     // requests have their responses.
-    let is_behind_write = caller.offset_writes.get() > 0 && shard.member().is_some();
+    let is_behind_write = caller.offset_writes.get() > 0 && shard.controller.lifecycle().is_some();
     let started = if is_behind_write { Err(start) } else { Ok(start()) };
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
@@ -74,7 +66,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
             groups.push(fetched.await);
         }
         if version >= TOPIC_IDS_FROM {
-            groups.iter_mut().for_each(|group| fill_topic_ids(&shard.image.borrow(), group));
+            groups.iter_mut().for_each(|group| fill_topic_ids(&shard.context.image.borrow(), group));
         }
         if version >= SEVERAL_GROUPS_FROM {
             return header.reply(&OffsetFetchResponse { groups, ..OffsetFetchResponse::default() });
@@ -107,18 +99,18 @@ fn fetch(
     require_stable: bool,
 ) -> LocalFuture<'static, OffsetFetchResponseGroup> {
     let (version, id) = (requester.version, group.group_id.clone());
-    let permissions = shard.permissions(caller, ApiKey::OffsetFetch);
+    let permissions = shard.auth.permissions(caller, ApiKey::OffsetFetch);
     let may_describe_group = permissions.allow(Operation::Describe, Resource::group(&id));
     let failed = (version < TOP_LEVEL_ERROR_FROM).then(|| group.topics.clone().unwrap_or_default());
     let mut withheld = Vec::new();
     // If all topics are requested, they are authorized after the coordinator has returned them.
     let named = group.topics.take().filter(|_| may_describe_group);
     let selects_all = named.is_none();
-    group.topics =
-        named.map(|topics| visible(&shard.image.borrow(), permissions, version, topics, &mut withheld));
+    group.topics = named
+        .map(|topics| visible(&shard.context.image.borrow(), permissions, version, topics, &mut withheld));
     let pending = match may_describe_group {
-        true => GROUP_CALL.send(shard, requester, &id, FetchOffsets { group, require_stable }),
-        false => GROUP_CALL.reject(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+        true => requester.send(&shard.coordinators, &id, FetchOffsets { group, require_stable }),
+        false => Box::pin(ready(Err(ErrorCode::GROUP_AUTHORIZATION_FAILED))),
     };
     let (shard, caller) = (shard.clone(), caller.clone());
     Box::pin(async move {
@@ -140,7 +132,7 @@ fn fetch(
             _ => {}
         }
         if selects_all {
-            let permissions = shard.permissions(&caller, ApiKey::OffsetFetch);
+            let permissions = shard.auth.permissions(&caller, ApiKey::OffsetFetch);
             fetched
                 .topics
                 .retain(|it| permissions.is_visible(Operation::Describe, Resource::topic(&it.name)));

@@ -12,9 +12,11 @@ use protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, Offse
 use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use storage::disk::LocalFuture;
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
 use crate::partition::{Partition, error_code};
-use crate::shard::{PartitionId, Shard};
+use crate::placement::PartitionId;
+use crate::request::{Reply, Request, check_partition_count};
+use crate::shard::Shard;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -23,11 +25,11 @@ pub(crate) fn handle(
 ) -> Reply {
     let (header, body) = (request.header, request.body);
     if let Some(error_response) =
-        super::check_partition_count(body.topics.iter().map(|topic| topic.partitions.len()))
+        check_partition_count(body.topics.iter().map(|topic| topic.partitions.len()))
     {
         return error_response;
     }
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     // Kafka: followers have ClusterAction; other callers need Describe on each topic.
     let sees_all = permissions.is_visible(Operation::ClusterAction, Resource::CLUSTER);
     let mut response = OffsetForLeaderEpochResponse::default();
@@ -37,7 +39,7 @@ pub(crate) fn handle(
         let may_describe = sees_all || permissions.allow(Operation::Describe, Resource::topic(&topic.topic));
         for (at, partition) in topic.partitions.into_iter().enumerate() {
             let mut result = error_response(partition.partition, ErrorCode::NONE);
-            match shard.partition_id(&topic.topic, partition.partition) {
+            match shard.context.partition_id(&topic.topic, partition.partition) {
                 _ if !may_describe => result.error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
                 Ok(id) => {
                     work_items.push((id, partition));
@@ -49,7 +51,7 @@ pub(crate) fn handle(
         }
         response.topics.push(OffsetForLeaderTopicResult { topic: topic.topic, partitions });
     }
-    let lookups = shard.scatter(work_items, look_up);
+    let lookups = shard.context.mailbox.scatter(work_items, look_up);
     Reply::Later(Box::pin(async move {
         for ((topic, at), found) in positions.into_iter().zip(lookups.await) {
             response.topics[topic].partitions[at] = found;
@@ -67,7 +69,7 @@ fn look_up(
     id: PartitionId,
     request: OffsetForLeaderPartition,
 ) -> LocalFuture<'static, EpochEndOffset> {
-    let partition = shard.partition(id);
+    let partition = shard.partitions.get(id);
     Box::pin(async move {
         let found = match partition {
             Ok(partition) => find(&partition, &request).await,

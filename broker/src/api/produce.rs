@@ -19,11 +19,12 @@ use protocol::produce::{
 use protocol::records::batch::BatchView;
 use reactor::host;
 
-use super::{Caller, CloseReason, Header, Reply, Request};
+use crate::auth::authorization::Permissions;
+use crate::connections::Caller;
 use crate::partition::append::ProduceOutcome;
+use crate::produce::{ProduceParams, RequestBuilder};
+use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::Permissions;
-use crate::shard::appends::{ProduceParams, RequestBuilder};
 
 /// Kafka: a client with this id may produce to internal topics.
 const ADMIN_CLIENT: &[u8] = b"__admin_client";
@@ -41,9 +42,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     let acks = parsed.acks;
     let timeout = Duration::from_millis(u64::try_from(parsed.timeout_ms).unwrap_or(0)).max(TIMEOUT_MIN);
     let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let is_transaction_denied = is_transaction_denied(&parsed, &permissions);
-    let mut builder = RequestBuilder::new(shard);
+    let mut builder = RequestBuilder::new(&shard.produce);
     for topic in parsed.topics() {
         let may_write = is_transaction_denied || permissions.allow_topic(Operation::Write, topic.key);
         for partition in topic.partitions {
@@ -53,10 +54,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
                 Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
             } else if !matches!(acks, -1..=1) {
                 Err(ErrorCode::INVALID_REQUIRED_ACKS)
-            } else if shard.is_internal(topic.key) && request.client_id != ADMIN_CLIENT {
+            } else if shard.context.is_internal(topic.key) && request.client_id != ADMIN_CLIENT {
                 Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
             } else {
-                shard.find_partition(topic.key, partition.index)
+                shard.context.find_partition(topic.key, partition.index)
             };
             match found {
                 Ok(id) => builder.append(id, partition.slice_of(&body).unwrap_or_default()),
@@ -65,9 +66,9 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         }
     }
     let transactional_id = parsed.transactional_id.map(|id| String::from_utf8_lossy(id).into());
-    let terms =
+    let params =
         ProduceParams { version: header.version, acks_all: acks == -1, transactional_id, deadline_ns };
-    let (mut appends, shard) = (builder.start(&terms), shard.clone());
+    let (mut appends, shard) = (builder.start(&params), shard.clone());
     let (listener, timer, retries) = (caller.listener.clone(), caller.timer.clone(), caller.retries.clone());
     Reply::Later(Box::pin(async move {
         let outcomes = appends.outcomes(&timer, &retries).await;
@@ -126,7 +127,8 @@ fn write_response(
         for (partition, outcome) in topic.partitions.zip(&mut outcomes) {
             let record_errors: Vec<_> = outcome.record_errors.iter().map(record_error).collect();
             let is_not_leader = outcome.error == ErrorCode::NOT_LEADER_OR_FOLLOWER;
-            let leader = is_not_leader.then(|| shard.current_leader(topic.key, partition.index)).flatten();
+            let leader =
+                is_not_leader.then(|| shard.context.current_leader(topic.key, partition.index)).flatten();
             leaders.extend(leader.map(|it| it.leader_id));
             response.partition(&ProducePartitionResponse {
                 index: partition.index,
@@ -140,7 +142,7 @@ fn write_response(
             })?;
         }
     }
-    let image = shard.image.borrow();
+    let image = shard.context.image.borrow();
     let endpoints = leaders.into_iter().filter_map(|node_id| {
         let broker = image.brokers.get(&node_id).filter(|broker| !broker.is_fenced)?;
         let endpoint = broker.endpoint(listener)?;

@@ -9,7 +9,8 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<PushTelemetryRequest>) -> Reply {
@@ -18,6 +19,6 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<PushTe
     if [Uuid::ZERO, Uuid::ONE].contains(&push.client_instance_id) {
         return header.reply(&response(ErrorCode::INVALID_REQUEST));
     }
-    let pushing = shard.push_metrics(caller, &request.client_id, push);
+    let pushing = shard.telemetry.push_metrics(caller, &request.client_id, push);
     Reply::Later(Box::pin(async move { header.reply(&response(pushing.await)) }))
 }

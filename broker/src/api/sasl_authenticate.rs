@@ -8,7 +8,9 @@ use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-use super::{Caller, CloseReason, Header, Reply, Request, Response, delay_final_reply};
+use crate::connections::Caller;
+use crate::request::response::Response;
+use crate::request::{CloseReason, Header, Reply, Request, delay_final_reply};
 use crate::security::auth_state::AuthState;
 use crate::shard::Shard;
 
@@ -22,8 +24,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslAu
         let message = "SaslAuthenticate request received after successful authentication".to_owned();
         return reject(&header, ErrorCode::ILLEGAL_SASL_STATE, message);
     }
-    let (pending, delay) =
-        (shard.authenticate(caller, request.body.auth_bytes), shard.config.failed_authentication_delay);
+    let (pending, delay) = (
+        shard.auth.authenticate(caller, request.body.auth_bytes),
+        shard.context.config.failed_authentication_delay,
+    );
     Reply::Later(Box::pin(async move {
         match pending.await {
             Ok(response) => header.reply(&SaslAuthenticateResponse {
@@ -42,7 +46,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslAu
 /// Handles a raw SASL token without a Kafka request header, as sent after SaslHandshake v0. On failure the
 /// connection is closed without a response.
 pub(super) fn handle_raw_token(shard: &Rc<Shard>, caller: &Caller, message: Bytes) -> Reply {
-    let (pending, delay) = (shard.authenticate(caller, message), shard.config.failed_authentication_delay);
+    let (pending, delay) =
+        (shard.auth.authenticate(caller, message), shard.context.config.failed_authentication_delay);
     Reply::Later(Box::pin(async move {
         match pending.await {
             Ok(response) => {

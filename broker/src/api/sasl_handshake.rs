@@ -9,14 +9,15 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use reactor::host;
 
-use super::{Caller, Reply, Request, authentication_failed};
 use crate::config::sasl::{Mechanism, Sasl};
+use crate::connections::Caller;
+use crate::request::{Reply, Request, authentication_failed};
 use crate::security::auth_state::HandshakeOutcome;
 use crate::shard::Shard;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslHandshakeRequest>) -> Reply {
     let header = &request.header;
-    let sasl = shard.sasl(caller);
+    let sasl = shard.auth.sasl(caller);
     let mechanism = Mechanism::from_name(&request.body.mechanism)
         .filter(|mechanism| sasl.is_some_and(|sasl| sasl.mechanisms.contains(mechanism)));
     let uses_raw_tokens = header.version == 0;
@@ -30,12 +31,15 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslHa
         HandshakeOutcome::Accepted => respond(ErrorCode::NONE, mechanisms()),
         HandshakeOutcome::IllegalState => respond(ErrorCode::ILLEGAL_SASL_STATE, Vec::new()),
         HandshakeOutcome::Interrupted => {
-            authentication_failed(shard, respond(ErrorCode::ILLEGAL_SASL_STATE, Vec::new()))
+            authentication_failed(&shard.context.config, respond(ErrorCode::ILLEGAL_SASL_STATE, Vec::new()))
         }
         HandshakeOutcome::Unsupported => {
             let cause = format!("mechanism {} is not in `sasl.enabled.mechanisms`", request.body.mechanism);
-            shard.report_authentication_failure(caller, None, &cause);
-            authentication_failed(shard, respond(ErrorCode::UNSUPPORTED_SASL_MECHANISM, mechanisms()))
+            shard.auth.report_authentication_failure(caller, None, &cause);
+            authentication_failed(
+                &shard.context.config,
+                respond(ErrorCode::UNSUPPORTED_SASL_MECHANISM, mechanisms()),
+            )
         }
     }
 }

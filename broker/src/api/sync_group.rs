@@ -6,21 +6,13 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, Reply as GroupReply};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use super::{Caller, GroupCall, Reply, Request, Requester};
+use crate::connections::Caller;
+use crate::request::group::Requester;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-
-const GROUP_CALL: GroupCall<SyncGroupRequest, SyncGroupResponse> = GroupCall {
-    command: Command::SyncGroup,
-    extract: |reply| match reply {
-        GroupReply::SyncGroup(response) => Some(response),
-        _ => None,
-    },
-    on_error: error_response,
-};
 
 /// The first version that requires protocol type and name.
 const PROTOCOLS_FROM: i16 = 5;
@@ -30,7 +22,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SyncGr
     if request.header.version >= PROTOCOLS_FROM && !has_protocol {
         return request.header.reply(&error_response(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
     }
-    let permissions = shard.permissions(caller, request.header.key);
+    let permissions = shard.auth.permissions(caller, request.header.key);
     if !permissions.allow(Operation::Read, Resource::group(&request.body.group_id)) {
         return request.header.reply(&error_response(ErrorCode::GROUP_AUTHORIZATION_FAILED));
     }
@@ -38,8 +30,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SyncGr
         return request.header.reply(&error_response(ErrorCode::INVALID_GROUP_ID));
     }
     let (requester, group) = (Requester::new(caller, &request), request.body.group_id.clone());
-    let pending = GROUP_CALL.send(shard, requester, &group, request.body);
-    Reply::Later(Box::pin(async move { request.header.reply(&pending.await) }))
+    let pending = requester.send(&shard.coordinators, &group, request.body);
+    Reply::Later(Box::pin(async move { request.header.reply(&pending.await.unwrap_or_else(error_response)) }))
 }
 
 fn error_response(error: ErrorCode) -> SyncGroupResponse {

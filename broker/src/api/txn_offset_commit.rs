@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::groups::{Command, Groups, Reply as GroupReply, TransactionalCommit};
+use cluster::groups::{Groups, TransactionalCommit};
 use cluster::machine::ProducerEpoch;
 use cluster::transactions::{AddPartitions, ClientVersion};
 use protocol::error_code::ErrorCode;
@@ -20,27 +20,21 @@ use protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::{Caller, GroupCall, Reply, Request, Requester};
 use crate::config::groups::OFFSETS_TOPIC;
-use crate::shard::offset_commit::{error_response as refused_topic, merge, validate_topic};
-use crate::shard::{PartitionId, Shard};
+use crate::connections::Caller;
+use crate::placement::PartitionId;
+use crate::request::group::Requester;
+use crate::request::offset_commit::{error_response as refused_topic, merge, validate_topic};
+use crate::request::{Reply, Request, check_partition_count};
+use crate::shard::Shard;
 
 const ABORTABLE_FROM: i16 = 4;
 const ADDS_FROM: i16 = 5;
 const TOPIC_IDS_FROM: i16 = 6;
 
-const GROUP_CALL: GroupCall<TransactionalCommit, Result<OffsetCommitResponse, ErrorCode>> = GroupCall {
-    command: Command::TxnOffsetCommit,
-    extract: |reply| match reply {
-        GroupReply::TxnOffsetCommit(build_response) => Some(Ok(build_response)),
-        _ => None,
-    },
-    on_error: Err,
-};
-
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOffsetCommitRequest>) -> Reply {
     let partitions = request.body.topics.iter().map(|topic| topic.partitions.len());
-    if let Some(rejected) = super::check_partition_count(partitions) {
+    if let Some(rejected) = check_partition_count(partitions) {
         return rejected;
     }
     let requester = Requester::new(caller, &request);
@@ -48,7 +42,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
     let producer = ProducerEpoch { producer_id: body.producer_id, epoch: body.producer_epoch };
     let id = body.transactional_id.clone();
     let mut offsets = to_offset_commit(body);
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     let error = match () {
         () if !permissions.allow(Operation::Write, Resource::transactional_id(&id)) => {
             ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
@@ -64,7 +58,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
     }
     let mut rejected = Vec::new();
     {
-        let image = shard.image.borrow();
+        let image = shard.context.image.borrow();
         let by_id = header.version >= TOPIC_IDS_FROM;
         let topics = std::mem::take(&mut offsets.topics);
         offsets.topics = topics
@@ -77,7 +71,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
     }
     let partition = match offsets.group_id.is_empty() {
         true => Err(ErrorCode::INVALID_GROUP_ID),
-        false => shard.coordinator_partition::<Groups>(&offsets.group_id).ok_or(ErrorCode::NOT_COORDINATOR),
+        false => shard
+            .coordinators
+            .coordinator_partition::<Groups>(&offsets.group_id)
+            .ok_or(ErrorCode::NOT_COORDINATOR),
     };
     let partition = match partition {
         Ok(partition) => partition,
@@ -91,7 +88,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<TxnOff
     };
     let failed = offsets.topics.clone();
     let commit = Commit { id, producer, version: header.version, requester, offsets };
-    let committing = shard.on(shard.owner(partition), move |shard| {
+    let committing = shard.context.mailbox.on(shard.context.owner(partition), move |shard: &Rc<Shard>| {
         let shard = shard.clone();
         Box::pin(async move { commit.execute(&shard, partition).await })
     });
@@ -124,14 +121,14 @@ impl Commit {
     ) -> Result<OffsetCommitResponse, ErrorCode> {
         let Self { id, producer, version, requester, offsets } = self;
         loop {
-            let end_watch = shard.txn_verifier.watch(vec![partition], producer);
+            let end_watch = shard.coordinators.txn_watches.watch(vec![partition], producer);
             verify_or_add_partition(shard, id.clone(), producer, partition, version).await?;
             // If a transaction ended meanwhile, the verification applied to that one, and offsets committed
             // now would stay pending forever. Verify again.
             if !end_watch.has_ended() {
                 let group = offsets.group_id.clone();
-                return GROUP_CALL
-                    .send(shard, requester, &group, TransactionalCommit { producer, offsets })
+                return requester
+                    .send(&shard.coordinators, &group, TransactionalCommit { producer, offsets })
                     .await;
             }
         }
@@ -153,8 +150,8 @@ async fn verify_or_add_partition(
         partitions: vec![(OFFSETS_TOPIC.to_owned(), partition.index)],
         client_version: if adds { ClientVersion::RaisesEpoch } else { ClientVersion::KeepsEpoch },
     };
-    let error = match adds || shard.live.get().verifies_transactions {
-        true => shard.add_or_verify_partitions(request, !adds).await[0],
+    let error = match adds || shard.context.live.get().verifies_transactions {
+        true => shard.coordinators.add_or_verify_partitions(request, !adds).await[0],
         false => ErrorCode::NONE,
     };
     match error {

@@ -6,17 +6,18 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::metadata::command::UnregisterBroker;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<UnregisterBrokerRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
-    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&UnregisterBrokerResponse {
             error_code: error.0,
@@ -24,12 +25,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Unregi
             ..Default::default()
         });
     }
-    let decision = shard.decide(Command::UnregisterBroker(body.broker_id));
+    let decision = shard.controller.send(UnregisterBroker { broker_id: body.broker_id });
     Reply::Later(Box::pin(async move {
         let (error, error_message) = match decision.await {
-            Ok(Decided::UnregisterBroker(Ok(()))) => (ErrorCode::NONE, None),
-            Ok(Decided::UnregisterBroker(Err(rejection))) => (rejection.code, rejection.message),
-            Ok(other) => unreachable!("unexpected controller reply to UnregisterBroker: {other:?}"),
+            Ok(Ok(())) => (ErrorCode::NONE, None),
+            Ok(Err(rejection)) => (rejection.code, rejection.message),
             Err(error) => (ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())),
         };
         header.reply(&UnregisterBrokerResponse { error_code: error.0, error_message, ..Default::default() })

@@ -5,13 +5,14 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, Reply as Decided};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::metadata::command::UnregisterController;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 pub(crate) fn handle(
     shard: &Rc<Shard>,
@@ -19,7 +20,7 @@ pub(crate) fn handle(
     request: Request<UnregisterControllerRequest>,
 ) -> Reply {
     let (header, body) = (request.header, request.body);
-    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&UnregisterControllerResponse {
             error_code: error.0,
@@ -27,12 +28,11 @@ pub(crate) fn handle(
             ..Default::default()
         });
     }
-    let decision = shard.decide(Command::UnregisterController(body.controller_id));
+    let decision = shard.controller.send(UnregisterController { controller_id: body.controller_id });
     Reply::Later(Box::pin(async move {
         let (error, error_message) = match decision.await {
-            Ok(Decided::UnregisterController(Ok(()))) => (ErrorCode::NONE, None),
-            Ok(Decided::UnregisterController(Err(rejection))) => (rejection.code, rejection.message),
-            Ok(other) => unreachable!("unexpected controller reply to UnregisterController: {other:?}"),
+            Ok(Ok(())) => (ErrorCode::NONE, None),
+            Ok(Err(rejection)) => (rejection.code, rejection.message),
             Err(error) => (ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())),
         };
         header.reply(&UnregisterControllerResponse {

@@ -6,17 +6,18 @@
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
-use cluster::controller::{Command, Reply as Decided, UpdateFeatures};
+use cluster::controller::UpdateFeatures;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Caller, Reply, Request};
+use crate::auth::authorization::denial_message;
+use crate::connections::Caller;
+use crate::request::{Reply, Request};
 use crate::shard::Shard;
-use crate::shard::access::denial_message;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<UpdateFeaturesRequest>) -> Reply {
     let (header, request, shard) = (request.header, request.body, shard.clone());
-    if !shard.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
+    if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return header.reply(&UpdateFeaturesResponse {
             error_code: error.0,
@@ -25,16 +26,15 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Update
         });
     }
     Reply::Later(Box::pin(async move {
-        let decided = match shard.quorum_status().await {
+        let decided = match shard.controller.quorum_status().await {
             Ok(quorum) => {
                 let kraft_version = quorum.kraft_version;
-                shard.decide(Command::UpdateFeatures(UpdateFeatures { request, kraft_version })).await
+                shard.controller.send(UpdateFeatures { request, kraft_version }).await
             }
             Err(error) => Err(error),
         };
         match decided {
-            Ok(Decided::UpdateFeatures(response)) => header.reply(&response),
-            Ok(other) => unreachable!("unexpected controller reply to UpdateFeatures: {other:?}"),
+            Ok(response) => header.reply(&response),
             Err(error) => header.reply(&UpdateFeaturesResponse {
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
                 error_message: Some(error.to_string()),

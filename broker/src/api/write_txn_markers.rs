@@ -14,10 +14,11 @@ use protocol::messages::write_txn_markers_response::{
 };
 use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::{Caller, Reply, Request};
+use crate::connections::Caller;
+use crate::coordinator::transactions::write_marker;
 use crate::partition::transactions::Marker;
+use crate::request::{Reply, Request, check_partition_count};
 use crate::shard::Shard;
-use crate::shard::transactions::write_marker;
 
 /// The `transaction.version` from which the producer epoch is bumped with each transaction.
 const RAISES_EPOCH: i8 = 2;
@@ -25,10 +26,10 @@ const RAISES_EPOCH: i8 = 2;
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<WriteTxnMarkersRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
     let topics = body.markers.iter().flat_map(|marker| &marker.topics);
-    if let Some(rejection) = super::check_partition_count(topics.map(|topic| topic.partition_indexes.len())) {
+    if let Some(rejection) = check_partition_count(topics.map(|topic| topic.partition_indexes.len())) {
         return rejection;
     }
-    let permissions = shard.permissions(caller, header.key);
+    let permissions = shard.auth.permissions(caller, header.key);
     // An administrator needs Alter, a coordinator ClusterAction.
     let may_write = permissions.is_visible(Operation::Alter, Resource::CLUSTER)
         || permissions.allow(Operation::ClusterAction, Resource::CLUSTER);
@@ -47,7 +48,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<WriteT
             let topic_errors: &mut BTreeMap<_, _> = marker_errors.entry(topic.name.clone()).or_default();
             for &index in &topic.partition_indexes {
                 let found = match may_write {
-                    true => shard.partition_id(&topic.name, index),
+                    true => shard.context.partition_id(&topic.name, index),
                     false => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
                 };
                 let is_new = topic_errors.insert(index, found.err().unwrap_or(ErrorCode::NONE)).is_none();
@@ -59,7 +60,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<WriteT
         }
         errors.push(marker_errors);
     }
-    let writing = shard.scatter(work_items, write_marker);
+    let writing = shard.context.mailbox.scatter(work_items, write_marker);
     Reply::Later(Box::pin(async move {
         for ((at, topic, index), written) in positions.into_iter().zip(writing.await) {
             if let Err(error) = written {

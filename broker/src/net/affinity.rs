@@ -6,7 +6,7 @@
 //! core migrates to that core. Busy cores need no wakeup, so under load connections stay where they were
 //! assigned.
 
-use crate::shard::mailbox::CoresUsed;
+use crate::mailbox::CoresUsed;
 
 /// Consecutive requests that must wake the same core before the first migration. Each migration doubles the
 /// threshold, so a client that alternates between cores soon stops migrating.

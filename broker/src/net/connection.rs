@@ -16,8 +16,8 @@ use super::frames::{FrameError, FrameReader};
 use super::replies::{ResponseQueue, WriteAction};
 use super::throttle;
 use crate::api;
+use crate::connections::Connection;
 use crate::shard::Shard;
-use crate::shard::connections::Connection;
 use crate::timeout::with_timeout;
 use crate::transport::tls::Session;
 
@@ -42,7 +42,7 @@ pub(crate) struct ConnectionTask {
 
 impl ConnectionTask {
     pub(crate) fn new(shard: Rc<Shard>, connection: Rc<Connection>, number: u64) -> Self {
-        shard.require_authentication(&connection.caller);
+        shard.auth.require_authentication(&connection.caller);
         Self { shard, connection, number, replies: ResponseQueue::default(), is_sending: Cell::new(false) }
     }
 
@@ -109,12 +109,12 @@ impl ConnectionTask {
 
     async fn read_requests(&self, mut affinity: Affinity) -> Result<Option<Migration>, ReadError> {
         let Self { shard, connection, number, replies, .. } = self;
-        let share = shard.read_budget.share(*number);
+        let share = shard.connections.read_budget.share(*number);
         let mut frames = FrameReader::default();
         loop {
             while self.wait_until_ready().await
-                && !shard.is_closing()
-                && let Some(frame) = frames.next(shard.frame_bytes_max(&connection.caller))?
+                && !shard.context.is_closing()
+                && let Some(frame) = frames.next(shard.auth.frame_bytes_max(&connection.caller))?
             {
                 let target_core = self.handle(frame, &mut affinity)?;
                 if let Some(core) = target_core
@@ -129,7 +129,7 @@ impl ConnectionTask {
                     }));
                 }
             }
-            if replies.has_ended() || shard.is_closing() {
+            if replies.has_ended() || shard.context.is_closing() {
                 return Ok(None);
             }
             share.wait_for_capacity(frames.held_bytes()).await;
@@ -137,7 +137,7 @@ impl ConnectionTask {
             if read == 0 {
                 return Ok(None);
             }
-            shard.metrics.received_bytes.add(read as u64);
+            shard.context.metrics.received_bytes.add(read as u64);
             connection.active_ns.set(host().now_ns());
         }
     }
@@ -157,7 +157,7 @@ impl ConnectionTask {
     async fn wait_until_unmuted(&self) {
         while let Some(left) = self.connection.caller.quota_state.muted_for()
             && !self.replies.has_ended()
-            && !self.shard.is_closing()
+            && !self.shard.context.is_closing()
         {
             host().sleep(left.min(CHECK_INTERVAL)).await;
         }
@@ -178,12 +178,12 @@ impl ConnectionTask {
     fn handle(&self, frame: Bytes, affinity: &mut Affinity) -> Result<Option<usize>, ReadError> {
         let Self { shard, connection, replies, .. } = self;
         let request_bytes = frame.len();
-        let timing = shard.metrics.request_started(&frame, host().now_ns());
+        let timing = shard.context.metrics.request_started(&frame, host().now_ns());
         let is_only_request = replies.len() == 0;
-        shard.mailbox.take_cores_used();
+        shard.context.mailbox.take_cores_used();
         let dispatch = if shard.quotas.are_set() { throttle::dispatch } else { api::dispatch };
         let reply = dispatch(shard, &connection.caller, frame);
-        let target_core = affinity.record_request(shard.mailbox.take_cores_used(), is_only_request);
+        let target_core = affinity.record_request(shard.context.mailbox.take_cores_used(), is_only_request);
         connection.in_flight.set(replies.len() + 1);
         if replies.push(reply, request_bytes, timing) { Ok(target_core) } else { Err(ReadError::Rejected) }
     }
@@ -224,9 +224,9 @@ impl ConnectionTask {
             }
             let now_ns = host().now_ns();
             connection.active_ns.set(now_ns);
-            shard.metrics.sent_bytes.add(batch.bytes() as u64);
+            shard.context.metrics.sent_bytes.add(batch.bytes() as u64);
             for (timing, bytes) in &batch.timings {
-                shard.metrics.request_completed(timing, *bytes, now_ns);
+                shard.context.metrics.request_completed(timing, *bytes, now_ns);
             }
             batch.recycle();
         }

@@ -16,9 +16,9 @@ use storage::disk::Class;
 use super::affinity::Affinity;
 use super::connection::{ConnectionTask, Migration};
 use crate::config;
-use crate::shard::connection_balancer::{Admission, NewConnection};
-use crate::shard::connections::{Caller, ClientInfo, Connection, Identity};
-use crate::shard::retries::RetriableErrors;
+use crate::connections::balancer::{Admission, NewConnection};
+use crate::connections::{Caller, ClientInfo, Connection, Identity};
+use crate::produce::retries::RetriableErrors;
 use crate::shard::{Shard, current_shard};
 use crate::timeout::with_timeout;
 use crate::transport::subject;
@@ -75,14 +75,14 @@ fn is_in_use(error: &io::Error) -> bool {
 
 /// Accepts until the shard closes. One task per socket.
 pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index: usize) {
-    let listener = &shard.config.listeners[index];
+    let listener = &shard.context.config.listeners[index];
     let name: Arc<str> = Arc::from(listener.name.as_str());
     let affinity = if listener.core.is_some() { Affinity::pinned() } else { Affinity::new() };
     let is_encrypted = listener.protocol.is_encrypted();
     let mut has_failed = false;
     loop {
         let accepted = socket.accept().await;
-        if shard.is_closing() {
+        if shard.context.is_closing() {
             return;
         }
         // Accept errors, usually a lack of descriptors or memory, tend to repeat. Log only the first of a
@@ -101,7 +101,7 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
                     let client = ClientState {
                         listener: name.clone(),
                         affinity,
-                        introduction: ClientInfo::default(),
+                        info: ClientInfo::default(),
                         identity: Identity::anonymous(),
                         retries: RetriableErrors::default(),
                     };
@@ -131,7 +131,7 @@ struct Arrival {
 struct ClientState {
     listener: Arc<str>,
     affinity: Affinity,
-    introduction: ClientInfo,
+    info: ClientInfo,
     identity: Identity,
     retries: RetriableErrors,
 }
@@ -148,7 +148,7 @@ enum Encryption {
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn hand_to(shard: &Rc<Shard>, core: usize, arrival: Arrival) {
-    if core == shard.core {
+    if core == shard.context.core {
         start(shard, arrival);
     } else {
         host().send(core, Box::new(move || start(&current_shard(), arrival)));
@@ -159,7 +159,12 @@ fn hand_to(shard: &Rc<Shard>, core: usize, arrival: Arrival) {
 /// the client's address is over its limit.
 async fn admit(shard: &Rc<Shard>, incoming: NewConnection, socket: Socket) -> Option<(usize, Socket)> {
     let peer = socket.peer;
-    match shard.on(0, move |shard| shard.assign_connection(incoming)).await {
+    match shard
+        .context
+        .mailbox
+        .on(0, move |shard: &Rc<Shard>| shard.connections.assign_connection(incoming))
+        .await
+    {
         Admission::Served(core) => return Some((core, socket)),
         Admission::TooMany => tracing::warn!(%peer, "connection refused: max.connections.per.ip"),
         Admission::Throttled(wait_ms) => {
@@ -168,7 +173,7 @@ async fn admit(shard: &Rc<Shard>, incoming: NewConnection, socket: Socket) -> Op
             shard.connections.close_after_delay(socket, wait_ms);
         }
     }
-    shard.metrics.connections_refused.add(1);
+    shard.context.metrics.connections_refused.add(1);
     None
 }
 
@@ -176,14 +181,14 @@ async fn admit(shard: &Rc<Shard>, incoming: NewConnection, socket: Socket) -> Op
 fn start(shard: &Rc<Shard>, arrival: Arrival) {
     let Arrival { socket, encryption, client } = arrival;
     let peer = socket.peer;
-    if shard.is_closing() {
-        return report_closed(shard.core, client.listener, peer.ip());
+    if shard.context.is_closing() {
+        return report_closed(shard.context.core, client.listener, peer.ip());
     }
     let conn = match host().adopt(socket) {
         Ok(conn) => conn,
         Err(error) => {
             tracing::warn!(%peer, %error, "failed to register a connection with the reactor");
-            return report_closed(shard.core, client.listener, peer.ip());
+            return report_closed(shard.context.core, client.listener, peer.ip());
         }
     };
     match encryption {
@@ -209,11 +214,11 @@ async fn handshake_and_serve(
     index: usize,
     mut client: ClientState,
 ) {
-    let key = shard.tls_keys.borrow().get(&index).cloned().expect("a TLS listener has a key");
+    let key = shard.auth.tls_keys.borrow().get(&index).cloned().expect("a TLS listener has a key");
     let handshake = with_timeout(HANDSHAKE_TIMEOUT, Tls::accept(conn.clone(), key.config)).await;
     let handshake = handshake.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())).and_then(|tls| {
         // On a SASL listener the principal comes from SASL, not from the certificate.
-        if !shard.config.listeners[index].protocol.uses_sasl()
+        if !shard.context.config.listeners[index].protocol.uses_sasl()
             && let Some(certificate) = tls.certificate()
         {
             let subject = subject(&certificate).map_err(io::Error::other)?;
@@ -224,20 +229,20 @@ async fn handshake_and_serve(
     });
     let listener = client.listener.clone();
     match handshake {
-        Ok(tls) if !shard.is_closing() => serve(&shard, peer, tls.clone(), Some(tls), client),
+        Ok(tls) if !shard.context.is_closing() => serve(&shard, peer, tls.clone(), Some(tls), client),
         handshake => {
             if let Err(error) = handshake {
-                shard.metrics.handshakes_failed.add(1);
+                shard.context.metrics.handshakes_failed.add(1);
                 shard.connections.handshake_log.failed(&listener, peer, &error, host().now_ns());
             }
             conn.close();
-            report_closed(shard.core, listener, peer.ip());
+            report_closed(shard.context.core, listener, peer.ip());
         }
     }
 }
 
 fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc<Tls>>, client: ClientState) {
-    let ClientState { listener, affinity, introduction, identity, retries } = client;
+    let ClientState { listener, affinity, info, identity, retries } = client;
     let connection = Rc::new(Connection {
         conn,
         tls,
@@ -246,7 +251,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
             listener,
             fetch_state: Rc::default(),
             offset_writes: Rc::default(),
-            client_info: Rc::new(introduction.into()),
+            client_info: Rc::new(info.into()),
             identity: Rc::new(identity.into()),
             quota_state: Rc::default(),
             retries: Rc::new(retries.into()),
@@ -268,8 +273,8 @@ fn on_connection_end(shard: &Rc<Shard>, connection: &Connection, number: u64, mi
     caller.fetch_state.release();
     match migration {
         None => {
-            shard.on_telemetry_disconnect(caller);
-            report_closed(shard.core, caller.listener.clone(), caller.peer.ip());
+            shard.telemetry.on_disconnect(caller);
+            report_closed(shard.context.core, caller.listener.clone(), caller.peer.ip());
         }
         Some(migration) => migrate(shard, migration, caller),
     }
@@ -278,14 +283,14 @@ fn on_connection_end(shard: &Rc<Shard>, connection: &Connection, number: u64, mi
 /// Hands a connection over to another core.
 fn migrate(shard: &Rc<Shard>, migration: Migration, caller: &Caller) {
     let Migration { core, socket, session, affinity } = migration;
-    shard.metrics.connections_moved.add(1);
-    let from = shard.core;
+    shard.context.metrics.connections_moved.add(1);
+    let from = shard.context.core;
     host()
-        .send(0, Box::new(move || current_shard().connection_balancer.borrow_mut().record_move(from, core)));
+        .send(0, Box::new(move || current_shard().connections.balancer.borrow_mut().record_move(from, core)));
     let client = ClientState {
         listener: caller.listener.clone(),
         affinity,
-        introduction: caller.client_info.take(),
+        info: caller.client_info.take(),
         identity: caller.identity.borrow().clone(),
         retries: caller.retries.take(),
     };
@@ -299,8 +304,8 @@ fn report_closed(core: usize, listener: Arc<str>, address: IpAddr) {
         0,
         Box::new(move || {
             let shard = current_shard();
-            shard.connection_balancer.borrow_mut().record_close(core, &listener, address);
-            shard.admit_waiting();
+            shard.connections.balancer.borrow_mut().record_close(core, &listener, address);
+            shard.connections.admit_waiting();
         }),
     );
 }

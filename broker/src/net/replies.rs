@@ -7,9 +7,10 @@ use std::task::{Context, Poll, Waker};
 
 use storage::disk::LocalFuture;
 
-use crate::api::{CloseReason, Reply, Response};
 use crate::metrics::RequestTiming;
-use crate::shard::vec_pool::VecPool;
+use crate::request::response::Response;
+use crate::request::{CloseReason, Reply};
+use crate::vec_pool::VecPool;
 
 /// Most requests in flight on one connection.
 const PIPELINE_MAX: usize = 128;

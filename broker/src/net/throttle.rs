@@ -13,10 +13,12 @@ use protocol::primitives::Reader;
 use protocol::throttle_time;
 use reactor::host;
 
-use crate::api::{self, Reply, Response};
+use crate::api;
+use crate::connections::Caller;
+use crate::mailbox::timed::timed;
+use crate::request::Reply;
+use crate::request::response::Response;
 use crate::shard::Shard;
-use crate::shard::connections::Caller;
-use crate::shard::timed::timed;
 
 /// A request whose usage is charged to quotas.
 struct MeteredRequest {
@@ -40,7 +42,8 @@ pub(super) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
     match reply {
         Reply::Later(waiting) => Reply::Later(Box::pin(async move {
             let MeteredRequest { shard, caller, .. } = &metered;
-            let spend = |time_ns| caller.quota_state.add_cpu_time(time_ns + shard.mailbox.take_spent_ns());
+            let spend =
+                |time_ns| caller.quota_state.add_cpu_time(time_ns + shard.context.mailbox.take_spent_ns());
             let reply = timed(waiting, spend).await;
             metered.finish(reply)
         })),
@@ -63,8 +66,11 @@ impl MeteredRequest {
         };
         let mut throttle_ms = 0;
         if head.key == ApiKey::Produce {
-            throttle_ms =
-                shard.record_quota_usage(caller, &client_id, QuotaType::Produce, frame.len() as f64);
+            throttle_ms = shard.quotas.record_usage(
+                &caller.quota_client(&client_id),
+                QuotaType::Produce,
+                frame.len() as f64,
+            );
             // Order: mute now, because the next request may arrive before this one has its response.
             caller.quota_state.mute(throttle_ms);
         }
@@ -100,14 +106,14 @@ impl MeteredRequest {
             // Sent by brokers, which are exempt from quotas.
             return caller.quota_state.discard_cpu_time();
         }
-        let time_ms = shard.record_request_time(caller, client_id);
+        let time_ms = shard.quotas.record_request_time(&caller.quota_client(client_id));
         if time_ms > throttle_ms {
             (quota_type, throttle_ms) = (QuotaType::Request, time_ms);
         }
         if throttle_ms > 0 {
             throttle_time::write(*key, *version, &mut response.parts, throttle_ms);
             caller.quota_state.mute(throttle_ms);
-            shard.record_throttled(caller, client_id, quota_type, throttle_ms);
+            shard.quotas.record_throttled(&caller.quota_client(client_id), quota_type, throttle_ms);
         }
     }
 }

@@ -2,13 +2,12 @@
 //! deleting the topic ends the wait early, because the deletion blocks the controller while it waits for the
 //! log.
 
-use cluster::controller::Reply;
 use storage::Error;
 
 use super::Partition;
 use crate::promise::{Promised, promise};
 
-pub(crate) type Decision = Result<Reply, Error>;
+pub(crate) type Decision = Result<(), Error>;
 
 impl Partition {
     pub(crate) fn expect_decision(&self) -> Promised<Decision> {

@@ -3,28 +3,26 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use cluster::replication::IsrProposal;
 use protocol::ids::Uuid;
 use protocol::records::compression::Decompressor;
 use reactor::host;
-use storage::Error;
 use storage::cache::TailCache;
-use storage::catalogue;
-use storage::checkpoint::PartitionOffset;
-use storage::checkpoint::write_atomically;
+use storage::checkpoint::{PartitionOffset, write_atomically};
 use storage::commit_log::{CommitLog, Frame};
 use storage::data_dir::partition_dir_name;
 use storage::disk::{Disk, LocalFuture};
 use storage::group_commit::GroupCommit;
 use storage::log::{Durability, LogIdentity};
+use storage::{Error, catalogue};
 
+use super::Partition;
+use super::kafka_checkpoints::CheckpointedOffsets;
 use crate::config::{self, Config};
 use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
-use crate::partition::Partition;
-use crate::partition::kafka_checkpoints::CheckpointedOffsets;
 
 /// The minimum time between two log lines about a resource shortage.
 const SHORTAGE_LOG_INTERVAL_NS: u64 = 10_000_000_000;
@@ -35,18 +33,20 @@ const FULL_GRACE_NS: u64 = 1_000_000_000;
 /// An empty file that is briefly created to test whether the directory is writable.
 const PROBE_FILE: &str = ".millstream_trial";
 
-/// Requests a new leader epoch for a partition from the controller. On success the epoch is durable and the
-/// partition has it.
-pub(crate) type StartLeaderEpoch = fn(Rc<Partition>) -> LocalFuture<'static, Result<(), Error>>;
+/// What a partition needs from the controller. Replication, which is a higher layer, implements it.
+pub(crate) trait ClusterHooks {
+    /// Requests a new leader epoch for a partition whose log is being opened. On success the epoch is durable
+    /// and the partition has it.
+    fn start_leader_epoch(
+        self: Rc<Self>,
+        partition: Rc<Partition>,
+    ) -> LocalFuture<'static, Result<(), Error>>;
 
-/// Callbacks through which a partition reaches the controller, which belongs to a higher layer.
-#[derive(Clone, Copy)]
-pub(crate) struct ClusterHooks {
-    pub(crate) start_leader_epoch: StartLeaderEpoch,
     /// Proposes a new ISR to the controller, and passes the result to the partition.
-    pub(crate) propose_isr: fn(Rc<Partition>, IsrProposal),
-    /// Discards a corrupt log and replicates it again from the other replicas.
-    pub(crate) repair: fn(Rc<Partition>),
+    fn propose_isr(&self, partition: Rc<Partition>, proposal: IsrProposal);
+
+    /// Discards a corrupt log and replicates it again, once another broker can supply the records.
+    fn repair(self: Rc<Self>, partition: Rc<Partition>);
 }
 
 /// The path and role of a data directory.
@@ -117,7 +117,8 @@ pub(crate) struct LogDir {
     pub(crate) producer_expiry_ms: Cell<i64>,
     pub(crate) durability: Durability,
     pub(crate) metrics: Rc<Metrics>,
-    pub(crate) cluster: ClusterHooks,
+    /// Weak, because the implementation owns the log directories.
+    cluster: OnceCell<Weak<dyn ClusterHooks>>,
     /// Decompresses produced batches for validation. Never borrowed across an await.
     pub(crate) decompressor: RefCell<Decompressor>,
 }
@@ -128,7 +129,6 @@ impl LogDir {
         config: &Config,
         locations: &[DirLocation],
         metrics: &Rc<Metrics>,
-        cluster: ClusterHooks,
     ) -> Vec<Rc<Self>> {
         let (host, disks) = (host(), host().disks());
         let cache = Rc::new(TailCache::new(config.tail_cache_bytes(host.core())));
@@ -167,10 +167,19 @@ impl LogDir {
                 config::Durability::Written => Durability::Written,
             },
             metrics: metrics.clone(),
-            cluster,
+            cluster: OnceCell::new(),
             decompressor: RefCell::default(),
         };
         disks.iter().zip(locations).map(|pair| Rc::new(log_dir(pair))).collect()
+    }
+
+    /// Installs the hooks. Called once, before any partition is created.
+    pub(crate) fn set_cluster_hooks(&self, hooks: Weak<dyn ClusterHooks>) {
+        assert!(self.cluster.set(hooks).is_ok(), "the cluster hooks are installed only once");
+    }
+
+    pub(super) fn cluster(&self) -> Rc<dyn ClusterHooks> {
+        self.cluster.get().and_then(Weak::upgrade).expect("the cluster hooks exist as long as the core runs")
     }
 
     /// Rate-limits log lines about transient shortages, which affect many partitions at once.

@@ -264,7 +264,7 @@ impl Partition {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
         if let Some(proposal) = self.update_follower_progress(log, fetched)? {
-            (self.log_dir().cluster.propose_isr)(self.clone(), proposal);
+            self.log_dir().cluster().propose_isr(self.clone(), proposal);
         }
         Ok(())
     }

@@ -111,6 +111,14 @@ impl Partition {
         } else if let Role::Leader(Some(leadership)) = &mut *replica.role.borrow_mut() {
             leadership.apply_metadata(metadata, now_ms());
         }
+        // Invariant: a follower has no leader state, with which it could advance the high watermark on its
+        // own.
+        assert_eq!(
+            matches!(&*replica.role.borrow(), Role::Leader(_)),
+            is_leader,
+            "the role of {} does not match the metadata",
+            self.dir
+        );
         if was_leader && (!is_leader || is_new_epoch) {
             replica.waiters.fail(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
@@ -222,7 +230,7 @@ impl Partition {
         let Some(replica) = self.replica.borrow().clone() else { return };
         let is_only = matches!(&*replica.role.borrow(), Role::Leader(Some(it)) if it.isr().len() < 2);
         if !is_only {
-            (self.log_dir().cluster.repair)(self.clone());
+            self.log_dir().cluster().repair(self.clone());
         }
     }
 

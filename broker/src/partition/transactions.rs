@@ -198,7 +198,7 @@ mod tests {
 
     use super::*;
     use crate::config::{CommandLine, Config, Sources};
-    use crate::partition::log_dir::{ClusterHooks, DirLocation, LogDir};
+    use crate::partition::log_dir::{DirLocation, LogDir};
     use crate::partition::settings::TopicSettings;
 
     /// A partition with a single replica.
@@ -213,13 +213,9 @@ mod tests {
             resolve: |_| None,
         };
         let config = Config::load(&sources).unwrap();
-        let hooks = ClusterHooks {
-            start_leader_epoch: |_| unreachable!(),
-            propose_isr: |_, _| unreachable!(),
-            repair: |_| unreachable!(),
-        };
+
         let place = DirLocation { path: "data".into(), is_log_dir: true };
-        let log_dir = LogDir::for_all_dirs(&config, &[place], &Rc::default(), hooks).remove(0);
+        let log_dir = LogDir::for_all_dirs(&config, &[place], &Rc::default()).remove(0);
         let settings = TopicSettings::of(&Image::new("ours"), &config, "t");
         let dir = LogIdentity { topic: "t".to_owned(), partition: 0, topic_id: Uuid([7; 16]) };
         Rc::new(Partition::new(dir, 0, Rc::new(settings), None, log_dir))

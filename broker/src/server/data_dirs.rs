@@ -24,7 +24,7 @@ use storage::format::{
 use super::ServerError;
 use super::dir_lock::{DirLock, LockError, owner_hint};
 use crate::config::Config;
-use crate::controller::METADATA_NAME;
+use crate::metadata::METADATA_NAME;
 use crate::partition::log_dir::DirLocation;
 
 /// The data directories as found at startup. They stay locked while this value lives.

@@ -4,12 +4,12 @@
 use cluster::metadata::SecurityProtocol;
 
 use super::ServerError;
+use crate::auth::tls_keys::{TlsKeys, server_ssl_settings, ssl_settings};
 use crate::config::sasl::node_credentials;
 use crate::config::values::Values;
 use crate::config::{Config, HTTP, Listener};
 use crate::peer::{ClientKey, Credentials};
 use crate::security::gssapi;
-use crate::shard::tls_keys::{TlsKeys, server_ssl_settings, ssl_settings};
 use crate::transport::key::TlsKey;
 use crate::transport::stores::StoreError;
 use crate::transport::{configs, web};

@@ -22,41 +22,48 @@ use super::{
     filter_checkpointed_offsets, placement, prepare_logs, start_periodic_tasks, take_shutdown_markers,
 };
 use crate::config::membership::Membership;
-use crate::controller::observer::{CatchUpError, Observer};
-use crate::controller::{CommittedRecords, ControllerError, Epochs, Node, removed_topics};
-use crate::shard::Shard;
-use crate::shard::catalogues::LastShutdown;
-use crate::shard::member::ClusterMember;
+use crate::context::CoreContext;
+use crate::maintenance::catalogues::LastShutdown;
+use crate::metadata::observer::{CatchUpError, Observer};
+use crate::metadata::service::{self, Role};
+use crate::metadata::{
+    BrokerLifecycle, CommittedRecords, ControllerError, Epochs, MetadataService, Node, removed_topics,
+};
+use crate::shard::{Shard, publisher};
 
 /// Starts a cluster member on core 0: binds the ports, fetches the metadata, registers, and accepts clients
 /// once it is unfenced.
 pub(super) async fn join(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<BoundListener>, ServerError> {
-    let settings = shard.config.membership.clone().expect("only a cluster member joins");
+    let settings = shard.context.config.membership.clone().expect("only a cluster member joins");
     let timeout = Duration::from_millis(settings.registration_timeout_ms);
     let listening = bind(shard).await?;
     let ports: Vec<u16> = listening.iter().map(|it| it.addresses[0].port()).collect();
     let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("the lock is not poisoned"));
     let found = &dirs[start.metadata_log];
-    let mut node = Node::new(&shard.config, &ports, &start.cluster_id, found.id.unwrap_or(found.fresh_id));
+    let mut node =
+        Node::new(&shard.context.config, &ports, &start.cluster_id, found.id.unwrap_or(found.fresh_id));
     let (observer, replayed) = fetch_metadata(shard, start, &node, &settings).await?;
     exit_on_failure(observer.failed());
     let placement = locate_replicas(shard, start, &mut dirs).await?;
     node.directory_ids = placement.ids;
     let stops = take_shutdown_markers(shard).await.map_err(storage)?;
-    let member = ClusterMember::new(shard.config.node_id, settings, observer.clone());
+    let lifecycle = BrokerLifecycle::new(shard.context.config.node_id, settings, observer.clone());
     let incarnation = Uuid::from_u64_pair(host().random(), host().random());
     let registration = node.registration_request(incarnation, previous_epoch(&stops));
-    let broker_epoch = member.register(registration).await.map_err(membership)?;
+    let broker_epoch = lifecycle.register(registration).await.map_err(membership)?;
     // Order: discard no replica before the metadata contains this registration. That proves the metadata to
     // be current, and the previous run can no longer join an ISR.
     let (newer, next_offset) =
-        shard.catch_up(&observer, broker_epoch + 1, timeout).await.map_err(membership)?;
+        catch_up(&shard.context, &observer, broker_epoch + 1, timeout).await.map_err(membership)?;
     let obsolete = obsolete(shard, [replayed, newer], observer.has_gap());
     load_logs(shard, stops, observer.epochs(), &obsolete).await?;
     observer.set_applied(next_offset);
-    shard.set_member(member.clone());
-    host().spawn(Class::Append, Box::pin(shard.clone().apply_metadata_updates(member.clone())));
-    serve(shard, start, &member, placement.assignments).await?;
+    let subscriber = publisher::for_observer(shard.context.clone(), lifecycle.clone());
+    let service = MetadataService::new(shard.context.clone(), Role::Observer(observer), subscriber);
+    shard.controller.connect_remote(service.clone(), lifecycle.clone());
+    shard.coordinators.producer_ids.allocate_producer_ids();
+    service.start();
+    serve(shard, start, &lifecycle, placement.assignments).await?;
     Ok(listening)
 }
 
@@ -77,8 +84,10 @@ async fn fetch_metadata(
     settings: &Membership,
 ) -> Result<(Rc<Observer>, CommittedRecords), ServerError> {
     let metadata = |error: ControllerError| ServerError::Metadata(error.to_string());
-    let (log_dir, timeout) =
-        (&shard.log_dirs[start.metadata_log], Duration::from_millis(settings.registration_timeout_ms));
+    let (log_dir, timeout) = (
+        &shard.partitions.log_dirs[start.metadata_log],
+        Duration::from_millis(settings.registration_timeout_ms),
+    );
     (start.ballast)(&log_dir.location.path);
     let mut is_replaced = false;
     loop {
@@ -90,7 +99,7 @@ async fn fetch_metadata(
         }
         observer.start();
         tracing::info!(controllers = ?settings.controllers.len(), "fetching the cluster's metadata from the controllers");
-        match shard.catch_up(&observer, 0, timeout).await {
+        match catch_up(&shard.context, &observer, 0, timeout).await {
             Ok((replayed, _)) => return Ok((observer, replayed)),
             Err(CatchUpError::Diverged(why)) if !std::mem::replace(&mut is_replaced, true) => {
                 observer.discard(&why).await.map_err(metadata)?;
@@ -100,6 +109,19 @@ async fn fetch_metadata(
     }
 }
 
+/// Applies on every core all that the controllers have committed, and at least the records below `offset`.
+/// Returns the applied records and the offset after them.
+async fn catch_up(
+    context: &CoreContext,
+    observer: &Observer,
+    offset: i64,
+    timeout: Duration,
+) -> Result<(CommittedRecords, i64), CatchUpError> {
+    let (committed, next_offset) = service::catch_up(context, observer, offset, timeout).await?;
+    publisher::publish_replayed(&context.mailbox, committed.clone()).await;
+    Ok((committed, next_offset))
+}
+
 /// Determines where each replica is stored, and publishes that to every core.
 async fn locate_replicas(
     shard: &Rc<Shard>,
@@ -107,12 +129,12 @@ async fn locate_replicas(
     dirs: &mut [DataDir],
 ) -> Result<DirLayout, ServerError> {
     let log_dirs = start.locations.iter().filter(|place| place.is_log_dir).count();
-    let image = shard.image.borrow().clone();
+    let image = shard.context.image.borrow().clone();
     tracing::info!(topics = image.topics.len(), "loaded the metadata");
     strays::recognize_reformatted(shard, &mut dirs[..log_dirs], &image).await.map_err(storage)?;
     let placement = placement::evaluate(shard, &mut dirs[..log_dirs], &image).await?;
     // Order: before the registration, after which nothing shows that these replicas' disk was absent.
-    let superseded = superseded(&dirs[..log_dirs], &image, shard.config.node_id);
+    let superseded = superseded(&dirs[..log_dirs], &image, shard.context.config.node_id);
     strays::rename_superseded(shard, dirs, superseded).await.map_err(storage)?;
     placement::apply(shard, dirs, &placement).await.map_err(storage)?;
     Ok(placement)
@@ -120,7 +142,8 @@ async fn locate_replicas(
 
 fn obsolete(shard: &Shard, history: [CommittedRecords; 2], has_gap: bool) -> Obsolete {
     let records = || history.iter().flat_map(|it| it.records.iter().map(|(_, record)| record));
-    let replicas = stale_replicas(records(), has_gap, &shard.image.borrow(), shard.config.node_id);
+    let replicas =
+        stale_replicas(records(), has_gap, &shard.context.image.borrow(), shard.context.config.node_id);
     Obsolete { topics: removed_topics(records()), replicas: Arc::new(replicas) }
 }
 
@@ -140,29 +163,35 @@ async fn load_logs(
 async fn serve(
     shard: &Rc<Shard>,
     start: &Startup,
-    member: &ClusterMember,
+    lifecycle: &BrokerLifecycle,
     assignments: Vec<Assignment>,
 ) -> Result<(), ServerError> {
-    shard.assign_to_dirs(assignments).await.map_err(membership)?;
-    shard.resign_inherited_leaderships(member).await.map_err(membership)?;
+    shard.replication.assign_to_dirs(assignments).await.map_err(membership)?;
+    lifecycle.resign_inherited_leaderships(&shard.context).await.map_err(membership)?;
     shard
-        .on_every_core(|shard| {
-            shard.start_replication();
+        .context
+        .mailbox
+        .on_every_core(|shard: &Rc<Shard>| {
+            shard.replication.start_replication();
             Box::pin(ready(()))
         })
         .await;
     start_periodic_tasks(shard).await;
-    shard.load_security_keys().await.map_err(|(listener, source)| ServerError::Keys { listener, source })?;
+    shard
+        .auth
+        .load_security_keys()
+        .await
+        .map_err(|(listener, source)| ServerError::Keys { listener, source })?;
     // Order: unfence last, because the controller assigns leaderships immediately.
-    member.unfence().await.map_err(membership)?;
+    lifecycle.unfence().await.map_err(membership)?;
     let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
         accept(shard);
-        host().spawn(Class::Background, Box::pin(shard.clone().resume_moves()));
+        host().spawn(Class::Background, Box::pin(shard.replication.clone().resume_moves()));
         Box::pin(ready(()))
     };
     start.is_open.store(true, Ordering::Release);
-    shard.on_every_core(open).await;
-    shard.spawn_commit_log_replay();
+    shard.context.mailbox.on_every_core(open).await;
+    shard.maintenance.spawn_commit_log_replay();
     Ok(())
 }
 
@@ -178,7 +207,7 @@ fn previous_epoch(stops: &[LastShutdown]) -> i64 {
 
 /// Deletes the catalogues, because Apache Kafka may have changed the logs since they were written.
 async fn delete_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
-    for log_dir in &shard.log_dirs {
+    for log_dir in &shard.partitions.log_dirs {
         let disk: &dyn Disk = &*log_dir.disk;
         for entry in disk.list("").await.map_err(|error| storage::Error::io("", error))? {
             if catalogue::parse_file_name(&entry.name).is_some() && !entry.is_dir {
@@ -193,26 +222,17 @@ async fn delete_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
 /// Starts this core's shutdown. A cluster member first hands its leaderships over, so that clients move to
 /// other brokers; then core 0 stops all cores.
 pub(super) fn start_closing(shard: &Rc<Shard>) {
-    let Some(member) = shard.member() else {
+    let Some(lifecycle) = shard.controller.lifecycle() else {
         // Before registration there is nothing to hand over.
-        if shard.config.membership.is_none() || shard.core == 0 {
+        if shard.context.is_single_node() || shard.context.core == 0 {
             shard.start_closing();
         }
         return;
     };
-    let (shard, timeout) = (shard.clone(), shard.config.shutdown_timeout() / 2);
+    let (shard, timeout) = (shard.clone(), shard.context.config.shutdown_timeout() / 2);
     let leaving = async move {
-        member.controlled_shutdown(timeout).await;
+        lifecycle.controlled_shutdown(timeout).await;
         shard.start_closing();
     };
     host().spawn(Class::Append, Box::pin(leaving));
-}
-
-/// Closes the local replica of the metadata log. Returns false if this broker is not a cluster member.
-pub(super) async fn leave(shard: &Rc<Shard>) -> bool {
-    let Some(member) = shard.member() else { return false };
-    if let Err(error) = member.close().await {
-        tracing::warn!(%error, "failed to close the metadata log; missing records will be fetched again");
-    }
-    true
 }

@@ -20,7 +20,8 @@ use storage::{catalogue, partition_dir};
 use super::ServerError;
 use crate::partition::leftovers;
 use crate::partition::log_dir::LogDir;
-use crate::shard::{PartitionId, Shard};
+use crate::placement::PartitionId;
+use crate::shard::Shard;
 
 /// Most partition directories listed in one log line.
 const LOGGED_DIRECTORIES_MAX: usize = 10;
@@ -31,12 +32,12 @@ pub(super) async fn evaluate(
     dirs: &mut [DataDir],
     image: &Image,
 ) -> Result<DirLayout, ServerError> {
-    let node_id = shard.config.node_id;
+    let node_id = shard.context.config.node_id;
     for (at, directory) in data_dirs::ambiguous_dirs(dirs, image, node_id) {
-        let owner = owner(&shard.log_dirs[at], &dirs[at], directory).await;
+        let owner = owner(&shard.partitions.log_dirs[at], &dirs[at], directory).await;
         dirs[at].folders[directory].owner = owner;
     }
-    if shard.config.membership.is_some() {
+    if shard.context.is_cluster_member() {
         let placement = data_dirs::member::validate(dirs, image, node_id).map_err(ServerError::DataDir)?;
         if placement.offline > 0 {
             tracing::warn!(
@@ -139,17 +140,17 @@ pub(super) async fn apply(
     // A directory that holds only the metadata log is not part of the placement.
     let others = dirs[placement.ids.len()..].iter().map(|dir| dir.id.unwrap_or(dir.fresh_id));
     let ids: Vec<Uuid> = placement.ids.iter().copied().chain(others).collect();
-    for ((log_dir, dir), id) in shard.log_dirs.iter().zip(dirs).zip(&ids) {
+    for ((log_dir, dir), id) in shard.partitions.log_dirs.iter().zip(dirs).zip(&ids) {
         if dir.id.is_none() {
             let properties = MetaProperties {
-                cluster_id: shard.image.borrow().cluster_id.clone(),
-                node_id: shard.config.node_id,
+                cluster_id: shard.context.image.borrow().cluster_id.clone(),
+                node_id: shard.context.config.node_id,
                 directory_id: Some(*id),
             };
             write_atomically(&*log_dir.disk, META_PROPERTIES, print_meta_properties(&properties)).await?;
         }
     }
-    complete_moves(&shard.log_dirs, dirs, placement).await?;
+    complete_moves(&shard.partitions.log_dirs, dirs, placement).await?;
     let assignments: HashMap<PartitionId, Uuid> = placement
         .assignments
         .iter()
@@ -157,11 +158,13 @@ pub(super) async fn apply(
         .collect();
     let (ids, assignments) = (Arc::new(ids), Arc::new(assignments));
     shard
-        .on_every_core(move |shard| {
-            for (log_dir, id) in shard.log_dirs.iter().zip(ids.iter()) {
+        .context
+        .mailbox
+        .on_every_core(move |shard: &Rc<Shard>| {
+            for (log_dir, id) in shard.partitions.log_dirs.iter().zip(ids.iter()) {
                 log_dir.directory_id.set(*id);
             }
-            *shard.directory_overrides.borrow_mut() = assignments.clone();
+            *shard.partitions.directory_overrides.borrow_mut() = assignments.clone();
             Box::pin(ready(()))
         })
         .await;

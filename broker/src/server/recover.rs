@@ -22,15 +22,17 @@ use storage::format::UNSYNCED;
 use storage::log::{DiscardedRange, Log, LogIdentity};
 use tokio::sync::OnceCell;
 
-use self::layout::Layout;
-pub(crate) use self::layout::NodeMetadata;
 use super::{ServerError, signals};
+use crate::maintenance::catalogues::LastShutdown;
+use crate::maintenance::commit_logs::files::{LeftoverFiles, PartitionFrames};
 use crate::partition::recovery_report;
-use crate::shard::PartitionId;
-use crate::shard::catalogues::LastShutdown;
-use crate::shard::commit_logs::files::{LeftoverFiles, PartitionFrames};
+use crate::placement::PartitionId;
+
+pub(crate) use self::layout::NodeMetadata;
 
 mod layout;
+
+use layout::Layout;
 
 /// Most logs open at a time. Each spends most of its time in fsyncs, which the device can merge.
 const CONCURRENT_LOGS_MAX: usize = 64;

@@ -19,8 +19,9 @@ use storage::format::{META_PROPERTIES, PARTITION_METADATA};
 use super::keys::AllKeys;
 use super::{BoundListener, ServerError, Startup, data_dirs, membership, run_core};
 use crate::config::{CommandLine, Config, Sources};
+use crate::mailbox::{self, Components};
 use crate::partition::log_dir::DirLocation;
-use crate::shard::{self, Shard, current_shard};
+use crate::shard::{Shard, current_shard};
 
 /// One run of a simulated broker.
 pub struct Broker {
@@ -80,6 +81,8 @@ pub fn begin_closing() {
 /// Queries a partition's end offset from its leader, as `/metrics` does for consumer lag. Runs on a core.
 pub async fn end_at_leader(topic: &str, partition: i32) -> Option<i64> {
     current_shard()
+        .coordinators
+        .clone()
         .remote_end_offsets(vec![(topic.into(), partition)])
         .await
         .pop()
@@ -90,10 +93,12 @@ pub async fn end_at_leader(topic: &str, partition: i32) -> Option<i64> {
 /// core.
 pub async fn fetch_counts() -> (u64, usize) {
     let count = |shard: &Rc<Shard>| -> LocalFuture<'static, (u64, usize)> {
-        let subscriptions = shard.partitions.borrow().values().map(|it| it.subscriber_count()).sum();
-        Box::pin(std::future::ready((shard.metrics.fetch_partition_visits.get(), subscriptions)))
+        let subscriptions = shard.partitions.created().values().map(|it| it.subscriber_count()).sum();
+        Box::pin(std::future::ready((shard.context.metrics.fetch_partition_visits.get(), subscriptions)))
     };
     current_shard()
+        .context
+        .mailbox
         .on_every_core(count)
         .await
         .into_iter()
@@ -102,12 +107,12 @@ pub async fn fetch_counts() -> (u64, usize) {
 
 /// A core's thread-local state.
 #[derive(Default)]
-pub struct Here(Option<Rc<Shard>>);
+pub struct Here(Components);
 
 impl Here {
     /// Swaps this state with the thread's. Call it before and after running the core.
     pub fn swap(&mut self) {
-        shard::swap_current_shard(&mut self.0);
+        mailbox::swap_components(&mut self.0);
     }
 }
 

@@ -16,9 +16,11 @@ use storage::format::CLEAN_SHUTDOWN;
 use storage::log::LogIdentity;
 use storage::{Error, catalogue, partition_dir};
 
+use crate::maintenance::Maintenance;
 use crate::partition::leftovers;
 use crate::partition::log_dir::LogDir;
-use crate::shard::{PartitionId, Shard};
+use crate::placement::PartitionId;
+use crate::shard::Shard;
 
 /// The clean shutdown marker has one line.
 const MARKER_BYTES_MAX: usize = 4096;
@@ -39,9 +41,11 @@ pub(super) async fn recognize_reformatted(
     dirs: &mut [DataDir],
     image: &Image,
 ) -> Result<(), Error> {
-    let Some(broker) = image.brokers.get(&shard.config.node_id) else { return Ok(()) };
+    let Some(broker) = image.brokers.get(&shard.context.config.node_id) else { return Ok(()) };
     let is_unregistered = |dir: &DataDir| dir.id.is_some_and(|id| !broker.log_dirs.contains(&id));
-    for (dir, log_dir) in dirs.iter_mut().zip(&shard.log_dirs).filter(|(dir, _)| is_unregistered(dir)) {
+    for (dir, log_dir) in
+        dirs.iter_mut().zip(&shard.partitions.log_dirs).filter(|(dir, _)| is_unregistered(dir))
+    {
         let marker = read_small_file(&*log_dir.disk, CLEAN_SHUTDOWN, MARKER_BYTES_MAX).await?;
         let mut is_current = marker.and_then(|it| parse_clean_shutdown(&it)) == Some(broker.epoch);
         for id in &broker.log_dirs {
@@ -67,7 +71,7 @@ pub(super) async fn rename_superseded(
     for (at, of) in superseded {
         let PartitionDir { topic, partition, .. } = &dirs[at].folders[of];
         let why = "the replica was recreated on another disk while this one was absent";
-        keep_as_stray(&shard.log_dirs[at], topic, *partition, why).await?;
+        keep_as_stray(&shard.partitions.log_dirs[at], topic, *partition, why).await?;
     }
     Ok(())
 }
@@ -76,14 +80,14 @@ pub(super) async fn rename_superseded(
 /// that this broker does not host are renamed to `-stray` and kept, as Kafka does, because the controllers
 /// may have lost metadata.
 pub(super) async fn rename_unassigned(shard: &Shard, obsolete: &Obsolete) -> Result<(), Error> {
-    for log_dir in shard.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir) {
+    for log_dir in shard.partitions.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir) {
         let listing = list_partitions(&*log_dir.disk).await?;
         let future_replicas =
             listing.set_aside.into_iter().filter(|(_, it)| it.state == PartitionDirState::Future);
         for (name, found) in listing.partitions.into_iter().chain(future_replicas) {
-            let id = shard.partition_id(&found.topic, found.partition).ok();
+            let id = shard.context.partition_id(&found.topic, found.partition).ok();
             let is_void = id.is_some_and(|id| obsolete.replicas.contains(&(id.topic, id.index)));
-            if is_void || !id.is_some_and(|id| shard.has_replica(id)) {
+            if is_void || !id.is_some_and(|id| shard.context.has_replica(id)) {
                 let void_topic = id.filter(|_| is_void).map(|id| id.topic);
                 rename_one(log_dir, &name, found, void_topic, obsolete).await?;
             }
@@ -133,21 +137,23 @@ fn random_id() -> Uuid {
 /// loaded.
 pub(super) async fn forget(shard: &Rc<Shard>, obsolete: &Obsolete) {
     let void = obsolete.replicas.clone();
-    let forgetting = shard.on_every_core(move |shard| {
+    let forgetting = shard.context.mailbox.on_every_core(move |shard: &Rc<Shard>| {
         let unreplayed = shard
+            .partitions
             .log_dirs
             .iter()
             .flat_map(|log_dir| log_dir.unreplayed.borrow().keys().copied().collect::<Vec<_>>());
         let ids = unreplayed
             .map(|(topic, index)| PartitionId { topic, index })
-            .filter(|id| !shard.has_replica(*id));
+            .filter(|id| !shard.context.has_replica(*id));
         let void = void.iter().map(|&(topic, index)| PartitionId { topic, index });
-        let ids: Vec<PartitionId> = ids.chain(void).filter(|id| shard.owner(*id) == shard.core).collect();
-        for dir in ids.into_iter().filter_map(|id| shard.log_identity(id)) {
-            shard.log_dirs.iter().for_each(|log_dir| log_dir.discard(&dir));
+        let ids: Vec<PartitionId> =
+            ids.chain(void).filter(|id| shard.context.owner(*id) == shard.context.core).collect();
+        for dir in ids.into_iter().filter_map(|id| shard.context.log_identity(id)) {
+            shard.partitions.log_dirs.iter().for_each(|log_dir| log_dir.discard(&dir));
         }
         Box::pin(ready(()))
     });
     forgetting.await;
-    shard.checkpoint_all().await;
+    Maintenance::checkpoint_all(&shard.context.mailbox).await;
 }

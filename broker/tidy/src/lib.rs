@@ -21,10 +21,18 @@ const LAYERS: &[&[&str]] = &[
     &["main", "lib", "cli", "server"],
     &["net", "admin"],
     &["api"],
-    &["shard"],
-    &["partition", "coordinator", "controller"],
-    &["metadata", "quotas", "telemetry"],
-    &["config", "generated_docs", "loggers", "metrics", "promise"],
+    &["shard", "request"],
+    &["auth", "dynamic_config", "telemetry"],
+    &["connections"],
+    &["fetch", "produce", "quota"],
+    &["replication"],
+    &["coordinator", "maintenance"],
+    &["auto_creation", "broker_connections"],
+    &["metadata"],
+    &["partition"],
+    &["context"],
+    &["mailbox"],
+    &["compat", "config", "generated_docs", "loggers", "metrics", "placement", "promise", "vec_pool"],
 ];
 
 /// The workspace's crates: directory, package, and the workspace crates that it may depend on.

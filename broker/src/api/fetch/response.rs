@@ -9,10 +9,12 @@ use protocol::fetch::{EpochEndOffset, FetchPartitionResponse, FetchRequestView};
 use protocol::leader_hint::NodeEndpoint;
 use protocol::primitives::EncodeError;
 
-use crate::api::{Caller, Header, Reply, Response};
+use crate::connections::Caller;
+use crate::fetch::partitions::CachedPartitions;
 use crate::partition::read::FetchedData;
+use crate::request::response::Response;
+use crate::request::{Header, Reply};
 use crate::shard::Shard;
-use crate::shard::fetch::partitions::CachedPartitions;
 
 /// A response without partitions, for a session error or a throttled client.
 pub(super) fn empty(
@@ -22,7 +24,7 @@ pub(super) fn empty(
     session_id: i32,
     throttle_time_ms: i32,
 ) -> Reply {
-    let mut writer = shard.fetch_writer.borrow_mut();
+    let mut writer = shard.fetch.writer.borrow_mut();
     let mut parts = Vec::new();
     let written = writer
         .begin(header.version, header.correlation_id, throttle_time_ms, error, session_id, 0)
@@ -34,7 +36,7 @@ pub(super) fn empty(
 /// requested partition.
 pub(super) fn invalid_request(shard: &Shard, header: &Header, request: &FetchRequestView<'_>) -> Reply {
     let error = ErrorCode::UNKNOWN_SERVER_ERROR;
-    let mut writer = shard.fetch_writer.borrow_mut();
+    let mut writer = shard.fetch.writer.borrow_mut();
     let mut write = || {
         let topic_count = if header.version < 13 { request.topics().count() } else { 0 };
         let (version, correlation_id) = (header.version, header.correlation_id);
@@ -61,7 +63,7 @@ pub(super) fn partitions(
     session_id: i32,
     members: &mut CachedPartitions,
 ) -> Reply {
-    shard.metrics.fetched_bytes.add(members.bytes() as u64);
+    shard.context.metrics.fetched_bytes.add(members.bytes() as u64);
     match write(shard, caller, header, session_id, members) {
         Ok(parts) => Reply::Now(Response { parts: coalesce(parts) }),
         Err(error) => header.encoding_failed(&error),
@@ -75,7 +77,7 @@ fn write(
     session_id: i32,
     members: &mut CachedPartitions,
 ) -> Result<Vec<Bytes>, EncodeError> {
-    let (mut writer, image) = (shard.fetch_writer.borrow_mut(), shard.image.borrow());
+    let (mut writer, image) = (shard.fetch.writer.borrow_mut(), shard.context.image.borrow());
     let topics = topic_runs(members);
     writer.begin(header.version, header.correlation_id, 0, ErrorCode::NONE, session_id, topics.len())?;
     let (mut nodes, mut first) = (BTreeMap::new(), 0);
@@ -86,7 +88,7 @@ fn write(
                 writer.topic(key.topic.key(), count)?;
             }
             let known_leader = is_leadership_error(fetched.error)
-                .then(|| shard.current_leader(key.topic.key(), key.partition));
+                .then(|| shard.context.current_leader(key.topic.key(), key.partition));
             let leader = known_leader.flatten().filter(|_| header.version >= LEADERS_FROM);
             if let (Some(leader), Some(caller)) = (leader, caller) {
                 nodes.extend(endpoint(&image, caller, leader.leader_id).map(|node| (node.node_id, node)));

@@ -10,8 +10,8 @@ use serde::Serialize;
 use storage::format::{FileState, METADATA_LOG, QUORUM_STATE, SegmentFile, parse_segment_file_name};
 
 use super::records;
-use crate::controller::Epochs;
-use crate::controller::snapshot::{BOOTSTRAP_SNAPSHOT, SnapshotId};
+use crate::metadata::Epochs;
+use crate::metadata::snapshot::{BOOTSTRAP_SNAPSHOT, SnapshotId};
 
 #[derive(Serialize)]
 pub(crate) struct Metadata {

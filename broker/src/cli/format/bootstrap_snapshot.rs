@@ -23,7 +23,7 @@ use rustix::rand::{GetRandomFlags, getrandom};
 use security::sasl::scram::{Credential, Hash, ITERATIONS_MIN, salt};
 use storage::format::METADATA_LOG;
 
-use crate::controller::snapshot::BOOTSTRAP_SNAPSHOT;
+use crate::metadata::snapshot::BOOTSTRAP_SNAPSHOT;
 use crate::server::data_dirs::OWNER_ONLY;
 
 /// A user from `--add-scram`, such as `SCRAM-SHA-256=[name=alice,password=secret]`.

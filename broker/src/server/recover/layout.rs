@@ -17,8 +17,8 @@ use storage::disk::Disk;
 use storage::format::{PARTITION_METADATA, parse_segment_file_name};
 use storage::log::{LogConfig, LogIdentity};
 
-use crate::controller::Epochs;
-use crate::shard::PartitionId;
+use crate::metadata::Epochs;
+use crate::placement::PartitionId;
 
 /// `partition.metadata` has two lines.
 const METADATA_BYTES_MAX: usize = 4096;

@@ -16,7 +16,7 @@ use super::partition::Partition;
 use super::{Findings, file_name, list_dir, lock_shared, unreadable};
 use crate::cli::check_data_dir::metadata::Metadata;
 use crate::cli::log::read;
-use crate::controller::Epochs;
+use crate::metadata::Epochs;
 use crate::server::dir_lock::DirLock;
 
 pub(super) struct Directory {

@@ -1,0 +1,36 @@
+//! Authentication and authorization: TLS keys, SASL, delegation tokens, ACLs and the audit log.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use crate::context::CoreContext;
+use crate::peer::ClientKey;
+
+pub(crate) mod authorization;
+mod delegation_tokens;
+mod jwks;
+mod sasl;
+pub(crate) mod tls_keys;
+
+use authorization::audit::Audit;
+use delegation_tokens::TokenCredentials;
+use jwks::JwksCache;
+use tls_keys::TlsKeys;
+
+/// One core's keys and caches for authenticating and authorizing clients.
+pub(crate) struct Auth {
+    context: Rc<CoreContext>,
+    pub(crate) tls_keys: RefCell<TlsKeys>,
+    /// The TLS keys for outgoing connections to brokers and controllers.
+    client_keys: Vec<ClientKey>,
+    jwks: JwksCache,
+    token_credentials: TokenCredentials,
+    audit: Rc<Audit>,
+}
+
+impl Auth {
+    pub(crate) fn new(context: Rc<CoreContext>, tls_keys: TlsKeys, client_keys: Vec<ClientKey>) -> Self {
+        let (jwks, token_credentials, audit) = Default::default();
+        Self { context, tls_keys: RefCell::new(tls_keys), client_keys, jwks, token_credentials, audit }
+    }
+}

@@ -1,0 +1,129 @@
+//! Connection pools from this core to the other brokers.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::messages::Message;
+use reactor::host;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::config::membership::Address;
+use crate::context::CoreContext;
+use crate::log_limit::FailureStreak;
+use crate::peer::{Credentials, Peer, PeerError};
+use crate::timeout::with_timeout;
+
+/// One core's connections to the other brokers.
+pub(crate) struct BrokerConnections {
+    context: Rc<CoreContext>,
+    credentials: Credentials,
+    /// The connection pools, by broker id and lane.
+    pools: RefCell<BTreeMap<(i32, Lane), Rc<ConnectionPool>>>,
+}
+
+/// A class of requests that share a connection pool, and so may wait for each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// AddPartitionsToTxn. A new transaction waits at its coordinator until the previous one has ended, so
+    /// transaction markers must never queue behind these requests.
+    AddPartitions,
+    SlowAddPartitions,
+    Markers,
+    /// Transaction markers for partitions on which a marker has timed out.
+    SlowMarkers,
+    /// ListOffsets requests for the lag of consumer groups.
+    EndOffsets,
+}
+
+/// The connections of one lane to one broker. Each carries one request at a time, and a request may wait for
+/// replication.
+struct ConnectionPool {
+    idle: RefCell<Vec<Peer>>,
+    permits: Arc<Semaphore>,
+    failures: FailureStreak,
+}
+
+/// A connection checked out of its pool, for sending one request.
+pub(crate) struct PooledConnection {
+    broker: i32,
+    pool: Rc<ConnectionPool>,
+    peer: Peer,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Why a request to another broker got no response.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum BrokerError {
+    #[error("broker {0} has registered no endpoint for the inter-broker listener")]
+    NoAddress(i32),
+    #[error("all connections to broker {0} are busy")]
+    Busy(i32),
+    #[error("{0}")]
+    Peer(PeerError),
+}
+
+const POOL_SIZE_MAX: usize = 8;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl PooledConnection {
+    pub(crate) async fn send<Q: Message, A: Message>(mut self, request: &Q) -> Result<A, BrokerError> {
+        match self.peer.send(request, REQUEST_TIMEOUT).await {
+            Ok(response) => {
+                self.pool.failures.succeeded(host().now_ns());
+                self.pool.idle.borrow_mut().push(self.peer);
+                Ok(response)
+            }
+            Err(error) => {
+                if let Some(lasted) = self.pool.failures.failed(host().now_ns()) {
+                    let (broker, seconds) = (self.broker, lasted.as_secs());
+                    tracing::warn!(broker, request = Q::NAME, %error, seconds, "requests to another broker fail");
+                }
+                self.pool.idle.take();
+                Err(BrokerError::Peer(error))
+            }
+        }
+    }
+}
+
+impl BrokerConnections {
+    pub(crate) fn new(context: Rc<CoreContext>, credentials: Credentials) -> Self {
+        Self { context, credentials, pools: RefCell::default() }
+    }
+
+    /// Returns a connection to another broker that belongs to no pool.
+    pub(crate) fn new_peer(&self, address: Address, client_id: String) -> Peer {
+        Peer::new(address, client_id, &self.credentials)
+    }
+
+    /// Waits for a free connection to `broker` in `lane`.
+    pub(crate) async fn acquire_connection(
+        &self,
+        broker: i32,
+        lane: Lane,
+    ) -> Result<PooledConnection, BrokerError> {
+        let address = self.context.broker_address(broker).ok_or(BrokerError::NoAddress(broker))?;
+        let new_pool = || {
+            let permits = Arc::new(Semaphore::new(POOL_SIZE_MAX));
+            Rc::new(ConnectionPool { idle: RefCell::default(), permits, failures: FailureStreak::default() })
+        };
+        let pool = self.pools.borrow_mut().entry((broker, lane)).or_insert_with(new_pool).clone();
+        let permit = with_timeout(REQUEST_TIMEOUT, pool.permits.clone().acquire_owned()).await;
+        let permit = permit.and_then(Result::ok).ok_or(BrokerError::Busy(broker))?;
+        let peer = pool.idle.borrow_mut().pop().filter(|peer| *peer.address() == address);
+        let client_id = || format!("broker-{}", self.context.config.node_id);
+        let peer = peer.unwrap_or_else(|| self.new_peer(address, client_id()));
+        Ok(PooledConnection { broker, pool, peer, _permit: permit })
+    }
+
+    pub(crate) async fn send_to_broker<Q: Message, A: Message>(
+        &self,
+        broker: i32,
+        lane: Lane,
+        request: &Q,
+    ) -> Result<A, BrokerError> {
+        self.acquire_connection(broker, lane).await?.send(request).await
+    }
+}

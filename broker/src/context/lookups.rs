@@ -1,0 +1,168 @@
+//! Queries of the metadata image from the point of view of this broker and core.
+
+use std::sync::Arc;
+
+use cluster::controller::is_internal_topic;
+use cluster::metadata::{NO_LEADER, Partition as PartitionState};
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::leader_hint::CurrentLeader;
+use protocol::topic_key::TopicKey;
+use storage::log::LogIdentity;
+
+use super::CoreContext;
+use crate::config::membership::Address;
+use crate::placement::{PartitionId, owner};
+
+impl CoreContext {
+    /// Returns the core that owns a partition.
+    pub(crate) fn owner(&self, id: PartitionId) -> usize {
+        owner(id, self.cores)
+    }
+
+    /// Looks up a partition's id by topic name, whichever core owns it.
+    pub(crate) fn partition_id(&self, topic: &str, index: i32) -> Result<PartitionId, ErrorCode> {
+        let image = self.image.borrow();
+        let found = image.topics.by_name(topic).filter(|topic| topic.partition(index).is_some());
+        found.map_or(Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), |topic| {
+            Ok(PartitionId { topic: topic.id, index })
+        })
+    }
+
+    pub(crate) fn topic_name(&self, id: Uuid) -> Option<Arc<str>> {
+        self.image.borrow().topics.by_id(id).map(|topic| topic.name.clone())
+    }
+
+    /// Returns a partition's state in the metadata image.
+    pub(crate) fn partition_state(&self, id: PartitionId) -> Option<PartitionState> {
+        self.image.borrow().topics.by_id(id.topic)?.partition(id.index).cloned()
+    }
+
+    /// Returns the identity of a partition's log, if the image has its topic.
+    pub(crate) fn log_identity(&self, id: PartitionId) -> Option<LogIdentity> {
+        let topic = self.image.borrow().topics.by_id(id.topic)?.name.to_string();
+        Some(LogIdentity { topic, partition: id.index, topic_id: id.topic })
+    }
+
+    /// Looks up a partition as Produce and Fetch identify it, by topic name or id.
+    pub(crate) fn find_partition(&self, topic: TopicKey<'_>, index: i32) -> Result<PartitionId, ErrorCode> {
+        match topic {
+            TopicKey::Name(name) => match std::str::from_utf8(name) {
+                Ok(name) => self.partition_id(name, index),
+                Err(_) => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            },
+            TopicKey::Id(id) => {
+                let image = self.image.borrow();
+                let topic = image.topics.by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+                let found = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+                found.map(|_| PartitionId { topic: id, index })
+            }
+        }
+    }
+
+    /// Whether a topic is internal, so that only brokers write to it.
+    pub(crate) fn is_internal(&self, topic: TopicKey<'_>) -> bool {
+        match topic {
+            TopicKey::Name(name) => {
+                name.starts_with(b"__") && std::str::from_utf8(name).is_ok_and(is_internal_topic)
+            }
+            TopicKey::Id(id) => {
+                let image = self.image.borrow();
+                image.topics.by_id(id).is_some_and(|topic| is_internal_topic(&topic.name))
+            }
+        }
+    }
+
+    /// Returns a partition's current leader, for a client that sent its request to the wrong broker.
+    pub(crate) fn current_leader(&self, topic: TopicKey<'_>, index: i32) -> Option<CurrentLeader> {
+        let id = self.find_partition(topic, index).ok()?;
+        let image = self.image.borrow();
+        let partition = image.topics.by_id(id.topic)?.partition(id.index)?;
+        Some(CurrentLeader { leader_id: partition.leader, leader_epoch: partition.leader_epoch })
+    }
+
+    /// Counts this core's partitions that have no leader.
+    pub(crate) fn offline_partitions(&self) -> usize {
+        let image = self.image.borrow();
+        let indexes = image.topics.iter().flat_map(|topic| {
+            let leaderless = topic.partitions().iter().filter(|partition| partition.leader == NO_LEADER);
+            leaderless.map(|partition| PartitionId { topic: topic.id, index: partition.index })
+        });
+        indexes.filter(|id| self.owner(*id) == self.core).count()
+    }
+
+    /// Returns this broker's replicas that this core owns.
+    pub(crate) fn own_replicas(&self) -> Vec<PartitionId> {
+        let image = self.image.borrow();
+        let ids = image.topics.iter().flat_map(|topic| {
+            let replicas = topic.partitions().iter().filter(|it| it.replicas.contains(&self.config.node_id));
+            replicas.map(|it| PartitionId { topic: topic.id, index: it.index })
+        });
+        ids.filter(|id| self.owner(*id) == self.core).collect()
+    }
+
+    pub(crate) fn has_replica(&self, id: PartitionId) -> bool {
+        let image = self.image.borrow();
+        let partition = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.index));
+        partition.is_some_and(|it| it.replicas.contains(&self.config.node_id))
+    }
+
+    /// The controller id to report to clients. Kafka: with dedicated controllers this is any broker, which
+    /// forwards requests to them.
+    pub(crate) fn advertised_controller_id(&self) -> i32 {
+        let node_id = self.config.node_id;
+        if self.is_single_node() {
+            return node_id;
+        }
+        let image = self.image.borrow();
+        let is_unfenced = |id: &i32| image.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
+        Some(node_id)
+            .filter(is_unfenced)
+            .or_else(|| image.brokers.keys().copied().find(is_unfenced))
+            .unwrap_or(NO_LEADER)
+    }
+
+    /// Returns the preferred read replica for a consumer in `rack`: another broker of the ISR in that rack.
+    /// `None` if this broker is in the rack itself or is not the leader.
+    pub(crate) fn preferred_read_replica(&self, id: PartitionId, rack: &str) -> Option<i32> {
+        let image = self.image.borrow();
+        let partition = image.topics.by_id(id.topic)?.partition(id.index)?;
+        let is_in_rack = |id: &i32| {
+            image
+                .brokers
+                .get(id)
+                .is_some_and(|broker| !broker.is_fenced && broker.rack.as_deref() == Some(rack))
+        };
+        if partition.leader != self.config.node_id || is_in_rack(&partition.leader) {
+            return None;
+        }
+        partition.isr.iter().copied().find(is_in_rack)
+    }
+
+    pub(crate) fn count_leaderships(&self) -> usize {
+        let image = self.image.borrow();
+        let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
+        partitions.filter(|partition| partition.leader == self.config.node_id).count()
+    }
+
+    /// Returns the leader of a partition if that is another broker.
+    pub(crate) fn remote_leader(&self, id: PartitionId) -> Option<i32> {
+        self.config.membership.as_ref()?;
+        let image = self.image.borrow();
+        let leader = image.topics.by_id(id.topic)?.partition(id.index)?.leader;
+        (leader != self.config.node_id && leader != NO_LEADER).then_some(leader)
+    }
+
+    /// Returns a broker's address on the inter-broker listener.
+    pub(crate) fn broker_address(&self, broker: i32) -> Option<Address> {
+        let image = self.image.borrow();
+        let listener = &self.config.membership.as_ref()?.inter_broker_listener;
+        let endpoint = image.brokers.get(&broker)?.endpoint(listener)?;
+        Some(Address { host: endpoint.host.clone(), port: endpoint.port })
+    }
+
+    /// The epoch of this broker's registration; -1 before it has registered.
+    pub(crate) fn broker_epoch(&self) -> i64 {
+        self.image.borrow().brokers.get(&self.config.node_id).map_or(-1, |broker| broker.epoch)
+    }
+}

@@ -1,0 +1,228 @@
+//! Runs one fetch on the core of its connection: sends changes to the watches and waits for their reports.
+
+use std::future::poll_fn;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+
+use cluster::access::Principal;
+use reactor::host;
+
+use super::links::LinkState;
+use super::messages::{Command, FetcherId, ReadCommand, Report, ReportKind};
+use super::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route};
+use super::{ConnectionFetchState, FetchService, Inbox, send_command};
+use crate::timeout::Timer;
+
+/// A set of subscribed partitions. It moves between cores with its session's fetches.
+#[derive(Debug)]
+pub(crate) struct Fetcher {
+    pub(super) id: FetcherId,
+    pub(crate) partitions: CachedPartitions,
+    /// The context in which the partitions were last routed.
+    context: Option<RoutingContext>,
+}
+
+/// Everything that routes depend on. While it stays the same, no partition is authorized or looked up again.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct RoutingContext {
+    pub(crate) mode: FetchMode,
+    pub(crate) needs_leader: bool,
+    pub(crate) rack: Option<String>,
+    pub(crate) principal: Arc<Principal>,
+    pub(crate) address: IpAddr,
+    /// Needed because each core counts its own metadata versions.
+    pub(crate) core: usize,
+    pub(crate) metadata_version: u64,
+}
+
+/// The byte limits and the deadline that complete a fetch.
+#[derive(Clone, Copy)]
+pub(crate) struct FetchLimits {
+    pub(crate) bytes_min: usize,
+    pub(crate) bytes_max: usize,
+    pub(crate) deadline_ns: u64,
+}
+
+impl Fetcher {
+    pub(super) fn new(id: FetcherId, cores: usize) -> Self {
+        Self { id, partitions: CachedPartitions::new(cores), context: None }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn detached() -> Box<Self> {
+        Box::new(Self::new(FetcherId { core: 0, number: 0 }, 1))
+    }
+
+    pub(super) fn watched_cores(&self) -> impl Iterator<Item = usize> {
+        self.partitions.links.0.iter().enumerate().filter(|(_, link)| link.sequence > 0).map(|(core, _)| core)
+    }
+
+    /// Resolves the partitions that need it, or all of them. Returns whether any of those is visible to the
+    /// caller.
+    pub(crate) fn route(
+        &mut self,
+        context: RoutingContext,
+        resolves_all: bool,
+        resolve: impl FnMut(&PartitionKey) -> Result<Route, Rejection>,
+    ) -> bool {
+        let mode = context.mode;
+        let is_outdated = resolves_all || mode.rejects_first || self.context.as_ref() != Some(&context);
+        self.context = Some(context);
+        self.partitions.route(mode, is_outdated, resolve)
+    }
+
+    /// Reads until there is enough for a response or the wait ends. Returns the CPU time that the watches
+    /// used.
+    pub(crate) async fn read(
+        &mut self,
+        service: &Rc<FetchService>,
+        limits: FetchLimits,
+        connection: &ConnectionFetchState,
+        timer: &Timer,
+    ) -> u64 {
+        let (inbox, is_new) = service.inbox(self.id);
+        let is_follower = self.context.as_ref().is_some_and(|context| context.mode.follower.is_some());
+        let started_ns = host().now_ns();
+        let mut fetch =
+            ActiveFetch { fetcher: self, service, inbox, limits, is_follower, started_ns, spent_ns: 0 };
+        // A follower's fetch also counts for its idle partitions, so every core must be notified.
+        fetch.start(is_new || is_follower || limits.bytes_min == 0 || limits.deadline_ns <= started_ns);
+        let mut is_over = false;
+        loop {
+            fetch.until_replied().await;
+            let partitions = &mut fetch.fetcher.partitions;
+            partitions.trim_to(limits.bytes_max);
+            if !is_over && !partitions.has_enough(limits.bytes_min) {
+                is_over = !fetch.wait(connection, timer).await;
+            } else if partitions.bytes() > 0 || !fetch.read_skipped() {
+                break;
+            }
+        }
+        fetch.finish()
+    }
+}
+
+struct ActiveFetch<'a> {
+    fetcher: &'a mut Fetcher,
+    service: &'a Rc<FetchService>,
+    inbox: Rc<Inbox>,
+    limits: FetchLimits,
+    is_follower: bool,
+    started_ns: u64,
+    spent_ns: u64,
+}
+
+impl ActiveFetch<'_> {
+    fn start(&mut self, reads_all: bool) {
+        let mut cores_in_use = 0;
+        for core in 0..self.service.context.cores {
+            let links = &mut self.fetcher.partitions.links;
+            let is_in_use = links.0[core].partitions > 0;
+            let has_new_budget =
+                is_in_use && links.share(core, self.limits.bytes_max) != links.0[core].bytes_max;
+            let link = &mut links.0[core];
+            link.is_fresh = false;
+            cores_in_use += usize::from(is_in_use);
+            let is_due = is_in_use && (reads_all || link.state != LinkState::Idle);
+            if is_due || has_new_budget || !link.changes.reads.is_empty() {
+                self.send_read(core);
+            }
+        }
+        self.inbox.cores_in_use.set(Some(cores_in_use));
+    }
+
+    fn send_read(&mut self, core: usize) {
+        let links = &mut self.fetcher.partitions.links;
+        let bytes_max = links.share(core, self.limits.bytes_max);
+        let link = &mut links.0[core];
+        (link.sequence, link.bytes_max, link.state) = (link.sequence + 1, bytes_max, LinkState::Reading);
+        let command = ReadCommand {
+            sequence: link.sequence,
+            reply_to: self.service.context.core,
+            changes: std::mem::take(&mut link.changes),
+            bytes_max,
+            expires_ns: if self.is_follower { self.limits.deadline_ns } else { u64::MAX },
+        };
+        send_command(self.service, core, self.fetcher.id, Command::Read(command));
+    }
+
+    /// Reads from the cores that this fetch skipped, so that an empty response does not miss a push in
+    /// flight. Returns false if none was skipped.
+    fn read_skipped(&mut self) -> bool {
+        let mut is_any = false;
+        for core in 0..self.service.context.cores {
+            let link = &self.fetcher.partitions.links.0[core];
+            if link.partitions > 0 && !link.is_fresh {
+                self.send_read(core);
+                is_any = true;
+            }
+        }
+        is_any
+    }
+
+    async fn until_replied(&mut self) {
+        poll_fn(|context| {
+            while let Poll::Ready(report) = self.inbox.reports.poll_pop(context) {
+                self.receive(report);
+            }
+            let is_due = self.fetcher.partitions.links.0.iter().any(|link| link.state == LinkState::Reading);
+            if is_due { Poll::Pending } else { Poll::Ready(()) }
+        })
+        .await;
+    }
+
+    /// Waits for a push. Returns false if the fetch has to end instead.
+    async fn wait(&mut self, connection: &ConnectionFetchState, timer: &Timer) -> bool {
+        if host().now_ns() >= self.limits.deadline_ns {
+            return false;
+        }
+        for (core, link) in self.fetcher.partitions.links.0.iter_mut().enumerate() {
+            if link.partitions > 0 && link.state == LinkState::Pending {
+                link.state = LinkState::Armed;
+                send_command(self.service, core, self.fetcher.id, Command::Arm { sequence: link.sequence });
+            }
+        }
+        poll_fn(|context| {
+            if connection.poll_disconnected(context) || self.service.context.is_closing() {
+                return Poll::Ready(false);
+            }
+            if let Poll::Ready(report) = self.inbox.reports.poll_pop(context) {
+                self.receive(report);
+                return Poll::Ready(true);
+            }
+            timer.poll_until(self.limits.deadline_ns, context).map(|()| false)
+        })
+        .await
+    }
+
+    fn receive(&mut self, report: Report) {
+        self.spent_ns += report.spent_ns;
+        let link = &mut self.fetcher.partitions.links.0[report.core];
+        if report.sequence != link.sequence {
+            return;
+        }
+        let (state, is_fresh) = match report.kind {
+            ReportKind::Reply { is_idle: true } => (LinkState::Idle, true),
+            ReportKind::Reply { is_idle: false } => (LinkState::Pending, true),
+            // Data read before this fetch started may be older than what the client already knows.
+            ReportKind::Push { read_at_ns } => {
+                (LinkState::Pending, link.is_fresh || read_at_ns > self.started_ns)
+            }
+        };
+        match report.results.filter(|_| is_fresh) {
+            Some(results) => {
+                (link.state, link.is_fresh) = (state, true);
+                self.fetcher.partitions.record(results);
+            }
+            None => self.send_read(report.core),
+        }
+    }
+
+    fn finish(self) -> u64 {
+        self.inbox.cores_in_use.set(None);
+        self.service.context.metrics.fetch_partition_visits.add(self.fetcher.partitions.changed_len() as u64);
+        self.spent_ns
+    }
+}

@@ -1,0 +1,116 @@
+//! The messages between a fetcher and its watches.
+//!
+//! A watch replies to each [`Command::Read`] at once. While it is armed, it pushes one more report at the
+//! next change of any of its partitions. Every report includes all pending partitions: those that may have
+//! more for the client without a further change, such as unread records or an error.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::task::{Context, Poll, Waker};
+
+use crate::partition::read::{FetchedData, PartitionFetch};
+use crate::placement::PartitionId;
+
+/// A fetcher's id, unique in the process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct FetcherId {
+    pub(crate) core: usize,
+    pub(crate) number: u64,
+}
+
+/// Identifies a partition within its fetcher.
+pub(super) type Slot = u32;
+
+/// One partition to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PartitionRead {
+    pub(super) id: PartitionId,
+    pub(super) request: PartitionFetch,
+    /// `None` if the limit is negative, which is an error if there is something to read.
+    pub(super) bytes_max: Option<usize>,
+}
+
+pub(super) enum Command {
+    Read(ReadCommand),
+    /// Requests a push at the next change, because the last report was not enough for the fetch.
+    Arm {
+        sequence: u64,
+    },
+    Close,
+}
+
+pub(super) struct ReadCommand {
+    /// Echoed in reports, so that reports for an earlier command can be ignored.
+    pub(super) sequence: u64,
+    pub(super) reply_to: usize,
+    pub(super) changes: Changes,
+    /// This core's share of the response size.
+    pub(super) bytes_max: usize,
+    /// Pushes after this time read nothing, because reading for a follower counts as a fetch by that
+    /// follower.
+    pub(super) expires_ns: u64,
+}
+
+/// Changes to a watch's partitions, applied in field order.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// New positions in the serving order.
+    pub(super) orders: Vec<(Slot, u64)>,
+    /// The read and the position for each changed slot; `None` removes the partition.
+    pub(super) reads: Vec<(Slot, Option<(PartitionRead, u64)>)>,
+}
+
+pub(super) struct Report {
+    pub(super) core: usize,
+    pub(super) sequence: u64,
+    pub(super) kind: ReportKind,
+    /// `None` if something changed but has to be read with a new command.
+    pub(super) results: Option<Vec<(Slot, FetchedData)>>,
+    /// The CPU time for request quotas; 0 if no quotas are set.
+    pub(super) spent_ns: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum ReportKind {
+    /// If no partition is pending, the watch is idle and has armed itself.
+    Reply {
+        is_idle: bool,
+    },
+    Push {
+        read_at_ns: u64,
+    },
+}
+
+/// A message queue for one task on this core.
+pub(super) struct Queue<T> {
+    messages: RefCell<VecDeque<T>>,
+    waker: RefCell<Option<Waker>>,
+}
+
+impl<T> Default for Queue<T> {
+    fn default() -> Self {
+        Self { messages: RefCell::default(), waker: RefCell::default() }
+    }
+}
+
+impl<T> Queue<T> {
+    pub(super) fn push(&self, message: T) {
+        self.messages.borrow_mut().push_back(message);
+        self.wake();
+    }
+
+    pub(super) fn poll_pop(&self, context: &Context<'_>) -> Poll<T> {
+        let message = self.messages.borrow_mut().pop_front();
+        if message.is_none() {
+            *self.waker.borrow_mut() = Some(context.waker().clone());
+        }
+        message.map_or(Poll::Pending, Poll::Ready)
+    }
+
+    pub(super) fn wake(&self) {
+        let waker = self.waker.take();
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    }
+}

@@ -1,0 +1,449 @@
+//! A fetcher's partitions, each with what the client requested, the latest result and what was last sent to
+//! the client.
+//!
+//! An incremental fetch touches only the partitions on the `changed` list. Nothing here does I/O.
+
+use std::sync::Arc;
+
+use cluster::replication::FollowerFetch;
+use foldhash::HashMap;
+use protocol::error_code::ErrorCode;
+use protocol::fetch::{FetchPartition, FetchRequestView};
+use protocol::ids::Uuid;
+use protocol::topic_key::TopicKey;
+
+use super::links::Links;
+use super::messages::{PartitionRead, Slot};
+use crate::partition::read::{FetchedData, PartitionFetch, truncate_to_batches};
+use crate::placement::PartitionId;
+
+/// A topic as the client identifies it: by name up to Fetch version 12, by id from version 13.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum TopicRef {
+    Name(Arc<str>),
+    Id(Uuid),
+}
+
+impl TopicRef {
+    fn of(key: TopicKey<'_>) -> Self {
+        match key {
+            TopicKey::Id(id) => Self::Id(id),
+            TopicKey::Name(name) => Self::Name(Arc::from(String::from_utf8_lossy(name))),
+        }
+    }
+
+    pub(crate) fn key(&self) -> TopicKey<'_> {
+        match self {
+            Self::Id(id) => TopicKey::Id(*id),
+            Self::Name(name) => TopicKey::Name(name.as_bytes()),
+        }
+    }
+}
+
+/// One partition of a fetch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct PartitionKey {
+    pub(crate) topic: TopicRef,
+    pub(crate) partition: i32,
+}
+
+/// Where a partition is read, as determined by the metadata and the caller's permissions.
+#[derive(Clone, Copy)]
+pub(crate) struct Route {
+    pub(crate) id: PartitionId,
+    /// The preferred read replica, if another broker is closer to the client; otherwise -1.
+    pub(crate) preferred_replica: i32,
+}
+
+/// Why a partition is not read.
+#[derive(Clone, Copy)]
+pub(crate) enum Rejection {
+    /// The partition is unknown, or the caller may not read it.
+    Hidden(ErrorCode),
+    /// The request's version cannot read from a follower.
+    NotLeader,
+}
+
+/// The options of a request that apply to all its partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FetchMode {
+    pub(crate) read_committed: bool,
+    /// For a follower fetch, the follower's broker id and broker epoch.
+    pub(crate) follower: Option<(i32, i64)>,
+    /// Kafka: with a negative `max_bytes`, the first partition is rejected and the rest are read with a limit
+    /// of 0.
+    pub(crate) rejects_first: bool,
+}
+
+/// The high watermark and log start offset when the client has received no valid values.
+const NOTHING_SENT: [i64; 2] = [-1; 2];
+/// The allowance for unknown or unauthorized partitions in a fetcher that outlives its request.
+const SPARE_SLOTS_MAX: usize = 1024;
+
+#[derive(Debug)]
+struct CachedPartition {
+    key: PartitionKey,
+    requested: FetchPartition,
+    /// The partition's position in the serving order.
+    order: u64,
+    /// What the partition's watch reads. `None` if the partition is new or rejected; it is then on the
+    /// `changed` list.
+    read: Option<PartitionRead>,
+    /// The latest result. It holds records only during a fetch.
+    result: FetchedData,
+    last_sent: [i64; 2],
+    /// The topic id has resolved to a topic at some time in this session.
+    was_known: bool,
+    is_changed: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct CachedPartitions {
+    /// Indexed by slot, including free slots.
+    entries: Vec<CachedPartition>,
+    free: Vec<Slot>,
+    slots: HashMap<PartitionKey, Slot>,
+    /// The partitions that the request named, that a watch reported or that are rejected.
+    changed: Vec<Slot>,
+    /// The partitions of the response, in order.
+    response: Vec<Slot>,
+    next_order: u64,
+    /// The highest number of partitions that were readable at one time.
+    readable_peak: usize,
+    pub(super) links: Links,
+}
+
+impl CachedPartitions {
+    pub(super) fn new(cores: usize) -> Self {
+        let (entries, free, slots, changed, response) = Default::default();
+        let links = Links::new(cores);
+        Self { entries, free, slots, changed, response, next_order: 0, readable_peak: 0, links }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// Whether the set uses too much memory to be kept. Slots are never freed, and any client can name
+    /// partitions that do not exist. A request that replaces all partitions needs two slots for each.
+    pub(crate) fn is_oversized(&self) -> bool {
+        self.entries.len() > 2 * self.readable_peak + SPARE_SLOTS_MAX
+    }
+
+    /// The number of partitions that the current fetch has touched so far.
+    pub(super) fn changed_len(&self) -> usize {
+        self.changed.len()
+    }
+
+    /// Applies a full fetch request. Kafka: a partition that is named twice keeps its first position and its
+    /// last values.
+    pub(crate) fn replace_all(&mut self, request: &FetchRequestView<'_>) {
+        let first_order = self.next_order;
+        self.response.clear();
+        self.links.clear_orders();
+        for topic in request.topics() {
+            let mut key = PartitionKey { topic: TopicRef::of(topic.key), partition: 0 };
+            for requested in topic.partitions {
+                key.partition = requested.index;
+                let next_order = self.next_order;
+                let slot = self.upsert(&key, requested);
+                if self.entries[slot as usize].order < first_order {
+                    self.move_to_back(slot);
+                }
+                if self.next_order > next_order {
+                    self.response.push(slot);
+                }
+            }
+        }
+        if self.response.len() < self.len() {
+            let mut unnamed: Vec<_> = self.slots.values().copied().collect();
+            unnamed.retain(|slot| self.entries[*slot as usize].order < first_order);
+            // Sort, because the map's order is random and simulated runs must be repeatable.
+            unnamed.sort_unstable();
+            self.remove(unnamed);
+        }
+    }
+
+    /// Applies an incremental fetch request.
+    pub(crate) fn update(&mut self, request: &FetchRequestView<'_>) {
+        for topic in request.topics() {
+            let mut key = PartitionKey { topic: TopicRef::of(topic.key), partition: 0 };
+            for requested in topic.partitions {
+                key.partition = requested.index;
+                self.upsert(&key, requested);
+            }
+        }
+        let mut forgotten = Vec::new();
+        for topic in request.forgotten_topics() {
+            let mut key = PartitionKey { topic: TopicRef::of(topic.key), partition: 0 };
+            for partition in topic.partitions {
+                key.partition = partition;
+                forgotten.extend(self.slots.get(&key));
+            }
+        }
+        self.remove(forgotten);
+    }
+
+    fn upsert(&mut self, key: &PartitionKey, requested: FetchPartition) -> Slot {
+        if let Some(&slot) = self.slots.get(key) {
+            if self.entries[slot as usize].requested != requested {
+                self.entries[slot as usize].requested = requested;
+                self.mark_changed(slot);
+            }
+            return slot;
+        }
+        let (key, order, result) = (key.clone(), self.next_order, FetchedData::from_error(ErrorCode::NONE));
+        self.next_order += 1;
+        let slot = self.free.pop().unwrap_or(self.entries.len() as Slot);
+        self.slots.insert(key.clone(), slot);
+        let entry = CachedPartition {
+            key,
+            requested,
+            order,
+            read: None,
+            result,
+            last_sent: NOTHING_SENT,
+            was_known: false,
+            is_changed: true,
+        };
+        match self.entries.get_mut(slot as usize) {
+            Some(free) => *free = entry,
+            None => self.entries.push(entry),
+        }
+        self.changed.push(slot);
+        slot
+    }
+
+    fn remove(&mut self, slots: Vec<Slot>) {
+        for slot in slots {
+            let entry = &mut self.entries[slot as usize];
+            if self.slots.remove(&entry.key).is_some() {
+                self.links.replace(slot, entry.read.take(), None, 0);
+                entry.is_changed = false;
+                self.free.push(slot);
+            }
+        }
+        self.changed.retain(|slot| self.entries[*slot as usize].is_changed);
+    }
+
+    fn mark_changed(&mut self, slot: Slot) {
+        if !std::mem::replace(&mut self.entries[slot as usize].is_changed, true) {
+            self.changed.push(slot);
+        }
+    }
+
+    fn mark_all_changed(&mut self) {
+        self.changed.clear();
+        self.changed.extend(self.slots.values());
+        self.changed.iter().for_each(|slot| self.entries[*slot as usize].is_changed = true);
+        self.sort_changed();
+    }
+
+    fn sort_changed(&mut self) {
+        self.changed.sort_unstable_by_key(|slot| self.entries[*slot as usize].order);
+    }
+
+    fn move_to_back(&mut self, slot: Slot) {
+        let entry = &mut self.entries[slot as usize];
+        entry.order = self.next_order;
+        self.next_order += 1;
+        self.links.reorder(slot, entry.read.as_ref(), entry.order);
+    }
+
+    /// Queues the request's changes for the watches. `resolve` is called for new and rejected partitions, or
+    /// for all if `is_outdated`. Returns whether any of them is visible to the caller.
+    pub(super) fn route(
+        &mut self,
+        mode: FetchMode,
+        is_outdated: bool,
+        mut resolve: impl FnMut(&PartitionKey) -> Result<Route, Rejection>,
+    ) -> bool {
+        if is_outdated {
+            self.mark_all_changed();
+        }
+        let (mut rejects_next, mut is_any_visible) = (mode.rejects_first, false);
+        for &slot in &self.changed {
+            let entry = &mut self.entries[slot as usize];
+            let known = entry.read.filter(|_| !is_outdated);
+            let route = known.map_or_else(
+                || resolve(&entry.key),
+                |it| Ok(Route { id: it.id, preferred_replica: it.request.nearer_replica }),
+            );
+            is_any_visible |= !matches!(route, Err(Rejection::Hidden(_)));
+            let read = route.map(|route| entry.to_read(route, mode, std::mem::take(&mut rejects_next)));
+            entry.set_read(slot, read, &mut self.links);
+        }
+        self.readable_peak = self.readable_peak.max(self.links.0.iter().map(|link| link.partitions).sum());
+        is_any_visible
+    }
+
+    /// Rejects the partitions that the caller may no longer read. A fetch can wait as long as its client
+    /// likes, and must not get records after its permission is revoked.
+    pub(crate) fn withhold_revoked(&mut self, mut may_read: impl FnMut(&TopicRef) -> bool) {
+        self.mark_all_changed();
+        for &slot in &self.changed {
+            let entry = &mut self.entries[slot as usize];
+            if entry.result.error.is_none() && !may_read(&entry.key.topic) {
+                let rejection = Rejection::Hidden(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+                entry.set_read(slot, Err(rejection), &mut self.links);
+            }
+        }
+    }
+
+    pub(super) fn record(&mut self, results: Vec<(Slot, FetchedData)>) {
+        for (slot, result) in results {
+            self.entries[slot as usize].result = result;
+            self.mark_changed(slot);
+        }
+    }
+
+    /// Trims the results to the response's limit. Each core applied the limits separately, so together they
+    /// may have read too much, and only one batch may exceed its partition's limit.
+    pub(super) fn trim_to(&mut self, bytes_max: usize) {
+        self.sort_changed();
+        let (mut remaining, mut has_records) = (bytes_max, false);
+        for &slot in &self.changed {
+            let CachedPartition { result, requested, .. } = &mut self.entries[slot as usize];
+            let limit = remaining.min(usize::try_from(requested.max_bytes).unwrap_or(0));
+            if result.bytes > limit && has_records {
+                result.bytes = truncate_to_batches(&mut result.parts, limit);
+                result.is_limited = limit > 0 || remaining == 0;
+            }
+            has_records |= result.bytes > 0;
+            remaining = remaining.saturating_sub(result.bytes);
+        }
+    }
+
+    /// Whether the fetch can complete. Kafka: a client that reads old records does not wait, whatever its
+    /// `min_bytes`.
+    pub(super) fn has_enough(&self, bytes_min: usize) -> bool {
+        self.is_empty()
+            || self.bytes() >= bytes_min
+            || self.changed().any(|it| it.result.is_limited || it.result.is_urgent())
+    }
+
+    /// The record bytes that the current fetch has found.
+    pub(crate) fn bytes(&self) -> usize {
+        self.changed().map(|entry| entry.result.bytes).sum()
+    }
+
+    /// The record bytes that the current fetch has found, by partition.
+    pub(crate) fn bytes_by_partition(&self) -> impl Iterator<Item = (PartitionId, usize)> {
+        self.changed().filter_map(|entry| Some((entry.read?.id, entry.result.bytes)))
+    }
+
+    fn changed(&self) -> impl Iterator<Item = &CachedPartition> {
+        self.changed.iter().map(|slot| &self.entries[*slot as usize])
+    }
+
+    /// Marks the response to a full request as the start of a session. Kafka: this does not change the
+    /// serving order.
+    pub(crate) fn start_session(&mut self) {
+        for &slot in &self.response {
+            self.entries[slot as usize].mark_sent();
+        }
+    }
+
+    /// Selects the partitions of an incremental response. Those that get records move to the back of the
+    /// serving order.
+    pub(crate) fn select_incremental(&mut self) {
+        self.sort_changed();
+        self.response.clear();
+        for index in 0..self.changed.len() {
+            let slot = self.changed[index];
+            let entry = &mut self.entries[slot as usize];
+            let has_records = entry.has_records();
+            if entry.mark_sent() {
+                self.response.push(slot);
+            }
+            if has_records {
+                self.move_to_back(slot);
+            }
+        }
+    }
+
+    /// The partitions of the response, in order.
+    pub(crate) fn response_keys(&self) -> impl Iterator<Item = &PartitionKey> {
+        self.response.iter().map(|slot| &self.entries[*slot as usize].key)
+    }
+
+    /// Returns one partition of the response with its result, whose records the caller may take.
+    pub(crate) fn response_at(&mut self, index: usize) -> (&PartitionKey, &mut FetchedData) {
+        let entry = &mut self.entries[self.response[index] as usize];
+        (&entry.key, &mut entry.result)
+    }
+
+    /// Ends a fetch and drops its records. Unless the results `were_sent`, they also count for the next
+    /// fetch.
+    pub(crate) fn end_fetch(&mut self, were_sent: bool) {
+        self.changed.retain(|slot| {
+            let entry = &mut self.entries[*slot as usize];
+            (entry.result.parts, entry.result.bytes, entry.result.is_limited) = (Vec::new(), 0, false);
+            entry.is_changed = !were_sent || entry.read.is_none();
+            entry.is_changed
+        });
+    }
+}
+
+impl CachedPartition {
+    fn to_read(&self, route: Route, mode: FetchMode, is_rejected: bool) -> PartitionRead {
+        let FetchPartition { fetch_offset: offset, last_fetched_epoch, log_start_offset, .. } =
+            self.requested;
+        let fetched =
+            |(replica_id, broker_epoch)| FollowerFetch { replica_id, broker_epoch, offset, log_start_offset };
+        let request = PartitionFetch {
+            offset,
+            leader_epoch: self.requested.current_leader_epoch.max(-1),
+            last_fetched_epoch,
+            follower: mode.follower.map(fetched),
+            is_throttled: false,
+            committed: mode.read_committed,
+            nearer_replica: route.preferred_replica,
+        };
+        PartitionRead {
+            id: route.id,
+            request,
+            bytes_max: usize::try_from(self.requested.max_bytes).ok().filter(|_| !is_rejected),
+        }
+    }
+
+    fn set_read(&mut self, slot: Slot, read: Result<PartitionRead, Rejection>, links: &mut Links) {
+        links.replace(slot, self.read, read.ok(), self.order);
+        self.read = read.ok();
+        match read {
+            Ok(_) => {}
+            Err(Rejection::Hidden(error)) => {
+                self.result = FetchedData { aborted: Some(Vec::new()), ..FetchedData::from_error(error) }
+            }
+            Err(Rejection::NotLeader) => {
+                self.result = FetchedData::from_error(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+            }
+        }
+    }
+
+    fn has_records(&self) -> bool {
+        self.result.bytes > 0 || self.result.preferred_replica >= 0
+    }
+
+    /// Returns whether an incremental response must include this partition, and marks its state as sent.
+    fn mark_sent(&mut self) -> bool {
+        let (current, error) =
+            ([self.result.high_watermark, self.result.log_start_offset], self.result.error);
+        let must_include = self.result.bytes > 0 || self.result.is_urgent() || self.last_sent != current;
+        // An error is repeated until it clears, and then the recovery is reported too.
+        self.last_sent = if error.is_err() { NOTHING_SENT } else { current };
+        if error == ErrorCode::UNKNOWN_TOPIC_ID && self.was_known {
+            // Kafka: within a session, the topic's name is still known.
+            self.result.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        }
+        self.was_known |= error != ErrorCode::UNKNOWN_TOPIC_ID;
+        must_include
+    }
+}
+
+#[cfg(test)]
+mod tests;

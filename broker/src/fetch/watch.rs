@@ -1,0 +1,210 @@
+//! A watch holds a fetcher's partitions on the core that owns them. One task serves its commands, and visits
+//! only the partitions that a command or a notification names and those that are still pending.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+
+use foldhash::fast::FixedState;
+use protocol::error_code::ErrorCode;
+use reactor::host;
+
+use super::messages::{
+    Changes, Command, FetcherId, PartitionRead, Queue, ReadCommand, Report, ReportKind, Slot,
+};
+use super::read_pass::{CONCURRENT_READS_MAX, ReadPass};
+use super::{FetchService, send_report};
+use crate::partition::read::{FetchedData, PartitionFetch};
+use crate::partition::subscribers::{ReadyList, Subscription};
+use crate::replication::throttles::ThrottleSide;
+use crate::timeout::now_ms;
+
+struct Watch {
+    service: Rc<FetchService>,
+    id: FetcherId,
+    watched: HashMap<Slot, WatchedPartition, FixedState>,
+    ready: Rc<ReadyList>,
+    /// The slots to visit, with their positions in the serving order.
+    pending: Vec<(u64, Slot)>,
+    /// Scratch space for the slots that were named since the last visit.
+    named: Vec<Slot>,
+    /// The last read command, without its changes.
+    command: ReadCommand,
+    is_armed: bool,
+}
+
+struct WatchedPartition {
+    read: PartitionRead,
+    order: u64,
+    /// `None` before the first visit, and while the partition is not served here.
+    subscription: Option<Subscription>,
+}
+
+/// Runs until [`Command::Close`]. The first command is a [`Command::Read`].
+pub(super) async fn run(service: Rc<FetchService>, id: FetcherId, commands: Rc<Queue<Command>>) {
+    let command =
+        ReadCommand { sequence: 0, reply_to: 0, changes: Changes::default(), bytes_max: 0, expires_ns: 0 };
+    let (watched, ready, pending, named) = Default::default();
+    let mut watch = Watch { service, id, watched, ready, pending, named, command, is_armed: false };
+    loop {
+        let next = poll_fn(|context| match commands.poll_pop(context) {
+            Poll::Pending if watch.is_armed => watch.ready.poll_ready(context).map(|()| None),
+            command => command.map(Some),
+        });
+        match next.await {
+            Some(Command::Read(command)) => watch.reply(command).await,
+            Some(Command::Arm { sequence }) => watch.is_armed |= sequence == watch.command.sequence,
+            Some(Command::Close) => return,
+            None => watch.push().await,
+        }
+    }
+}
+
+impl Watch {
+    async fn reply(&mut self, mut command: ReadCommand) {
+        self.apply(std::mem::take(&mut command.changes));
+        // Order: after the changes, because this fetch proves nothing about a position that it replaces.
+        self.ready.fetched_ms.set(now_ms());
+        self.command = command;
+        let (fetched, spent_ns) = self.visit().await;
+        let mut results = fetched.iter();
+        self.pending.retain(|(_, slot)| {
+            let (_, fetched) = results.next().expect("one result per pending partition");
+            !self.watched[slot].settle(fetched)
+        });
+        self.is_armed = self.pending.is_empty();
+        self.report(ReportKind::Reply { is_idle: self.is_armed }, Some(fetched), spent_ns);
+    }
+
+    /// Pushes a report. Its partitions stay pending until the next reply, because a push is discarded if its
+    /// fetch has ended.
+    async fn push(&mut self) {
+        self.is_armed = false;
+        let read_at_ns = host().now_ns();
+        if read_at_ns > self.command.expires_ns {
+            return self.report(ReportKind::Push { read_at_ns }, None, 0);
+        }
+        let (fetched, spent_ns) = self.visit().await;
+        self.report(ReportKind::Push { read_at_ns }, Some(fetched), spent_ns);
+    }
+
+    fn report(&self, kind: ReportKind, fetched: Option<Vec<(Slot, FetchedData)>>, spent_ns: u64) {
+        let report = Report {
+            core: self.service.context.core,
+            sequence: self.command.sequence,
+            kind,
+            results: fetched,
+            spent_ns,
+        };
+        send_report(&self.service, self.command.reply_to, self.id, report);
+    }
+
+    fn apply(&mut self, changes: Changes) {
+        for (slot, order) in changes.orders {
+            self.watched.entry(slot).and_modify(|watched| watched.order = order);
+        }
+        for (slot, change) in changes.reads {
+            let Some((read, order)) = change else {
+                self.watched.remove(&slot);
+                continue;
+            };
+            let watched =
+                self.watched.entry(slot).or_insert(WatchedPartition { read, order, subscription: None });
+            if watched.read.request.follower.is_some() != read.request.follower.is_some() {
+                watched.subscription = None;
+            }
+            watched.subscription.iter().for_each(Subscription::arm);
+            (watched.read, watched.order) = (read, order);
+            self.named.push(slot);
+        }
+    }
+
+    /// Reads the pending and ready partitions. Also returns the CPU time used, if quotas need it.
+    async fn visit(&mut self) -> (Vec<(Slot, FetchedData)>, u64) {
+        self.ready.drain_into(&mut self.named);
+        self.named.extend(self.pending.drain(..).map(|(_, slot)| slot));
+        let positioned = |slot| Some((self.watched.get(&slot)?.order, slot));
+        self.pending.extend(self.named.drain(..).filter_map(positioned));
+        self.pending.sort_unstable();
+        self.pending.dedup();
+        self.service.context.metrics.fetch_partition_visits.add(self.pending.len() as u64);
+        let (is_timed, spent_ns) = (self.service.context.mailbox.is_timed(), Cell::new(0));
+        let now_ns = || if is_timed { host().now_ns() } else { 0 };
+        let mut reading = pin!(self.read_pending());
+        let timed = poll_fn(|context| {
+            let started_ns = now_ns();
+            let polled = reading.as_mut().poll(context);
+            spent_ns.set(spent_ns.get() + now_ns() - started_ns);
+            polled
+        });
+        (timed.await, spent_ns.get())
+    }
+
+    async fn read_pending(&mut self) -> Vec<(Slot, FetchedData)> {
+        let fetched = self.read(CONCURRENT_READS_MAX).await;
+        if fetched.iter().any(|(_, it)| it.bytes > 0) || !fetched.iter().any(|(_, it)| it.is_limited) {
+            return fetched;
+        }
+        // The partitions in front turned out to be empty, so read again serially to let an oversized batch
+        // behind them go first.
+        self.read(1).await
+    }
+
+    async fn read(&mut self, concurrency: usize) -> Vec<(Slot, FetchedData)> {
+        let mut pass = ReadPass::new(self.command.bytes_max, self.pending.len());
+        for &(_, slot) in &self.pending {
+            pass.until_fewer_than(concurrency).await;
+            let watched = self.watched.get_mut(&slot).expect("pending partitions are watched");
+            let PartitionRead { id, request, bytes_max } = watched.read;
+            let is_throttled = request.follower.is_some_and(|it| {
+                self.service.throttles.is_throttled(ThrottleSide::Leader, id, it.replica_id)
+            });
+            match watched.subscribe(&self.service, &self.ready, slot) {
+                Ok(subscription) => {
+                    pass.read(slot, subscription, PartitionFetch { is_throttled, ..request }, bytes_max).await
+                }
+                Err(error) => pass.reject(slot, error),
+            }
+        }
+        pass.finish().await
+    }
+}
+
+impl WatchedPartition {
+    /// Subscribes to the partition if necessary. It may have been removed or replaced since the last visit.
+    fn subscribe(
+        &mut self,
+        service: &FetchService,
+        ready: &Rc<ReadyList>,
+        slot: Slot,
+    ) -> Result<&Subscription, ErrorCode> {
+        let current = self.subscription.take();
+        let partition = service.partitions.get(self.read.id)?;
+        let current = current.filter(|it| Rc::ptr_eq(it.partition(), &partition));
+        let is_follower = self.read.request.follower.is_some();
+        Ok(self.subscription.insert(current.unwrap_or_else(|| partition.subscribe(ready, slot, is_follower))))
+    }
+
+    /// Whether the result stays the same until the next notification, so that fetches can skip the partition.
+    fn settle(&self, fetched: &FetchedData) -> bool {
+        let (request, Some(subscription)) = (&self.read.request, &self.subscription) else { return false };
+        // Stay pending if there is a preferred replica, which can become eligible without a notification.
+        if fetched.bytes > 0
+            || fetched.is_urgent()
+            || request.offset < fetched.end_for(request)
+            || request.nearer_replica >= 0
+        {
+            return false;
+        }
+        let Some(follower_fetch) = request.follower else { return true };
+        // Each fetch of a follower outside the ISR is an attempt to join it.
+        let is_in_isr = subscription.partition().is_settled_in_isr(follower_fetch.replica_id);
+        if is_in_isr {
+            subscription.set_caught_up(follower_fetch);
+        }
+        is_in_isr
+    }
+}

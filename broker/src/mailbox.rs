@@ -1,0 +1,218 @@
+//! Messages between cores. Each core registers its components by type, and a message is addressed to one of
+//! them: `mailbox.on(core, |maintenance: &Rc<Maintenance>| ...)`.
+//!
+//! The synchronous part of the work runs on the target core in the order sent, per pair of cores. Its future
+//! completes there, and the result comes back as another message.
+
+use std::any::{Any, TypeId};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use foldhash::HashMap;
+use reactor::{Job, host};
+use storage::disk::{Class, LocalFuture};
+
+use crate::metrics::Metrics;
+use crate::promise::{Promise, Promised, promise};
+
+mod scatter;
+pub(crate) mod timed;
+
+use timed::timed;
+
+/// The work's result, and the nanoseconds that the other core spent on it if quotas are set.
+type WorkResult = (Box<dyn Any + Send>, u64);
+
+/// One core's components, by type. There are few, so a linear search is the fastest lookup.
+#[derive(Default)]
+pub(crate) struct Components(Vec<(TypeId, Rc<dyn Any>)>);
+
+thread_local! {
+    static COMPONENTS: RefCell<Components> = const { RefCell::new(Components(Vec::new())) };
+}
+
+/// Makes `component` the recipient of this core's messages for its type. Called when the core starts.
+pub(crate) fn register<T: 'static>(component: &Rc<T>) {
+    COMPONENTS.with_borrow_mut(|all| all.0.push((TypeId::of::<T>(), component.clone())));
+}
+
+/// Returns the current core's component of this type, for work that arrives from another thread.
+///
+/// # Panics
+/// If no such component is registered.
+pub(crate) fn local<T: 'static>() -> Rc<T> {
+    let found = COMPONENTS.with_borrow(|all| {
+        all.0.iter().find(|(type_id, _)| *type_id == TypeId::of::<T>()).map(|(_, it)| it.clone())
+    });
+    found.and_then(|it| it.downcast().ok()).expect("components are registered when the core starts")
+}
+
+/// Swaps the thread's components, for the simulator, which runs all cores on one thread.
+pub(crate) fn swap_components(other: &mut Components) {
+    COMPONENTS.with_borrow_mut(|all| std::mem::swap(all, other));
+}
+
+/// Sends one core's messages and receives their results.
+pub(crate) struct Mailbox {
+    core: usize,
+    cores: usize,
+    metrics: Rc<Metrics>,
+    next_id: Cell<u64>,
+    /// The results that this core is waiting for, by the id sent with the work.
+    waiting: RefCell<HashMap<u64, Promise<WorkResult>>>,
+    cores_used: Cell<CoresUsed>,
+    is_timed: Cell<bool>,
+    spent_ns: Cell<u64>,
+}
+
+/// Which cores were given work since the last [`Mailbox::take_cores_used`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum CoresUsed {
+    #[default]
+    Unused,
+    /// Exactly one other core, which was asleep.
+    Woken(usize),
+    /// This core, a core that was awake, or several cores.
+    Mixed,
+}
+
+impl CoresUsed {
+    fn and(self, core: usize, woken: bool) -> Self {
+        match self {
+            Self::Unused if woken => Self::Woken(core),
+            Self::Woken(before) if before == core => self,
+            _ => Self::Mixed,
+        }
+    }
+}
+
+impl Mailbox {
+    pub(crate) fn new(core: usize, cores: usize, metrics: Rc<Metrics>) -> Self {
+        let (next_id, waiting, cores_used, is_timed, spent_ns) = Default::default();
+        Self { core, cores, metrics, next_id, waiting, cores_used, is_timed, spent_ns }
+    }
+
+    /// Whether other cores measure the time that they spend on this core's work, for request quotas.
+    pub(crate) fn is_timed(&self) -> bool {
+        self.is_timed.get()
+    }
+
+    pub(crate) fn set_timed(&self, is_timed: bool) {
+        self.is_timed.set(is_timed);
+    }
+
+    fn expect_result(&self) -> (u64, Promised<WorkResult>) {
+        let id = self.next_id.get();
+        self.next_id.set(id + 1);
+        let (promise, promised) = promise();
+        self.waiting.borrow_mut().insert(id, promise);
+        (id, promised)
+    }
+
+    pub(crate) fn take_cores_used(&self) -> CoresUsed {
+        self.cores_used.take()
+    }
+
+    /// Records that the request being handled has work on this core.
+    pub(crate) fn record_local_work(&self) {
+        self.cores_used.set(CoresUsed::Mixed);
+    }
+
+    pub(crate) fn add_spent_ns(&self, spent_ns: u64) {
+        self.spent_ns.set(self.spent_ns.get() + spent_ns);
+    }
+
+    /// Returns and resets the time that other cores have spent on work that this core waited for.
+    pub(crate) fn take_spent_ns(&self) -> u64 {
+        self.spent_ns.take()
+    }
+
+    fn deliver(&self, id: u64, result: WorkResult) {
+        let promise = self.waiting.borrow_mut().remove(&id);
+        promise.expect("each result is awaited exactly once").fulfil(result);
+    }
+
+    /// Runs `work` on the component `T` of `core`, and resolves to its result. On the current core the work
+    /// starts at once.
+    pub(crate) fn on<T, R, F>(&self, core: usize, work: F) -> LocalFuture<'static, R>
+    where
+        T: 'static,
+        R: Send + 'static,
+        F: FnOnce(&Rc<T>) -> LocalFuture<'static, R> + Send + 'static,
+    {
+        if core == self.core {
+            self.record_local_work();
+            return work(&local());
+        }
+        let (id, promised) = self.expect_result();
+        let from = self.core;
+        let is_timed = self.is_timed();
+        self.post(
+            core,
+            Box::new(move || {
+                let started_ns = if is_timed { host().now_ns() } else { 0 };
+                let running = work(&local());
+                let spent_ns = Cell::new(if is_timed { host().now_ns() - started_ns } else { 0 });
+                host().spawn(
+                    Class::Append,
+                    Box::pin(async move {
+                        let output = if is_timed {
+                            timed(running, |time_ns| spent_ns.set(spent_ns.get() + time_ns)).await
+                        } else {
+                            running.await
+                        };
+                        let result: WorkResult = (Box::new(output), spent_ns.get());
+                        host().send(from, Box::new(move || local::<Self>().deliver(id, result)));
+                    }),
+                );
+            }),
+        );
+        Box::pin(async move {
+            let (output, spent_ns) = promised.await;
+            if spent_ns > 0 {
+                local::<Self>().add_spent_ns(spent_ns);
+            }
+            *output.downcast::<R>().expect("the result has the work's return type")
+        })
+    }
+
+    /// Sends a job to another core and counts the hop.
+    pub(crate) fn post(&self, core: usize, job: Job) {
+        self.metrics.hops.add(1);
+        let woken = host().send(core, job);
+        self.cores_used.set(self.cores_used.get().and(core, woken));
+    }
+
+    /// Runs `work` on the component `T` of every core and waits for all results.
+    pub(crate) async fn on_every_core<T, R, F>(&self, work: F) -> Vec<R>
+    where
+        T: 'static,
+        R: Send + 'static,
+        F: Fn(&Rc<T>) -> LocalFuture<'static, R> + Clone + Send + 'static,
+    {
+        let running: Vec<_> = (0..self.cores).map(|core| self.on(core, work.clone())).collect();
+        let mut results = Vec::with_capacity(running.len());
+        for result in running {
+            results.push(result.await);
+        }
+        results
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn single_woken_core_is_distinguished_from_other_cases() {
+        assert_eq!(CoresUsed::Unused.and(1, true), CoresUsed::Woken(1));
+        assert_eq!(
+            CoresUsed::Woken(1).and(1, false),
+            CoresUsed::Woken(1),
+            "more work for a core that was just woken"
+        );
+        assert_eq!(CoresUsed::Woken(1).and(2, true), CoresUsed::Mixed);
+        assert_eq!(CoresUsed::Unused.and(1, false), CoresUsed::Mixed, "the core was already awake");
+        assert_eq!(CoresUsed::Mixed.and(1, true), CoresUsed::Mixed);
+    }
+}

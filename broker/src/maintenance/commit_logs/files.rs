@@ -1,0 +1,97 @@
+//! The commit log files that earlier runs left in one log directory.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+
+use storage::Error;
+use storage::commit_log::{Frame, LeftoverCommitLog, parse_file_name};
+use storage::disk::Disk;
+
+use crate::placement::PartitionId;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LeftoverFiles {
+    /// The files' numbers and names, oldest first.
+    pub(crate) names: Vec<(u64, String)>,
+    /// A number higher than that of every existing file.
+    pub(crate) next_number: u64,
+}
+
+/// The frames of one partition in one file, in the order in which they were written.
+pub(crate) struct PartitionFrames {
+    pub(crate) id: PartitionId,
+    /// The index of the file's log directory.
+    pub(crate) dir: usize,
+    /// The file's number; later files have higher numbers.
+    pub(crate) number: u64,
+    pub(crate) frames: Vec<Frame>,
+}
+
+impl LeftoverFiles {
+    pub(crate) async fn list(disk: &dyn Disk) -> Result<Self, Error> {
+        let mut files = Self::default();
+        for entry in disk.list("").await.map_err(|error| Error::io("", error))? {
+            if let Some((_, number)) = parse_file_name(&entry.name) {
+                files.next_number = files.next_number.max(number.saturating_add(1));
+                // A partition directory created by Apache Kafka may have such a name.
+                if !entry.is_dir {
+                    files.names.push((number, entry.name));
+                }
+            }
+        }
+        files.names.sort();
+        Ok(files)
+    }
+
+    /// Removes the files durably. Those that are gone already are skipped.
+    pub(crate) async fn remove(&self, disk: &dyn Disk) -> Result<(), Error> {
+        // Order: oldest first. A later file may record that batches of an earlier one were truncated.
+        for run in self.names.chunk_by(|a, b| a.0 == b.0) {
+            for (_, name) in run {
+                match disk.remove(name).await {
+                    Err(error) if error.kind() != ErrorKind::NotFound => return Err(Error::io(name, error)),
+                    _ => {}
+                }
+            }
+            disk.sync_dir("").await.map_err(|error| Error::io("", error))?;
+        }
+        Ok(())
+    }
+}
+
+impl PartitionFrames {
+    /// Reads one file of [`LeftoverFiles::names`] and groups its frames by partition.
+    pub(crate) async fn read(disk: &dyn Disk, dir: usize, file: &(u64, String)) -> Result<Vec<Self>, Error> {
+        let (number, name) = (file.0, &file.1);
+        let mut grouped: BTreeMap<PartitionId, Vec<Frame>> = BTreeMap::new();
+        for frame in LeftoverCommitLog::read(disk, name).await?.frames {
+            let id = PartitionId { topic: frame.topic_id, index: frame.partition };
+            grouped.entry(id).or_default().push(frame);
+        }
+        Ok(grouped.into_iter().map(|(id, frames)| Self { id, dir, number, frames }).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::disk::memory::{Executor, MemoryDisk};
+
+    use super::*;
+
+    #[test]
+    fn files_are_ordered_by_run_and_only_the_listed_ones_are_removed() {
+        let disk = MemoryDisk::new(1);
+        for name in ["millstream-commit-0-10", "millstream-commit-0-9", "millstream-commit-1-9"] {
+            disk.put(name, b"");
+        }
+        Executor::new(1).block_on(async move {
+            let files = LeftoverFiles::list(&disk).await.unwrap();
+            assert_eq!(files.names.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [9, 9, 10]);
+            assert_eq!(files.next_number, 11);
+            disk.put("millstream-commit-1-11", b"");
+            files.remove(&disk).await.unwrap();
+            files.remove(&disk).await.unwrap();
+            assert_eq!(disk.paths(), ["millstream-commit-1-11"]);
+        });
+    }
+}

@@ -1,0 +1,150 @@
+//! Retention: every `log.retention.check.interval.ms`, each log of this core is checked against its topic's
+//! limits.
+//!
+//! A log that is not open is evaluated from its catalogue entry, and opened only if segments must be deleted.
+//! The retention rules are in `storage::retention`.
+
+use std::ops::Bound;
+use std::rc::Rc;
+use std::time::Duration;
+
+use protocol::ids::Uuid;
+use reactor::host;
+use storage::catalogue::Entry;
+use storage::data_dir::list_partitions;
+use storage::disk::Class;
+use storage::log::SegmentInfo;
+use storage::retention::deletable_segments;
+
+use super::Maintenance;
+use crate::partition::log_dir::LogDir;
+use crate::placement::PartitionId;
+
+/// How many logs are evaluated before yielding to other tasks.
+const LOGS_PER_STEP: usize = 16;
+
+pub(super) fn start(maintenance: &Rc<Maintenance>) {
+    let maintenance = maintenance.clone();
+    host().spawn(
+        Class::Background,
+        Box::pin(async move {
+            host().sleep(Duration::from_millis(maintenance.context.config.log_initial_task_delay_ms)).await;
+            for log_dir in
+                maintenance.partitions.log_dirs.iter().filter(|log_dir| !log_dir.is_catalogue_complete.get())
+            {
+                open_uncatalogued_logs(&maintenance, log_dir).await;
+            }
+            while !maintenance.context.is_closing() {
+                for log_dir in &maintenance.partitions.log_dirs {
+                    apply_retention(&maintenance, log_dir).await;
+                }
+                check_replica_files(&maintenance).await;
+                host()
+                    .sleep(Duration::from_millis(maintenance.context.config.log_retention_check_interval_ms))
+                    .await;
+            }
+        }),
+    );
+}
+
+/// Applies retention to the logs of a log directory, in the order of their directory names.
+async fn apply_retention(maintenance: &Rc<Maintenance>, log_dir: &Rc<LogDir>) {
+    let mut directory = None;
+    loop {
+        let (overdue, last) = overdue_after(maintenance, log_dir, directory.as_deref());
+        for id in overdue {
+            let Ok(partition) = maintenance.partitions.get(id) else { continue };
+            partition.enforce_retention().await;
+        }
+        if last.is_none() || maintenance.context.is_closing() {
+            return;
+        }
+        directory = last;
+        host().breathe().await;
+    }
+}
+
+/// Checks that the files of open replicas still exist. Otherwise a replica whose files were removed would
+/// stay in the ISR until it is read.
+async fn check_replica_files(maintenance: &Maintenance) {
+    let replicas: Vec<_> =
+        maintenance.partitions.created().values().filter(|it| !it.is_sole_replica()).cloned().collect();
+    for partition in replicas.iter().take_while(|_| !maintenance.context.is_closing()) {
+        if let Some(log) = partition.log().filter(|_| !partition.is_awaiting_repair.get())
+            && let Err(error) = log.check_files().await
+        {
+            partition.handle_read_error(&log, &error).await;
+        }
+        host().breathe().await;
+    }
+}
+
+/// Evaluates the next few logs after the given directory name. Returns those with segments to delete, and the
+/// last name checked.
+fn overdue_after(
+    maintenance: &Maintenance,
+    log_dir: &LogDir,
+    directory: Option<&str>,
+) -> (Vec<PartitionId>, Option<String>) {
+    let known = log_dir.entries.borrow();
+    let from = directory.map_or(Bound::Unbounded, Bound::Excluded);
+    let (mut overdue, mut last) = (Vec::new(), None);
+    for (directory, entry) in known.range::<str, _>((from, Bound::Unbounded)).take(LOGS_PER_STEP) {
+        let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+        if is_overdue(maintenance, id, entry) {
+            overdue.push(id);
+        }
+        last = Some(directory);
+    }
+    (overdue, last.cloned())
+}
+
+fn is_overdue(maintenance: &Maintenance, id: PartitionId, entry: &Entry) -> bool {
+    let Some(settings) = maintenance.partitions.topic_settings(id.topic) else { return false };
+    let open = maintenance.partitions.created().get(&id).and_then(|it| Some((it.log()?, it.clone())));
+    let (segments, start_offset, high_watermark) = match open {
+        Some((log, partition)) => (log.segments(), log.start_offset(), partition.high_watermark(&log)),
+        None => {
+            let segments: Vec<SegmentInfo> = entry.segment_infos().collect();
+            (segments, entry.log_start_offset, entry.recovery.offset)
+        }
+    };
+    deletable_segments(
+        &segments,
+        start_offset,
+        high_watermark,
+        &settings.retention_limits(),
+        host().wall_ms(),
+    )
+    .segments
+        > 0
+}
+
+/// Opens the logs that are in no catalogue, which can happen after an unclean shutdown. Opening adds them to
+/// the catalogue.
+pub(super) async fn open_uncatalogued_logs(maintenance: &Rc<Maintenance>, log_dir: &Rc<LogDir>) {
+    let directories = match list_partitions(&*log_dir.disk).await {
+        Ok(listing) => listing.partitions,
+        Err(error) => {
+            return tracing::warn!(%error, "failed to list the data directory; logs missing from its catalogue are not opened");
+        }
+    };
+    for (name, directory) in directories {
+        if log_dir.entries.borrow().contains_key(&name) {
+            continue;
+        }
+        let Ok(id) = maintenance.context.partition_id(&directory.topic, directory.partition) else {
+            continue;
+        };
+        if maintenance.context.owner(id) != maintenance.context.core {
+            continue;
+        }
+        if let Ok(partition) = maintenance.partitions.get(id)
+            && partition.is_stored_in(log_dir)
+        {
+            // A failure to open has already been logged.
+            let _ = partition.opened().await;
+            host().breathe().await;
+        }
+    }
+}

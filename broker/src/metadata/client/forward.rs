@@ -1,0 +1,244 @@
+//! Forwards client requests that only the controller can handle, unchanged in an Envelope request, and
+//! returns the controller's response unchanged.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use cluster::access::Principal;
+use cluster::controller::{AlterConfigs, ApiError, Outcomes};
+use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
+use protocol::frame::{LENGTH_BYTES, RequestHead, decode_response_head};
+use protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    DefaultPrincipalData, EnvelopeRequest, IncrementalAlterConfigsRequest, Message,
+};
+use protocol::primitives::Reader;
+use reactor::host;
+use storage::disk::LocalFuture;
+
+use crate::metadata::ControllerClient;
+use crate::promise::spawn_task;
+use crate::timeout::with_timeout;
+
+/// How long a client waits for a response with Kafka's defaults.
+pub(crate) const FORWARD_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+/// A working controller gets this long even if the client allows less or has disconnected, because some
+/// clients do not wait for the response.
+const FORWARD_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// How often a waiting request checks that its client is still connected.
+const CLIENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// APIs that only cluster members serve; a single node has no quorum to change.
+pub(crate) const CLUSTER_ONLY_APIS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
+
+/// Whether a cluster member forwards this API to the controller.
+pub(crate) fn is_forwarded(key: ApiKey) -> bool {
+    match key {
+        ApiKey::CreateTopics
+        | ApiKey::DeleteTopics
+        | ApiKey::CreatePartitions
+        | ApiKey::ElectLeaders
+        | ApiKey::AlterPartitionReassignments
+        | ApiKey::ListPartitionReassignments
+        | ApiKey::AlterClientQuotas
+        | ApiKey::AlterUserScramCredentials
+        | ApiKey::CreateAcls
+        | ApiKey::DeleteAcls
+        | ApiKey::CreateDelegationToken
+        | ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::UpdateFeatures
+        | ApiKey::UnregisterBroker
+        | ApiKey::UnregisterController
+        | ApiKey::DescribeQuorum => true,
+        other => CLUSTER_ONLY_APIS.contains(&other),
+    }
+}
+
+/// The client whose request is forwarded. The controller authorizes the request under this identity.
+pub(crate) struct ForwardedClient {
+    pub(crate) address: IpAddr,
+    pub(crate) principal: Arc<Principal>,
+    /// The client authenticated with a delegation token.
+    pub(crate) by_token: bool,
+}
+
+impl ControllerClient {
+    /// Forwards a client's request, header included, to the controller; the response has the same form. The
+    /// request is canceled when the timeout expires or the client disconnects. Callable on any core.
+    pub(crate) fn forward(
+        self: &Rc<Self>,
+        api: ApiKey,
+        request: Bytes,
+        caller: &ForwardedClient,
+        is_disconnected: impl Fn() -> bool + 'static,
+        timeout: Duration,
+    ) -> LocalFuture<'static, Result<Bytes, ErrorCode>> {
+        let ticket = host().random();
+        let mut response = self.enqueue(ticket, api, envelope(request, caller), timeout);
+        let client = self.clone();
+        // Spawn a separate task, because the connection polls only its oldest reply and drops all replies
+        // when it closes.
+        Box::pin(spawn_task(async move {
+            let mut interval = FORWARD_TIMEOUT_MIN;
+            loop {
+                if let Some(response) = with_timeout(interval, &mut response).await {
+                    return response;
+                }
+                if is_disconnected() {
+                    client.cancel_forwarded(ticket).await;
+                    return response.await;
+                }
+                interval = CLIENT_CHECK_INTERVAL;
+            }
+        }))
+    }
+
+    /// Has the controller create topics under the caller's principal. The caller does not wait for the
+    /// result, so it may disconnect.
+    pub(crate) fn forward_creation(
+        self: &Rc<Self>,
+        request: &CreateTopicsRequest,
+        caller: &ForwardedClient,
+        client_id: &[u8],
+    ) -> LocalFuture<'static, Result<CreateTopicsResponse, ErrorCode>> {
+        let (api, version) = (ApiKey::CreateTopics, CREATE_TOPICS_VERSION);
+        // The controller's quotas depend on the client id.
+        let Some(frame) = encode_request(api, version, String::from_utf8_lossy(client_id), request) else {
+            return Box::pin(ready(Err(ErrorCode::INVALID_REQUEST)));
+        };
+        let timeout = Duration::from_millis(request.timeout_ms.unsigned_abs().into());
+        let response = self.enqueue(host().random(), api, envelope(frame, caller), timeout);
+        Box::pin(async move { decode_response(api, version, &response.await?) })
+    }
+
+    /// Has the controller alter configs under the caller's principal. The resources must be distinct; the
+    /// outcomes are in their order.
+    pub(crate) fn forward_configs(
+        self: &Rc<Self>,
+        command: AlterConfigs,
+        caller: &ForwardedClient,
+        is_disconnected: impl Fn() -> bool + 'static,
+    ) -> LocalFuture<'static, Outcomes> {
+        let resources: Vec<(i8, String)> =
+            command.resources.iter().map(|it| (it.kind, it.name.clone())).collect();
+        let (api, request) = match command.resources.first().map(|it| it.replaces_all) {
+            None => return Box::pin(ready(Vec::new())),
+            Some(true) => {
+                let (api, request) = (ApiKey::AlterConfigs, AlterConfigsRequest::from(command));
+                (api, encode_request(api, ALTER_CONFIGS_VERSION, Cow::from(""), &request))
+            }
+            Some(false) => {
+                let (api, request) =
+                    (ApiKey::IncrementalAlterConfigs, IncrementalAlterConfigsRequest::from(command));
+                (api, encode_request(api, INCREMENTAL_VERSION, Cow::from(""), &request))
+            }
+        };
+        let rejected = |code| Err(ApiError { code, message: None });
+        let Some(request) = request else {
+            return Box::pin(ready(vec![rejected(ErrorCode::INVALID_REQUEST); resources.len()]));
+        };
+        let response = self.forward(api, request, caller, is_disconnected, FORWARD_TIMEOUT_MAX);
+        Box::pin(async move {
+            let mut outcomes = match response.await.and_then(|response| parse_config_outcomes(&response)) {
+                Ok(outcomes) => outcomes,
+                Err(code) => return vec![rejected(code); resources.len()],
+            };
+            let missing = || rejected(ErrorCode::UNKNOWN_SERVER_ERROR);
+            resources.iter().map(|resource| outcomes.remove(resource).unwrap_or_else(missing)).collect()
+        })
+    }
+
+    fn enqueue(
+        &self,
+        ticket: u64,
+        api: ApiKey,
+        envelope: EnvelopeRequest,
+        timeout: Duration,
+    ) -> LocalFuture<'static, Result<Bytes, ErrorCode>> {
+        let timeout = timeout.clamp(FORWARD_TIMEOUT_MIN, FORWARD_TIMEOUT_MAX);
+        let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+        self.context.mailbox.on(0, move |client: &Rc<Self>| {
+            let remote = client.remote.get().cloned();
+            Box::pin(async move {
+                let remote = remote.ok_or(ErrorCode::REQUEST_TIMED_OUT)?;
+                remote.forwarder.send(ticket, api, &envelope, deadline_ns).await
+            })
+        })
+    }
+
+    fn cancel_forwarded(&self, ticket: u64) -> LocalFuture<'static, ()> {
+        self.context.mailbox.on(0, move |client: &Rc<Self>| {
+            if let Some(remote) = client.remote.get() {
+                remote.forwarder.cancel(ticket);
+            }
+            Box::pin(ready(()))
+        })
+    }
+}
+
+/// Every controller that this broker can join supports these versions.
+const CREATE_TOPICS_VERSION: i16 = 7;
+/// The flexible versions of the two APIs, whose responses have the same form.
+const ALTER_CONFIGS_VERSION: i16 = 2;
+const INCREMENTAL_VERSION: i16 = 1;
+
+/// Encodes a request as a client would send it, without the length prefix.
+fn encode_request(
+    key: ApiKey,
+    version: i16,
+    client_id: Cow<'_, str>,
+    request: &impl Message,
+) -> Option<Bytes> {
+    let head = RequestHead { key, version, correlation_id: 0, client_id: Some(client_id) };
+    Some(head.frame(request).ok()?.slice(LENGTH_BYTES..))
+}
+
+fn decode_response<A: Message>(key: ApiKey, version: i16, response: &[u8]) -> Result<A, ErrorCode> {
+    let mut reader = Reader::new(response);
+    let body = decode_response_head(&mut reader, key, version).and_then(|_| A::decode(&mut reader, version));
+    body.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)
+}
+
+type ByResource = BTreeMap<(i8, String), Result<(), ApiError>>;
+
+fn parse_config_outcomes(response: &[u8]) -> Result<ByResource, ErrorCode> {
+    let response: AlterConfigsResponse =
+        decode_response(ApiKey::AlterConfigs, ALTER_CONFIGS_VERSION, response)?;
+    let outcomes = response.responses.into_iter().map(|it| {
+        let rejected = ApiError { code: ErrorCode(it.error_code), message: it.error_message };
+        ((it.resource_type, it.resource_name), if it.error_code == 0 { Ok(()) } else { Err(rejected) })
+    });
+    Ok(outcomes.collect())
+}
+
+fn envelope(request_data: Bytes, caller: &ForwardedClient) -> EnvelopeRequest {
+    let client_host_address = match caller.address {
+        IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+        IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+    };
+    let request_principal = Some(principal(caller));
+    EnvelopeRequest { request_data, request_principal, client_host_address }
+}
+
+/// Encodes the principal that the controller authorizes: a version, then the message. A name too long to
+/// encode matches no principal there.
+fn principal(caller: &ForwardedClient) -> Bytes {
+    const VERSION: i16 = 0;
+    let principal = DefaultPrincipalData {
+        r#type: caller.principal.kind.to_string(),
+        name: caller.principal.name.to_string(),
+        token_authenticated: caller.by_token,
+    };
+    let mut bytes = BytesMut::new();
+    bytes.put_i16(VERSION);
+    bytes.put_slice(&principal.to_bytes(VERSION).unwrap_or_default());
+    bytes.freeze()
+}

@@ -1,0 +1,286 @@
+//! The broker lifecycle in a cluster with remote controllers: registration, heartbeats, fencing and
+//! controlled shutdown. Runs on core 0.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+};
+use reactor::host;
+use storage::disk::Class;
+
+use super::ControllerError;
+use super::active::ControllerChannel;
+use super::observer::{Observer, advice};
+use crate::config::membership::Membership;
+use crate::log_limit::FailureStreak;
+use crate::promise::{Promise, promise};
+
+mod heartbeats;
+mod inherited;
+
+use heartbeats::HeartbeatHealth;
+
+/// This broker as a member of a cluster with remote controllers. Corresponds to Kafka's
+/// `BrokerLifecycleManager`.
+pub(crate) struct BrokerLifecycle {
+    node_id: i32,
+    config: Membership,
+    pub(super) observer: Rc<Observer>,
+    broker_epoch: Cell<i64>,
+    /// The state that the next heartbeat requests.
+    target: Cell<TargetState>,
+    /// The response to the last accepted heartbeat.
+    last_response: RefCell<BrokerHeartbeatResponse>,
+    health: HeartbeatHealth,
+    /// The ids of the failed log directories.
+    offline_dirs: RefCell<Vec<Uuid>>,
+    /// Wakes the heartbeat task before its next heartbeat is due.
+    heartbeat_waker: RefCell<Option<Promise<()>>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TargetState {
+    /// Stay fenced, and so lead nothing yet.
+    Fenced,
+    /// Become unfenced, only in order to be fenced again; see `inherited.rs`.
+    Resigning,
+    Serving,
+    /// Controlled shutdown: hand over all leaderships and get permission to stop.
+    ShutDown,
+}
+
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The short polling interval used, as in Kafka, while a starting broker catches up and during a controlled
+/// shutdown.
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// The backoff after a failure that an election does not fix.
+const SLOW_RETRY_BACKOFF: Duration = Duration::from_millis(500);
+
+impl BrokerLifecycle {
+    pub(crate) fn new(node_id: i32, config: Membership, observer: Rc<Observer>) -> Rc<Self> {
+        Rc::new(Self {
+            node_id,
+            config,
+            broker_epoch: Cell::new(-1),
+            target: Cell::new(TargetState::Fenced),
+            last_response: RefCell::new(BrokerHeartbeatResponse { is_fenced: true, ..Default::default() }),
+            health: HeartbeatHealth::default(),
+            offline_dirs: RefCell::default(),
+            heartbeat_waker: RefCell::default(),
+
+            observer,
+        })
+    }
+
+    /// Registers this broker and starts sending heartbeats. Returns the broker epoch.
+    pub(crate) async fn register(
+        self: &Rc<Self>,
+        request: BrokerRegistrationRequest,
+    ) -> Result<i64, ControllerError> {
+        let mut channel = self.new_channel();
+        let (started_ns, failures) = (host().now_ns(), FailureStreak::default());
+        let mut has_logged = false;
+        let broker_epoch = loop {
+            let result: Result<BrokerRegistrationResponse, _> = channel.send(&request, REQUEST_TIMEOUT).await;
+            let (error, cause) = match result {
+                Ok(response) if response.error_code == 0 => break response.broker_epoch,
+                Ok(response) => (ErrorCode(response.error_code), describe_error(response.error_code)),
+                Err(error) => (ErrorCode::NOT_CONTROLLER, error.to_string()),
+            };
+            let is_duplicate = error == ErrorCode::DUPLICATE_BROKER_REGISTRATION;
+            if !is_duplicate && !matches!(error, ErrorCode::NOT_CONTROLLER | ErrorCode::REQUEST_TIMED_OUT) {
+                return Err(ControllerError::Registration(cause));
+            }
+            let waited_ms = (host().now_ns() - started_ns) / 1_000_000;
+            if waited_ms >= self.config.registration_timeout_ms {
+                return Err(self.registration_timeout(&cause));
+            }
+            if !std::mem::replace(&mut has_logged, true) {
+                tracing::info!(why = cause, "broker is not registered yet; trying again");
+            }
+            // After a crash, the last run's session has to expire first.
+            let is_routine = is_duplicate && waited_ms < self.config.session_timeout_ms;
+            if !is_routine && failures.failed(host().now_ns()).is_some() {
+                tracing::warn!(cause, waited_ms, "failed to register with the controller; retrying");
+            }
+            host()
+                .sleep(if is_duplicate || failures.is_lasting() { SLOW_RETRY_BACKOFF } else { RETRY_BACKOFF })
+                .await;
+        };
+        self.broker_epoch.set(broker_epoch);
+        tracing::info!(broker_epoch, "registered with the cluster");
+        host().spawn(Class::Append, Box::pin(self.clone().run_heartbeats()));
+        Ok(broker_epoch)
+    }
+
+    /// Returns a channel to the active controller, which connects on first use.
+    pub(super) fn new_channel(&self) -> ControllerChannel {
+        ControllerChannel::new(self.observer.active().clone(), self.node_id.to_string())
+    }
+
+    /// The epoch that the controller returned for this run's registration.
+    pub(super) fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.get()
+    }
+
+    fn registration_timeout(&self, cause: &str) -> ControllerError {
+        let timeout_ms = self.config.registration_timeout_ms;
+        ControllerError::Registration(format!(
+            "initial.broker.registration.timeout.ms ({timeout_ms} ms) has passed: {cause}"
+        ))
+    }
+
+    /// Sends heartbeats until the controller allows the broker to shut down.
+    async fn run_heartbeats(self: Rc<Self>) {
+        let mut channel = self.new_channel();
+        let interval = Duration::from_millis(self.config.heartbeat_interval_ms);
+        let (short_delay, mut delay) = (FAST_POLL_INTERVAL.max(interval / 20), Duration::ZERO);
+        while !self.may_shut_down() {
+            let (target, request) = (self.target.get(), self.heartbeat_request());
+            let result: Result<BrokerHeartbeatResponse, _> = channel.send(&request, REQUEST_TIMEOUT).await;
+            let accepted = result.map_err(|error| error.to_string()).and_then(|response| {
+                if response.error_code == 0 { Ok(response) } else { Err(describe_error(response.error_code)) }
+            });
+            delay = match accepted {
+                Ok(response) => {
+                    let is_delayed =
+                        target == TargetState::Serving && self.observer.staleness_reason().is_some();
+                    self.health.succeeded(
+                        request.current_metadata_offset,
+                        is_delayed,
+                        delay,
+                        host().now_ns(),
+                    );
+                    self.observer.metrics().membership.is_fenced.set(response.is_fenced);
+                    let is_settled =
+                        target != TargetState::ShutDown && response.is_fenced == request.want_fence;
+                    *self.last_response.borrow_mut() = response;
+                    if is_settled { interval } else { short_delay }
+                }
+                Err(cause) => {
+                    let is_lasting =
+                        self.health.failed(cause, &self.observer.metrics().membership, host().now_ns());
+                    if is_lasting { short_delay.max(interval / 4) } else { short_delay }
+                }
+            };
+            // The target state may have changed while the heartbeat was in flight.
+            if self.target.get() == target {
+                self.sleep(delay).await;
+            }
+        }
+    }
+
+    fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
+        let (target, session_timeout) =
+            (self.target.get(), Duration::from_millis(self.config.session_timeout_ms));
+        let want_fence = match target {
+            TargetState::Fenced => true,
+            TargetState::Serving => self.health.wants_fence(
+                self.observer.staleness_reason().as_deref(),
+                session_timeout,
+                host().now_ns(),
+            ),
+            TargetState::Resigning | TargetState::ShutDown => false,
+        };
+        BrokerHeartbeatRequest {
+            broker_id: self.node_id,
+            broker_epoch: self.broker_epoch.get(),
+            current_metadata_offset: self.observer.applied_offset(),
+            want_fence,
+            want_shut_down: target == TargetState::ShutDown,
+            offline_log_dirs: self.offline_dirs.borrow().clone(),
+            ..BrokerHeartbeatRequest::default()
+        }
+    }
+
+    /// Records whether the applied metadata shows this broker as fenced.
+    pub(crate) fn record_fenced(&self, is_fenced: bool) {
+        if self.target.get() == TargetState::Serving {
+            self.health.record_fenced(is_fenced, &self.observer.metrics().membership, host().now_ns());
+        }
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        let (promise, promised) = promise();
+        *self.heartbeat_waker.borrow_mut() = Some(promise);
+        crate::timeout::with_timeout(duration, promised).await;
+    }
+
+    /// Makes the next heartbeat due now.
+    fn wake_heartbeats(&self) {
+        let waker = self.heartbeat_waker.borrow_mut().take();
+        if let Some(waker) = waker {
+            waker.fulfil(());
+        }
+    }
+
+    /// Requests to be unfenced, and waits until the broker is unfenced and caught up.
+    pub(crate) async fn unfence(&self) -> Result<(), ControllerError> {
+        let may_serve = || !self.last_response.borrow().is_fenced && self.last_response.borrow().is_caught_up;
+        self.request_state(TargetState::Serving, may_serve).await
+    }
+
+    async fn request_state(
+        &self,
+        target: TargetState,
+        is_reached: impl Fn() -> bool,
+    ) -> Result<(), ControllerError> {
+        self.target.set(target);
+        self.wake_heartbeats();
+        let deadline_ns = host().now_ns() + self.config.registration_timeout_ms * 1_000_000;
+        while !is_reached() {
+            if host().now_ns() > deadline_ns {
+                let cause = self.health.failure().or_else(|| self.observer.staleness_reason());
+                let default_cause = match target {
+                    TargetState::Fenced => {
+                        "the controller has not revoked the leaderships of the previous run"
+                    }
+                    _ => "the controller keeps it fenced",
+                };
+                return Err(self.registration_timeout(cause.as_deref().unwrap_or(default_cause)));
+            }
+            host().sleep(FAST_POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    fn may_shut_down(&self) -> bool {
+        self.target.get() == TargetState::ShutDown && self.last_response.borrow().should_shut_down
+    }
+
+    /// Performs a controlled shutdown: waits up to `timeout` for the controller to move this broker's
+    /// leaderships.
+    pub(crate) async fn controlled_shutdown(&self, timeout: Duration) {
+        if !self.config.controlled_shutdown || self.last_response.borrow().is_fenced {
+            return;
+        }
+        self.target.set(TargetState::ShutDown);
+        self.wake_heartbeats();
+        let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+        while !self.may_shut_down() {
+            if host().now_ns() >= deadline_ns {
+                tracing::warn!(
+                    "controlled shutdown timed out before all leaderships were moved; stopping all the same"
+                );
+                return;
+            }
+            host().sleep(FAST_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Reports failed log directories with an immediate heartbeat.
+    pub(super) fn report_offline_dirs(&self, dirs: &[Uuid]) {
+        self.offline_dirs.borrow_mut().extend(dirs);
+        self.wake_heartbeats();
+    }
+}
+
+fn describe_error(error_code: i16) -> String {
+    format!("the controller responded with {}{}", ErrorCode(error_code).name(), advice(ErrorCode(error_code)))
+}

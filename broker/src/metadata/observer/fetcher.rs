@@ -1,0 +1,357 @@
+//! The task that fetches the metadata log from the active controller and reports its failures.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::metadata::MetadataRecord;
+use protocol::error_code::ErrorCode;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use protocol::messages::fetch_response::{NodeEndpoint, PartitionData};
+use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::records::batch::batches;
+use reactor::host;
+use storage::Error;
+
+use super::backlog::Backlog;
+use super::{FETCH_MAX_BYTES, FETCH_TIMEOUT, FetchError, Observer};
+use crate::config::membership::Address;
+use crate::log_limit::FailureStreak;
+use crate::metadata::METADATA_TOPIC;
+use crate::metadata::quorum_state::QuorumState;
+use crate::metadata::reader::MetadataReader;
+use crate::metadata::snapshot::SnapshotId;
+use crate::peer::Peer;
+
+/// Kafka's leader id for an unknown leader.
+const NO_LEADER: i32 = -1;
+const FETCH_MAX_WAIT_MS: i32 = 500;
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+pub(super) struct Fetcher {
+    observer: Rc<Observer>,
+    backlog: Backlog,
+    /// The epoch last written to `quorum-state`.
+    persisted_epoch: Option<i32>,
+    fetch_failures: FailureStreak,
+    write_failures: FailureStreak,
+    failing_since_ns: Option<u64>,
+}
+
+/// The outcome of a successful fetch.
+enum FetchOutcome {
+    FromLeader,
+    /// The response only announced a newer epoch.
+    Redirect,
+}
+
+impl Fetcher {
+    pub(super) fn new(observer: Rc<Observer>) -> Self {
+        Self {
+            observer,
+            backlog: Backlog::default(),
+            persisted_epoch: None,
+            fetch_failures: FailureStreak::default(),
+            write_failures: FailureStreak::default(),
+            failing_since_ns: None,
+        }
+    }
+
+    /// Fetches until the log is closed or has to be replaced.
+    pub(super) async fn run(mut self) {
+        let observer = self.observer.clone();
+        let mut cached_peer: Option<Peer> = None;
+        while observer.log.fenced().is_none() {
+            let address = observer.active.fetch_address();
+            let mut peer =
+                cached_peer.take().filter(|peer| *peer.address() == address).unwrap_or_else(|| {
+                    Peer::new(
+                        address,
+                        format!("raft-client-{}", observer.node_id),
+                        &observer.active.credentials,
+                    )
+                });
+            let fetched = self.fetch(&mut peer).await;
+            cached_peer = Some(peer);
+            self.write_backlog().await;
+            match fetched {
+                Ok(FetchOutcome::FromLeader) => self.record_success(),
+                Ok(FetchOutcome::Redirect) => {}
+                Err(error @ FetchError::Diverged(_)) if !observer.state.borrow().is_in_use => {
+                    observer.state.borrow_mut().divergence = Some(error.to_string());
+                    return;
+                }
+                Err(error) => host().sleep(self.record_failure(&error)).await,
+            }
+        }
+    }
+
+    fn record_success(&mut self) {
+        self.failing_since_ns = None;
+        self.observer.state.borrow_mut().failure = None;
+        self.observer.metrics.membership.metadata_fetch_failing.set(false);
+        if let Some(lasted) = self.fetch_failures.succeeded(host().now_ns()) {
+            tracing::info!(?lasted, "fetching metadata from the controllers works again");
+        }
+    }
+
+    /// Records a failed fetch and returns the backoff: short during an election, longer as the failure lasts.
+    fn record_failure(&mut self, error: &FetchError) -> Duration {
+        let (observer, now_ns) = (&self.observer, host().now_ns());
+        if matches!(error, FetchError::Peer(_) | FetchError::OtherCluster(_) | FetchError::Snapshot(_)) {
+            observer.active.forget_leader();
+        }
+        observer.state.borrow_mut().failure = Some(error.to_string());
+        observer.metrics.membership.metadata_fetch_failures.add(1);
+        match self.fetch_failures.failed(now_ns) {
+            Some(failing_for) => {
+                observer.metrics.membership.metadata_fetch_failing.set(true);
+                tracing::warn!(%error, ?failing_for, "failed to fetch metadata from the controllers; retrying");
+            }
+            None => tracing::debug!(%error, "failed to fetch metadata"),
+        }
+        let failing_for = Duration::from_nanos(now_ns - *self.failing_since_ns.get_or_insert(now_ns));
+        (failing_for / 10).clamp(BACKOFF_MIN, BACKOFF_MAX)
+    }
+
+    async fn write_backlog(&mut self) {
+        let (observer, before) = (&self.observer, self.backlog.bytes());
+        let written = self.backlog.write_to(&observer.log).await;
+        let unwritten_bytes = self.backlog.bytes();
+        observer.maintenance.record_appended(before - unwritten_bytes);
+        observer.metrics.membership.metadata_unwritten_bytes.set(unwritten_bytes as u64);
+        match written {
+            Ok(()) => {
+                if let Some(lasted) = self.write_failures.succeeded(host().now_ns()) {
+                    tracing::info!(?lasted, "the metadata log can be written again");
+                }
+            }
+            Err(error) if self.write_failures.failed(host().now_ns()).is_some() => {
+                tracing::warn!(
+                    %error,
+                    unwritten_bytes,
+                    "failed to write the metadata log; new metadata is kept in memory. Free space on its disk"
+                );
+            }
+            Err(_) => {}
+        }
+    }
+
+    async fn fetch(&mut self, peer: &mut Peer) -> Result<FetchOutcome, FetchError> {
+        if self.backlog.is_full() {
+            return Err(FetchError::BacklogFull);
+        }
+        let (active, address) = (self.observer.active.clone(), peer.address().clone());
+        let (request_epoch, sent_ns) = (active.epoch(), host().now_ns());
+        let response: FetchResponse = peer.send(&self.request(), FETCH_TIMEOUT).await?;
+        let rejected = |code| FetchError::Rejected { address: address.clone(), code: ErrorCode(code) };
+        if response.error_code == ErrorCode::INCONSISTENT_CLUSTER_ID.0 {
+            return Err(FetchError::OtherCluster(self.observer.cluster_id.clone()));
+        }
+        let partition = response.responses.into_iter().next().and_then(|it| it.partitions.into_iter().next());
+        let Some(partition) = partition.filter(|_| response.error_code == 0) else {
+            active.forget_leader();
+            return Err(rejected(response.error_code));
+        };
+        let leader = leader_address(&partition, &response.node_endpoints, &address);
+        active.update_leader(
+            partition.current_leader.leader_id,
+            partition.current_leader.leader_epoch,
+            leader.clone(),
+        );
+        if partition.error_code != 0 {
+            if active.epoch() > request_epoch {
+                return Ok(FetchOutcome::Redirect);
+            }
+            if leader.is_none_or(|leader| leader == address) {
+                active.forget_leader();
+            }
+            return Err(rejected(partition.error_code));
+        }
+        self.handle_response(peer, &partition, sent_ns).await?;
+        Ok(FetchOutcome::FromLeader)
+    }
+
+    async fn handle_response(
+        &mut self,
+        peer: &mut Peer,
+        partition: &PartitionData,
+        sent_ns: u64,
+    ) -> Result<(), FetchError> {
+        let (epoch, last_epoch) = (self.observer.active.epoch(), self.end().1);
+        if epoch < last_epoch {
+            return Err(FetchError::Diverged(format!(
+                "the local log has epoch {last_epoch}, but the controllers are in epoch {epoch}"
+            )));
+        }
+        self.persist_epoch().await?;
+        if partition.snapshot_id.end_offset >= 0 {
+            let id =
+                SnapshotId { offset: partition.snapshot_id.end_offset, epoch: partition.snapshot_id.epoch };
+            self.observer.install_snapshot(peer, id).await?;
+            self.backlog = Backlog::default();
+            Ok(())
+        } else if partition.diverging_epoch.end_offset >= 0 {
+            self.truncate(partition.diverging_epoch.epoch, partition.diverging_epoch.end_offset).await
+        } else {
+            self.append_records(partition).await.inspect(|()| self.observer.record_fetch(sent_ns))
+        }
+    }
+
+    fn request(&self) -> FetchRequest {
+        let observer = &self.observer;
+        let ((end_offset, last_epoch), epoch) = (self.end(), observer.active.epoch());
+        let partition = FetchPartition {
+            partition: 0,
+            current_leader_epoch: epoch,
+            fetch_offset: end_offset,
+            // Kafka: rejects a request as invalid if its last fetched epoch is above its current leader
+            // epoch.
+            last_fetched_epoch: last_epoch.min(epoch),
+            partition_max_bytes: 0,
+            replica_directory_id: observer.metadata_dir,
+            high_watermark: observer.state.borrow().high_watermark,
+            ..FetchPartition::default()
+        };
+        let topic =
+            FetchTopic { topic_id: METADATA_TOPIC, partitions: vec![partition], ..Default::default() };
+        FetchRequest {
+            cluster_id: Some(observer.cluster_id.clone()),
+            replica_state: ReplicaState { replica_id: observer.node_id, replica_epoch: -1 },
+            max_wait_ms: FETCH_MAX_WAIT_MS,
+            min_bytes: 0,
+            max_bytes: FETCH_MAX_BYTES,
+            topics: vec![topic],
+            ..FetchRequest::default()
+        }
+    }
+
+    /// The offset after the last fetched record, and that record's epoch. Both may come from a snapshot.
+    fn end(&self) -> (i64, i32) {
+        let Observer { log, maintenance, .. } = &*self.observer;
+        self.backlog.end().unwrap_or_else(|| {
+            (log.end_offset(), log.latest_epoch().or_else(|| Some(maintenance.newest()?.epoch)).unwrap_or(0))
+        })
+    }
+
+    /// Writes the current epoch to Kafka's `quorum-state` file, for the next process that starts on this
+    /// data.
+    async fn persist_epoch(&mut self) -> Result<(), Error> {
+        let epoch = self.observer.active.epoch();
+        if self.persisted_epoch != Some(epoch) {
+            let leader_id = self.observer.active.leader_id().unwrap_or(NO_LEADER);
+            match QuorumState::of_follower(epoch).write(&*self.observer.disk, leader_id).await {
+                Ok(()) => self.persisted_epoch = Some(epoch),
+                Err(error) if error.is_transient() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    async fn append_records(&mut self, partition: &PartitionData) -> Result<(), FetchError> {
+        let mut decoded = Vec::new();
+        let result = self.decode(partition.records.as_deref().unwrap_or_default(), &mut decoded).await;
+        let end_offset = self.end().0;
+        // Invariant: pending records belong to complete batches, even if decoding failed partway.
+        decoded.retain(|(offset, _)| *offset < end_offset);
+        self.observer.enqueue_records(decoded, end_offset, partition.high_watermark);
+        result
+    }
+
+    async fn decode(
+        &mut self,
+        records: &[u8],
+        decoded: &mut Vec<(i64, MetadataRecord)>,
+    ) -> Result<(), FetchError> {
+        let mut reader = MetadataReader::new(|record, offset| {
+            decoded.push((offset, record));
+            Ok(())
+        });
+        for batch in batches(records) {
+            let batch = batch.map_err(|error| FetchError::Batch(error.to_string()))?;
+            batch.verify_crc().map_err(|error| FetchError::Batch(error.to_string()))?;
+            let (base_offset, end_offset) = (batch.base_offset(), self.end().0);
+            if base_offset != end_offset {
+                let why = format!(
+                    "the local log ends at offset {end_offset}, but the controllers' next batch starts \
+                     at {base_offset}"
+                );
+                return Err(FetchError::Diverged(why));
+            }
+            reader.batch(&batch, None).await?;
+            self.backlog.push(&batch);
+            let observer = &self.observer;
+            observer.kraft_version.set(observer.kraft_version.get().max(reader.quorum.level()));
+            observer.progress_ns.set(host().now_ns());
+        }
+        Ok(())
+    }
+
+    /// Truncates the local log where it diverges from the leader's. Records that the leader lacks were never
+    /// committed.
+    async fn truncate(&mut self, epoch: i32, end_offset: i64) -> Result<(), FetchError> {
+        let observer = self.observer.clone();
+        let (high_watermark, is_in_use) = {
+            let state = observer.state.borrow();
+            (state.high_watermark, state.is_in_use)
+        };
+        let diverged =
+            || FetchError::Diverged(format!("the controllers' epoch {epoch} ends at offset {end_offset}"));
+        // A log from an earlier run may diverge anywhere if the controllers were restored from a backup
+        // since.
+        if !is_in_use {
+            return Err(diverged());
+        }
+        let mut truncated = Ok(());
+        if self.backlog.end().is_some() {
+            if !self.backlog.truncate(high_watermark) {
+                return Err(diverged());
+            }
+        } else {
+            let offset = match observer.log.end_offset_for_epoch(epoch) {
+                Some((known, own)) if known != epoch => own,
+                Some((_, own)) => own.min(end_offset),
+                None => end_offset,
+            };
+            if offset < high_watermark {
+                return Err(diverged());
+            }
+            tracing::info!(offset, "truncating the local metadata log to match the controllers");
+            truncated = observer.log.truncate(offset).await;
+        }
+        // Drop pending records even after an error, because truncation can fail after removing them from the
+        // log.
+        let end_offset = self.end().0;
+        observer.state.borrow_mut().pending.retain(|(record_offset, _)| *record_offset < end_offset);
+        Ok(truncated?)
+    }
+}
+
+/// Returns the active controller's address, if the response from `responder` reveals it.
+fn leader_address(partition: &PartitionData, nodes: &[NodeEndpoint], responder: &Address) -> Option<Address> {
+    let node = nodes.iter().find(|it| it.node_id == partition.current_leader.leader_id);
+    let named =
+        node.and_then(|it| Some(Address { host: it.host.clone(), port: u16::try_from(it.port).ok()? }));
+    // Kafka: controllers before 3.9 send no endpoints, but only the leader responds without an error.
+    named.or_else(|| (partition.error_code == 0).then(|| responder.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::messages::fetch_response::LeaderIdAndEpoch;
+
+    use super::*;
+
+    #[test]
+    fn controller_without_endpoints_is_leader_if_it_responds_without_error() {
+        let responder = Address { host: "asked".to_owned(), port: 9093 };
+        let current_leader = LeaderIdAndEpoch { leader_id: 7, leader_epoch: 1 };
+        let leader = PartitionData { current_leader, ..PartitionData::default() };
+        let follower = PartitionData { error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER.0, ..leader.clone() };
+        assert_eq!(leader_address(&leader, &[], &responder).as_ref(), Some(&responder));
+        assert_eq!(leader_address(&follower, &[], &responder), None);
+        let named = NodeEndpoint { node_id: 7, host: "named".to_owned(), port: 9094, rack: None };
+        assert_eq!(leader_address(&follower, &[named], &responder).unwrap().to_string(), "named:9094");
+    }
+}

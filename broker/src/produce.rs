@@ -1,0 +1,207 @@
+//! Routes the appends of a Produce request as one batch per core: one message to each other core, and one
+//! back.
+//!
+//! This file runs on the core that serves the connection. `batch.rs` appends on the core that owns the
+//! partitions, and `responders.rs` waits there on behalf of another core.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::ops::Range;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use foldhash::HashMap;
+use protocol::error_code::ErrorCode;
+
+use crate::context::CoreContext;
+use crate::coordinator::Coordinators;
+use crate::mailbox;
+use crate::partition::append::{AppendFuture, ProduceOutcome};
+use crate::partition::partitions::Partitions;
+use crate::placement::PartitionId;
+use crate::timeout::Timer;
+use crate::vec_pool::VecPool;
+
+mod batch;
+mod responders;
+pub(crate) mod retries;
+mod txn_verifier;
+
+pub(crate) use batch::ProduceParams;
+use batch::{Batch, Entry};
+use responders::{Origin, Responders};
+use retries::RetriableErrors;
+use txn_verifier::TxnVerifier;
+
+/// One core's state of the produce path.
+pub(crate) struct ProduceService {
+    context: Rc<CoreContext>,
+    partitions: Rc<Partitions>,
+    coordinators: Rc<Coordinators>,
+    txn_verifier: TxnVerifier,
+    /// Batches sent to other cores, by id. Each belongs to a [`Request`], which removes it.
+    remote: RefCell<HashMap<u64, RemoteBatch>>,
+    next_batch_id: Cell<u64>,
+    responders: Responders,
+    outcome_pool: VecPool<ProduceOutcome>,
+    by_core_pool: VecPool<Vec<Entry>>,
+    entry_pool: VecPool<Entry>,
+    wait_pool: VecPool<AppendFuture>,
+}
+
+enum RemoteBatch {
+    Waiting(Waker),
+    /// The entries, and the nanoseconds that the other core spent on them if quotas are set.
+    Returned(Vec<Entry>, u64),
+}
+
+impl ProduceService {
+    pub(crate) fn new(
+        context: Rc<CoreContext>,
+        partitions: Rc<Partitions>,
+        coordinators: Rc<Coordinators>,
+    ) -> Self {
+        Self {
+            context,
+            partitions,
+            coordinators,
+            txn_verifier: TxnVerifier::default(),
+            remote: RefCell::default(),
+            next_batch_id: Cell::new(0),
+            responders: Responders::default(),
+            outcome_pool: VecPool::default(),
+            by_core_pool: VecPool::default(),
+            entry_pool: VecPool::default(),
+            wait_pool: VecPool::default(),
+        }
+    }
+
+    /// Stores a batch that another core has returned. If the connection has closed, the request is gone and
+    /// the batch is dropped.
+    fn deliver(&self, batch_id: u64, entries: Vec<Entry>, spent_ns: u64) {
+        let returned = RemoteBatch::Returned(entries, spent_ns);
+        let previous = self.remote.borrow_mut().get_mut(&batch_id).map(|it| std::mem::replace(it, returned));
+        if let Some(RemoteBatch::Waiting(waker)) = previous {
+            waker.wake();
+        }
+    }
+
+    fn poll_remote(&self, batch_id: u64, context: &Context<'_>) -> Poll<(Vec<Entry>, u64)> {
+        let mut remote = self.remote.borrow_mut();
+        if let Some(RemoteBatch::Waiting(waker)) = remote.get_mut(&batch_id) {
+            waker.clone_from(context.waker());
+            return Poll::Pending;
+        }
+        match remote.remove(&batch_id) {
+            Some(RemoteBatch::Returned(entries, spent_ns)) => Poll::Ready((entries, spent_ns)),
+            _ => unreachable!("a batch is awaited once"),
+        }
+    }
+}
+
+/// Collects a request's partitions, in request order.
+pub(crate) struct RequestBuilder<'a> {
+    service: &'a Rc<ProduceService>,
+    outcomes: Vec<ProduceOutcome>,
+    by_core: Vec<Vec<Entry>>,
+}
+
+impl<'a> RequestBuilder<'a> {
+    pub(crate) fn new(service: &'a Rc<ProduceService>) -> Self {
+        let mut by_core = service.by_core_pool.take();
+        by_core.resize_with(service.context.cores, Vec::new);
+        Self { service, outcomes: service.outcome_pool.take(), by_core }
+    }
+
+    pub(crate) fn reject(&mut self, error: ErrorCode) {
+        self.outcomes.push(ProduceOutcome::rejected(error));
+    }
+
+    pub(crate) fn append(&mut self, id: PartitionId, records: Bytes) {
+        let entries = &mut self.by_core[self.service.context.owner(id)];
+        if entries.is_empty() {
+            *entries = self.service.entry_pool.take();
+        }
+        entries.push(Entry::new(self.outcomes.len(), id, records));
+        // A placeholder, replaced later by the entry's outcome.
+        self.reject(ErrorCode::UNKNOWN_SERVER_ERROR);
+    }
+
+    /// The ordered part of the request: when this returns, all records are in their logs or in their cores'
+    /// mailboxes.
+    pub(crate) fn start(self, params: &ProduceParams) -> Request {
+        let Self { service, outcomes, mut by_core } = self;
+        let own = std::mem::take(&mut by_core[service.context.core]);
+        let first = service.next_batch_id.get();
+        for (core, entries) in by_core.drain(..).enumerate().filter(|(_, entries)| !entries.is_empty()) {
+            let batch_id = service.next_batch_id.replace(service.next_batch_id.get() + 1);
+            service.remote.borrow_mut().insert(batch_id, RemoteBatch::Waiting(Waker::noop().clone()));
+            let origin =
+                Origin { core: service.context.core, batch_id, is_timed: service.context.mailbox.is_timed() };
+            let params = params.clone();
+            service.context.mailbox.post(
+                core,
+                Box::new(move || {
+                    responders::serve(&mailbox::local::<ProduceService>(), origin, entries, &params)
+                }),
+            );
+        }
+        service.by_core_pool.put(by_core);
+        let local = (!own.is_empty()).then(|| {
+            service.context.mailbox.record_local_work();
+            Batch::append(service, own, params)
+        });
+        Request { service: service.clone(), outcomes, local, remote: first..service.next_batch_id.get() }
+    }
+}
+
+/// A Produce request whose appends have started.
+pub(crate) struct Request {
+    service: Rc<ProduceService>,
+    outcomes: Vec<ProduceOutcome>,
+    local: Option<Batch>,
+    /// The ids of the remote batches that have not been collected yet.
+    remote: Range<u64>,
+}
+
+impl Request {
+    /// Waits for one outcome per partition, in request order. A connection awaits its requests in order,
+    /// which both `timer` and `retries` rely on. Other cores apply the deadline to their own batches.
+    pub(crate) async fn outcomes(
+        &mut self,
+        timer: &Timer,
+        retries: &RefCell<RetriableErrors>,
+    ) -> &[ProduceOutcome] {
+        if let Some(batch) = &mut self.local {
+            let entries = batch.finish(&self.service, timer).await;
+            self.collect(entries, retries);
+        }
+        while !self.remote.is_empty() {
+            let (service, batch_id) = (&self.service, self.remote.start);
+            let (entries, spent_ns) = poll_fn(|context| service.poll_remote(batch_id, context)).await;
+            self.remote.start += 1;
+            self.service.context.mailbox.add_spent_ns(spent_ns);
+            self.collect(entries, retries);
+        }
+        &self.outcomes
+    }
+
+    fn collect(&mut self, mut entries: Vec<Entry>, retries: &RefCell<RetriableErrors>) {
+        let mut retries = retries.borrow_mut();
+        for Entry { position, id, outcome, .. } in entries.drain(..) {
+            self.outcomes[position] = retries.adjust_outcome(id, outcome);
+        }
+        self.service.entry_pool.put(entries);
+    }
+}
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        let service = &self.service;
+        for batch_id in self.remote.clone() {
+            service.remote.borrow_mut().remove(&batch_id);
+        }
+        service.outcome_pool.put(std::mem::take(&mut self.outcomes));
+    }
+}

@@ -1,0 +1,183 @@
+//! The partitions of a Produce request that one core owns. They are appended at once and then awaited
+//! together.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use cluster::machine::ProducerEpoch;
+use protocol::error_code::ErrorCode;
+use protocol::records::batch::BatchView;
+
+use super::ProduceService;
+use super::txn_verifier::TransactionalBatch;
+use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
+use crate::placement::PartitionId;
+use crate::timeout::Timer;
+
+/// The parameters that apply to all partitions of a request.
+#[derive(Clone)]
+pub(crate) struct ProduceParams {
+    pub(crate) version: i16,
+    /// Whether the request has acks=all.
+    pub(crate) acks_all: bool,
+    pub(crate) transactional_id: Option<Arc<str>>,
+    pub(crate) deadline_ns: u64,
+}
+
+/// One partition of a request. It carries the records to their core and the outcome back.
+pub(super) struct Entry {
+    /// The partition's position in the request.
+    pub(super) position: usize,
+    pub(super) id: PartitionId,
+    records: Bytes,
+    pub(super) outcome: ProduceOutcome,
+}
+
+impl Entry {
+    /// The outcome starts as a timeout. Kafka: after a timeout the records stay in the log; they may still
+    /// become durable, and a retry finds them there.
+    pub(super) fn new(position: usize, id: PartitionId, records: Bytes) -> Self {
+        Self { position, id, records, outcome: ProduceOutcome::rejected(ErrorCode::REQUEST_TIMED_OUT) }
+    }
+}
+
+pub(super) struct Batch {
+    entries: Vec<Entry>,
+    /// One pending append per entry.
+    waits: Vec<AppendFuture>,
+    /// The index of the first entry without an outcome.
+    next: usize,
+    deadline_ns: u64,
+}
+
+impl Batch {
+    pub(super) fn append(
+        service: &Rc<ProduceService>,
+        mut entries: Vec<Entry>,
+        params: &ProduceParams,
+    ) -> Self {
+        let mut waits = service.wait_pool.take();
+        waits.extend(
+            entries.iter_mut().map(|it| append(service, it.id, std::mem::take(&mut it.records), params)),
+        );
+        Self { entries, waits, next: 0, deadline_ns: params.deadline_ns }
+    }
+
+    /// Waits for all outcomes, or until the deadline. Must be called only once.
+    pub(super) async fn finish(&mut self, service: &ProduceService, timer: &Timer) -> Vec<Entry> {
+        poll_fn(|context| self.poll(timer, context)).await;
+        service.wait_pool.put(std::mem::take(&mut self.waits));
+        std::mem::take(&mut self.entries)
+    }
+
+    /// Only the first unfinished append is polled: the others make progress without it.
+    fn poll(&mut self, timer: &Timer, context: &mut Context<'_>) -> Poll<()> {
+        let mut is_expired = false;
+        while let Some(wait) = self.waits.get_mut(self.next) {
+            match Pin::new(wait).poll(context) {
+                Poll::Ready(outcome) => self.entries[self.next].outcome = outcome,
+                Poll::Pending if is_expired || timer.poll_until(self.deadline_ns, context).is_ready() => {
+                    is_expired = true;
+                }
+                Poll::Pending => return Poll::Pending,
+            }
+            self.next += 1;
+        }
+        Poll::Ready(())
+    }
+}
+
+fn append(
+    service: &Rc<ProduceService>,
+    id: PartitionId,
+    records: Bytes,
+    params: &ProduceParams,
+) -> AppendFuture {
+    let partition = match service.partitions.get(id) {
+        Ok(partition) => partition,
+        Err(error) => return AppendFuture::rejected(ProduceOutcome::rejected(error)),
+    };
+    service.context.metrics.produced_batches.add(1);
+    service.context.metrics.produced_bytes.add(records.len() as u64);
+    let produced = ProducedRecords { records, version: params.version, acks_all: params.acks_all };
+    match transactional_batch(&produced, params) {
+        Some(batch) => service.append_in_transaction(id, partition, batch),
+        None => partition.append(produced),
+    }
+}
+
+/// Returns `None` for records that are not part of a transaction.
+fn transactional_batch(produced: &ProducedRecords, params: &ProduceParams) -> Option<TransactionalBatch> {
+    let transactional_id = params.transactional_id.as_ref()?;
+    let batch = BatchView::parse(&produced.records).ok()?;
+    (batch.is_transactional() && batch.has_producer_id()).then(|| TransactionalBatch {
+        produced: produced.clone(),
+        transactional_id: transactional_id.clone(),
+        producer: ProducerEpoch { producer_id: batch.producer_id(), epoch: batch.producer_epoch() },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::time::Duration;
+
+    use protocol::ids::Uuid;
+    use reactor::{Plan, host};
+    use storage::disk::LocalFuture;
+
+    use super::*;
+    use crate::timeout::with_timeout;
+
+    const DONE: ErrorCode = ErrorCode::INVALID_RECORD;
+    const TIMED_OUT: ErrorCode = ErrorCode::REQUEST_TIMED_OUT;
+
+    fn done() -> AppendFuture {
+        AppendFuture::rejected(ProduceOutcome::rejected(DONE))
+    }
+
+    fn hung() -> AppendFuture {
+        AppendFuture::deferred(pending())
+    }
+
+    /// An append that finishes after `time_ms` milliseconds.
+    #[allow(clippy::async_yields_async, reason = "the wait for durability follows the append")]
+    fn slow(time_ms: u64) -> AppendFuture {
+        AppendFuture::deferred(async move {
+            host().sleep(Duration::from_millis(time_ms)).await;
+            done()
+        })
+    }
+
+    async fn errors(timer: &Timer, timeout_ms: u64, waits: Vec<AppendFuture>) -> Vec<ErrorCode> {
+        let id = PartitionId { topic: Uuid([1; 16]), index: 0 };
+        let entries = (0..waits.len()).map(|position| Entry::new(position, id, Bytes::new())).collect();
+        let deadline_ns = host().now_ns() + timeout_ms * 1_000_000;
+        let mut batch = Batch { entries, waits, next: 0, deadline_ns };
+        let finished = poll_fn(|context| batch.poll(timer, context));
+        with_timeout(Duration::from_secs(60), finished).await.unwrap();
+        batch.entries.iter().map(|entry| entry.outcome.error).collect()
+    }
+
+    #[test]
+    fn only_unfinished_partitions_time_out_at_their_requests_deadline() {
+        let main = || -> LocalFuture<'static, ()> {
+            Box::pin(async {
+                let timer = Timer::default();
+                // Leaves the timer set to a later deadline than the next request's.
+                assert_eq!(errors(&timer, 3_600_000, vec![slow(1)]).await, [DONE]);
+                let mixed = vec![done(), hung(), done(), hung()];
+                assert_eq!(errors(&timer, 20, mixed).await, [DONE, TIMED_OUT, DONE, TIMED_OUT]);
+                // Leaves the timer set to an earlier deadline than the next request's.
+                errors(&timer, 20, vec![slow(1)]).await;
+                assert_eq!(errors(&timer, 3_600_000, vec![slow(50)]).await, [DONE]);
+            })
+        };
+        let plan = Plan { pin: reactor::Pin::Off, ..Plan::new(1, Vec::new()) };
+        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
+    }
+}

@@ -1,0 +1,36 @@
+//! Proposes ISR changes for the partitions that this broker leads.
+
+use std::rc::Rc;
+
+use cluster::replication::IsrProposal;
+use reactor::host;
+use storage::disk::Class;
+
+use super::Replication;
+use crate::partition::Partition;
+use crate::placement::PartitionId;
+
+impl Replication {
+    /// Sends an ISR change to the controller and passes the outcome to the partition.
+    pub(super) fn send_isr_proposal(&self, partition: Rc<Partition>, proposal: IsrProposal) {
+        let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
+        tracing::debug!(partition = %partition.dir(), isr = ?proposal.isr, "proposing an ISR change");
+        let deciding = self.controller.alter_partition(id, proposal.clone());
+        let concluding = async move { partition.complete_isr_change(&proposal, deciding.await) };
+        host().spawn(Class::Append, Box::pin(concluding));
+    }
+
+    /// Proposes to remove followers from the ISR that have lagged for too long.
+    pub(crate) fn shrink_isrs(&self) {
+        let partitions: Vec<Rc<Partition>> = self.partitions.created().values().cloned().collect();
+        for partition in partitions {
+            // A follower that held back the high watermark because it was about to join the ISR may be gone
+            // by now.
+            partition.advance_high_watermark();
+            if let Some(proposal) = partition.maybe_shrink_isr() {
+                self.send_isr_proposal(partition, proposal);
+            }
+        }
+        self.check_follower_health();
+    }
+}

@@ -1,0 +1,66 @@
+//! Creates the directories of new replicas. Kafka: a replica has a directory as soon as it is assigned, and
+//! operators look for it. So a cluster member creates it without waiting for the first append, in the
+//! background and one at a time per core. If that fails, the first append creates it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use cluster::metadata::MetadataRecord;
+use reactor::host;
+use storage::disk::Class;
+
+use super::Replication;
+use crate::placement::PartitionId;
+
+/// This core's replicas whose directory is yet to be created.
+#[derive(Default)]
+pub(super) struct NewReplicas {
+    pending: RefCell<BTreeSet<PartitionId>>,
+    is_creating: Cell<bool>,
+}
+
+impl NewReplicas {
+    /// Queues the replica if the record that was just applied assigns one to this core.
+    pub(super) fn on_record(&self, replication: &Rc<Replication>, record: &MetadataRecord) {
+        let (topic, index) = match record {
+            MetadataRecord::Partition(it) => (it.topic_id, it.partition_id),
+            MetadataRecord::PartitionChange(it) if it.replicas.is_some() => (it.topic_id, it.partition_id),
+            _ => return,
+        };
+        let id = PartitionId { topic, index };
+        let is_serving_member = replication.context.is_cluster_member() && replication.is_started.get();
+        if !is_serving_member
+            || replication.context.owner(id) != replication.context.core
+            || !replication.context.has_replica(id)
+        {
+            return;
+        }
+        self.pending.borrow_mut().insert(id);
+        if !self.is_creating.replace(true) {
+            host().spawn(Class::Background, Box::pin(create_directories(replication.clone())));
+        }
+    }
+
+    fn next(&self) -> Option<PartitionId> {
+        self.pending.borrow_mut().pop_first()
+    }
+}
+
+async fn create_directories(replication: Rc<Replication>) {
+    while let Some(id) = replication.new_replicas.next().filter(|_| !replication.context.is_closing()) {
+        // The partition may have been deleted or reassigned meanwhile.
+        let Ok(partition) = replication.partitions.get(id) else { continue };
+        if partition.log_dir().is_full.get() {
+            continue;
+        }
+        let Ok(log) = partition.opened().await else { continue };
+        if let Err(error) = log.create_directory().await {
+            tracing::debug!(partition = %partition.dir(), %error, "failed to create a new replica's directory");
+        }
+        // An append may have left maintenance work while the log was busy.
+        partition.maintain(&log);
+        host().breathe().await;
+    }
+    replication.new_replicas.is_creating.set(false);
+}

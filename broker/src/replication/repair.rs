@@ -1,0 +1,143 @@
+//! Repairs a corrupt replica by replicating the partition again from other brokers.
+//!
+//! An incomplete replica must never become leader, even if its broker crashes during the repair. Kafka's
+//! controllers do not elect a replica in a directory that they do not know, so each step is recorded in the
+//! metadata as the replica's directory assignment:
+//!
+//! 1. A random directory id. The replica leaves the ISR. Its files are unchanged, and a restart finds them.
+//! 2. [`directory::in_repair`], once another broker leads. The log is discarded and fetched again; a restart
+//!    continues with that.
+//! 3. The real directory id, once the replica is back in the ISR.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::data_dirs::Assignment;
+use cluster::metadata::topics::directory;
+use cluster::metadata::{NO_LEADER, Partition as PartitionState};
+use protocol::ids::Uuid;
+use reactor::host;
+use storage::disk::Class;
+
+use super::Replication;
+use crate::log_limit::FailureStreak;
+use crate::partition::Partition;
+use crate::placement::PartitionId;
+
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long to wait for the metadata to show an assignment before sending it again.
+const RESEND_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Starts repairing a replica. The repair proceeds only once another broker can supply the records.
+pub(super) fn start(replication: Rc<Replication>, partition: Rc<Partition>) {
+    if !partition.is_awaiting_repair.replace(true) {
+        let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
+        let repair = Repair { replication, id, partition, failures: FailureStreak::default() };
+        repair.replication.context.metrics.replication.repairs.add(1);
+        host().spawn(Class::Background, Box::pin(async move { _ = repair.start().await }));
+    }
+}
+
+impl Replication {
+    /// Makes a repaired replica electable again if it is back in the ISR.
+    pub(super) fn finish_repair(
+        self: &Rc<Self>,
+        id: PartitionId,
+        partition: &Rc<Partition>,
+        partition_state: &PartitionState,
+    ) {
+        let repair = Repair {
+            replication: self.clone(),
+            id,
+            partition: partition.clone(),
+            failures: FailureStreak::default(),
+        };
+        if repair.is_back_in_sync(partition_state) {
+            host().spawn(Class::Background, Box::pin(repair.finish()));
+        }
+    }
+}
+
+struct Repair {
+    replication: Rc<Replication>,
+    id: PartitionId,
+    partition: Rc<Partition>,
+    failures: FailureStreak,
+}
+
+impl Repair {
+    async fn start(&self) -> Option<()> {
+        let (dir, node_id) = (self.partition.dir(), self.replication.context.config.node_id);
+        tracing::warn!(partition = %dir, "the replica is corrupt and is taken offline; its files are kept until another broker leads");
+        if self.partition_state()?.directory_of(node_id) != Some(self.in_repair()) {
+            self.assign(Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0)).await?;
+        }
+        while [node_id, NO_LEADER].contains(&self.partition_state()?.leader) {
+            host().sleep(LEADER_POLL_INTERVAL).await;
+        }
+        self.assign(self.in_repair()).await?;
+        while let Err(error) = self.partition.recreate().await {
+            if self.failures.failed(host().now_ns()).is_some() {
+                tracing::error!(partition = %dir, %error, "failed to remove the corrupt replica; retrying");
+            }
+            host().sleep(RESEND_INTERVAL).await;
+            self.partition_state()?;
+        }
+        tracing::warn!(partition = %dir, "discarded the corrupt replica; replicating it again from the leader");
+        self.partition.is_awaiting_repair.set(false);
+        self.replication.finish_repair(self.id, &self.partition, &self.partition_state()?);
+        Some(())
+    }
+
+    async fn finish(self) {
+        while self.partition_state().is_some_and(|it| self.is_back_in_sync(&it)) {
+            // The leader may have added this replica to the ISR because of a late fetch from before the
+            // repair.
+            if self.partition.has_caught_up() {
+                self.send_assignment(self.partition.log_dir().directory_id.get()).await;
+            }
+            host().sleep(RESEND_INTERVAL).await;
+        }
+    }
+
+    fn is_back_in_sync(&self, partition_state: &PartitionState) -> bool {
+        let node_id = self.replication.context.config.node_id;
+        partition_state.directory_of(node_id) == Some(self.in_repair())
+            && partition_state.isr.contains(&node_id)
+            && !self.partition.is_awaiting_repair.get()
+    }
+
+    fn in_repair(&self) -> Uuid {
+        directory::in_repair(self.partition.log_dir().directory_id.get())
+    }
+
+    /// Returns the partition's metadata; `None` if this broker no longer hosts the replica or is shutting
+    /// down.
+    fn partition_state(&self) -> Option<PartitionState> {
+        let is_here = Rc::ptr_eq(self.replication.partitions.created().get(&self.id)?, &self.partition);
+        self.replication
+            .context
+            .partition_state(self.id)
+            .filter(|_| is_here && !self.replication.context.is_closing())
+    }
+
+    /// Sends the assignment repeatedly until the metadata shows it.
+    async fn assign(&self, directory: Uuid) -> Option<()> {
+        while self.partition_state()?.directory_of(self.replication.context.config.node_id) != Some(directory)
+        {
+            self.send_assignment(directory).await;
+            host().sleep(RESEND_INTERVAL).await;
+        }
+        Some(())
+    }
+
+    async fn send_assignment(&self, directory: Uuid) {
+        let assignment = Assignment { topic_id: self.id.topic, partition: self.id.index, directory };
+        if let Err(error) = self.replication.assign_to_dirs(vec![assignment]).await
+            && self.failures.failed(host().now_ns()).is_some()
+        {
+            let partition = self.partition.dir();
+            tracing::warn!(%partition, %error, "failed to report the replica's directory to the controller; retrying");
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! The replica fetcher, which replicates the partitions that other brokers lead. Each core fetches its own
+//! partitions, with one fetch session per leader.
+//!
+//! The leader treats the fetch offset as proof that this replica has everything below it. So a fetch is sent
+//! only after the previously fetched records are durable here.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use protocol::error_code::ErrorCode;
+use protocol::fetch::{FetchResponseView, FetchedPartition};
+use protocol::topic_key::TopicKey;
+use reactor::host;
+use storage::disk::Class;
+
+use super::Replication;
+use super::throttles::ThrottleSide;
+use crate::log_limit::FailureStreak;
+use crate::partition::Partition;
+use crate::partition::follower::FetchPosition;
+use crate::peer::Peer;
+use crate::placement::PartitionId;
+
+mod failures;
+mod next_fetch;
+mod out_of_range;
+mod session;
+mod tiered;
+
+use failures::{FailureReporter, FetchError, FollowerHealth};
+use session::Session;
+use tiered::TieredTopics;
+
+/// One core's replica fetchers, by leader.
+#[derive(Default)]
+pub(crate) struct ReplicaFetchers {
+    fetchers: RefCell<BTreeMap<i32, Rc<ReplicaFetcher>>>,
+    /// The number of fetch responses that are being processed.
+    responses_in_progress: Cell<usize>,
+    reporter: FailureReporter,
+    tiered: TieredTopics,
+}
+
+/// The replica fetcher for one leader, with the partitions that this core fetches from it.
+#[derive(Default)]
+struct ReplicaFetcher {
+    leader_id: i32,
+    partitions: RefCell<BTreeMap<PartitionId, Rc<FollowerState>>>,
+    /// The partitions whose position may differ from the session's. A fetch visits only these.
+    changed: RefCell<BTreeSet<PartitionId>>,
+    /// Failures of entire fetch requests.
+    failures: FailureStreak,
+}
+
+struct FollowerState {
+    partition: Rc<Partition>,
+    /// After an error, the partition is not fetched until this time.
+    backoff_until_ns: Cell<u64>,
+    /// Opening or syncing the log is slow, so the other partitions no longer wait for it.
+    is_slow: Cell<bool>,
+    health: RefCell<FollowerHealth>,
+    /// The position last passed to the session.
+    reported: Cell<Option<FetchPosition>>,
+}
+
+impl ReplicaFetcher {
+    fn remove(&self, leader_id: PartitionId) -> Option<Rc<FollowerState>> {
+        let follower = self.partitions.borrow_mut().remove(&leader_id)?;
+        self.changed.borrow_mut().insert(leader_id);
+        Some(follower)
+    }
+
+    fn mark_unreported(&self) {
+        let partitions = self.partitions.borrow();
+        let unreported =
+            partitions.iter().filter(|(_, it)| it.partition.next_fetch_position() != it.reported.get());
+        self.changed.borrow_mut().extend(unreported.map(|(leader_id, _)| leader_id));
+    }
+}
+
+impl Replication {
+    /// Sets the leader from which a partition of this core is fetched. `None` stops fetching it.
+    pub(super) fn set_fetch_leader(
+        self: &Rc<Self>,
+        id: PartitionId,
+        partition: &Rc<Partition>,
+        leader: Option<i32>,
+    ) {
+        let mut fetchers = self.replica_fetchers.fetchers.borrow_mut();
+        let mut health = FollowerHealth::default();
+        for fetcher in fetchers.values().filter(|fetcher| Some(fetcher.leader_id) != leader) {
+            if let Some(follower) = fetcher.remove(id) {
+                // Keep the failure state: it ends only when a fetch succeeds, from whichever leader.
+                health = follower.health.take();
+            }
+        }
+        let Some(leader) = leader else { return };
+        assert_ne!(leader, self.context.config.node_id, "a leader does not fetch from itself");
+        let is_new = !fetchers.contains_key(&leader);
+        let fetcher = fetchers
+            .entry(leader)
+            .or_insert_with(|| Rc::new(ReplicaFetcher { leader_id: leader, ..ReplicaFetcher::default() }))
+            .clone();
+        drop(fetchers);
+        let partition = partition.clone();
+        fetcher.partitions.borrow_mut().entry(id).or_insert_with(|| {
+            Rc::new(FollowerState {
+                partition,
+                backoff_until_ns: Cell::new(0),
+                is_slow: Cell::new(false),
+                health: RefCell::new(health),
+                reported: Cell::new(None),
+            })
+        });
+        fetcher.changed.borrow_mut().insert(id);
+        if is_new {
+            host().spawn(Class::Append, Box::pin(self.clone().run_replica_fetcher(fetcher)));
+        }
+    }
+
+    /// Stops fetching a partition that this broker no longer hosts.
+    pub(super) fn stop_fetching(&self, id: PartitionId) {
+        for fetcher in self.replica_fetchers.fetchers.borrow().values() {
+            fetcher.remove(id);
+        }
+    }
+
+    /// Runs the replica fetcher for one leader, as long as it has partitions.
+    async fn run_replica_fetcher(self: Rc<Self>, fetcher: Rc<ReplicaFetcher>) {
+        let mut connection: Option<(Peer, Session)> = None;
+        while !self.context.is_closing() && !fetcher.partitions.borrow().is_empty() {
+            let started_ns = host().now_ns();
+            let Err(error) = self.connect_and_fetch(&fetcher, &mut connection).await else { continue };
+            if let Some((_, session)) = &mut connection
+                && error.is_lost_session()
+                && session.is_incremental()
+            {
+                session.reset();
+                continue;
+            }
+            connection = None;
+            self.context.metrics.replication.fetch_failures.add(1);
+            failures::fetch_failed(&fetcher.failures, fetcher.leader_id, started_ns, &error);
+            let is_unknown = matches!(error, FetchError::NoEndpoint);
+            host()
+                .sleep(if is_unknown {
+                    IDLE_POLL_INTERVAL
+                } else {
+                    self.context.config.replication.fetch_backoff
+                })
+                .await;
+        }
+        if fetcher.failures.is_lasting() && !self.context.is_closing() {
+            tracing::info!(
+                leader = fetcher.leader_id,
+                "no longer fetching from the failing leader: it leads no partition that this broker \
+                 replicates"
+            );
+        }
+        // Order: no await since the loop's last check, so no partition can have been added.
+        self.replica_fetchers.fetchers.borrow_mut().remove(&fetcher.leader_id);
+    }
+
+    async fn connect_and_fetch(
+        self: &Rc<Self>,
+        fetcher: &ReplicaFetcher,
+        connection: &mut Option<(Peer, Session)>,
+    ) -> Result<(), FetchError> {
+        let address = self.context.broker_address(fetcher.leader_id).ok_or(FetchError::NoEndpoint)?;
+        connection.take_if(|(peer, _)| *peer.address() != address);
+        let (peer, session) = connection.get_or_insert_with(|| {
+            let client_id = format!("broker-{}-fetcher-{}", self.context.config.node_id, self.context.core);
+            (self.brokers.new_peer(address, client_id), Session::default())
+        });
+        self.fetch_once(fetcher, session, peer).await
+    }
+
+    /// Updates the gauge of stuck replicas and warns about tiered topics. Called periodically.
+    pub(super) fn check_follower_health(&self) {
+        let mut stuck = self.partitions.created().values().filter(|it| it.is_awaiting_repair.get()).count();
+        for fetcher in self.replica_fetchers.fetchers.borrow().values() {
+            let is_stuck = |it: &&Rc<FollowerState>| {
+                (fetcher.failures.is_lasting() || it.health.borrow().is_stuck())
+                    && !it.partition.is_awaiting_repair.get()
+            };
+            stuck += fetcher.partitions.borrow().values().filter(is_stuck).count();
+            // Local retention moves the log start offset of an idle partition, and nothing else reports it.
+            fetcher.mark_unreported();
+        }
+        self.context.metrics.replication.stuck_replicas.set(stuck as u64);
+        if self.context.core == 0 {
+            self.replica_fetchers.tiered.warn(
+                &self.context.image.borrow(),
+                self.context.config.node_id,
+                host().now_ns(),
+            );
+        }
+    }
+
+    /// During shutdown, waits until no fetch response is being appended to a follower's log.
+    pub(crate) async fn drain_replica_fetchers(&self) {
+        while self.replica_fetchers.responses_in_progress.get() > 0 {
+            host().sleep(DRAIN_POLL_INTERVAL).await;
+        }
+    }
+
+    async fn fetch_once(
+        self: &Rc<Self>,
+        fetcher: &ReplicaFetcher,
+        session: &mut Session,
+        peer: &mut Peer,
+    ) -> Result<(), FetchError> {
+        let replication = &self.context.config.replication;
+        let failing = self.update_session(fetcher, session, peer).await?;
+        if session.is_empty() {
+            session.reset();
+            host().sleep(IDLE_POLL_INTERVAL).await;
+            return Ok(());
+        }
+        let request = session.request(self.context.config.node_id, self.context.broker_epoch(), replication);
+        let timeout = replication.fetch_wait_max + replication.socket_timeout;
+        let (version, body) = peer.send_raw(&request, timeout).await?;
+        let response = FetchResponseView::parse(&body, version)
+            .map_err(|error| FetchError::Malformed(error.to_string()))?;
+        if response.error_code.is_err() {
+            return Err(FetchError::Rejected(response.error_code));
+        }
+        session.handle_response(response.session_id);
+        let received_ns = host().now_ns();
+        self.replica_fetchers
+            .responses_in_progress
+            .set(self.replica_fetchers.responses_in_progress.get() + 1);
+        let result = self.process_fetch_response(fetcher, &response, session, peer).await;
+        self.replica_fetchers
+            .responses_in_progress
+            .set(self.replica_fetchers.responses_in_progress.get() - 1);
+        result?;
+        failures::fetch_succeeded(&fetcher.failures, fetcher.leader_id);
+        for (follower, position) in failing.iter().filter(|(it, _)| it.backoff_until_ns.get() < received_ns) {
+            self.replica_fetchers.reporter.report_success(
+                &follower.health.borrow(),
+                &follower.partition,
+                fetcher.leader_id,
+                *position,
+            );
+        }
+        Ok(())
+    }
+
+    async fn process_fetch_response(
+        self: &Rc<Self>,
+        fetcher: &ReplicaFetcher,
+        response: &FetchResponseView<'_>,
+        session: &mut Session,
+        peer: &mut Peer,
+    ) -> Result<(), FetchError> {
+        for topic in response.topics() {
+            let TopicKey::Id(topic_id) = topic.key else { continue };
+            for fetched in topic.partitions {
+                let id = PartitionId { topic: topic_id, index: fetched.index };
+                let Some(position) = session.position(id) else { continue };
+                fetcher.changed.borrow_mut().insert(id);
+                self.throttles.count_throttled(
+                    ThrottleSide::Follower,
+                    id,
+                    self.context.config.node_id,
+                    fetched.records_at.len(),
+                );
+                self.context.metrics.replicated_bytes.add(fetched.records_at.len() as u64);
+                if !fetched.records_at.is_empty() {
+                    session.mark_served(id);
+                }
+                let follower = fetcher.partitions.borrow().get(&id).cloned();
+                let Some(follower) = follower.filter(|it| it.partition.log_if_at(position).is_some()) else {
+                    // This partition's response is dropped. Force a full fetch, because the leader would not
+                    // repeat its high watermark.
+                    session.reset();
+                    continue;
+                };
+                let result =
+                    self.process_fetched_partition(&follower.partition, position, &fetched, peer).await;
+                self.resume_leading(&follower.partition);
+                self.back_off_after(result, fetcher, &follower)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Processes the fetch response for one partition.
+    async fn process_fetched_partition(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        position: FetchPosition,
+        fetched: &FetchedPartition<'_>,
+        peer: &mut Peer,
+    ) -> Result<(), FetchError> {
+        let Some(log) = partition.log_if_at(position).filter(|_| !self.context.is_closing()) else {
+            return Ok(());
+        };
+        match fetched.error_code {
+            ErrorCode::NONE => Ok(partition.apply_fetched(log, position, fetched).await?),
+            ErrorCode::OFFSET_OUT_OF_RANGE => {
+                self.handle_offset_out_of_range(partition, position, peer).await
+            }
+            error => Err(FetchError::of_partition(error)),
+        }
+    }
+
+    /// Loads the partition's coordinator if this broker became the leader while the log was being truncated.
+    fn resume_leading(self: &Rc<Self>, partition: &Partition) {
+        if partition.check_leader().is_ok() {
+            self.coordinators.update_coordinator(
+                PartitionId { topic: partition.dir().topic_id, index: partition.index },
+                true,
+            );
+        }
+    }
+
+    /// Backs off a partition that failed, while the others continue. A connection failure affects them all
+    /// and is returned.
+    fn back_off_after(
+        &self,
+        outcome: Result<(), FetchError>,
+        fetcher: &ReplicaFetcher,
+        follower: &FollowerState,
+    ) -> Result<(), FetchError> {
+        match outcome {
+            Ok(()) | Err(FetchError::Peer(_)) => outcome,
+            Err(error) => {
+                self.back_off(fetcher, follower, &error);
+                Ok(())
+            }
+        }
+    }
+
+    fn back_off(&self, fetcher: &ReplicaFetcher, follower: &FollowerState, error: &FetchError) {
+        self.context.metrics.replication.fetch_failures.add(1);
+        self.replica_fetchers.reporter.report_failure(
+            &follower.health.borrow(),
+            &follower.partition,
+            fetcher.leader_id,
+            error,
+        );
+        let backoff_ns = self.context.config.replication.fetch_backoff.as_nanos() as u64;
+        follower.backoff_until_ns.set(host().now_ns() + backoff_ns);
+    }
+}
+
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// How often to check again for a leader's address, or for a partition that is ready to fetch.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,0 +1,183 @@
+//! Makes this core's replicas leaders or followers according to the metadata.
+
+use std::rc::Rc;
+
+use cluster::metadata::{MetadataRecord, NO_LEADER};
+use protocol::ids::Uuid;
+use reactor::host;
+use storage::disk::Class;
+
+use super::Replication;
+use crate::metrics::state::ReplicaCounts;
+use crate::partition::Partition;
+use crate::placement::PartitionId;
+use crate::promise::{Promised, promise};
+
+impl Replication {
+    /// Starts replication once the logs are available: every replica of this core becomes a leader or a
+    /// follower.
+    pub(crate) fn start_replication(self: &Rc<Self>) {
+        self.is_started.set(true);
+        for id in self.context.own_replicas() {
+            self.update_replica_role(id);
+        }
+    }
+
+    /// Updates the partition that a newly applied metadata record affects.
+    pub(super) fn update_replica_for_record(self: &Rc<Self>, record: &MetadataRecord) {
+        let id = match record {
+            MetadataRecord::PartitionChange(it) => PartitionId { topic: it.topic_id, index: it.partition_id },
+            MetadataRecord::Partition(it) if self.context.is_cluster_member() => {
+                PartitionId { topic: it.topic_id, index: it.partition_id }
+            }
+            // Kafka: a broker is fenced after it has left the ISR, and until then the high watermark waits
+            // for it.
+            MetadataRecord::BrokerRegistrationChange(_) if self.is_started.get() => {
+                return self.shrink_isrs();
+            }
+            _ => return,
+        };
+        if self.context.owner(id) != self.context.core {
+            return;
+        }
+        if self.context.is_cluster_member() {
+            if self.is_started.get() {
+                self.update_replica_role(id);
+            }
+            return;
+        }
+        // On a single node, only update the leader epoch of a partition that is already in use.
+        let partition = self.partitions.existing(id);
+        if let Some((partition, partition_state)) = partition.zip(self.context.partition_state(id)) {
+            partition.leader_epoch.set(partition_state.leader_epoch);
+        }
+    }
+
+    fn update_replica_role(self: &Rc<Self>, id: PartitionId) {
+        let node_id = self.context.config.node_id;
+        let Some(partition_state) =
+            self.context.partition_state(id).filter(|it| it.replicas.contains(&node_id))
+        else {
+            return;
+        };
+        self.place_new_replica(id, &partition_state);
+        self.check_assignment(id);
+        let is_leader = partition_state.leader == node_id;
+        if is_leader {
+            self.coordinators.warn_if_share_state(id);
+        }
+        let existing = self.partitions.existing(id);
+        let partition = match existing {
+            Some(partition) => {
+                if partition.leader_epoch.get() != partition_state.leader_epoch {
+                    self.coordinators.txn_watches.record_leader_change(id);
+                    self.coordinators.update_coordinator(id, false);
+                }
+                partition.apply_metadata(
+                    &partition_state,
+                    node_id,
+                    &self.context.image,
+                    self.context.config.replication.lag_max_ms,
+                );
+                partition
+            }
+            // A partition that this broker leads is created on first use.
+            None if is_leader && !self.coordinators.is_coordinator_partition(id) => return,
+            None => {
+                // This fails if the partition's log directory has failed or is gone.
+                let Ok(partition) = self.partitions.get(id) else { return };
+                partition
+            }
+        };
+        self.finish_repair(id, &partition, &partition_state);
+        let leader = (!is_leader && partition_state.leader != NO_LEADER).then_some(partition_state.leader);
+        self.set_fetch_leader(id, &partition, leader);
+        self.coordinators.update_coordinator(id, is_leader);
+    }
+
+    /// Detaches the replica of this core, opened or not, that a record reassigns away from this broker. Call
+    /// before the record is applied, while the image still has the replica's directory.
+    pub(crate) fn detach_reassigned(self: &Rc<Self>, record: &MetadataRecord) -> Option<Rc<Partition>> {
+        let (topic, index, replicas) = match record {
+            MetadataRecord::PartitionChange(it) => (it.topic_id, it.partition_id, it.replicas.as_ref()?),
+            MetadataRecord::Partition(it) => (it.topic_id, it.partition_id, &it.replicas),
+            _ => return None,
+        };
+        let id = PartitionId { topic, index };
+        let is_kept = self.context.is_single_node() || replicas.contains(&self.context.config.node_id);
+        if is_kept || self.context.owner(id) != self.context.core || !self.context.has_replica(id) {
+            return None;
+        }
+        let (dir, partition) = (self.context.log_identity(id)?, self.detach_partition(id));
+        tracing::info!(partition = %dir, "partition was moved to other brokers; deleting the local replica");
+        self.coordinators.update_coordinator(id, false);
+        self.partitions.log_dirs.iter().for_each(|log_dir| log_dir.discard(&dir));
+        partition
+    }
+
+    /// Counts this core's replicas.
+    pub(crate) fn count_replicas(&self) -> ReplicaCounts {
+        let mut counts = ReplicaCounts::default();
+        let (image, node_id) = (self.context.image.borrow(), self.context.config.node_id);
+        for topic in image.topics.iter() {
+            for it in topic.partitions() {
+                let id = PartitionId { topic: topic.id, index: it.index };
+                if self.context.owner(id) != self.context.core {
+                    continue;
+                }
+                if it.leader != node_id {
+                    counts.followers += usize::from(it.leader != NO_LEADER && it.replicas.contains(&node_id));
+                    continue;
+                }
+                counts.leaders += 1;
+                if it.isr.len() < it.replicas.len() {
+                    counts.under_replicated += 1;
+                    let isr_min =
+                        self.partitions.settings_of(&image, topic.id, &topic.name).config.min_insync_replicas;
+                    let isr_min = usize::try_from(isr_min).unwrap_or(1).min(it.replicas.len());
+                    counts.under_min_isr += usize::from(it.isr.len() < isr_min);
+                }
+            }
+        }
+        counts
+    }
+
+    /// Detaches all partitions, opened or not, of a topic that is about to be removed, so that no request
+    /// reaches them.
+    pub(crate) fn detach_topic(self: &Rc<Self>, topic: Uuid) -> Vec<Rc<Partition>> {
+        let indexes: Vec<i32> = match self.context.image.borrow().topics.by_id(topic) {
+            Some(topic) => topic.partitions().iter().map(|partition| partition.index).collect(),
+            None => return Vec::new(),
+        };
+        let ids = indexes.into_iter().map(|index| PartitionId { topic, index });
+        let owned = ids.filter(|id| self.context.owner(*id) == self.context.core);
+        let detached = owned.filter_map(|id| self.detach_partition(id)).collect();
+        self.partitions.forget_topic_settings(topic);
+        detached
+    }
+
+    /// Detaches one partition. Returns `None` if its log directory has failed or is gone.
+    fn detach_partition(&self, id: PartitionId) -> Option<Rc<Partition>> {
+        let partition = self.partitions.get(id);
+        self.partitions.remove(id);
+        self.stop_fetching(id);
+        self.partitions.clear_directory_override(id);
+        let partition = partition.ok()?;
+        partition.remove_from_catalogue();
+        partition.notify_all();
+        Some(partition)
+    }
+
+    /// Deletes a detached partition. Resolves when its directory has been moved away.
+    pub(crate) fn delete_partition(&self, partition: Rc<Partition>) -> Promised<()> {
+        let (promise, promised) = promise();
+        host().spawn(
+            Class::Append,
+            Box::pin(async move {
+                partition.delete().await;
+                promise.fulfil(());
+            }),
+        );
+        promised
+    }
+}

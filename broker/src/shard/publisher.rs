@@ -1,0 +1,100 @@
+//! The broker as the metadata service's subscriber: it publishes committed records to every core. Each core
+//! applies the same records in the same order to its own image.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use cluster::metadata::MetadataRecord;
+
+use super::Shard;
+use crate::context::CoreContext;
+use crate::mailbox::Mailbox;
+use crate::maintenance::Maintenance;
+use crate::metadata::service::Subscriber;
+use crate::metadata::{BrokerLifecycle, CommittedRecords};
+
+/// The subscriber on a single node, whose voter commits the records of one command at a time.
+pub(crate) fn for_voter(context: Rc<CoreContext>) -> Subscriber {
+    Box::new(move |committed| {
+        let context = context.clone();
+        Box::pin(async move { publish(&context.mailbox, committed).await })
+    })
+}
+
+/// The subscriber on a cluster member, whose observer may deliver the records of many commands at once.
+pub(crate) fn for_observer(context: Rc<CoreContext>, lifecycle: Rc<BrokerLifecycle>) -> Subscriber {
+    let publisher = Rc::new(StepwisePublisher { context, lifecycle, has_removed: Cell::new(false) });
+    Box::new(move |committed| Box::pin(publisher.clone().publish(committed)))
+}
+
+/// Publishes records whose effects an earlier run has already carried out.
+pub(crate) async fn publish_replayed(mailbox: &Mailbox, replayed: CommittedRecords) {
+    let applying = mailbox.on_every_core(move |shard: &Rc<Shard>| {
+        shard.apply_replayed(&replayed);
+        Box::pin(std::future::ready(()))
+    });
+    applying.await;
+}
+
+/// Resolves when every core has applied the records and moved the directories of removed partitions away.
+async fn publish(mailbox: &Mailbox, committed: CommittedRecords) {
+    let applying = mailbox.on_every_core(move |shard: &Rc<Shard>| {
+        let removed = shard.apply_records(&committed);
+        Box::pin(async move {
+            for removed in removed {
+                removed.await;
+            }
+        })
+    });
+    applying.await;
+}
+
+/// Publishes records in steps, each of which ends at an apply barrier.
+struct StepwisePublisher {
+    context: Rc<CoreContext>,
+    lifecycle: Rc<BrokerLifecycle>,
+    /// A replica was removed, and the catalogues may still describe it.
+    has_removed: Cell<bool>,
+}
+
+impl StepwisePublisher {
+    async fn publish(self: Rc<Self>, CommittedRecords { records, kraft_version }: CommittedRecords) {
+        let (context, node_id) = (&self.context, self.context.config.node_id);
+        // Order: a removed partition's directory is moved away before a later record creates another with the
+        // same name.
+        for records in records.split_inclusive(|(_, record)| is_apply_barrier(record, node_id)) {
+            if self.has_removed.get()
+                && records.iter().any(|(_, it)| keeps_replica(it, node_id) == Some(true))
+            {
+                // Order: no catalogue may describe the old replica once a new one can exist.
+                Maintenance::checkpoint_all(&context.mailbox).await;
+                self.has_removed.set(false);
+            }
+            publish(&context.mailbox, CommittedRecords { records: records.into(), kraft_version }).await;
+            if records.last().is_some_and(|(_, it)| keeps_replica(it, node_id) == Some(false)) {
+                self.has_removed.set(true);
+            }
+            let is_fenced = context.image.borrow().brokers.get(&node_id).is_none_or(|it| it.is_fenced);
+            self.lifecycle.record_fenced(is_fenced);
+        }
+    }
+}
+
+/// Whether something must happen before the next record is applied: removing a replica, or logging a fencing.
+fn is_apply_barrier(record: &MetadataRecord, node_id: i32) -> bool {
+    match record {
+        MetadataRecord::RemoveTopic(_) => true,
+        MetadataRecord::BrokerRegistrationChange(it) => it.broker_id == node_id,
+        _ => keeps_replica(record, node_id) == Some(false),
+    }
+}
+
+/// For a record that changes a partition's replicas, returns whether this broker is among them afterwards.
+fn keeps_replica(record: &MetadataRecord, node_id: i32) -> Option<bool> {
+    match record {
+        MetadataRecord::PartitionChange(it) => it.replicas.as_ref().map(|now| now.contains(&node_id)),
+        // A Partition record for an existing partition comes from a snapshot.
+        MetadataRecord::Partition(it) if it.partition_epoch > 0 => Some(it.replicas.contains(&node_id)),
+        _ => None,
+    }
+}
