@@ -1,7 +1,7 @@
 //! The table of all broker settings of Apache Kafka 4.4, and how Millstream supports each.
 //!
-//! Types, defaults, bounds and update modes are Kafka's. Each setting's [`SupportLevel`] states what it does here:
-//! a setting without effect is either accepted, with a documented reason, or rejected.
+//! Types, defaults, bounds and update modes are Kafka's. Each setting's [`SupportLevel`] states what it does
+//! here: a setting without effect is either accepted, with a documented reason, or rejected.
 
 mod groups;
 mod log;

@@ -48,7 +48,7 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker", "broker", &["protocol", "storage", "cluster", "reactor", "security", "client", "cli"]),
     ("broker/simulator", "simulator", &["broker", "protocol", "storage", "cluster", "reactor"]),
     ("broker/tidy", "tidy", &[]),
-    ("test-support", "test-support", &["protocol"]),
+    ("test-support", "test-support", &["protocol", "client"]),
     ("bench-harness", "bench-harness", &["protocol"]),
 ];
 
