@@ -9,7 +9,7 @@
 # SEED           the seed of their random choices
 # REQUIRE=1      a suite whose client cannot be installed fails instead of being skipped
 # SERIAL=1       run one suite at a time
-# INTEROP_CACHE  where clients are kept between runs (target/interop). All are pinned and run_client from their
+# INTEROP_CACHE  where clients are kept between runs (target/interop). All are pinned and come from their
 #                languages' registries.
 #
 # Prints one line per check, the seconds of each suite, and `N passed, M failed` at the end.
@@ -28,7 +28,7 @@ exclusive_suites=(cluster disk-replacement)
 # The next two lists run side by side, each in order. Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
   groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams transactions connect)
-# Suites that start their own brokers. The long, CPU-heavy ones run_client first, so that they overlap with the plain
+# Suites that start their own brokers. The long, CPU-heavy ones come first, so that they overlap with the plain
 # clients, and the light ones with the timing-sensitive groups-*.
 standalone_suites=(transform swap secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
 suites=("$@")
@@ -169,7 +169,7 @@ telemetry() {
   return $status
 }
 
-# Sets `command` to the command that prepare_restarts a broker. Kafka's directory must be formatted first.
+# Sets `command` to the command that restarts a broker. Kafka's directory must be formatted first.
 prepare_restarts() {
   command=("$here/broker.sh" start)
   [ -z "${MILLSTREAM_BIN:-}" ] || return 0
