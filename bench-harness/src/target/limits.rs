@@ -7,6 +7,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -84,6 +85,9 @@ impl Drop for Applied {
     }
 }
 
+/// Held while the process-wide open file limit is changed, so that no other thread saves the temporary value.
+static OPEN_FILES_LOCK: Mutex<()> = Mutex::new(());
+
 /// Calls `spawn` to start a process under the limits. `pid_of` extracts the process ID from its result.
 pub(crate) fn spawn_under<T>(
     limits: &Limits,
@@ -97,6 +101,7 @@ pub(crate) fn spawn_under<T>(
         let how = set_cpus(cpus).map(|()| "affinity".to_owned());
         applied.limits.push(Limit { of: "cpus".into(), requested: requested.clone(), applied: how });
     }
+    let guard = OPEN_FILES_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     let files = getrlimit(Resource::Nofile);
     if let Some(requested) = limits.open_files {
         let how = set_open_files(requested, files).map(|()| "RLIMIT_NOFILE".to_owned());
@@ -110,6 +115,7 @@ pub(crate) fn spawn_under<T>(
     // Restore this process's settings. Neither call can fail, because both values were allowed before.
     let _ = sched_setaffinity(None, &before);
     let _ = setrlimit(Resource::Nofile, files);
+    drop(guard);
     let spawned = spawned?;
     if let Some(mib) = limits.memory_mib {
         let how = limit_memory(pid_of(&spawned), mib << 20, &mut applied);
