@@ -47,10 +47,8 @@ fn published_overview_needs_no_scrolling() {
     let Some(browser) = browser_or_skip() else { return };
     let directory = TempDir::new("overview");
     let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
-    let page = report(
-        &["paced", "small", "durable", "long/lagging", "sweep"].map(|it| results.join(it)),
-        &directory.0,
-    );
+    let page =
+        report(&["small", "durable", "partitions", "recovery"].map(|it| results.join(it)), &directory.0);
     let found = probe(&browser, &with_probe(&page), "light", WIDTH, &directory.0);
     assert_eq!(found["overview"]["is_clipped"], false);
     assert!(found["overview"]["bottom"].as_f64().unwrap() < SCREEN_HEIGHT, "{}", found["overview"]);
