@@ -85,6 +85,10 @@ const PURE: &[(&str, &[&str])] = &[
         "broker/cluster/src/",
         &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
     ),
+    (
+        "broker/client/src/connection",
+        &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
+    ),
     ("storage/src/", &["std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
 ];
 
