@@ -169,7 +169,7 @@ impl Maintenance {
     }
 
     fn log_starts(&self, log_dir: &LogDir) -> Vec<PartitionOffset> {
-        // Not `moved_starts`, which is empty until this core first runs `checkpoint_log_starts`.
+        // Not `checkpointed_log_starts`, which is empty until this core first runs `checkpoint_log_starts`.
         let mut starts: Vec<_> =
             log_dir.entries.borrow().values().filter_map(advanced_start_offset).collect();
         let unopened = self

@@ -345,7 +345,7 @@ mod tests {
 
     #[test]
     fn controller_without_endpoints_is_leader_if_it_responds_without_error() {
-        let responder = Address { host: "asked".to_owned(), port: 9093 };
+        let responder = Address { host: "responder".to_owned(), port: 9093 };
         let current_leader = LeaderIdAndEpoch { leader_id: 7, leader_epoch: 1 };
         let leader = PartitionData { current_leader, ..PartitionData::default() };
         let follower = PartitionData { error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER.0, ..leader.clone() };
