@@ -30,7 +30,6 @@ const MODULES: &[&str] = &[
     "millstream::security",
     "millstream::server",
     "millstream::shard",
-    "millstream::transport",
     "reactor",
 ];
 /// The audit log. It does not inherit a level: `audit_log` controls its content, regardless of the other

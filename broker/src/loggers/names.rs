@@ -70,7 +70,7 @@ pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
     ("millstream::shard::apply", "millstream::shard::publish"),
     ("millstream::telemetry::service", "millstream::shard::telemetry"),
     ("client::peer::client_key", "millstream::peer::own_key"),
-    ("security::tls::failure", "millstream::transport::failure"),
+    ("security::tls::failure", "millstream::net::listener"),
 ];
 
 /// Translates levels by logger name into levels by module path, which is what log lines are filtered by. A
