@@ -14,6 +14,7 @@ use tracing_subscriber::reload::{self, Handle};
 
 mod names;
 
+pub(crate) use names::logger_name;
 use names::{LOGGER_NAMES, by_module};
 
 /// The loggers that are always listed. The names below them can also have their own level.

@@ -73,6 +73,11 @@ pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
     ("security::tls::failure", "millstream::net::listener"),
 ];
 
+/// Returns the logger name of a module, if it differs from the module's path.
+pub(crate) fn logger_name(module: &str) -> Option<&'static str> {
+    LOGGER_NAMES.iter().find(|(path, _)| *path == module).map(|(_, name)| *name)
+}
+
 /// Translates levels by logger name into levels by module path, which is what log lines are filtered by. A
 /// level that is set for a module's path applies only if it is more specific than that of its logger name.
 pub(super) fn by_module(levels: &Targets) -> Targets {
