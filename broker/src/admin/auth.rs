@@ -89,7 +89,12 @@ fn report_failure(Peer(peer): Peer) {
     if let Some(suppressed) =
         current_shard().context.metrics.auth.count_failure(peer.ip(), "HTTP", host().now_ns())
     {
-        tracing::info!(target: loggers::AUDIT, %peer, suppressed, "HTTP authentication failed");
+        tracing::info!(
+            target: loggers::AUDIT,
+            %peer,
+            suppressed,
+            "HTTP authentication failed (login to HTTP refused)"
+        );
     }
 }
 

@@ -149,7 +149,11 @@ impl Maintenance {
                 catalogue::read_all(&*log_dir.disk, log_dir.directory_id.get(), epochs.millstream_since)
                     .await?;
             for (file, corruption) in &known.unusable {
-                tracing::warn!(file, %corruption, "ignoring an unusable catalogue; the catalogue is rebuilt from the logs");
+                tracing::warn!(
+                    file,
+                    damage = %corruption,
+                    "ignoring an unusable catalogue; the catalogue is rebuilt from the logs"
+                );
             }
             let is_clean = shutdown.seal.is_some() && known.seal == shutdown.seal;
             log_dir.sequence.set(known.next_sequence);

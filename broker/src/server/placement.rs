@@ -67,7 +67,7 @@ pub(super) async fn evaluate(
         let (count, directories) = (placement.unowned.len(), shown.collect::<Vec<_>>().join(", "));
         tracing::warn!(
             count,
-            directories,
+            folders = directories,
             "unknown directories in a data directory: folders that belong to no partition are left alone"
         );
     }

@@ -47,7 +47,10 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("", &["folders that belong", "room on the data directory", "is missing or damaged", "login refused"]),
     ("", &["nothing is damaged", "LAST HEARD"]),
     ("/log/", &["\"Damaged ", "\"damaged", "} damaged"]),
+    ("", &["login to HTTP refused"]),
     ("leftovers.rs", &["folder = "]),
+    ("server/placement.rs", &["folders = "]),
+    ("maintenance/catalogues.rs", &["damage = "]),
     // A record in the fixtures that earlier versions wrote.
     ("stored_data/", &["b\"home\""]),
     // The harness's flags and keys.
