@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use reactor::Handle;
+use reactor::runtime::thread_spawn_error;
+
 use axum::Router;
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use reactor::Handle;
-use reactor::runtime::thread_spawn_error;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -22,7 +23,7 @@ use crate::config::{Config, HttpListener};
 use crate::metrics::Snapshot;
 use crate::promise::spawn_task;
 use crate::shard::{current_shard, gauges};
-use crate::transport::key::TlsKey;
+use security::tls::key::TlsKey;
 
 mod accept_header;
 mod auth;

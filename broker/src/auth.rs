@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use client::peer::ClientKey;
+
 use crate::context::CoreContext;
-use crate::peer::ClientKey;
 
 pub(crate) mod authorization;
 mod delegation_tokens;

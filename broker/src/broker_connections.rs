@@ -6,15 +6,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::messages::Message;
 use reactor::host;
+
+use protocol::messages::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::config::membership::Address;
 use crate::context::CoreContext;
-use crate::log_limit::FailureStreak;
-use crate::peer::{Credentials, Peer, PeerError};
-use crate::timeout::with_timeout;
+use client::peer::Address;
+use client::peer::{Credentials, Peer, PeerError};
+use reactor::log_limit::FailureStreak;
+use reactor::timeout::with_timeout;
 
 /// One core's connections to the other brokers.
 pub(crate) struct BrokerConnections {
@@ -79,7 +80,7 @@ impl PooledConnection {
             Err(error) => {
                 if let Some(lasted) = self.pool.failures.failed(host().now_ns()) {
                     let (broker, seconds) = (self.broker, lasted.as_secs());
-                    tracing::warn!(broker, request = Q::NAME, %error, seconds, "requests to another broker fail");
+                    tracing::warn!(broker, request = Q::NAME, %error, seconds, "requests to another broker are failing");
                 }
                 self.pool.idle.take();
                 Err(BrokerError::Peer(error))

@@ -3,5 +3,5 @@
 #[doc(hidden)]
 #[deprecated(note = "use `security::parsers`")]
 pub mod parsers {
-    pub use ::security::parsers::{keys, records, rules, sasl as login, token};
+    pub use security::parsers::{keys, records, rules, sasl as login, token};
 }

@@ -44,7 +44,6 @@ use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::{CorePlan, Kind, Pin, Plan};
-pub(crate) use security::java_options;
 
 use cores::planned_cores;
 use layers::Layers;
@@ -64,7 +63,7 @@ pub(crate) struct Config {
     pub(crate) metadata_log: metadata_log::MetadataLog,
     pub(crate) listeners: Vec<Listener>,
     /// The SASL settings of each SASL listener, by listener name.
-    pub(crate) sasl: BTreeMap<String, sasl::Sasl>,
+    pub(crate) sasl: BTreeMap<String, security::sasl::settings::Sasl>,
     pub(crate) delegation_tokens: Option<sasl::DelegationTokens>,
     /// The maximum size of a message before authentication completes.
     pub(crate) sasl_receive_max_bytes: usize,
@@ -288,7 +287,7 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
     let listeners = listeners::read(&values, &cores, sources.host_name);
     let (mut listeners, unopened) = or_record_all(listeners, &mut problems);
     warnings.extend(unopened);
-    let java = java_options::JavaOptions::new(&sources.environment, sources.read);
+    let java = security::java_options::JavaOptions::new(&sources.environment, sources.read);
     let sasl = or_record_all(sasl::read(&values, &java, &mut listeners, &mut warnings), &mut problems);
     let cores = planned_cores(&values, &cores, sources.cpus, &listeners, &mut problems);
     let membership = or_record(membership::read(&values, &listeners), &mut problems);

@@ -8,10 +8,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reactor::{Conn, Listener, Socket, host};
+
 use cluster::access::Principal;
 use cluster::client_metrics::Client;
 use protocol::ids::Uuid;
-use reactor::{Conn, Listener, Socket, host};
 use storage::disk::Class;
 
 use crate::config::connections::ConnectionLimits;
@@ -20,10 +21,10 @@ use crate::fetch::ConnectionFetchState;
 use crate::metadata::client::forward::ForwardedClient;
 use crate::produce::retries::RetriableErrors;
 use crate::quota::{ConnectionQuota, QuotaClient};
-use crate::security::auth_state::AuthState;
-use crate::timeout::Timer;
-use crate::transport::failure::HandshakeLog;
-use crate::transport::tls::{Session, Tls};
+use reactor::timeout::Timer;
+use security::sasl::auth_state::AuthState;
+use security::tls::conn::{Session, Tls};
+use security::tls::failure::HandshakeLog;
 
 pub(crate) mod balancer;
 mod expiry;

@@ -8,13 +8,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::groups::Groups;
 use cluster::machine::Machine;
 use cluster::transactions::Transactions;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::partitioner::partition_of_coordinator;
-use reactor::host;
 use storage::disk::LocalFuture;
 
 use crate::auto_creation::AutoCreation;
@@ -23,9 +24,9 @@ use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
 use crate::context::CoreContext;
-use crate::log_limit::LogLimit;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
+use reactor::log_limit::LogLimit;
 
 pub(crate) mod command;
 mod groups;

@@ -37,26 +37,13 @@ mod vec_pool;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use client::peer;
 pub use compat::*;
-use reactor::{log_limit, timeout};
 pub use server::simulated;
-
-mod security {
-    pub(crate) use ::security::sasl::*;
-    pub(crate) mod exchange {
-        pub(crate) use ::security::sasl::step::*;
-    }
-}
-mod transport {
-    pub(crate) use ::security::tls::{conn as tls, *};
-    pub(crate) use ::security::web;
-}
 
 /// The entry point of the binary.
 pub fn main() -> ExitCode {
     // Order: before any thread is started.
-    security::gssapi::select_configuration();
+    security::sasl::gssapi::select_configuration();
     run(std::env::args_os().collect())
 }
 

@@ -13,6 +13,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use foldhash::HashMap;
 use protocol::error_code::ErrorCode;
+use reactor::timeout::Timer;
 
 use crate::context::CoreContext;
 use crate::coordinator::Coordinators;
@@ -20,7 +21,6 @@ use crate::mailbox;
 use crate::partition::append::{AppendFuture, ProduceOutcome};
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
-use crate::timeout::Timer;
 use crate::vec_pool::VecPool;
 
 mod batch;

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use reactor::host;
-pub(crate) use reactor::offload::offload;
 use storage::disk::Class;
 
 struct Slot<T> {

@@ -11,17 +11,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::access::Principal;
 use cluster::machine::Uptime;
 use cluster::quota::{self, Holder, Limit, QuotaType, Rate};
-use reactor::host;
 
 use crate::config::quotas::Windows;
 use crate::context::CoreContext;
 use crate::mailbox;
 use crate::metadata::mutation_quota::MutationQuota;
 use crate::metrics::quotas::{QuotaMetrics, Throttled};
-use crate::timeout::now_ms;
+use reactor::timeout::now_ms;
 
 /// The maximum number of metered entities. Clients can invent client ids, and those beyond the limit are not
 /// metered. Users cannot be invented and are always metered.

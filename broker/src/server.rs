@@ -10,11 +10,12 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
+use reactor::{Handle, Plan, host};
+
 use cluster::data_dirs::{Assignment, DataDir};
 use cluster::groups::Groups;
 use cluster::transactions::Transactions;
 use protocol::ids::Uuid;
-use reactor::{Handle, Plan, host};
 use storage::disk::{Class, LocalFuture};
 
 use crate::admin::{self, systemd};
@@ -32,7 +33,7 @@ use crate::net::listener::{accept_all, open};
 use crate::partition::leftovers;
 use crate::partition::log_dir::{DirLocation, LogDir};
 use crate::shard::{Shard, current_shard, periodic, publisher};
-use crate::transport::stores::StoreError;
+use security::tls::stores::StoreError;
 
 mod ballast;
 pub(crate) mod banner;

@@ -6,6 +6,8 @@
 
 use std::rc::Rc;
 
+use client::peer::Credentials;
+
 use crate::auth::Auth;
 use crate::auto_creation::AutoCreation;
 use crate::broker_connections::BrokerConnections;
@@ -20,7 +22,6 @@ use crate::maintenance::catalogues::ClosedLog;
 use crate::metadata::ControllerClient;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::Partitions;
-use crate::peer::Credentials;
 use crate::produce::ProduceService;
 use crate::quota::Quotas;
 use crate::replication::Replication;

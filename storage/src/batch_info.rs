@@ -30,7 +30,7 @@ impl BatchInfo {
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         let entry = Entry::parse(bytes).map_err(|error| error.to_string())?;
         entry.batch().verify_crc().map_err(|error| error.to_string())?;
-        let info = Self::of(&entry.batch()).ok_or("offsets out of range")?;
+        let info = Self::of(&entry.batch()).ok_or("the batch's offsets are negative or overflow")?;
         Ok(Self { bytes: u32::try_from(entry.stored().len()).expect("lengths are 32-bit"), ..info })
     }
 

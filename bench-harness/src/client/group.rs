@@ -22,7 +22,7 @@ use protocol::primitives::{DecodeError, EncodeError};
 use serde::{Deserialize, Serialize};
 
 use self::classic::Classic;
-use self::modern::Modern;
+use self::modern::ConsumerProtocol;
 use super::CLIENT_ID;
 use super::admin::TopicSet;
 use super::connection::SupportedVersions;
@@ -80,7 +80,7 @@ pub(crate) struct Member {
 #[derive(Debug)]
 enum ProtocolState {
     Classic(Classic),
-    Modern(Modern),
+    ConsumerProtocol(ConsumerProtocol),
 }
 
 /// The member state that both protocols share.
@@ -132,7 +132,9 @@ impl Member {
     pub(crate) fn new(config: Arc<GroupConfig>) -> Self {
         let (protocol, id) = match config.protocol {
             Protocol::Classic => (ProtocolState::Classic(Classic::default()), String::new()),
-            Protocol::Consumer => (ProtocolState::Modern(Modern::default()), random::new_id().to_string()),
+            Protocol::Consumer => {
+                (ProtocolState::ConsumerProtocol(ConsumerProtocol::default()), random::new_id().to_string())
+            }
         };
         let state = MemberState {
             id,
@@ -202,7 +204,7 @@ impl Member {
         state.is_waiting = true;
         Some(match &mut self.protocol {
             ProtocolState::Classic(classic) => classic.next_request(config, state, now_ns),
-            ProtocolState::Modern(modern) => modern.next_request(config, state, now_ns),
+            ProtocolState::ConsumerProtocol(modern) => modern.next_request(config, state, now_ns),
         })
     }
 
@@ -220,7 +222,9 @@ impl Member {
             ProtocolState::Classic(classic) => {
                 classic.handle_response(config, state, api, version, response, now_ns)
             }
-            ProtocolState::Modern(modern) => modern.handle_response(config, state, version, response, now_ns),
+            ProtocolState::ConsumerProtocol(modern) => {
+                modern.handle_response(config, state, version, response, now_ns)
+            }
         }
     }
 

@@ -59,7 +59,7 @@ impl fmt::Display for ProbeError {
                  (SELinux, AppArmor) or a sandbox such as gVisor",
             ),
             Self::NoSystemCall => {
-                f.write_str("this kernel has no io_uring: Linux 5.19 or newer is needed, built with it")
+                f.write_str("this kernel has no io_uring: it needs Linux 5.19 or newer with CONFIG_IO_URING")
             }
             Self::NoOperations(names) => write!(
                 f,

@@ -109,7 +109,7 @@ mod tests {
 
     const VALUE: Value = Value { producer: 7, number: 3 };
 
-    /// A transaction with one record in each of two partitions, of which so many are shown.
+    /// A transaction with one record in each of two partitions, of which `visible` are visible to readers.
     fn check(outcome: Outcome, visible: i32, offset: i64) {
         let ledger = Ledger::default();
         (0..2).for_each(|partition| ledger.observe_record(VALUE, partition, 5));

@@ -4,6 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use reactor::{Handle, host};
+
 use axum::extract::connect_info::Connected;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -11,15 +13,14 @@ use axum::serve::IncomingStream;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cluster::access::{Operation, Principal, RequestIdentity, Resource};
-use reactor::{Handle, host};
 use tokio::sync::Semaphore;
 
 use super::connection_limit::LimitedListener;
 use super::https::HttpsListener;
 use crate::auth::authorization::audit;
 use crate::loggers;
-use crate::security::scram::{Credential, Hash};
 use crate::shard::current_shard;
+use security::sasl::scram::{Credential, Hash};
 
 /// The client address of an HTTP request.
 #[derive(Clone, Copy, Debug)]

@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::serve::Listener;
 use reactor::Handle;
+
+use axum::serve::Listener;
 use rustls::server::Acceptor;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -18,9 +19,9 @@ use crate::auth::tls_keys::ssl_settings;
 use crate::config::HTTP;
 use crate::config::values::Values;
 use crate::shard::current_shard;
-use crate::transport::configs::ServerConfigs;
-use crate::transport::failure::{HandshakeLog, explain_io};
-use crate::transport::key::TlsKey;
+use security::tls::configs::ServerConfigs;
+use security::tls::failure::{HandshakeLog, explain_io};
+use security::tls::key::TlsKey;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const KEY_RELOAD_INTERVAL: Duration = Duration::from_secs(5);

@@ -5,18 +5,19 @@
 
 use std::rc::Rc;
 
+use reactor::host;
+
 use cluster::access::{Operation, Principal, Resource, ResourceType};
 use cluster::controller::CreateDelegationToken;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord,
 };
-use reactor::host;
 
 use crate::connections::Caller;
 use crate::request::{Reply, Request, random_ids};
-use crate::security::token::token_hmac;
 use crate::shard::Shard;
+use security::sasl::token::token_hmac;
 
 /// The first version whose response includes the token's requester.
 const REQUESTER_FROM: i16 = 3;

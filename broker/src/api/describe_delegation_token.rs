@@ -12,11 +12,11 @@ use protocol::messages::describe_delegation_token_response::{
 use protocol::messages::{
     DelegationTokenRecord, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
 };
+use security::sasl::token::token_hmac;
 
 use crate::config::sasl::DelegationTokens;
 use crate::connections::Caller;
 use crate::request::{Reply, Request};
-use crate::security::token::token_hmac;
 use crate::shard::Shard;
 
 /// The first version whose response includes the token's requester.

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use security::sasl::auth_state::AuthState;
 
 use crate::connections::Caller;
 use crate::request::response::Response;
 use crate::request::{CloseReason, Header, Reply, Request, delay_final_reply};
-use crate::security::auth_state::AuthState;
 use crate::shard::Shard;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslAuthenticateRequest>) -> Reply {

@@ -5,15 +5,17 @@
 
 use std::rc::Rc;
 
-use protocol::error_code::ErrorCode;
-use protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use reactor::host;
 
-use crate::config::sasl::{Mechanism, Sasl};
+use protocol::error_code::ErrorCode;
+use protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
+
 use crate::connections::Caller;
 use crate::request::{Reply, Request, authentication_failed};
-use crate::security::auth_state::HandshakeOutcome;
 use crate::shard::Shard;
+use security::sasl::Mechanism;
+use security::sasl::auth_state::HandshakeOutcome;
+use security::sasl::settings::Sasl;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslHandshakeRequest>) -> Reply {
     let header = &request.header;

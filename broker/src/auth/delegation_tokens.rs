@@ -3,11 +3,12 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 
+use reactor::host;
+
 use bytes::Bytes;
 use cluster::access::Principal;
 use protocol::error_code::ErrorCode;
 use protocol::messages::DelegationTokenRecord;
-use reactor::host;
 use subtle::ConstantTimeEq;
 
 use super::Auth;
@@ -15,9 +16,9 @@ use crate::config::sasl::DelegationTokens;
 use crate::connections::Caller;
 use crate::metadata::ControllerClient;
 use crate::metadata::command::RemoveExpiredTokens;
-use crate::security::exchange::Authenticated;
-use crate::security::scram::{Credential, Hash};
-use crate::security::token::{credential, token_hmac};
+use security::sasl::scram::{Credential, Hash};
+use security::sasl::step::Authenticated;
+use security::sasl::token::{credential, token_hmac};
 
 /// SCRAM credentials cached by token and mechanism, because they are expensive to derive and clients
 /// authenticate in bursts.

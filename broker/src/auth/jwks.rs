@@ -10,13 +10,13 @@ use std::time::Duration;
 use reactor::host;
 
 use super::Auth;
-use crate::config::sasl::OauthBearer;
 use crate::connections::Caller;
-use crate::log_limit::LogLimit;
 use crate::mailbox;
-use crate::promise::offload;
-use crate::security::jwt::Jwks;
-use crate::transport::web;
+use reactor::log_limit::LogLimit;
+use reactor::offload::offload;
+use security::sasl::jwt::Jwks;
+use security::sasl::settings::OauthBearer;
+use security::web;
 
 /// The key set of each OAUTHBEARER listener, by listener name.
 #[derive(Default)]

@@ -5,20 +5,22 @@ use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use reactor::host;
+
 use bytes::Bytes;
 use cluster::access::Principal;
 use protocol::api_key::ApiKey;
-use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::Auth;
-use crate::config::sasl::{Mechanism, Sasl};
 use crate::connections::{Caller, Identity};
-use crate::promise::offload;
-use crate::security::auth_state::{Attempt, AuthState};
-use crate::security::exchange::{AuthContext, AuthFailure, Authenticated, Step};
-use crate::security::jwt::TokenError;
-use crate::security::nonce;
+use reactor::offload::offload;
+use security::sasl::Mechanism;
+use security::sasl::auth_state::{Attempt, AuthState};
+use security::sasl::jwt::TokenError;
+use security::sasl::nonce;
+use security::sasl::settings::Sasl;
+use security::sasl::step::{AuthContext, AuthFailure, Authenticated, Step};
 
 /// Limits the length of a logged cause, which may quote a large client message.
 const CAUSE_CHARS_MAX: usize = 300;

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use reactor::offload::offload;
+use security::tls::key::TlsKey;
+use security::tls::settings::{ClientAuth, SslSettings};
+use security::tls::stores::StoreError;
+
 use super::Auth;
 use crate::config::Listener;
 use crate::config::values::{Origin, Values};
-use crate::promise::offload;
-use crate::transport::key::TlsKey;
-use crate::transport::settings::{ClientAuth, SslSettings};
-use crate::transport::stores::StoreError;
 
 /// The key of each TLS listener, by listener index.
 pub(crate) type TlsKeys = BTreeMap<usize, TlsKey>;
@@ -64,11 +65,11 @@ impl Auth {
             match renewed {
                 Ok(false) => {}
                 Ok(true) => {
-                    tracing::info!(listener, "new keys are in use");
+                    tracing::info!(listener, "reloaded the TLS key and trust stores; new keys are in use");
                     self.install_tls_key(index, key).await;
                 }
                 Err(error) => {
-                    tracing::error!(listener, %error, "new keys cannot be used; the old ones stay");
+                    tracing::error!(listener, %error, "TLS reload failed: new keys cannot be used; the old ones stay");
                     self.tls_keys.borrow_mut().insert(index, key);
                 }
             }

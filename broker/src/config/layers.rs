@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
+use security::java_options::JavaOptions;
+
 use super::file::{self, Entry};
-use super::java_options::JavaOptions;
 use super::kafka_file::Findings;
 use super::providers::{ExternalSources, Providers};
 use super::restrictions::Restrictions;
 use super::values::{self, Origin, Problem, SettingError, Values};
-use super::variables::{self, Meaning};
+use super::variables::{self, VariableTarget};
 use super::{
     CommandLine, ConfigError, STANDALONE_REPLICATION_FACTOR, Sources, broker_settings, kafka_variables,
     listeners, secrets,
@@ -99,11 +100,11 @@ impl Layers {
         for (variable, text) in &sources.environment {
             let entry = |name: &str| Entry::at(Origin::Environment(variable.clone()), name, text.clone());
             match variables::meaning(variable) {
-                Some(Meaning::Setting(name)) => all.push(strict(vec![entry(&name)])),
-                Some(Meaning::Core(core, name)) => {
+                Some(VariableTarget::Setting(name)) => all.push(strict(vec![entry(&name)])),
+                Some(VariableTarget::Core(core, name)) => {
                     all.push(Source { kind: Kind::Core(core), entries: vec![entry(name)] });
                 }
-                Some(Meaning::Other) => others.push(entry(variable)),
+                Some(VariableTarget::Other) => others.push(entry(variable)),
                 None => {}
             }
         }

@@ -1,6 +1,6 @@
 //! The settings for `process.roles=broker`: a broker in a cluster with external controllers.
 
-pub(crate) use client::peer::Address;
+use client::peer::Address;
 
 use cluster::metadata::SecurityProtocol;
 

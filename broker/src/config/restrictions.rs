@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use cluster::metadata::SecurityProtocol;
+use security::java_options::JavaOptions;
 
 use super::access::AUTHORIZER;
 use super::broker_settings;
-use super::java_options::JavaOptions;
 use super::listeners::{self, Declared, HTTP};
 use super::values::{Origin, Problem, Scoped, Values, edit_distance};
 
@@ -25,7 +25,7 @@ enum Subject {
 
 /// How to decide whether one value of a setting is stricter than another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stricter {
+enum Strictness {
     /// Any value other than the default may be stricter.
     Unknown,
     Only(&'static str),
@@ -44,38 +44,38 @@ const TRUST_MANAGER: &str = "ssl.trustmanager.algorithm";
 /// Java's names for the standard certificate validation.
 const TRUST_MANAGERS: &[&str] = &["PKIX", "SunPKIX", "SunX509", "X509", "X.509", ""];
 
-const RESTRICTING: &[(&str, Subject, Stricter)] = &[
-    (AUTHORIZER, Subject::All, Stricter::Unknown),
-    (ALLOW_EVERYONE, Subject::All, Stricter::Only("false")),
-    ("delete.topic.enable", Subject::All, Stricter::Only("false")),
-    ("listeners", Subject::All, Stricter::Unknown),
-    (listeners::PROTOCOLS, Subject::All, Stricter::Unknown),
-    ("principal.builder.class", Subject::All, Stricter::Unknown),
-    ("create.topic.policy.class.name", Subject::All, Stricter::Unknown),
-    ("alter.config.policy.class.name", Subject::All, Stricter::Unknown),
-    ("max.connections", Subject::All, Stricter::Lower),
-    ("max.connections.per.ip", Subject::All, Stricter::Lower),
-    ("max.connections.per.ip.overrides", Subject::All, Stricter::Unknown),
-    ("max.connection.creation.rate", Subject::All, Stricter::Lower),
-    ("http_tls", Subject::All, Stricter::Only("true")),
-    ("http_login", Subject::All, Stricter::Only("true")),
-    (CLIENT_AUTH, Subject::Tls, Stricter::Only("required")),
-    ("ssl.cipher.suites", Subject::Tls, Stricter::Fewer),
-    ("ssl.enabled.protocols", Subject::Tls, Stricter::Only("TLSv1.3")),
-    ("ssl.engine.factory.class", Subject::Tls, Stricter::Unknown),
-    ("ssl.principal.mapping.rules", Subject::Verifying, Stricter::Unknown),
-    ("ssl.truststore.certificates", Subject::Verifying, Stricter::Unknown),
-    ("ssl.truststore.location", Subject::Verifying, Stricter::Unknown),
-    (MECHANISMS, Subject::Sasl, Stricter::Fewer),
-    (REAUTH, Subject::Sasl, Stricter::Unknown),
-    ("sasl.kerberos.principal.to.local.rules", Subject::Mechanism("GSSAPI"), Stricter::Unknown),
-    ("sasl.oauthbearer.expected.audience", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
-    ("sasl.oauthbearer.expected.issuer", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
-    ("sasl.oauthbearer.jwt.validator.class", Subject::Mechanism("OAUTHBEARER"), Stricter::Unknown),
-    ("sasl.server.callback.handler.class", Subject::Sasl, Stricter::Unknown),
+const RESTRICTING: &[(&str, Subject, Strictness)] = &[
+    (AUTHORIZER, Subject::All, Strictness::Unknown),
+    (ALLOW_EVERYONE, Subject::All, Strictness::Only("false")),
+    ("delete.topic.enable", Subject::All, Strictness::Only("false")),
+    ("listeners", Subject::All, Strictness::Unknown),
+    (listeners::PROTOCOLS, Subject::All, Strictness::Unknown),
+    ("principal.builder.class", Subject::All, Strictness::Unknown),
+    ("create.topic.policy.class.name", Subject::All, Strictness::Unknown),
+    ("alter.config.policy.class.name", Subject::All, Strictness::Unknown),
+    ("max.connections", Subject::All, Strictness::Lower),
+    ("max.connections.per.ip", Subject::All, Strictness::Lower),
+    ("max.connections.per.ip.overrides", Subject::All, Strictness::Unknown),
+    ("max.connection.creation.rate", Subject::All, Strictness::Lower),
+    ("http_tls", Subject::All, Strictness::Only("true")),
+    ("http_login", Subject::All, Strictness::Only("true")),
+    (CLIENT_AUTH, Subject::Tls, Strictness::Only("required")),
+    ("ssl.cipher.suites", Subject::Tls, Strictness::Fewer),
+    ("ssl.enabled.protocols", Subject::Tls, Strictness::Only("TLSv1.3")),
+    ("ssl.engine.factory.class", Subject::Tls, Strictness::Unknown),
+    ("ssl.principal.mapping.rules", Subject::Verifying, Strictness::Unknown),
+    ("ssl.truststore.certificates", Subject::Verifying, Strictness::Unknown),
+    ("ssl.truststore.location", Subject::Verifying, Strictness::Unknown),
+    (MECHANISMS, Subject::Sasl, Strictness::Fewer),
+    (REAUTH, Subject::Sasl, Strictness::Unknown),
+    ("sasl.kerberos.principal.to.local.rules", Subject::Mechanism("GSSAPI"), Strictness::Unknown),
+    ("sasl.oauthbearer.expected.audience", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    ("sasl.oauthbearer.expected.issuer", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    ("sasl.oauthbearer.jwt.validator.class", Subject::Mechanism("OAUTHBEARER"), Strictness::Unknown),
+    ("sasl.server.callback.handler.class", Subject::Sasl, Strictness::Unknown),
 ];
 
-impl Stricter {
+impl Strictness {
     /// Whether the value `wanted` of setting `name` rejects a client that `in_force` admits.
     fn is_stricter(self, name: &str, wanted: &str, in_force: &str) -> bool {
         if wanted.is_empty() || wanted.eq_ignore_ascii_case(in_force) {
@@ -132,7 +132,7 @@ impl<'a> Restrictions<'a> {
             Some((intended, wrong == name))
         })?;
         // The correct spelling wins, unless the other value is known to be stricter.
-        let is_ordered = RESTRICTING.iter().any(|it| it.0 == intended && it.2 != Stricter::Unknown);
+        let is_ordered = RESTRICTING.iter().any(|it| it.0 == intended && it.2 != Strictness::Unknown);
         if is_unprefixed && !is_ordered && self.values.given(intended).is_some() {
             return None;
         }

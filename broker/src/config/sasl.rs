@@ -9,11 +9,11 @@ use std::time::Duration;
 use cluster::access::KerberosNames;
 use security::Secret;
 use security::java_options::{JavaOptions, KRB5_FILE, KRB5_REALM};
-pub(crate) use security::sasl::Mechanism;
-pub(crate) use security::sasl::credentials::ClientCredentials;
+use security::sasl::Mechanism;
+use security::sasl::credentials::ClientCredentials;
 use security::sasl::credentials::required_entry;
 use security::sasl::settings::{Gssapi, Users};
-pub(crate) use security::sasl::settings::{OauthBearer, Sasl};
+use security::sasl::settings::{OauthBearer, Sasl};
 
 use super::listeners::Listener;
 use super::values::{Problem, Values};

@@ -1,9 +1,10 @@
 use std::collections::BTreeSet;
 
+use security::tls::settings::SslSettings;
+
 use super::broker_settings::{BrokerSetting, SINGLE_NODE, UpdateMode};
 use super::own_settings::OWN_SETTINGS;
 use super::*;
-use crate::transport::settings::SslSettings;
 use cluster::group_settings::{self, GROUP_SETTINGS};
 use cluster::live_settings;
 use cluster::metadata::MetadataRecord;

@@ -16,7 +16,7 @@ const PROVIDER_SETTINGS: &[&str] = &["class", "param.allowed.paths", "param.allo
 
 /// What a variable sets.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum VariableTarget {
     Setting(String),
     /// `MILLSTREAM_CORE_2_CPU`: a setting in the `[[core]]` table with this index.
     Core(usize, &'static str),
@@ -26,12 +26,12 @@ pub(super) enum Meaning {
 }
 
 /// Returns `None` for a variable that does not configure the broker.
-pub(super) fn meaning(variable: &str) -> Option<Meaning> {
+pub(super) fn meaning(variable: &str) -> Option<VariableTarget> {
     let variable = variable.to_uppercase();
     let key = variable.strip_prefix(PREFIX).filter(|_| !OTHERS.contains(&variable.as_str()))?;
     let plain = values::names().find(|name| to_variable_form(name) == key).map(str::to_owned);
-    let setting = plain.or_else(|| provider_setting(key)).map(Meaning::Setting);
-    Some(setting.or_else(|| core_setting(key)).unwrap_or(Meaning::Other))
+    let setting = plain.or_else(|| provider_setting(key)).map(VariableTarget::Setting);
+    Some(setting.or_else(|| core_setting(key)).unwrap_or(VariableTarget::Other))
 }
 
 /// Converts a variable to a dotted setting name, whether or not that setting exists.
@@ -81,11 +81,11 @@ fn provider_setting(key: &str) -> Option<String> {
     })
 }
 
-fn core_setting(key: &str) -> Option<Meaning> {
+fn core_setting(key: &str) -> Option<VariableTarget> {
     let (index, key) = key.strip_prefix("CORE_")?.split_once('_')?;
     let index = index.parse().ok().filter(|index| *index < CORES_MAX)?;
     let own = OWN_SETTINGS.iter().find(|own| own.per_core && to_variable_form(own.setting.name) == key)?;
-    Some(Meaning::Core(index, own.setting.name))
+    Some(VariableTarget::Core(index, own.setting.name))
 }
 
 /// Converts a setting name to its form in a variable.

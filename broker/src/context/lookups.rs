@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use client::peer::Address;
 use cluster::controller::is_internal_topic;
 use cluster::metadata::{NO_LEADER, Partition as PartitionState};
 use protocol::error_code::ErrorCode;
@@ -11,7 +12,6 @@ use protocol::topic_key::TopicKey;
 use storage::log::LogIdentity;
 
 use super::CoreContext;
-use crate::config::membership::Address;
 use crate::placement::{PartitionId, owner};
 
 impl CoreContext {

@@ -7,16 +7,17 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::controller::{AllocateProducerIds, ApiError, PRODUCER_IDS_PER_BLOCK};
 use protocol::error_code::ErrorCode;
-use reactor::host;
 use storage::disk::Class;
 
 use crate::context::CoreContext;
-use crate::log_limit::LogLimit;
 use crate::metadata::{ControllerClient, ControllerError};
 use crate::promise::{Promise, promise};
-use crate::timeout::with_deadline;
+use reactor::log_limit::LogLimit;
+use reactor::timeout::with_deadline;
 
 /// How long a producer waits for a block from a remote controller before it gets a retriable error.
 const BLOCK_TIMEOUT_NS: u64 = 500_000_000;

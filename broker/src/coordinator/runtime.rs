@@ -15,18 +15,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::machine::{Decision, Machine, Moment, Ticket, TicketReply, Timestamp, Uptime};
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
-use reactor::host;
 use storage::disk::{Class, LocalFuture};
 use storage::log::Log;
 
-use crate::log_limit::LogLimit;
 use crate::partition::Partition;
 use crate::partition::transactions::{MARKER_TIMEOUT, Marker};
 use crate::promise::{Promise, promise};
-use crate::timeout::{now_ms, with_deadline, with_timeout};
+use reactor::log_limit::LogLimit;
+use reactor::timeout::{now_ms, with_deadline, with_timeout};
 
 mod loading;
 mod member_clock;

@@ -10,15 +10,15 @@ use cluster::live_settings::{self, split_listener};
 use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::setting::SupportLevel;
 use protocol::error_code::ErrorCode;
+use reactor::offload::offload;
+use reactor::timeout::with_timeout;
+use security::tls::certificate::Purpose;
+use security::tls::key::TlsKey;
+use security::tls::stores::{self, StoreError};
 
 use crate::auth::tls_keys::{TRUST_STORES, server_ssl_settings, ssl_settings};
 use crate::config::values::Values;
 use crate::config::{Config, HTTP, broker_settings};
-use crate::promise::offload;
-use crate::timeout::with_timeout;
-use crate::transport::certificate::Purpose;
-use crate::transport::key::TlsKey;
-use crate::transport::stores::{self, StoreError};
 
 /// A key or trust store may be on a file system that hangs.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(20);

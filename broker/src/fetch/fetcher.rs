@@ -6,14 +6,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
-use cluster::access::Principal;
 use reactor::host;
+
+use cluster::access::Principal;
 
 use super::links::LinkState;
 use super::messages::{Command, FetcherId, ReadCommand, Report, ReportKind};
 use super::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route};
 use super::{ConnectionFetchState, FetchService, Inbox, send_command};
-use crate::timeout::Timer;
+use reactor::timeout::Timer;
 
 /// A set of subscribed partitions. It moves between cores with its session's fetches.
 #[derive(Debug)]

@@ -8,9 +8,10 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
+use reactor::host;
+
 use foldhash::fast::FixedState;
 use protocol::error_code::ErrorCode;
-use reactor::host;
 
 use super::messages::{
     Changes, Command, FetcherId, PartitionRead, Queue, ReadCommand, Report, ReportKind, Slot,
@@ -20,7 +21,7 @@ use super::{FetchService, send_report};
 use crate::partition::read::{FetchedData, PartitionFetch};
 use crate::partition::subscribers::{ReadyList, Subscription};
 use crate::replication::throttles::ThrottleSide;
-use crate::timeout::now_ms;
+use reactor::timeout::now_ms;
 
 struct Watch {
     service: Rc<FetchService>,

@@ -375,7 +375,7 @@ fn report_compaction(partition: &Partition, done: &CompactionStats, took_ms: u64
         records_before = done.records_read,
         records_after = done.records_kept,
         took_ms,
-        "log is compacted"
+        "log compaction finished"
     );
 }
 

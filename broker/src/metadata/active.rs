@@ -5,12 +5,13 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use protocol::messages::Message;
 use reactor::host;
 
-use crate::config::membership::Address;
-use crate::peer::{Credentials, Peer, PeerError};
-use crate::timeout::with_deadline;
+use protocol::messages::Message;
+
+use client::peer::Address;
+use client::peer::{Credentials, Peer, PeerError};
+use reactor::timeout::with_deadline;
 
 /// What this node knows about the quorum's leader. The metadata log observer updates it, and every other
 /// request to the controller is routed by it.

@@ -5,20 +5,21 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
-use reactor::host;
 use storage::disk::Class;
 
 use super::ControllerError;
 use super::active::ControllerChannel;
 use super::observer::{Observer, advice};
 use crate::config::membership::Membership;
-use crate::log_limit::FailureStreak;
 use crate::promise::{Promise, promise};
+use reactor::log_limit::FailureStreak;
 
 mod heartbeats;
 mod inherited;
@@ -209,7 +210,7 @@ impl BrokerLifecycle {
     async fn sleep(&self, duration: Duration) {
         let (promise, promised) = promise();
         *self.heartbeat_waker.borrow_mut() = Some(promise);
-        crate::timeout::with_timeout(duration, promised).await;
+        reactor::timeout::with_timeout(duration, promised).await;
     }
 
     /// Makes the next heartbeat due now.
@@ -266,7 +267,7 @@ impl BrokerLifecycle {
         while !self.may_shut_down() {
             if host().now_ns() >= deadline_ns {
                 tracing::warn!(
-                    "controlled shutdown timed out before all leaderships were moved; stopping all the same"
+                    "controlled shutdown timed out before all leaderships were moved; stopping anyway"
                 );
                 return;
             }

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster::machine::Uptime;
 use cluster::quota::{Holder, Limit, Mutations, TokenBucket, Window};
-
-use crate::timeout::now_ms;
+use reactor::timeout::now_ms;
 
 /// A client's quota for creating and deleting partitions.
 #[derive(Clone, Debug)]

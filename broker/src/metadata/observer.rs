@@ -10,10 +10,11 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::metadata::{Image, MetadataRecord};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
-use reactor::host;
 use storage::data_dir::{PartitionDirState, suffixed_dir_name};
 use storage::disk::{Class, Disk};
 use storage::format::METADATA_LOG;
@@ -27,11 +28,11 @@ use super::reader::MetadataReader;
 use super::replay::{ReplayState, open};
 use super::snapshot::MetadataDirListing;
 use super::{ControllerError, Epochs, METADATA_NAME, Node};
-use crate::config::membership::Address;
 use crate::metrics::Metrics;
 use crate::partition::log_dir::LogDir;
-use crate::peer::{Credentials, PeerError};
 use crate::promise::{Promise, promise};
+use client::peer::Address;
+use client::peer::{Credentials, PeerError};
 
 mod backlog;
 mod fetch_snapshot;

@@ -2,8 +2,9 @@
 
 use std::cell::Cell;
 
+use reactor::log_limit::LogBudget;
+
 use super::Counter;
-use crate::log_limit::LogBudget;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReplicationMetrics {

@@ -8,8 +8,9 @@ use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
 use reactor::{Conn, Socket, host};
+
+use bytes::{Buf, Bytes};
 
 use super::affinity::Affinity;
 use super::frames::{FrameError, FrameReader};
@@ -18,8 +19,8 @@ use super::throttle;
 use crate::api;
 use crate::connections::Connection;
 use crate::shard::Shard;
-use crate::timeout::with_timeout;
-use crate::transport::tls::Session;
+use reactor::timeout::with_timeout;
+use security::tls::conn::Session;
 
 /// How long a pending response is awaited after the client has stopped sending.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,10 +3,11 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
 use reactor::Conn;
 
-use crate::timeout::with_timeout;
+use bytes::{Buf, Bytes, BytesMut};
+
+use reactor::timeout::with_timeout;
 
 /// Bounds on the buffer space for one read. Memory is reserved in proportion to the bytes received, never to
 /// the length that a frame announces.

@@ -9,8 +9,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::access::Principal;
 use reactor::{Conn, Listener, Socket, host};
+
+use cluster::access::Principal;
 use storage::disk::Class;
 
 use super::affinity::Affinity;
@@ -20,9 +21,9 @@ use crate::connections::balancer::{Admission, NewConnection};
 use crate::connections::{Caller, ClientInfo, Connection, Identity};
 use crate::produce::retries::RetriableErrors;
 use crate::shard::{Shard, current_shard};
-use crate::timeout::with_timeout;
-use crate::transport::subject;
-use crate::transport::tls::{Session, Tls};
+use reactor::timeout::with_timeout;
+use security::tls::conn::{Session, Tls};
+use security::tls::subject;
 
 /// How long the kernel may take to release the port of a killed process. Sockets registered with an io_uring
 /// close some milliseconds after their process exits.

@@ -6,13 +6,14 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
+use reactor::host;
+
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
 use protocol::records::compression::{DecompressError, Decompressor};
 use protocol::records::produced::{BatchRejection, Rules, accept, only_batch};
 use protocol::records::record::RecordError;
-use reactor::host;
 use storage::Error;
 use storage::disk::{Class, LocalFuture};
 use storage::log::{AppendError, Appended, Durable, Log, Offsets, Stamp};
@@ -20,7 +21,8 @@ use storage::log::{AppendError, Appended, Durable, Log, Offsets, Stamp};
 use super::log_dir::LogDir;
 use super::waiters::Wait;
 use super::{Partition, error_code};
-use crate::promise::{Promise, offload, promise};
+use crate::promise::{Promise, promise};
+use reactor::offload::offload;
 
 /// The result of a produce request for one partition.
 #[derive(Clone, Debug)]

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
+use reactor::host;
+
 use cluster::replication::IsrProposal;
 use protocol::ids::Uuid;
 use protocol::records::compression::Decompressor;
-use reactor::host;
 use storage::cache::TailCache;
 use storage::checkpoint::{PartitionOffset, write_atomically};
 use storage::commit_log::{CommitLog, Frame};
@@ -21,8 +22,8 @@ use storage::{Error, catalogue};
 use super::Partition;
 use super::kafka_checkpoints::CheckpointedOffsets;
 use crate::config::{self, Config};
-use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
+use reactor::log_limit::LogLimit;
 
 /// The minimum time between two log lines about a resource shortage.
 const SHORTAGE_LOG_INTERVAL_NS: u64 = 10_000_000_000;

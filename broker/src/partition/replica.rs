@@ -8,13 +8,13 @@ use cluster::data_dirs::member::is_suspended;
 use cluster::metadata::{Image, Partition as Registered};
 use cluster::replication::{FollowerFetch, IsrProposal, Leadership, Limits, ProposalOutcome};
 use protocol::error_code::ErrorCode;
+use reactor::timeout::now_ms;
 use storage::Error;
 use storage::disk::LocalFuture;
 use storage::log::Log;
 
 use super::waiters::{Wait, Waiters};
 use super::{Partition, error_code};
-use crate::timeout::now_ms;
 
 /// The state of a partition that has, or may get, other replicas.
 pub(crate) struct ReplicationState {

@@ -6,11 +6,12 @@ use std::future::ready;
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchHeader;
 use protocol::records::control;
-use reactor::host;
 use storage::Error;
 use storage::disk::LocalFuture;
 use storage::log::Log;
@@ -18,7 +19,7 @@ use storage::log::Log;
 use super::append::append_error_code;
 use super::{Partition, error_code};
 use crate::promise::spawn_task;
-use crate::timeout::with_deadline;
+use reactor::timeout::with_deadline;
 
 /// How long a marker waits for replicas. Short, because it occupies one of the coordinator's connections.
 pub(crate) const MARKER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use cluster::machine::ProducerEpoch;
 use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchView;
+use reactor::timeout::Timer;
 
 use super::ProduceService;
 use super::txn_verifier::TransactionalBatch;
 use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
 use crate::placement::PartitionId;
-use crate::timeout::Timer;
 
 /// The parameters that apply to all partitions of a request.
 #[derive(Clone)]
@@ -131,7 +131,7 @@ mod tests {
     use storage::disk::LocalFuture;
 
     use super::*;
-    use crate::timeout::with_timeout;
+    use reactor::timeout::with_timeout;
 
     const DONE: ErrorCode = ErrorCode::INVALID_RECORD;
     const TIMED_OUT: ErrorCode = ErrorCode::REQUEST_TIMED_OUT;

@@ -7,13 +7,14 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use reactor::host;
+
 use storage::disk::Class;
 
 use super::ProduceService;
 use super::batch::{Batch, Entry, ProduceParams};
 use crate::mailbox;
 use crate::mailbox::timed::timed;
-use crate::timeout::Timer;
+use reactor::timeout::Timer;
 
 /// The maximum number of idle tasks. Any further task exits when its batch is done.
 const IDLE_MAX: usize = 256;

@@ -8,6 +8,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::controller::RECORDS_MAX;
 use cluster::data_dirs::Assignment;
 use cluster::data_dirs::member::{
@@ -18,13 +20,12 @@ use cluster::metadata::topics::directory;
 use protocol::ids::Uuid;
 use protocol::messages::AssignReplicasToDirsRequest;
 use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-use reactor::host;
 use storage::disk::Class;
 
 use super::Replication;
-use crate::log_limit::{FailureStreak, LogLimit};
 use crate::metadata::ControllerError;
 use crate::placement::PartitionId;
+use reactor::log_limit::{FailureStreak, LogLimit};
 
 /// The delay before sending, so that replicas created together are reported in one request.
 const BATCH_DELAY: Duration = Duration::from_millis(50);

@@ -12,17 +12,18 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::data_dirs::Assignment;
 use cluster::metadata::topics::directory;
 use cluster::metadata::{NO_LEADER, Partition as PartitionState};
 use protocol::ids::Uuid;
-use reactor::host;
 use storage::disk::Class;
 
 use super::Replication;
-use crate::log_limit::FailureStreak;
 use crate::partition::Partition;
 use crate::placement::PartitionId;
+use reactor::log_limit::FailureStreak;
 
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for the metadata to show an assignment before sending it again.

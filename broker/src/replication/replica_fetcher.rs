@@ -9,19 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use protocol::error_code::ErrorCode;
 use protocol::fetch::{FetchResponseView, FetchedPartition};
 use protocol::topic_key::TopicKey;
-use reactor::host;
 use storage::disk::Class;
 
 use super::Replication;
 use super::throttles::ThrottleSide;
-use crate::log_limit::FailureStreak;
 use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
-use crate::peer::Peer;
 use crate::placement::PartitionId;
+use client::peer::Peer;
+use reactor::log_limit::FailureStreak;
 
 mod failures;
 mod next_fetch;

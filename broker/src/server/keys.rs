@@ -1,18 +1,19 @@
 //! Loads all keys and credentials at the very start: those of the listeners, and those for connecting to
 //! other nodes.
 
+use client::peer::{ClientKey, Credentials};
 use cluster::metadata::SecurityProtocol;
+use security::sasl::gssapi;
+use security::tls::configs;
+use security::tls::key::TlsKey;
+use security::tls::stores::StoreError;
+use security::web;
 
 use super::ServerError;
 use crate::auth::tls_keys::{TlsKeys, server_ssl_settings, ssl_settings};
 use crate::config::sasl::node_credentials;
 use crate::config::values::Values;
 use crate::config::{Config, HTTP, Listener};
-use crate::peer::{ClientKey, Credentials};
-use crate::security::gssapi;
-use crate::transport::key::TlsKey;
-use crate::transport::stores::StoreError;
-use crate::transport::{configs, web};
 
 #[derive(Clone, Default)]
 pub(super) struct AllKeys {

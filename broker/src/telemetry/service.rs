@@ -4,12 +4,13 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use reactor::host;
+
 use cluster::client_metrics::{self, ClientSubscription, Subscription};
 use cluster::metadata::{Image, Overrides, ResourceKind};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::PushTelemetryRequest;
-use reactor::host;
 use storage::disk::LocalFuture;
 
 use super::Telemetry;
@@ -17,8 +18,8 @@ use crate::connections::Caller;
 use crate::context::CoreContext;
 use crate::mailbox;
 use crate::metrics::clients::ClientMetrics;
-use crate::promise::offload;
 use crate::telemetry;
+use reactor::offload::offload;
 
 /// The clients whose telemetry state is kept on this core.
 pub(crate) struct TelemetryService {

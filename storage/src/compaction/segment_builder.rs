@@ -52,7 +52,7 @@ impl SegmentBuilder {
     }
 
     fn push(&mut self, batch: &BatchView<'_>) -> Result<(), String> {
-        let info = BatchInfo::of(batch).ok_or("offsets out of range")?;
+        let info = BatchInfo::of(batch).ok_or("the batch's offsets are negative or overflow")?;
         let end = u64::from(self.bytes) + u64::from(info.bytes);
         if end > SEGMENT_BYTES_MAX {
             return Err("compacted data exceeds the maximum segment size".to_owned());

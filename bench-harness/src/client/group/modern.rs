@@ -14,12 +14,12 @@ const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 
 #[derive(Debug, Default)]
-pub(super) struct Modern {
+pub(super) struct ConsumerProtocol {
     /// The latest assignment has been acknowledged to the broker.
     is_acknowledged: bool,
 }
 
-impl Modern {
+impl ConsumerProtocol {
     pub(super) fn next_request(
         &mut self,
         config: &GroupConfig,

@@ -40,7 +40,7 @@ enum Content {
 
 /// What to do with certificates that are not part of the key's chain.
 #[derive(PartialEq)]
-enum Unrelated {
+enum UnrelatedCertificates {
     /// They were put next to the key deliberately, and may be cross-signed CAs that some peers need.
     Sent,
     /// They are other entries of the store.
@@ -62,7 +62,9 @@ pub(crate) fn identity(settings: &SslSettings) -> Result<Option<CertifiedKey>, S
         (Some(key), Some(chain), None) => {
             let chain = pem::certificates(chain).map_err(|why| StoreError::Setting(CHAIN, why))?;
             let key = pem::private_key(key, settings.key_password.0.as_deref());
-            certified(key, &chain, Unrelated::Sent).map(Some).map_err(|why| StoreError::Setting(KEY, why))
+            certified(key, &chain, UnrelatedCertificates::Sent)
+                .map(Some)
+                .map_err(|why| StoreError::Setting(KEY, why))
         }
         (Some(_), _, Some(_)) => Err(ambiguous(KEY, KEY_STORE)),
         (Some(_), None, None) => {
@@ -103,17 +105,18 @@ impl StoreFile<'_> {
         let password = settings.key_store.password.0.as_deref();
         let key_password = settings.key_password.0.as_deref().or(password);
         let identity = match self.read()? {
-            Content::Pem(text) => pem::certificates(&text)
-                .and_then(|chain| certified(pem::private_key(&text, key_password), &chain, Unrelated::Sent)),
+            Content::Pem(text) => pem::certificates(&text).and_then(|chain| {
+                certified(pem::private_key(&text, key_password), &chain, UnrelatedCertificates::Sent)
+            }),
             Content::Pkcs12(bytes) => pkcs12::key_entry(&bytes, password)
-                .and_then(|(key, chain)| certified(Ok(key), &chain, Unrelated::Dropped)),
+                .and_then(|(key, chain)| certified(Ok(key), &chain, UnrelatedCertificates::Dropped)),
             Content::Java(bytes) => {
                 let store = JavaStore::parse(&bytes, password);
                 let store = store.map_err(|error| self.java_error(&error, "ssl.keystore.password"))?;
                 let entry = store.keys.first().ok_or_else(|| self.error("there is no private key in it"))?;
                 let key = entry.decrypt(key_password.unwrap_or_default());
                 let key = key.map_err(|error| self.java_error(&error, "ssl.key.password"))?;
-                certified(Ok(key), &entry.chain, Unrelated::Sent)
+                certified(Ok(key), &entry.chain, UnrelatedCertificates::Sent)
             }
             Content::Der(_) => Err("it is a certificate in DER, without a private key".to_owned()),
         };
@@ -206,7 +209,7 @@ fn der_certificates(mut bytes: &[u8]) -> Option<Certificates> {
 fn certified(
     key: Result<PrivateKeyDer<'static>, String>,
     certificates: &[CertificateDer<'_>],
-    unrelated: Unrelated,
+    unrelated: UnrelatedCertificates,
 ) -> Result<CertifiedKey, String> {
     let certificates: Option<Vec<_>> = certificates.iter().map(|it| Certificate::parse(it)).collect();
     let mut certificates = certificates.ok_or("one of its certificates is corrupt")?;
@@ -229,7 +232,7 @@ fn certified(
             chain.push(issuer);
         }
     }
-    if unrelated == Unrelated::Sent {
+    if unrelated == UnrelatedCertificates::Sent {
         chain.append(&mut certificates);
     }
     Ok(CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key))

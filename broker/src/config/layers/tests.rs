@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 
 use crate::config::values::names;
-use crate::config::variables::{Meaning, meaning, to_variable_form};
+use crate::config::variables::{VariableTarget, meaning, to_variable_form};
 use crate::config::{CommandLine, Config, Sources, kafka_variables};
 
 const TLS: &str = "listeners=SAFE://:1\nlistener.security.protocol.map=SAFE:SSL\nssl.keystore.location=/k\n";
@@ -155,7 +155,7 @@ fn controller_listener_never_serves_clients() {
 fn every_setting_has_a_variable() {
     for name in names() {
         let variable = format!("MILLSTREAM_{}", to_variable_form(name));
-        assert_eq!(meaning(&variable), Some(Meaning::Setting(name.to_owned())));
+        assert_eq!(meaning(&variable), Some(VariableTarget::Setting(name.to_owned())));
     }
     let environment = [
         "MILLSTREAM_KAFKA_METRICS_POLLING_INTERVAL_SECS=5",

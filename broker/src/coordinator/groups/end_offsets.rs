@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use reactor::host;
 
 use crate::broker_connections::Lane;
 use crate::coordinator::Coordinators;
 use crate::promise::spawn_task;
-use crate::timeout::with_deadline;
+use reactor::timeout::with_deadline;
 
 /// Topic, partition and high watermark.
 pub(crate) type EndOffset = (Box<str>, i32, i64);

@@ -3,15 +3,16 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use cluster::transactions::DecidedTransaction;
-use protocol::error_code::ErrorCode;
 use reactor::host;
 
+use cluster::transactions::DecidedTransaction;
+use protocol::error_code::ErrorCode;
+
 use crate::broker_connections::BrokerError;
-use crate::log_limit::{FailureStreak, LogLimit};
 use crate::partition::transactions::Marker;
-use crate::peer::PeerError;
 use crate::placement::PartitionId;
+use client::peer::PeerError;
+use reactor::log_limit::{FailureStreak, LogLimit};
 
 /// Why a transaction marker does not count as written.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -7,18 +7,19 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use protocol::ids::Uuid;
 use reactor::host;
+
+use protocol::ids::Uuid;
 use storage::Error;
 use storage::checkpoint::{PartitionOffset, parse_offsets, print_offsets, read_small_file, write_atomically};
 use storage::disk::{Class, LocalFuture};
 use storage::format::CLEANER_OFFSETS;
 use storage::log::LogIdentity;
 
-use crate::log_limit::LogLimit;
 use crate::maintenance::Maintenance;
 use crate::partition::Partition;
 use crate::partition::log_dir::LogDir;
+use reactor::log_limit::LogLimit;
 
 /// How soon after a compaction the checkpoint files are updated.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);

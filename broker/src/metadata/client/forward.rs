@@ -9,6 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reactor::host;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use cluster::access::Principal;
 use cluster::controller::{AlterConfigs, ApiError, Outcomes};
@@ -20,12 +22,11 @@ use protocol::messages::{
     DefaultPrincipalData, EnvelopeRequest, IncrementalAlterConfigsRequest, Message,
 };
 use protocol::primitives::Reader;
-use reactor::host;
 use storage::disk::LocalFuture;
 
 use crate::metadata::ControllerClient;
 use crate::promise::spawn_task;
-use crate::timeout::with_timeout;
+use reactor::timeout::with_timeout;
 
 /// How long a client waits for a response with Kafka's defaults.
 pub(crate) const FORWARD_TIMEOUT_MAX: Duration = Duration::from_secs(30);

@@ -4,7 +4,8 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use crate::log_limit::{FailureStreak, LogLimit};
+use reactor::log_limit::{FailureStreak, LogLimit};
+
 use crate::metrics::membership::MembershipMetrics;
 
 #[derive(Default)]

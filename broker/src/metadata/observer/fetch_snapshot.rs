@@ -3,6 +3,8 @@
 
 use std::rc::Rc;
 
+use reactor::host;
+
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -10,7 +12,6 @@ use protocol::messages::fetch_snapshot_request::{
     PartitionSnapshot, SnapshotId as RequestedSnapshotId, TopicSnapshot,
 };
 use protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
-use reactor::host;
 use storage::Error;
 use storage::disk::{Class, File, Mode, Sync};
 use storage::format::METADATA_LOG;
@@ -19,7 +20,7 @@ use super::{FETCH_MAX_BYTES, FETCH_TIMEOUT, FetchError, Observer};
 use crate::metadata::METADATA_NAME;
 use crate::metadata::reader::MetadataReader;
 use crate::metadata::snapshot::SnapshotId;
-use crate::peer::Peer;
+use client::peer::Peer;
 
 impl Observer {
     /// Downloads a snapshot and replaces the local log with it.

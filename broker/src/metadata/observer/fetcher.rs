@@ -3,24 +3,25 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use cluster::metadata::MetadataRecord;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use protocol::messages::fetch_response::{NodeEndpoint, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::batch::batches;
-use reactor::host;
 use storage::Error;
 
 use super::backlog::Backlog;
 use super::{FETCH_MAX_BYTES, FETCH_TIMEOUT, FetchError, Observer};
-use crate::config::membership::Address;
-use crate::log_limit::FailureStreak;
 use crate::metadata::METADATA_TOPIC;
 use crate::metadata::quorum_state::QuorumState;
 use crate::metadata::reader::MetadataReader;
 use crate::metadata::snapshot::SnapshotId;
-use crate::peer::Peer;
+use client::peer::Address;
+use client::peer::Peer;
+use reactor::log_limit::FailureStreak;
 
 /// Kafka's leader id for an unknown leader.
 const NO_LEADER: i32 = -1;

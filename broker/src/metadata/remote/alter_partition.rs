@@ -5,22 +5,23 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use reactor::host;
+
 use cluster::replication::{IsrProposal, ProposalOutcome};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use protocol::messages::alter_partition_response::PartitionData as PartitionResult;
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
-use reactor::host;
 use storage::disk::{Class, LocalFuture};
 
 use super::RemoteController;
 use crate::context::CoreContext;
-use crate::log_limit::{FailureStreak, LogLimit};
 use crate::metadata::lifecycle::{REQUEST_TIMEOUT, RETRY_BACKOFF};
-use crate::peer::PeerError;
 use crate::placement::PartitionId;
 use crate::promise::{Promise, promise};
+use client::peer::PeerError;
+use reactor::log_limit::{FailureStreak, LogLimit};
 
 #[derive(Default)]
 pub(super) struct IsrProposals {

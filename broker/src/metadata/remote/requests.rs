@@ -6,17 +6,18 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use reactor::host;
+
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ApiVersionsResponse, Message};
-use reactor::host;
 use tokio::sync::{Mutex, Semaphore};
 
-use crate::log_limit::LogLimit;
 use crate::metadata::active::ControllerChannel;
 use crate::metrics::Metrics;
-use crate::peer::{PeerError, api_versions_request};
-use crate::timeout::with_deadline;
+use client::peer::{PeerError, api_versions_request};
+use reactor::log_limit::LogLimit;
+use reactor::timeout::with_deadline;
 
 /// The queue's capacity. Further requests fail at once.
 const QUEUED_MAX: usize = 2000;

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::log_limit::LogLimit;
+use reactor::log_limit::LogLimit;
 
 #[derive(Debug, Default)]
 pub(super) struct FailureLog {

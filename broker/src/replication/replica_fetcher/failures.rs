@@ -2,13 +2,14 @@
 
 use std::cell::Cell;
 
-use protocol::error_code::ErrorCode;
 use reactor::host;
 
-use crate::log_limit::{FailureStreak, LogBudget};
+use protocol::error_code::ErrorCode;
+
 use crate::partition::Partition;
 use crate::partition::follower::{ApplyFetchError, FetchPosition};
-use crate::peer::PeerError;
+use client::peer::PeerError;
+use reactor::log_limit::{FailureStreak, LogBudget};
 
 /// The failure of an entire fetch or of one partition in it.
 #[derive(Debug, thiserror::Error)]

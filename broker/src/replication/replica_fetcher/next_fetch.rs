@@ -12,10 +12,10 @@ use super::failures::FetchError;
 use super::session::Session;
 use super::{FollowerState, ReplicaFetcher};
 use crate::partition::follower::FetchPosition;
-use crate::peer::Peer;
 use crate::replication::Replication;
 use crate::replication::throttles::ThrottleSide;
-use crate::timeout::with_deadline;
+use client::peer::Peer;
+use reactor::timeout::with_deadline;
 
 impl FollowerState {
     fn is_due(&self, now_ns: u64) -> bool {

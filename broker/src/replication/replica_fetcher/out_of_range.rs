@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use client::peer::Peer;
 use protocol::error_code::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -11,7 +12,6 @@ use super::failures::FetchError;
 use crate::partition::Partition;
 use crate::partition::follower::FetchPosition;
 use crate::partition::truncation::Truncation;
-use crate::peer::Peer;
 use crate::replication::Replication;
 
 const LATEST: i64 = -1;

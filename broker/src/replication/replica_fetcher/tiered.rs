@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 
 use cluster::metadata::{Image, ResourceKind};
 use protocol::ids::Uuid;
-
-use crate::log_limit::LogBudget;
+use reactor::log_limit::LogBudget;
 
 #[derive(Default)]
 pub(super) struct TieredTopics {
