@@ -1,4 +1,5 @@
 //! Reads a log file batch by batch, using only as much memory as its largest batch.
+#![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and read plain files")]
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
