@@ -56,7 +56,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Offset
     // A cluster member reads offsets below the high watermark, so it would miss a commit that precedes this
     // request on the same connection. In that case start in the waiting part, which runs only after earlier
     // requests have their responses.
-    let is_behind_write = caller.offset_writes.get() > 0 && shard.controller.lifecycle().is_some();
+    let is_behind_write = caller.offset_writes.get() > 0 && shard.context.is_cluster_member();
     let started = if is_behind_write { Err(start) } else { Ok(start()) };
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {

@@ -202,16 +202,20 @@ fn an_offset_fetch_sees_the_commit_that_precedes_it_on_its_connection() {
     let run = Cluster::with_stalled_topic(OFFSETS);
     assert_eq!(run.commit_offset("billing", 5), ErrorCode::NONE);
     let address = run.nodes[LEADER].address;
-    let (committed, fetched) = run.clients.wait_for("a commit and a fetch", async move {
-        let mut client = Client::connect(address, "test").await.unwrap();
-        client.send(8, &offset_commit("billing", 9)).await.unwrap();
-        client.send(7, &offset_fetch("billing")).await.unwrap();
-        let committed: OffsetCommitResponse = client.receive(TIMEOUT).await.unwrap();
-        let fetched: OffsetFetchResponse = client.receive(TIMEOUT).await.unwrap();
-        (committed, fetched)
+    run.clients.wait_for("commits and fetches", async move {
+        // The connections stay open, so that they are spread over all cores.
+        let mut clients = Vec::new();
+        for offset in 9..25 {
+            let mut client = Client::connect(address, "test").await.unwrap();
+            client.send(8, &offset_commit("billing", offset)).await.unwrap();
+            client.send(7, &offset_fetch("billing")).await.unwrap();
+            let committed: OffsetCommitResponse = client.receive(TIMEOUT).await.unwrap();
+            let fetched: OffsetFetchResponse = client.receive(TIMEOUT).await.unwrap();
+            assert_eq!(committed.topics[0].partitions[0].error_code, 0);
+            assert_eq!(fetched.topics[0].partitions[0].committed_offset, offset);
+            clients.push(client);
+        }
     });
-    assert_eq!(committed.topics[0].partitions[0].error_code, 0);
-    assert_eq!(fetched.topics[0].partitions[0].committed_offset, 9);
 }
 
 #[test]
