@@ -460,7 +460,7 @@ impl Partition {
 
     fn delete_all_but(&mut self, batches: usize) {
         let deleted = self.log.len().saturating_sub(batches);
-        self.start_offset = self.log.drain(..deleted).last().map_or(self.start_offset, |(next, _)| next);
+        self.start_offset = self.log.drain(..deleted).next_back().map_or(self.start_offset, |(next, _)| next);
     }
 
     fn store(&mut self, mut batch: Vec<u8>) {
