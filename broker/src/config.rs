@@ -28,7 +28,6 @@ mod restrictions;
 pub(crate) mod sasl;
 mod secrets;
 pub(crate) mod transactions;
-mod units;
 pub(crate) mod values;
 mod variables;
 

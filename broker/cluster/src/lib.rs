@@ -13,6 +13,7 @@
 //! - [`setting`]: parsing and validation of settings. [`topic_settings`] and [`group_settings`] list topic
 //!   and group configs, [`live_settings`] the dynamic broker settings, and [`client_metrics`] the metrics
 //!   subscriptions.
+//! - [`units`]: sizes, durations and rates with units.
 
 pub mod access;
 pub mod client_metrics;
@@ -29,3 +30,4 @@ pub mod replication;
 pub mod setting;
 pub mod topic_settings;
 pub mod transactions;
+pub mod units;

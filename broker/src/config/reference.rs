@@ -6,10 +6,10 @@ use cluster::group_settings::GROUP_SETTINGS;
 use cluster::live_settings;
 use cluster::setting::{Setting, SupportLevel, Validator};
 use cluster::topic_settings::TOPIC_SETTINGS;
+use cluster::units::Unit;
 
 use super::broker_settings::{self, AREAS, BrokerSetting, SINGLE_NODE};
 use super::own_settings::{OWN_SETTINGS, OwnSetting};
-use super::units::Unit;
 use super::variables::to_variable_form;
 
 const INTRODUCTION: &str = r#"# Configuration
@@ -183,6 +183,7 @@ fn default_of(setting: &Setting) -> String {
 
 fn humanize(unit: Unit, number: i64) -> Option<String> {
     let steps: &[(i64, &str)] = match unit {
+        Unit::BytesPerSecond | Unit::Microseconds => &[],
         Unit::Bytes => &[(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
         Unit::Milliseconds => &[(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")],
         Unit::Seconds => &[(86_400, "d"), (3600, "h"), (60, "min")],

@@ -6,11 +6,10 @@ use std::fmt;
 use cluster::live_settings::{self, LISTENER_PREFIX};
 use cluster::metadata::Overrides;
 use cluster::setting::{Setting, SupportLevel, Value};
-use cluster::topic_settings;
+use cluster::{topic_settings, units};
 
 use super::broker_settings;
 use super::own_settings::{self, OWN_SETTINGS};
-use super::units::Unit;
 
 /// Where a value was set. The variants are in the order in which layers are applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -368,12 +367,9 @@ fn read(
     text: &str,
     origin: Origin,
 ) -> Result<(&'static str, Given), SettingError> {
-    let plain = match Unit::of(setting.name).and_then(|unit| unit.read(text)) {
-        Some(number) => {
-            let wrong = |reason| SettingError::Value(format!("`{}`: {reason}", setting.name));
-            number.map_err(wrong)?.to_string()
-        }
-        None => text.trim().to_owned(),
+    let plain = match setting.parse(text.trim()) {
+        Ok(_) => text.trim().to_owned(),
+        Err(_) => units::to_plain_value(setting.name, text.trim()).map_err(SettingError::Value)?,
     };
     let value = setting.parse(&plain).map_err(|invalid| SettingError::Value(invalid.0))?;
     reject_unsupported(setting, &value).map_err(SettingError::NotYet)?;
