@@ -20,6 +20,7 @@ pub mod output;
 pub mod produce;
 pub mod progress;
 pub mod quota;
+pub mod time;
 pub mod topic;
 pub mod transaction;
 pub mod user;
