@@ -4,10 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use cluster::units::parse_duration;
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -28,9 +30,9 @@ pub struct Arguments {
     /// The broker's process ID, if several brokers run on this host
     #[arg(long)]
     pid: Option<u32>,
-    /// How long to measure
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    seconds: u64,
+    /// How long to measure: seconds, or a duration such as 500ms or 2m
+    #[arg(long = "seconds", visible_alias = "duration", default_value = "1", value_parser = parse_interval)]
+    duration: Duration,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -40,16 +42,22 @@ pub struct Arguments {
 struct Listing {
     version: u32,
     pid: u32,
+    /// The length of the measurement.
+    seconds: f64,
     cores: Vec<Row>,
 }
 
 #[derive(Serialize)]
 struct Row {
     core: usize,
+    /// The ID that `top -H` and `perf` show.
+    thread_id: u32,
     /// The CPU that the thread last ran on.
     cpu: usize,
     /// The thread's CPU affinity, in the kernel's list format.
     cpus_allowed: String,
+    /// The CPU time that the thread used.
+    busy_seconds: f64,
     busy_percent: f64,
     /// The share of time that the thread was runnable but waiting for the CPU.
     waited_percent: f64,
@@ -57,17 +65,22 @@ struct Row {
     interrupts: BTreeMap<String, f64>,
 }
 
+/// The kernel updates a running thread's CPU time only every few milliseconds.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let pid = match arguments.pid {
         Some(pid) => pid,
         None => find_broker_pid()?,
     };
     let (before, started) = (Sample::now(pid)?, Instant::now());
-    thread::sleep(Duration::from_secs(arguments.seconds));
-    let rows = compare(&before, &Sample::now(pid)?, started.elapsed());
+    thread::sleep(arguments.duration);
+    let (after, elapsed) = (Sample::now(pid)?, started.elapsed());
+    let rows = compare(&before, &after, elapsed);
     let mut output = Output::stdout();
     if arguments.json {
-        output.json(&Listing { version: JSON_VERSION, pid, cores: rows })?;
+        output.json(&Listing { version: JSON_VERSION, pid, seconds: elapsed.as_secs_f64(), cores: rows })?;
         return output.flush();
     }
     let mut table = Table::new(&["CORE", "CPU", "MAY USE", "BUSY", "WAITED", "DEVICE INTERRUPTS/S"]);
@@ -86,14 +99,21 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.flush()
 }
 
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let duration = parse_duration(text, Duration::from_secs(1))?;
+    let is_valid = (INTERVAL_MIN..=INTERVAL_MAX).contains(&duration);
+    is_valid.then_some(duration).ok_or_else(|| "the duration must be from 100 ms to 1 hour".to_owned())
+}
+
 /// Returns the process ID of the only broker on this host.
 fn find_broker_pid() -> Result<u32, Failure> {
     let processes = fs::read_dir("/proc").map_err(|error| Failure::failed(format!("/proc: {error}")))?;
     let pids = processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    let found: Vec<_> = pids.filter(|pid| threads(*pid).is_ok_and(|threads| !threads.is_empty())).collect();
+    let found: Vec<_> = pids.filter(|pid| core_tasks(*pid).is_ok_and(|tasks| !tasks.is_empty())).collect();
     match found[..] {
         [pid] => Ok(pid),
-        [] => Err(Failure::unreachable("no broker of the current user is running on this host")),
+        [] => Err(Failure::unreachable("no broker is running on this host")
+            .hint("run this command on the broker's host, or inside its container")),
         _ => Err(Failure::usage(format!("several brokers are running on this host: {found:?}"))
             .hint("select one with --pid")),
     }
@@ -106,6 +126,7 @@ struct Sample {
 }
 
 struct Thread {
+    id: u32,
     cpu: usize,
     cpus_allowed: String,
     ran_ns: u64,
@@ -114,32 +135,45 @@ struct Thread {
 
 impl Sample {
     fn now(pid: u32) -> Result<Self, Failure> {
-        let cores = threads(pid).map_err(|error| Failure::failed(format!("process {pid}: {error}")))?;
-        if cores.is_empty() {
+        let tasks = core_tasks(pid).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => Failure::failed(format!("process {pid} is not running")),
+            _ => Failure::failed(format!("cannot list the threads of process {pid}: {error}")),
+        })?;
+        if tasks.is_empty() {
             return Err(Failure::failed(format!("process {pid} is not a Millstream broker")));
         }
+        let read = |(core, task): (usize, PathBuf)| {
+            let missing = || {
+                Failure::failed(format!("cannot read the scheduler statistics in {}", task.display()))
+                    .hint("either the broker has exited, or this kernel lacks CONFIG_SCHED_INFO")
+            };
+            Ok((core, thread_of(&task).ok_or_else(missing)?))
+        };
+        let cores = tasks.into_iter().map(read).collect::<Result<_, Failure>>()?;
         // Some containers hide `/proc/interrupts`.
         let interrupts = fs::read_to_string("/proc/interrupts").unwrap_or_default();
         Ok(Self { cores, interrupts: Interrupts::parse(&interrupts) })
     }
 }
 
-/// Returns the core threads of a process, by core number.
-fn threads(pid: u32) -> std::io::Result<BTreeMap<usize, Thread>> {
-    let mut cores = BTreeMap::new();
-    // Check the process name, because other programs may also have threads named `core-N`.
-    if fs::read_to_string(format!("/proc/{pid}/comm"))?.trim() != "millstream" {
-        return Ok(cores);
-    }
-    for task in fs::read_dir(format!("/proc/{pid}/task"))? {
-        let task = task?.path();
-        let name = fs::read_to_string(task.join("comm")).unwrap_or_default();
-        let core = name.trim().strip_prefix("core-").and_then(|core| core.parse().ok());
-        if let Some((core, thread)) = core.zip(thread_of(&task)) {
-            cores.insert(core, thread);
+/// Returns the `/proc` directories of a broker's core threads, by core number. Empty for other programs.
+fn core_tasks(pid: u32) -> io::Result<BTreeMap<usize, PathBuf>> {
+    let tasks = fs::read_dir(format!("/proc/{pid}/task"))?.flatten().map(|task| task.path());
+    Ok(select_cores(tasks.filter_map(|task| Some((fs::read_to_string(task.join("comm")).ok()?, task)))))
+}
+
+/// Selects the cores from a process's named threads, which `/proc` lists in the order of their creation.
+fn select_cores(threads: impl Iterator<Item = (String, PathBuf)>) -> BTreeMap<usize, PathBuf> {
+    let (mut cores, mut is_broker) = (BTreeMap::new(), false);
+    for (name, task) in threads {
+        // Other programs may also have threads named `core-N`, and the binary may have any name.
+        is_broker |= name.trim() == "signals";
+        if let Some(core) = name.trim().strip_prefix("core-").and_then(|core| core.parse().ok()) {
+            // A thread that a core spawns has the core's name until it sets its own.
+            cores.entry(core).or_insert(task);
         }
     }
-    Ok(cores)
+    if is_broker { cores } else { BTreeMap::new() }
 }
 
 /// Reads a thread's counters. Returns `None` if the thread has just exited.
@@ -151,6 +185,7 @@ fn thread_of(task: &Path) -> Option<Thread> {
     let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?;
     let mut times = times.split_whitespace().map(|ns| ns.parse::<u64>().ok());
     Some(Thread {
+        id: stat.split(' ').next()?.parse().ok()?,
         cpu,
         cpus_allowed: allowed.trim().to_owned(),
         ran_ns: times.next()??,
@@ -159,14 +194,18 @@ fn thread_of(task: &Path) -> Option<Thread> {
 }
 
 fn compare(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<Row> {
-    let percent = |ns: u64| ns as f64 / elapsed.as_nanos() as f64 * 100.0;
+    // The counters lag by up to a scheduler tick, so a share could come out above 100.
+    let percent = |ns: u64| (ns as f64 / elapsed.as_nanos() as f64 * 100.0).min(100.0);
     let row = |(core, now): (&usize, &Thread)| {
         let then = before.cores.get(core)?;
+        let ran_ns = now.ran_ns.saturating_sub(then.ran_ns);
         Some(Row {
             core: *core,
+            thread_id: now.id,
             cpu: now.cpu,
             cpus_allowed: now.cpus_allowed.clone(),
-            busy_percent: percent(now.ran_ns.saturating_sub(then.ran_ns)),
+            busy_seconds: Duration::from_nanos(ran_ns).as_secs_f64(),
+            busy_percent: percent(ran_ns),
             waited_percent: percent(now.waited_ns.saturating_sub(then.waited_ns)),
             interrupts: after.interrupts.since(&before.interrupts, now.cpu, elapsed),
         })
@@ -179,7 +218,7 @@ mod tests {
     use super::*;
 
     fn sample(ran_ns: u64, waited_ns: u64, interrupts: &str) -> Sample {
-        let thread = Thread { cpu: 1, cpus_allowed: "0-1".to_owned(), ran_ns, waited_ns };
+        let thread = Thread { id: 7, cpu: 1, cpus_allowed: "0-1".to_owned(), ran_ns, waited_ns };
         Sample { cores: BTreeMap::from([(0, thread)]), interrupts: Interrupts::parse(interrupts) }
     }
 
@@ -188,8 +227,19 @@ mod tests {
         let before = sample(1_000, 50, "   CPU0 CPU1\n 36:  5  100  PCI-MSIX 1-edge  nvme0q1\n");
         let after = sample(500_001_000, 20_000_050, "   CPU0 CPU1\n 36:  5  300  PCI-MSIX 1-edge  nvme0q1\n");
         let rows = compare(&before, &after, Duration::from_secs(2));
-        assert_eq!((rows[0].busy_percent, rows[0].waited_percent), (25.0, 1.0));
+        assert_eq!((rows[0].busy_seconds, rows[0].busy_percent, rows[0].waited_percent), (0.5, 25.0, 1.0));
         assert_eq!(rows[0].interrupts, BTreeMap::from([("nvme0q1".to_owned(), 100.0)]));
+    }
+
+    #[test]
+    fn a_core_is_the_oldest_thread_with_its_name() {
+        let select = |names: &[&str]| {
+            let named = names.iter().zip(0..).map(|(name, id)| (format!("{name}\n"), id.to_string().into()));
+            select_cores(named).into_iter().collect::<Vec<(usize, PathBuf)>>()
+        };
+        let broker = ["renamed-binary", "signals", "core-0", "core-1", "core-1", "core-0", "core-x"];
+        assert_eq!(select(&broker), [(0, "2".into()), (1, "3".into())]);
+        assert_eq!(select(&["other", "core-0"]), []);
     }
 
     #[test]

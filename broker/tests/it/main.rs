@@ -13,6 +13,7 @@ mod clients;
 mod compat;
 mod connection_migration;
 mod core_nodes;
+mod core_usage;
 mod data_dirs;
 mod dynamic_config;
 mod exactly_once;

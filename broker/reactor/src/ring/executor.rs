@@ -25,7 +25,12 @@ pub(super) fn create(cpu: Option<usize>) -> io::Result<LocalExecutor> {
         .preempt_timer(PREEMPT)
         // Otherwise glommio's helper thread would share this core's CPU.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1));
-    let executor = builder.make().map_err(|error| io::Error::other(error.to_string()))?;
+    // glommio does not name its helper thread, which would inherit `core-N` and be mistaken for the core.
+    let core_name = rustix::thread::name()?;
+    rustix::thread::set_name(c"glommio")?;
+    let executor = builder.make();
+    rustix::thread::set_name(&core_name)?;
+    let executor = executor.map_err(|error| io::Error::other(error.to_string()))?;
     rings().difference(&before).for_each(|ring| unregister_buffers(*ring));
     Ok(executor)
 }
