@@ -144,6 +144,8 @@ pub(crate) struct Core {
     pub(crate) plan: CorePlan,
     pub(crate) tail_cache_bytes: usize,
     pub(crate) commit_log: storage::commit_log::Limits,
+    /// The values of the core's `[[core]]` table.
+    pub(crate) values: Values,
 }
 
 /// When a record counts as written.

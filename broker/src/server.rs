@@ -137,7 +137,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
         Err(_) => return runtime.join().map_err(ServerError::from),
     };
     let control = admin::start(&config, runtime.handle())?;
-    banner::print(&config, runtime.environment(), &listening, control.address());
+    banner::print(&config, &runtime, &listening, control.address());
     systemd::notify_ready();
     let joined = runtime.join();
     control.stop();

@@ -39,6 +39,8 @@ pub(crate) struct Shared {
     /// Each open file in a data directory holds a clone, so the reference count tracks the number of open
     /// files.
     pub(crate) files_open: Arc<()>,
+    /// The CPU of each core. Empty if the cores are not pinned.
+    pub(crate) pinned_cpus: Vec<usize>,
     running: AtomicUsize,
     stopping: AtomicBool,
     /// 1 + the index of the core whose task panicked; 0 if none did.
@@ -61,6 +63,7 @@ impl Shared {
             workers: Pool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
             dirs,
             files_open: Arc::default(),
+            pinned_cpus: Vec::new(),
             running: AtomicUsize::new(cores),
             stopping: AtomicBool::new(false),
             panicked: AtomicUsize::new(0),

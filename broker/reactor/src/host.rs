@@ -9,6 +9,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use storage::disk::{Class, Disk, LocalFuture};
 
+use crate::plan::{Kind, Layout};
+
 /// Work sent to another core. It runs there between other tasks, in the order sent.
 pub type Job = Box<dyn FnOnce() + Send>;
 
@@ -42,6 +44,10 @@ pub trait Host {
     /// This core's index, from 0 to `cores() - 1`.
     fn core(&self) -> usize;
     fn cores(&self) -> usize;
+    /// The event loop implementation in use, and the CPUs of all cores.
+    fn layout(&self) -> Layout {
+        Layout { kind: Kind::Portable, pinned_cpus: Vec::new() }
+    }
     /// Monotonic nanoseconds.
     fn now_ns(&self) -> u64;
     /// Milliseconds since the epoch.

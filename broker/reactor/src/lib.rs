@@ -31,4 +31,5 @@ pub use bytes_pool::BytesPool;
 pub use compat::root::*;
 pub use host::{Conn, Host, Job, Listener, Load, Socket, Stream, host};
 pub use limits::Memlock;
+pub use plan::Layout;
 pub use runtime::{CorePlan, Environment, Handle, Kind, Pin, Plan, Runtime, Shares, start};

@@ -21,6 +21,15 @@ impl Plan {
     }
 }
 
+/// The choices that a running runtime made for its [`Plan`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Layout {
+    /// `Ring` or `Portable`.
+    pub kind: Kind,
+    /// The CPU of each core. Empty if the cores are not pinned.
+    pub pinned_cpus: Vec<usize>,
+}
+
 /// The event loop implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {

@@ -22,6 +22,7 @@ use crate::clock;
 use crate::core_context::CoreContext;
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
+use crate::plan::{Kind, Layout};
 use crate::socket;
 
 impl Wakeup for Arc<Notify> {
@@ -115,6 +116,10 @@ impl Host for PortableHost {
 
     fn cores(&self) -> usize {
         self.ctx.shared.mailboxes.len()
+    }
+
+    fn layout(&self) -> Layout {
+        Layout { kind: Kind::Portable, pinned_cpus: self.ctx.shared.pinned_cpus.clone() }
     }
 
     fn now_ns(&self) -> u64 {

@@ -41,6 +41,7 @@ use crate::clock;
 use crate::core_context::{CoreContext, GuardedTask};
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
+use crate::plan::{Kind, Layout};
 use crate::socket;
 
 /// Creates a mailbox and the eventfd that wakes its core.
@@ -191,6 +192,10 @@ impl Host for RingHost {
 
     fn cores(&self) -> usize {
         self.ctx.shared.mailboxes.len()
+    }
+
+    fn layout(&self) -> Layout {
+        Layout { kind: Kind::Ring, pinned_cpus: self.ctx.shared.pinned_cpus.clone() }
     }
 
     fn now_ns(&self) -> u64 {

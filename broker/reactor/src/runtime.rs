@@ -21,8 +21,8 @@ use crate::core_context::{CoreContext, Shared};
 use crate::host::Job;
 use crate::limits;
 use crate::mailbox::Mailbox;
-use crate::plan::DataDir;
 pub use crate::plan::{CorePlan, Kind, Pin, Plan, Shares};
+use crate::plan::{DataDir, Layout};
 use crate::portable;
 use crate::probe::{self, ProbeError};
 use crate::ring;
@@ -46,6 +46,11 @@ impl Runtime {
     /// What was detected and chosen at startup.
     pub fn environment(&self) -> &Environment {
         &self.environment
+    }
+
+    /// The event loop implementation in use, and the CPUs of all cores.
+    pub fn layout(&self) -> Layout {
+        Layout { kind: self.kind(), pinned_cpus: self.shared.pinned_cpus.clone() }
     }
 
     pub fn handle(&self) -> Handle {
@@ -191,8 +196,12 @@ fn assemble<B: Send + 'static>(
     let dirs = environment.dirs.iter().map(dir).collect();
     // A thread inherits its creator's affinity mask, which for a pinned core is a single CPU.
     let helper_cpus = environment.pinned.then(|| environment.allowed.cpus.clone());
-    let shared = Arc::new(Shared::new(mailboxes, dirs, helper_cpus.unwrap_or_default()));
-    let bodies = core_contexts(plan, environment, &shared).into_iter().zip(wakeups).map(|(ctx, wakeup)| {
+    let mut shared = Shared::new(mailboxes, dirs, helper_cpus.unwrap_or_default());
+    if environment.pinned {
+        shared.pinned_cpus = assign_cpus(plan, &environment.allowed.cpus);
+    }
+    let shared = Arc::new(shared);
+    let bodies = core_contexts(plan, &shared).into_iter().zip(wakeups).map(|(ctx, wakeup)| {
         let run = run.clone();
         let body: CoreThread = Box::new(move |ready| run(ctx, wakeup, ready));
         body
@@ -201,10 +210,9 @@ fn assemble<B: Send + 'static>(
     Ok((shared, bodies))
 }
 
-fn core_contexts(plan: &Plan, environment: &Environment, shared: &Arc<Shared>) -> Vec<CoreContext> {
-    let cpus = assign_cpus(plan, &environment.allowed.cpus);
+fn core_contexts(plan: &Plan, shared: &Arc<Shared>) -> Vec<CoreContext> {
     let new_context = |(core, plan): (usize, &CorePlan)| {
-        let cpu = environment.pinned.then(|| cpus[core]);
+        let cpu = shared.pinned_cpus.get(core).copied();
         CoreContext::new(core, cpu, plan.clone(), shared.clone())
     };
     plan.cores.iter().enumerate().map(new_context).collect()

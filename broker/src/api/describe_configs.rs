@@ -16,6 +16,7 @@ use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use reactor::host;
 
 use crate::auth::authorization::denial_message;
 use crate::config::describe;
@@ -77,7 +78,7 @@ fn describe(
         Some(ResourceKind::Broker) if name.is_empty() => Ok(describe::all_brokers(&image)),
         Some(ResourceKind::Broker) => {
             check_broker(name, config.node_id)?;
-            Ok(describe::broker(&config.values, config.node_id, &image))
+            Ok(describe::broker(config, &host().layout(), &image))
         }
         Some(ResourceKind::BrokerLogger) => {
             check_broker(name, config.node_id)?;

@@ -87,7 +87,7 @@ fn plan_cores(values: &Values, cores: &[Values], count: usize) -> Vec<Core> {
                 unwritten_bytes: size("unwritten_bytes"),
                 segment_write_bytes: size("segment_write_bytes"),
             };
-            Core { plan, tail_cache_bytes: size("tail_cache_bytes"), commit_log }
+            Core { plan, tail_cache_bytes: size("tail_cache_bytes"), commit_log, values: own.clone() }
         })
         .collect()
 }

@@ -3,12 +3,26 @@
 use cluster::live_settings;
 use cluster::metadata::configs::DescribedSynonym;
 use cluster::metadata::{DescribedConfig, Image, Overrides, ResourceKind, Source};
+use reactor::Layout;
 
+use super::Config;
 use super::broker_settings::{self, AUTHORIZER_SETTINGS, BrokerSetting, UpdateMode};
-use super::values::Values;
+use super::values::{Scoped, Values};
+
+mod own;
+
+pub(crate) use own::is_own;
 
 /// Describes all settings of a broker, sorted by name.
-pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<DescribedConfig> {
+pub(crate) fn broker(config: &Config, layout: &Layout, image: &Image) -> Vec<DescribedConfig> {
+    let mut lines = kafka_settings(&config.values, config.node_id, image);
+    lines.extend(own::describe(config, layout, &image.cluster_id));
+    lines.sort_by(|a, b| a.name.cmp(&b.name));
+    lines
+}
+
+/// Describes the settings that Apache Kafka describes.
+fn kafka_settings(values: &Values, node_id: i32, image: &Image) -> Vec<DescribedConfig> {
     let layers = Layers {
         broker: image.configs.of(ResourceKind::Broker, &node_id.to_string()),
         all_brokers: image.configs.of(ResourceKind::Broker, ""),
@@ -29,8 +43,29 @@ pub(crate) fn broker(values: &Values, node_id: i32, image: &Image) -> Vec<Descri
             }
         }
     }
-    lines.sort_by(|a, b| a.name.cmp(&b.name));
+    for line in values.scoped().iter().filter_map(of_listener) {
+        if lines.iter().all(|dynamic| !dynamic.name.eq_ignore_ascii_case(&line.name)) {
+            lines.push(line);
+        }
+    }
     lines
+}
+
+/// Describes a static per-listener value.
+fn of_listener(scoped: &Scoped<'_>) -> Option<DescribedConfig> {
+    let setting = broker_settings::find(scoped.name)?.setting;
+    let (name, source, is_sensitive) = (scoped.to_string(), Source::Static, setting.kind.is_sensitive());
+    let value = (!is_sensitive).then(|| scoped.given.value.to_string());
+    Some(DescribedConfig {
+        is_read_only: live_settings::find(&name).is_none(),
+        synonyms: vec![DescribedSynonym { name: name.clone(), value: value.clone(), source }],
+        name,
+        value,
+        source,
+        kind: Some(setting.kind),
+        is_sensitive,
+        doc: setting.doc,
+    })
 }
 
 /// Kafka: an unknown setting is treated as sensitive.
@@ -188,7 +223,7 @@ mod tests {
                 }
             }
         }
-        let ours = broker(&values, 1, &image);
+        let ours = kafka_settings(&values, 1, &image);
         // Kafka 4.4 has more settings than 4.3.1.
         assert_eq!((ours.len(), KAFKA_RESPONSE.lines().skip(1).count()), (350, 340));
         let ours: Vec<String> = ours.iter().map(line).collect();

@@ -18,7 +18,7 @@ use security::tls::stores::{self, StoreError};
 
 use crate::auth::tls_keys::{TRUST_STORES, server_ssl_settings, ssl_settings};
 use crate::config::values::Values;
-use crate::config::{Config, HTTP, broker_settings};
+use crate::config::{Config, HTTP, broker_settings, describe};
 
 /// A key or trust store may be on a file system that hangs.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(20);
@@ -131,9 +131,9 @@ pub(super) fn reject_static(resource: &ResourceChanges) -> Result<(), ApiError> 
     }
 }
 
-/// Whether `key` is a Kafka broker config that Millstream reads only at startup.
+/// Whether `key` is a broker config that Millstream reads only at startup.
 fn is_static(key: &str) -> bool {
-    (split_listener(key).is_some() || broker_settings::find(key).is_some())
+    (split_listener(key).is_some() || broker_settings::find(key).is_some() || describe::is_own(key))
         && live_settings::find(key).is_none()
 }
 

@@ -1,30 +1,72 @@
-//! The banner that `start` prints on standard output: the detected hardware, the listeners and a command to
-//! try.
+//! The banner that `start` prints on standard output: the detected hardware, the settings in effect, the
+//! listeners and a command to try.
 
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 
 use cluster::metadata::SecurityProtocol;
-use reactor::Environment;
+use indicatif::HumanBytes;
+use reactor::{Kind, Layout, Runtime};
 
 use super::BoundListener;
-use crate::config::Config;
+use crate::config::{Config, Durability};
 
 /// Prints the banner. Called once clients are accepted.
 pub(super) fn print(
     config: &Config,
-    found: &Environment,
+    runtime: &Runtime,
     listening: &[BoundListener],
     http: Option<SocketAddr>,
 ) {
+    let found = runtime.environment();
     for complaint in found.warnings() {
         tracing::warn!("{complaint}");
     }
+    let found = found.to_string() + &settings(config, &runtime.layout());
     // Ignore errors: a closed pipe or a full disk is no reason to exit.
-    let _ = io::stdout().write_all(text(config, &found.to_string(), listening, http).as_bytes());
+    let _ = io::stdout().write_all(text(config, &found, listening, http).as_bytes());
 }
 
-/// `found` has one line per detected property of the host.
+/// Returns a line for the node's main settings, and one for each run of cores with the same settings.
+fn settings(config: &Config, layout: &Layout) -> String {
+    let durability = match config.durability {
+        Durability::Synced => "synced",
+        Durability::Written => "written",
+    };
+    let reserve = size(config.reserve_bytes);
+    let mut lines = vec![format!("settings  durability {durability}, reserve_bytes {reserve}")];
+    let cores = (0..config.cores.len()).map(|core| (core, core_settings(config, layout.kind, core)));
+    for run in cores.collect::<Vec<_>>().chunk_by(|a, b| a.1 == b.1) {
+        let (first, last, settings) = (run[0].0, run[run.len() - 1].0, &run[0].1);
+        let label = if first == last { format!("core {first}") } else { format!("cores {first}-{last}") };
+        let cpus = layout
+            .pinned_cpus
+            .get(first..=last)
+            .map(|cpus| format!("cpu {}, ", cpus.iter().map(usize::to_string).collect::<Vec<_>>().join(" ")));
+        lines.push(format!("{label:<9} {}{settings}", cpus.unwrap_or_default()));
+    }
+    lines.join("\n") + "\n"
+}
+
+fn core_settings(config: &Config, kind: Kind, core: usize) -> String {
+    let own = &config.cores[core];
+    let commit_log = config.commit_log_limits(core);
+    let mut settings = vec![
+        format!("tail_cache_bytes {}", size(own.tail_cache_bytes as u64)),
+        format!("commit_log_bytes {}", size(commit_log.map_or(0, |it| it.file_bytes))),
+    ];
+    settings.extend(commit_log.map(|it| format!("unwritten_bytes {}", size(it.unwritten_bytes as u64))));
+    if kind == Kind::Ring && !own.plan.spin.is_zero() {
+        settings.push(format!("spin_us {}", own.plan.spin.as_micros()));
+    }
+    settings.join(", ")
+}
+
+fn size(bytes: u64) -> String {
+    HumanBytes(bytes).to_string().replace(".00 ", " ")
+}
+
+/// `found` has one line per property of the host or the configuration.
 fn text(config: &Config, found: &str, listening: &[BoundListener], http: Option<SocketAddr>) -> String {
     let mut lines = vec![format!("Millstream {}", env!("CARGO_PKG_VERSION"))];
     lines.extend(found.lines().map(|line| format!("  {line}")));
@@ -60,11 +102,11 @@ mod tests {
     use super::*;
     use crate::config::{CommandLine, Sources};
 
-    fn banner(settings: &[&str], listening: &[BoundListener]) -> String {
+    fn load(file: &str, settings: &[&str]) -> Config {
         let settings = settings.iter().map(|it| (*it).to_owned()).collect();
         let command_line = CommandLine { settings, ..CommandLine::default() };
         let sources = Sources {
-            file: None,
+            file: Some(("broker.toml", file.as_bytes())),
             environment: Vec::new(),
             command_line: &command_line,
             cpus: 2,
@@ -72,8 +114,28 @@ mod tests {
             read: |_| Err("there are no files".to_owned()),
             resolve: |_| None,
         };
-        let config = Config::load(&sources).unwrap();
+        Config::load(&sources).unwrap()
+    }
+
+    fn banner(settings: &[&str], listening: &[BoundListener]) -> String {
+        let config = load("", settings);
         text(&config, "machine   Linux\nreactor   ring\n", listening, Some(([127, 0, 0, 1], 80).into()))
+    }
+
+    #[test]
+    fn consecutive_cores_with_the_same_settings_share_a_line() {
+        let file = "durability = 'written'\nspin_us = 50\n[[core]]\n[[core]]\n[[core]]\n\
+                    tail_cache_bytes = 1572864\nsegment_write_bytes = 0\n";
+        let config = load(file, &[]);
+        assert_eq!(
+            settings(&config, &Layout { kind: Kind::Ring, pinned_cpus: vec![4, 6, 2] }),
+            "settings  durability written, reserve_bytes 256 MiB\n\
+             cores 0-1 cpu 4 6, tail_cache_bytes 32 MiB, commit_log_bytes 128 MiB, unwritten_bytes 24 MiB, \
+             spin_us 50\n\
+             core 2    cpu 2, tail_cache_bytes 1.50 MiB, commit_log_bytes 0 B, spin_us 50\n"
+        );
+        let portable = settings(&config, &Layout { kind: Kind::Portable, pinned_cpus: Vec::new() });
+        assert!(portable.ends_with("\ncore 2    tail_cache_bytes 1.50 MiB, commit_log_bytes 0 B\n"));
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod core_nodes;
 mod core_usage;
 mod data_dirs;
 mod dynamic_config;
+mod effective_settings;
 mod exactly_once;
 mod fetch_waits;
 mod groups;
