@@ -14,15 +14,17 @@ use crate::output::{JSON_VERSION, Output, Table};
 use findings::{Finding, MoveStatus};
 use progress::Progress;
 
+mod disks;
 mod findings;
 mod progress;
 
 #[derive(clap::Args)]
 #[command(
     after_help = "Exits with 1 if there is a problem: a partition that has no leader, is under-replicated or is \
-         under its min.insync.replicas; an offline replica; an unresponsive broker or controller; or a \
-         stalled reassignment. Reassignments are observed for up to six seconds. One that makes \
-         progress, or waits for a throttle or for other reassignments, is not a problem.\n\nExamples:\n  \
+         under its min.insync.replicas; an offline replica; a full disk; an unresponsive broker or \
+         controller; or a stalled reassignment. Reassignments are observed for up to six seconds. \
+         One that makes progress, or waits for a throttle or for other reassignments, is not a \
+         problem.\n\nExamples:\n  \
          millstream cluster status\n  millstream cluster status --bootstrap broker-1,broker-2 || echo \
          'the cluster needs attention'\n  millstream cluster status --json | jq '.partitions[] | \
          select(.is_without_leader)'"
@@ -96,7 +98,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut listing = Listing {
         version: JSON_VERSION,
         wrong: Vec::new(),
-        brokers: survey.brokers.iter().map(|broker| row(&survey, broker)).collect(),
+        brokers: survey.brokers.iter().map(|broker| row(&mut client, &survey, broker)).collect(),
         controllers: quorum.as_ref().ok().map(controllers),
         partitions,
         moving: findings::moving(&survey, &progress),
@@ -114,7 +116,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if listing.wrong.is_empty() { Ok(()) } else { Err(Failure::failed(listing.wrong.join("; "))) }
 }
 
-fn row(survey: &Survey, broker: &Broker) -> Row {
+fn row(client: &mut Client, survey: &Survey, broker: &Broker) -> Row {
     let id = broker.node.id;
     let partitions = survey.partitions.values();
     Row {
@@ -126,7 +128,7 @@ fn row(survey: &Survey, broker: &Broker) -> Row {
         holds: partitions.filter(|partition| partition.replicas.contains(&id)).count(),
         bytes: broker.free_bytes.map(|_| broker.replica_bytes.values().sum()),
         free_bytes: broker.free_bytes,
-        trouble: broker.trouble.clone(),
+        trouble: broker.trouble.clone().or_else(|| disks::find_full(client, broker)),
     }
 }
 
