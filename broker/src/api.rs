@@ -9,7 +9,9 @@ use protocol::primitives::Reader;
 
 use crate::connections::Caller;
 use crate::metadata::client::forward::is_forwarded;
-use crate::request::{CloseReason, Reply, Request, authentication_failed, parse, track_offset_write};
+use crate::request::{
+    CloseReason, Reply, Request, authentication_failed, parse, track_offset_write, unsupported,
+};
 use crate::shard::Shard;
 
 mod add_offsets_to_txn;
@@ -239,7 +241,7 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
     }
     match APIS.iter().find(|api| api.key == key) {
         Some(api) => (api.handle)(shard, caller, request),
-        None => Reply::Close(CloseReason::UnknownApi),
+        None => unsupported(key.as_i16(), request.header.version, &request.client_id),
     }
 }
 

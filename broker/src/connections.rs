@@ -21,6 +21,7 @@ use crate::fetch::ConnectionFetchState;
 use crate::metadata::client::forward::ForwardedClient;
 use crate::produce::retries::RetriableErrors;
 use crate::quota::{ConnectionQuota, QuotaClient};
+use reactor::log_limit::CauseLimit;
 use reactor::timeout::Timer;
 use security::sasl::auth_state::AuthState;
 use security::tls::conn::{Session, Tls};
@@ -160,6 +161,8 @@ pub(crate) struct Connections {
     /// The number of throttled connections that are held open before being closed.
     throttled: Rc<Cell<usize>>,
     pub(crate) handshake_log: HandshakeLog,
+    /// Limits the lines about connections that are closed for protocol errors.
+    pub(crate) close_log: CauseLimit,
 }
 
 /// Throttled connections use file descriptors, so any beyond this number are closed at once.
@@ -176,6 +179,7 @@ impl Connections {
             open: RefCell::default(),
             throttled: Rc::default(),
             handshake_log: HandshakeLog::default(),
+            close_log: CauseLimit::default(),
             context,
         }
     }

@@ -1,6 +1,7 @@
 //! Client connections: accepting them, framing requests and writing responses.
 
 mod affinity;
+mod close_log;
 pub(crate) mod connection;
 mod frames;
 pub(crate) mod listener;

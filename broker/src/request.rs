@@ -51,10 +51,13 @@ pub(crate) enum Reply {
 }
 
 /// Why the broker closes a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CloseReason {
     Undecodable(DecodeError),
+    Unsupported(Box<UnsupportedRequest>),
+    /// A forwarded request failed, and its API has no error response.
     UnknownApi,
+    /// The controllers do not support the version of a forwarded request.
     UnsupportedVersion,
     /// A Produce with acks=0 failed. It has no response, so closing is the only way to signal the error.
     ProduceFailed,
@@ -63,6 +66,21 @@ pub(crate) enum CloseReason {
     /// The client sent an ordinary request before authenticating, or after its session expired.
     NotAuthenticated,
     AuthenticationFailed,
+}
+
+/// A request for an API or a version that this broker does not serve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct UnsupportedRequest {
+    pub(crate) key: i16,
+    pub(crate) version: i16,
+    pub(crate) client_id: String,
+}
+
+/// Returns the rejection of an [`UnsupportedRequest`].
+pub(crate) fn unsupported(key: i16, version: i16, client_id: &[u8]) -> Reply {
+    const LOGGED_BYTES_MAX: usize = 200;
+    let client_id = String::from_utf8_lossy(&client_id[..client_id.len().min(LOGGED_BYTES_MAX)]).into_owned();
+    Reply::Close(CloseReason::Unsupported(Box::new(UnsupportedRequest { key, version, client_id })))
 }
 
 /// Most partitions that one request may look up or change. Each costs the broker ten times the bytes that it
@@ -145,12 +163,12 @@ pub(crate) fn parse(frame: Bytes) -> Result<Request<Bytes>, Reply> {
     let key = reader.i16().map_err(undecodable)?;
     let version = reader.i16().map_err(undecodable)?;
     let correlation_id = reader.i32().map_err(undecodable)?;
-    let Some(key) = ApiKey::from_i16(key) else { return Err(Reply::Close(CloseReason::UnknownApi)) };
-    let (min, max) = key.versions();
-    if !(min..=max).contains(&version) && key != ApiKey::ApiVersions {
-        return Err(Reply::Close(CloseReason::UnsupportedVersion));
-    }
-    let client_id = reader.string_bytes(false).map_err(undecodable)?;
+    let client_id = reader.string_bytes(false);
+    let is_served = |api: &ApiKey| api.supports(version) || *api == ApiKey::ApiVersions;
+    let Some(key) = ApiKey::from_i16(key).filter(is_served) else {
+        return Err(unsupported(key, version, client_id.ok().flatten().unwrap_or_default()));
+    };
+    let client_id = client_id.map_err(undecodable)?;
     if key.request_header_version(version) >= 2 {
         reader.skip_tags().map_err(undecodable)?;
     }

@@ -1,6 +1,7 @@
 //! Rate limits for log lines about repeated or lasting conditions. Times come from [`crate::Host::now_ns`].
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The minimum time between two lines about the same condition.
@@ -26,6 +27,35 @@ impl LogLimit {
         }
         self.next_ns.set(now_ns + INTERVAL_NS);
         Some(self.suppressed.take())
+    }
+}
+
+/// A [`LogLimit`] per cause, so that a frequent cause does not hide the others.
+#[derive(Debug, Default)]
+pub struct CauseLimit {
+    /// The limit of each cause, with the time of its last occurrence.
+    causes: RefCell<BTreeMap<String, (u64, LogLimit)>>,
+    /// The limit shared by the causes that do not fit into the table.
+    overflow: LogLimit,
+}
+
+/// Peers choose part of a cause's text, so there can be any number of causes.
+const CAUSES_MAX: usize = 32;
+const CAUSE_KEPT_NS: u64 = 60_000_000_000;
+
+impl CauseLimit {
+    /// Like [`LogLimit::admit`], for the events of one cause.
+    pub fn admit(&self, cause: String, now_ns: u64) -> Option<u64> {
+        let mut causes = self.causes.borrow_mut();
+        if !causes.contains_key(&cause) && causes.len() == CAUSES_MAX {
+            causes.retain(|_, (last_ns, _)| now_ns < *last_ns + CAUSE_KEPT_NS);
+            if causes.len() == CAUSES_MAX {
+                return self.overflow.admit(now_ns);
+            }
+        }
+        let (last_ns, limit) = causes.entry(cause).or_default();
+        *last_ns = now_ns;
+        limit.admit(now_ns)
     }
 }
 
@@ -101,6 +131,17 @@ mod tests {
         let admitted: Vec<_> =
             (0..70).filter_map(|second| Some((second, limit.admit(second * SECOND_NS)?))).collect();
         assert_eq!(admitted, [(0, 0), (30, 29), (60, 29)]);
+    }
+
+    #[test]
+    fn frequent_cause_does_not_hide_another_and_many_causes_do_not_flood_the_log() {
+        let log = CauseLimit::default();
+        assert_eq!((0..100).filter_map(|now_ns| log.admit("probe".to_owned(), now_ns)).count(), 1);
+        assert_eq!(log.admit("expired".to_owned(), 100), Some(0));
+        let logged = (0..1000).filter_map(|number| log.admit(format!("name {number}"), 200)).count();
+        assert_eq!(logged, CAUSES_MAX - 2 + 1);
+        assert_eq!(log.admit("probe".to_owned(), CAUSE_KEPT_NS), Some(99));
+        assert_eq!(log.admit("later".to_owned(), 2 * CAUSE_KEPT_NS), Some(0));
     }
 
     #[test]

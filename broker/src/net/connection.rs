@@ -15,7 +15,7 @@ use bytes::{Buf, Bytes};
 use super::affinity::Affinity;
 use super::frames::{FrameError, FrameReader};
 use super::replies::{ResponseQueue, WriteAction};
-use super::throttle;
+use super::{close_log, throttle};
 use crate::api;
 use crate::connections::Connection;
 use crate::shard::Shard;
@@ -77,11 +77,11 @@ impl ConnectionTask {
                 })
                 .await
             };
-            let log_close = |end: &ReadError| match end {
-                ReadError::Frame(FrameError::Tls) => {
-                    tracing::info!(peer = %connection.caller.peer, %end, "connection closed")
+            let log_close = |end: &ReadError| {
+                tracing::debug!(peer = %connection.caller.peer, %end, "connection closed");
+                if let ReadError::Frame(error) = end {
+                    close_log::invalid_frame(&shard.connections, &connection.caller, error);
                 }
-                end => tracing::debug!(peer = %connection.caller.peer, %end, "connection closed"),
             };
             let migration = migration.inspect_err(log_close).ok().flatten();
             if is_writing && migration.is_none() {
@@ -206,6 +206,7 @@ impl ConnectionTask {
                 WriteAction::Done(reason) => {
                     if let Some(reason) = reason {
                         tracing::debug!(peer = %connection.caller.peer, ?reason, "connection closed");
+                        close_log::rejected_request(&shard.connections, &connection.caller, &reason);
                     }
                     break;
                 }

@@ -26,6 +26,8 @@ const AWAIT_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The first two bytes of a TLS handshake record, which appear where a frame has its length.
 const TLS_HANDSHAKE: i32 = 0x1603;
+/// The same for the first four bytes of HTTP requests.
+const HTTP_METHODS: [&[u8; 4]; 8] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"CONN", b"PRI "];
 
 pub(super) struct FrameReader {
     buffer: BytesMut,
@@ -35,10 +37,15 @@ pub(super) struct FrameReader {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FrameError {
-    #[error("invalid request size: frame of {0} bytes, {1} at most")]
+    #[error(
+        "invalid request size: frame of {0} bytes, {1} at most (`socket.request.max.bytes`, or \
+         `sasl.server.max.receive.size` before authentication)"
+    )]
     Size(i32, usize),
     #[error("the client speaks TLS, but this listener is not encrypted")]
     Tls,
+    #[error("the client speaks HTTP, but this is a Kafka listener; HTTP is served at `http_listen`")]
+    Http,
 }
 
 impl Default for FrameReader {
@@ -64,6 +71,7 @@ impl FrameReader {
                 Ok(Some(self.buffer.split_to(bytes).freeze()))
             }
             _ if length >> 16 == TLS_HANDSHAKE => Err(FrameError::Tls),
+            _ if HTTP_METHODS.contains(&&length.to_be_bytes()) => Err(FrameError::Http),
             _ => Err(FrameError::Size(length, bytes_max)),
         }
     }
@@ -135,6 +143,7 @@ mod tests {
         assert_eq!(frames.next(100).unwrap().unwrap(), &[7u8, 8][..]);
         assert_eq!(frames.next(100), Ok(None));
         assert_eq!(reader_with(b"\x16\x03\x01\x02\x00").next(100), Err(FrameError::Tls));
+        assert_eq!(reader_with(b"GET / HTTP/1.1").next(100), Err(FrameError::Http));
         for bad in [0i32, -1, i32::MIN, 101] {
             assert_eq!(reader_with(&bad.to_be_bytes()).next(100), Err(FrameError::Size(bad, 100)));
         }
