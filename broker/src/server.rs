@@ -102,7 +102,7 @@ struct BoundListener {
 pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     let keys = AllKeys::read(&mut config)?;
     let config = Arc::new(config);
-    signals::survive_file_size_limit()?;
+    signals::survive_incidental_signals()?;
     let mut dirs = data_dirs::prepare(&config)?;
     let locations = dirs.locations();
     let data_dirs = locations.iter().map(|place| place.path.clone()).collect();

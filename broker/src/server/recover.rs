@@ -87,7 +87,7 @@ struct OpenDir {
 
 impl Recovery {
     pub(crate) fn run(self) -> Result<Report, ServerError> {
-        signals::survive_file_size_limit()?;
+        signals::survive_incidental_signals()?;
         let paths = self.dirs.iter().map(|dir| dir.0.clone()).collect();
         let plan = Plan { kind: self.reactor, pin: Pin::Off, ..Plan::new(1, paths) };
         let (recovery, (sender, receiver)) = (Arc::new(self), mpsc::channel());

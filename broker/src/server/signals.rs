@@ -1,5 +1,5 @@
 //! Handles SIGTERM and SIGINT. The first signal starts a graceful shutdown and the second exits immediately.
-//! Before clients are accepted, the first one aborts the startup.
+//! Before clients are accepted, the first one aborts the startup. SIGHUP reloads the TLS keys.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,20 +7,27 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use reactor::Handle;
 use reactor::runtime::thread_spawn_error;
-use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
+use reactor::{Handle, host};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2, SIGXFSZ};
 use signal_hook::low_level::emulate_default_handler;
+use storage::disk::Class;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::admin::systemd;
+use crate::shard::current_shard;
 
 /// The exit code that a shell reports for a process killed by SIGTERM.
 const TERMINATED: i32 = 143;
 
-/// Handles SIGXFSZ, so that exceeding `ulimit -f` fails the write instead of killing the process.
-pub(crate) fn survive_file_size_limit() -> io::Result<()> {
-    signal_hook::flag::register(SIGXFSZ, Arc::default()).map(drop)
+/// The minimum time between two reloads.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Keeps a closed terminal, log rotation scripts and `ulimit -f` from killing the process. Rust's runtime does
+/// the same for SIGPIPE. The writes that cause such signals fail instead.
+pub(crate) fn survive_incidental_signals() -> io::Result<()> {
+    let survive = |signal| signal_hook::flag::register(signal, Arc::default()).map(drop);
+    [SIGHUP, SIGUSR1, SIGUSR2, SIGXFSZ].into_iter().try_for_each(survive)
 }
 
 /// Waits for signals on a dedicated thread, so that a stuck core cannot keep the process from exiting.
@@ -31,13 +38,15 @@ pub(crate) fn stop_on_signal(
     timeout: Duration,
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (mut terminate, mut interrupt) = {
+    let (mut terminate, mut interrupt, hangup) = {
         let _inside = runtime.enter();
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?)
     };
     let started = thread::Builder::new().name("signals".to_owned()).spawn(move || {
         runtime.block_on(async {
+            let reloading = tokio::spawn(reload_on_hangup(hangup, cores.clone(), is_open.clone()));
             let signal = wait(&mut terminate, &mut interrupt).await;
+            reloading.abort();
             if !is_open.load(Ordering::Acquire) {
                 // No request was served yet, so exit at once; the next start recovers as after a crash.
                 let _ = emulate_default_handler(signal);
@@ -56,6 +65,26 @@ pub(crate) fn stop_on_signal(
         });
     });
     started.map(drop).map_err(thread_spawn_error)
+}
+
+async fn reload_on_hangup(mut hangup: Signal, cores: Arc<OnceLock<Handle>>, is_open: Arc<AtomicBool>) {
+    while hangup.recv().await.is_some() {
+        tracing::info!(
+            "received SIGHUP: reloading changed TLS keys; the configuration file is not read again"
+        );
+        if let Some(cores) = cores.get().filter(|_| is_open.load(Ordering::Acquire)) {
+            cores.send(0, Box::new(reload_tls_keys));
+        }
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+    }
+}
+
+/// Runs on core 0.
+fn reload_tls_keys() {
+    let shard = current_shard();
+    if !shard.context.is_closing() {
+        host().spawn(Class::Background, Box::pin(async move { shard.auth.reload_tls_keys().await }));
+    }
 }
 
 async fn wait(terminate: &mut Signal, interrupt: &mut Signal) -> i32 {
