@@ -8,7 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 use cli::failure::Failure;
 use cli::output::Output;
-use cli::{acl, cluster, consume, cores, group, produce, quota, topic, transaction, user};
+use cli::{acl, cluster, consume, cores, group, produce, profile, quota, topic, transaction, user};
 
 mod batch_file;
 mod check_data_dir;
@@ -66,6 +66,8 @@ enum Command {
     Quota(quota::Arguments),
     /// Show cluster health, reassign partitions and rebalance the load
     Cluster(cluster::Arguments),
+    /// Manage profiles, which hold the address and credentials of a cluster
+    Profile(profile::Arguments),
     /// Show the CPU time and the interrupts of each core of a running broker
     Cores(cores::Arguments),
     /// Check whether a broker can start on data directories of Apache Kafka or Millstream
@@ -101,6 +103,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Config(arguments) => config::run(&arguments),
         Command::Quota(arguments) => quota::run(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
+        Command::Profile(arguments) => profile::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
         Command::CheckDataDir(arguments) => check_data_dir::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
@@ -125,7 +128,9 @@ fn redact_secrets(mut error: clap::Error) -> clap::Error {
     let is_flag = error.get(quoted).is_some_and(|it| it.to_string().starts_with("--"));
     let has_secret = std::env::args_os().skip(1).any(|argument| {
         let argument = argument.to_string_lossy().to_lowercase();
-        ["password", "secret", "jaas", "keystore.key"].iter().any(|word| argument.contains(word))
+        ["password", "pass=", "key.pem", "secret", "jaas", "keystore.key"]
+            .iter()
+            .any(|word| argument.contains(word))
     });
     if has_secret && !is_flag {
         error.insert(quoted, ContextValue::String("[hidden]".to_owned()));

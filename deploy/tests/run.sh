@@ -18,7 +18,7 @@ mkdir -p "$cache" && cache=$(cd "$cache" && pwd)
 scratch=$(mktemp -d)
 trap '"$here/container.sh" clean "$scratch" > /dev/null 2>&1; rm -rf "$scratch"' EXIT
 chmod a+rx "$scratch"
-export TMPDIR=$scratch PYTHONDONTWRITEBYTECODE=1 MILLSTREAM_BIN=${MILLSTREAM_BIN:-$root/target/release/millstream}
+export MILLSTREAM_PROFILE= TMPDIR=$scratch PYTHONDONTWRITEBYTECODE=1 MILLSTREAM_BIN=${MILLSTREAM_BIN:-$root/target/release/millstream}
 names=("$@")
 [ $# -gt 0 ] || names=(configs watchdog monitoring kubernetes compose package container)
 

@@ -1,38 +1,189 @@
-//! The flags with which a command connects to a cluster.
+//! The flags with which a command connects to a cluster, and their precedence over the environment and the
+//! profiles.
 
-use std::path::PathBuf;
+use std::env;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::admin::Client;
 use client::error::ClientError;
-use client::settings::SecuritySettings;
+use client::settings::{ClientProperties, ClientSettings};
+use cluster::units::parse_duration;
+
+use crate::profile_store::ProfileStore;
 
 /// Connection options shared by all commands that talk to brokers.
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone)]
 pub(crate) struct Brokers {
-    /// Bootstrap brokers, separated by commas
-    #[arg(
-        short,
-        long,
-        value_name = "HOST:PORT",
-        env = "MILLSTREAM_BOOTSTRAP",
-        default_value = "127.0.0.1:9092"
-    )]
-    #[arg(value_delimiter = ',')]
-    bootstrap: Vec<String>,
-    /// How long to wait and retry before failing
-    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    timeout: u64,
-    /// A Kafka client properties file with security.protocol, ssl.* and sasl.* settings
-    #[arg(long, value_name = "FILE", env = "MILLSTREAM_COMMAND_CONFIG")]
-    command_config: Option<PathBuf>,
+    #[command(flatten)]
+    flags: ClientFlags,
+    /// The profile with the address and credentials [env: MILLSTREAM_PROFILE] [default: the current profile]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    profile: Option<String>,
+    /// How long to wait and retry before failing, such as 500ms or 2m; a bare number is seconds
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = timeout, help_heading = HEADING)]
+    timeout: Duration,
 }
+
+/// The flags whose values a profile can hold.
+#[derive(clap::Args, Clone)]
+pub(crate) struct ClientFlags {
+    /// Bootstrap brokers, separated by commas. Without this flag, commands use MILLSTREAM_BOOTSTRAP, the
+    /// client settings, or 127.0.0.1:9092
+    #[arg(short, long, value_name = "HOST:PORT", help_heading = HEADING)]
+    #[arg(visible_aliases = ["bootstrap-server", "brokers"], aliases = ["bootstrap-servers", "broker-list"])]
+    bootstrap: Vec<String>,
+    /// The settings file of a Java or librdkafka client. Without this flag, commands use
+    /// MILLSTREAM_COMMAND_CONFIG
+    #[arg(long, value_name = "FILE", aliases = ["consumer.config", "producer.config"], help_heading = HEADING)]
+    command_config: Option<PathBuf>,
+    /// A client setting, by its name in Java, librdkafka or rpk; may be repeated
+    #[arg(short = 'X', long, value_name = "KEY=VALUE", help_heading = HEADING)]
+    #[arg(aliases = ["consumer-property", "producer-property"])]
+    command_property: Vec<String>,
+}
+
+/// Client settings, with the places that they came from.
+#[derive(Default)]
+pub(crate) struct Layers {
+    pub(crate) properties: ClientProperties,
+    sources: Vec<String>,
+    /// The current profile, if it is used although the user has not named it.
+    implicit_profile: Option<String>,
+}
+
+const HEADING: &str = "Connection";
+const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
+const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
 impl Brokers {
     /// Connects to the first bootstrap broker that responds.
     pub(crate) fn connect(&self) -> Result<Client, ClientError> {
-        let security = self.command_config.as_deref().map(SecuritySettings::read).transpose()?;
-        Client::connect(&self.bootstrap, Duration::from_secs(self.timeout), security.unwrap_or_default())
+        let mut layers = self.layers()?;
+        let connected = layers.connect(self.timeout);
+        if let (Err(_), Some(name)) = (&connected, &layers.implicit_profile) {
+            notify(&format!("using the current profile, {name}"));
+        }
+        connected
+    }
+
+    fn layers(&self) -> Result<Layers, ClientError> {
+        // A flag outranks the environment, which may be meant for another cluster.
+        let ignores_variables = self.profile.as_ref().is_some_and(|name| !name.is_empty());
+        let variable = |name| env::var_os(name).filter(|value| !value.is_empty() && !ignores_variables);
+        let file = variable("MILLSTREAM_COMMAND_CONFIG").map(PathBuf::from);
+        let bootstrap = variable("MILLSTREAM_BOOTSTRAP").map(|it| it.to_string_lossy().into_owned());
+        let given = self.flags.layers(file.as_deref(), bootstrap.as_deref())?;
+        let named = || env::var_os("MILLSTREAM_PROFILE").map(|it| it.to_string_lossy().into_owned());
+        let mut layers = Layers::default();
+        let profile = match self.profile.clone().or_else(named) {
+            Some(name) => Some(name).filter(|name| !name.is_empty()),
+            // The current profile's credentials are only for its own brokers.
+            None if given.properties.bootstrap().is_some() => None,
+            None => {
+                let current = ProfileStore::of_user().ok().map(|store| store.current()).transpose();
+                layers.implicit_profile = current.map_err(invalid("the current profile"))?.flatten();
+                layers.implicit_profile.clone()
+            }
+        };
+        if let Some(name) = profile {
+            let properties = ProfileStore::of_user().and_then(|store| store.read(&name));
+            layers.add(format!("profile {}", name.escape_debug()), properties)?;
+        }
+        layers.properties.overlay(given.properties);
+        layers.sources.extend(given.sources);
+        if layers.properties.bootstrap().is_none() {
+            layers.properties.set_bootstrap(DEFAULT_BOOTSTRAP);
+        }
+        Ok(layers)
+    }
+}
+
+impl ClientFlags {
+    /// Combines the flags with the file and the addresses from the environment.
+    pub(crate) fn layers(&self, file: Option<&Path>, bootstrap: Option<&str>) -> Result<Layers, ClientError> {
+        let mut layers = Layers::default();
+        if let Some(path) = self.command_config.as_deref().or(file) {
+            layers.add(path.display().to_string(), read_file(path))?;
+        }
+        if let Some(addresses) = bootstrap {
+            layers.properties.set_bootstrap(addresses);
+        }
+        if !self.command_property.is_empty() {
+            layers.add("-X".to_owned(), ClientProperties::parse_flags(&self.command_property))?;
+        }
+        if !self.bootstrap.is_empty() {
+            let addresses = self.bootstrap.join(",");
+            // An unset shell variable must not select the profile's cluster.
+            if addresses.trim().is_empty() {
+                return Err(invalid("--bootstrap")("the address is empty".to_owned()));
+            }
+            layers.properties.set_bootstrap(&addresses);
+        }
+        Ok(layers)
+    }
+}
+
+impl Layers {
+    fn add(&mut self, source: String, layer: Result<ClientProperties, String>) -> Result<(), ClientError> {
+        self.properties.overlay(layer.map_err(invalid(&source))?);
+        self.sources.push(source);
+        Ok(())
+    }
+
+    fn connect(&mut self, timeout: Duration) -> Result<Client, ClientError> {
+        let settings = self.resolve(ClientSettings::load)?;
+        let addresses = self.properties.bootstrap().unwrap_or_default().split(',');
+        Client::connect(&addresses.map(str::to_owned).collect::<Vec<_>>(), timeout, settings)
+    }
+
+    /// Resolves the settings, prints their warnings, and passes them to `load`.
+    pub(crate) fn resolve<T>(
+        &mut self,
+        load: fn(&ClientProperties) -> Result<T, String>,
+    ) -> Result<T, ClientError> {
+        let sources =
+            if self.sources.is_empty() { "client settings".to_owned() } else { self.sources.join(" and ") };
+        for warning in self.properties.resolve().map_err(invalid(&sources))? {
+            notify(&format!("warning: {sources}: {warning}"));
+        }
+        load(&self.properties).map_err(invalid(&sources))
+    }
+}
+
+#[allow(clippy::disallowed_methods, reason = "commands run without a reactor")]
+fn read_file(path: &Path) -> Result<ClientProperties, String> {
+    ClientProperties::parse_file(&std::fs::read(path).map_err(|error| error.to_string())?)
+}
+
+fn invalid(source: &str) -> impl Fn(String) -> ClientError + use<> {
+    let path = source.to_owned();
+    move |why| ClientError::Properties { path: path.clone(), why }
+}
+
+fn notify(text: &str) {
+    // A failure to write to standard error cannot be reported anywhere.
+    let _ = writeln!(io::stderr().lock(), "millstream: {text}");
+}
+
+fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text, Duration::from_secs(1))?;
+    let is_valid = (Duration::from_millis(1)..=TIMEOUT_MAX).contains(&timeout);
+    is_valid.then_some(timeout).ok_or_else(|| "it must be between 1 ms and 1 day".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeout_takes_units_and_bare_seconds() {
+        for (text, ms) in [("30", 30_000), ("500ms", 500), ("2m", 120_000), ("86400", 86_400_000)] {
+            assert_eq!(timeout(text), Ok(Duration::from_millis(ms)));
+        }
+        for text in ["0", "86401", "soon"] {
+            assert!(timeout(text).is_err(), "{text}");
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use client::error::ClientError;
+use client::error::{ClientError, Mismatch};
 use protocol::error_code::ErrorCode;
 
 /// Exit codes that scripts may rely on.
@@ -76,19 +76,29 @@ impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let text = error.to_string();
         let (failure, hint) = match error {
-            ClientError::Unreachable { .. } => (
+            ClientError::Unreachable { address, .. } if address == "127.0.0.1:9092" => (
                 Self::unreachable(text),
                 "start a broker with `millstream start --dev`, or specify one with --bootstrap HOST:PORT"
                     .to_owned(),
             ),
+            ClientError::Unreachable { .. } => {
+                (Self::unreachable(text), "check the address, and that the broker is running".to_owned())
+            }
             ClientError::Disconnected { .. } => (
                 Self::unreachable(text),
-                "if the listener requires TLS or SASL, pass the client settings with --command-config \
-                 FILE; the broker's log has details"
-                    .to_owned(),
+                "check that the broker is running; its log shows why it closes a connection".to_owned(),
             ),
             ClientError::TimedOut { .. } => {
-                (Self::unreachable(text), "check the broker's log, or increase --timeout SECONDS".to_owned())
+                (Self::unreachable(text), "check the broker's log, or increase --timeout".to_owned())
+            }
+            ClientError::Mismatch { cause, .. } => (Self::unreachable(text), hint_for_mismatch(&cause)),
+            ClientError::Advertised { node, is_misconfigured, .. } => {
+                let first = if is_misconfigured { "" } else { "if the broker is running, " };
+                let hint = format!(
+                    "{first}set `advertised.listeners` of broker {node} to the host and port at which clients \
+                     reach it; for a container, those are the published ones"
+                );
+                (Self::unreachable(text), hint)
             }
             ClientError::NoSuchTopic(name) => (
                 Self::failed(text),
@@ -107,6 +117,32 @@ impl From<ClientError> for Failure {
         failure.hint(hint)
     }
 }
+
+fn hint_for_mismatch(cause: &Mismatch) -> String {
+    let hint = match cause {
+        Mismatch::Http | Mismatch::OtherProtocol | Mismatch::Controller => BROKER_LISTENER,
+        Mismatch::TlsRequired => {
+            "set `security.protocol` to SSL or SASL_SSL, with --command-config FILE or -X KEY=VALUE"
+        }
+        Mismatch::NoTls => {
+            "use the port of a TLS listener, or `security.protocol` PLAINTEXT or SASL_PLAINTEXT"
+        }
+        Mismatch::Tls(_) => {
+            "check the certificates on both sides; pass the `ssl.` settings with --command-config FILE or -X \
+             KEY=VALUE"
+        }
+        Mismatch::SaslRequired { is_encrypted, .. } => {
+            let protocol = if *is_encrypted { "SASL_SSL" } else { "SASL_PLAINTEXT" };
+            return format!(
+                "set `security.protocol` to {protocol}, `sasl.mechanism` and the credentials, with \
+                 --command-config FILE or -X KEY=VALUE"
+            );
+        }
+    };
+    hint.to_owned()
+}
+
+const BROKER_LISTENER: &str = "use the port of one of a broker's `listeners`, by default 9092";
 
 /// Returns a hint for the most common error codes.
 fn hint_for(code: ErrorCode) -> Option<&'static str> {
@@ -134,6 +170,12 @@ fn hint_for(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
             "an administrator must add an ACL that allows this operation"
         }
+        ErrorCode::UNSUPPORTED_SASL_MECHANISM => "set `sasl.mechanism` to one that the broker offers",
+        ErrorCode::ILLEGAL_SASL_STATE => {
+            "use the port of a SASL listener, or `security.protocol` PLAINTEXT or SSL"
+        }
+        ErrorCode::SASL_AUTHENTICATION_FAILED => "check the credentials; the broker's log has the cause",
+        ErrorCode::MISMATCHED_ENDPOINT_TYPE => BROKER_LISTENER,
         ErrorCode::KAFKA_STORAGE_ERROR => "the disk has failed or is full; see the broker's log",
         ErrorCode::LEADER_NOT_AVAILABLE => {
             "`millstream topic describe` shows which partitions have no leader"

@@ -18,6 +18,8 @@ pub mod group;
 pub mod log;
 pub mod output;
 pub mod produce;
+pub mod profile;
+mod profile_store;
 pub mod progress;
 pub mod quota;
 pub mod time;

@@ -2,7 +2,7 @@
 //! add the admin operations, such as describing topics, groups and ACLs.
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may block and read the clock")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -12,7 +12,7 @@ use protocol::messages::Message;
 use crate::blocking::BlockingConnection;
 use crate::connection::Pending;
 use crate::error::ClientError;
-use crate::settings::SecuritySettings;
+use crate::settings::ClientSettings;
 
 pub use configs::{Alteration, Operation, Resource, ResourceKind, Setting};
 pub use topics::{EARLIEST, IfMissing, Isolation, LATEST, Offsets, Partition, Topic};
@@ -32,11 +32,13 @@ mod users;
 pub struct Client {
     bootstrap: Vec<String>,
     timeout: Duration,
-    security: SecuritySettings,
+    settings: ClientSettings,
     /// Broker addresses by node ID, from the latest Metadata response.
     brokers: BTreeMap<i32, String>,
     /// Keyed by address, so that the bootstrap connection is reused once its broker's node ID is known.
     connections: BTreeMap<String, BlockingConnection>,
+    /// The addresses to which a connection has been opened at some time.
+    reached: BTreeSet<String>,
 }
 
 /// The destination of a request.
@@ -57,6 +59,10 @@ impl fmt::Display for Target {
 
 const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The TCP connect timeout for an advertised address, which may be one whose packets are dropped.
+const ADVERTISED_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many other brokers are tried to distinguish an outage from wrong advertised addresses.
+const OTHER_BROKERS_TRIED: usize = 2;
 const KAFKA_PORT: u16 = 9092;
 
 impl Client {
@@ -64,11 +70,11 @@ impl Client {
     pub fn connect(
         bootstrap: &[String],
         timeout: Duration,
-        security: SecuritySettings,
+        settings: ClientSettings,
     ) -> Result<Self, ClientError> {
         let bootstrap = bootstrap.iter().map(|address| with_port(address)).collect();
-        let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
-        let mut client = Self { bootstrap, timeout, security, brokers, connections };
+        let (brokers, connections, reached) = Default::default();
+        let mut client = Self { bootstrap, timeout, settings, brokers, connections, reached };
         client.ensure_connected(Target::Any)?;
         Ok(client)
     }
@@ -140,21 +146,49 @@ impl Client {
         };
         let mut failed = None;
         for address in candidates {
-            if self.connections.contains_key(&address) {
-                return Ok(address);
-            }
-            match BlockingConnection::open(&address, self.timeout, &self.security) {
-                Ok(connection) => {
-                    self.connections.insert(address.clone(), connection);
-                    return Ok(address);
-                }
+            match self.open(&address) {
+                Ok(()) => return Ok(address),
                 Err(error) => failed = failed.or(Some(error)),
             }
         }
-        Err(failed.unwrap_or_else(|| ClientError::Unreachable {
-            address: format!("{target}"),
-            source: io::Error::other("the broker is not in the cluster metadata"),
-        }))
+        Err(match (failed, target) {
+            (Some(error), Target::Node(node)) => self.explain_unreachable_node(node, error),
+            (Some(error), Target::Any) => error,
+            (None, _) => ClientError::Unreachable {
+                address: format!("{target}"),
+                source: io::Error::other("the broker is not in the cluster metadata"),
+            },
+        })
+    }
+
+    fn open(&mut self, address: &str) -> Result<(), ClientError> {
+        if !self.connections.contains_key(address) {
+            let is_bootstrap = self.bootstrap.iter().any(|it| it == address);
+            let connect_timeout =
+                if is_bootstrap { self.timeout } else { self.timeout.min(ADVERTISED_CONNECT_TIMEOUT) };
+            let connection =
+                BlockingConnection::open(address, connect_timeout, self.timeout, &self.settings)?;
+            self.connections.insert(address.to_owned(), connection);
+            self.reached.insert(address.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Attributes a failure to the advertised address, unless that address has worked before. A broker that
+    /// has just died is still in the metadata, so retries end only if the other brokers fail too while the
+    /// bootstrap address still responds.
+    fn explain_unreachable_node(&mut self, node: i32, error: ClientError) -> ClientError {
+        let has_worked = |address: &String| self.reached.contains(address);
+        let bootstrap = self.bootstrap.iter().find(|it| has_worked(it)).cloned();
+        let is_suspect = error.code().is_none() && !self.brokers.get(&node).is_some_and(has_worked);
+        let Some(bootstrap) = bootstrap.filter(|_| is_suspect) else { return error };
+        let has_any_worked = self.brokers.values().any(has_worked);
+        let others = self.brokers.iter().filter(|(id, _)| **id != node).map(|(_, address)| address.clone());
+        let others: Vec<String> = others.take(OTHER_BROKERS_TRIED).collect();
+        let is_misconfigured = !has_any_worked
+            && others.iter().all(|address| self.open(address).is_err())
+            && BlockingConnection::open(&bootstrap, self.timeout, self.timeout, &self.settings).is_ok();
+        ClientError::Advertised { node, bootstrap, source: Box::new(error), is_misconfigured }
     }
 
     fn with_connection<T>(

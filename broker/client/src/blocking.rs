@@ -2,22 +2,29 @@
 #![allow(clippy::disallowed_methods, reason = "runs without a reactor, so it may block and read the clock")]
 
 use std::io::{self, BufReader, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
-use protocol::messages::Message;
+use protocol::messages::{Message, SaslHandshakeRequest, SaslHandshakeResponse};
 use rustix::rand::{GetRandomFlags, getrandom};
-use security::sasl::credentials::ClientCredentials;
+use rustls::AlertDescription;
+use security::tls::configs;
+use security::tls::failure::{explain, explain_io};
+use security::tls::settings::SslSettings;
 
 use crate::connection::{Connection, Pending, ProtocolError, Received, Response, Step, api_of};
-use crate::error::ClientError;
-use crate::settings::{SecuritySettings, Stream};
+use crate::error::{ClientError, Mismatch};
+use crate::settings::ClientSettings;
 
-const CLIENT_ID: &str = "millstream";
+mod stream;
+
+use stream::Stream;
+
+/// The timeout of the second connection that finds out why a server closed the first.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum accepted response size. Fetch requests are limited to far less.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// The most buffer space reserved for a response ahead of its arrival.
@@ -29,7 +36,9 @@ pub struct BlockingConnection {
     stream: BufReader<Stream>,
     /// The timeout of each read and write.
     timeout: Duration,
-    credentials: Option<ClientCredentials>,
+    settings: ClientSettings,
+    /// Whether the server has responded to a request other than those of the handshake.
+    is_admitted: bool,
     /// The zero of the clock that `connection` is given.
     opened: Instant,
     connection: Connection,
@@ -37,22 +46,59 @@ pub struct BlockingConnection {
 
 impl BlockingConnection {
     /// Connects, negotiates API versions and authenticates.
-    pub fn open(address: &str, timeout: Duration, security: &SecuritySettings) -> Result<Self, ClientError> {
-        let unreachable = |source| ClientError::Unreachable { address: address.to_owned(), source };
-        let stream = connect(address, timeout).map_err(unreachable)?;
-        let stream = security.wrap(stream, address).map_err(unreachable)?;
-        let mut open = Self {
+    pub fn open(
+        address: &str,
+        connect_timeout: Duration,
+        timeout: Duration,
+        settings: &ClientSettings,
+    ) -> Result<Self, ClientError> {
+        let mut open = Self::connect(address, connect_timeout, timeout, settings)?;
+        open.negotiate().map_err(|error| open.explain_failed_negotiation(error))?;
+        open.authenticate()?;
+        Ok(open)
+    }
+
+    fn connect(
+        address: &str,
+        connect_timeout: Duration,
+        timeout: Duration,
+        settings: &ClientSettings,
+    ) -> Result<Self, ClientError> {
+        let stream = Stream::connect(address, connect_timeout, timeout, settings.tls.as_ref())
+            .map_err(|source| ClientError::Unreachable { address: address.to_owned(), source })?;
+        Ok(Self {
             address: address.to_owned(),
             stream: BufReader::with_capacity(READ_BYTES, stream),
             timeout,
-            credentials: security.credentials.clone(),
+            settings: settings.clone(),
+            is_admitted: false,
             opened: Instant::now(),
-            connection: Connection::new(CLIENT_ID, RESPONSE_BYTES_MAX),
+            connection: Connection::new(settings.client_id.clone(), RESPONSE_BYTES_MAX),
+        })
+    }
+
+    fn negotiate(&mut self) -> Result<(), ClientError> {
+        let reply = self.stream.get_mut().start_tls().map_err(|error| self.lost(error))?;
+        match reply.as_deref().map(Mismatch::of_reply) {
+            None | Some(Mismatch::TlsRequired) => {}
+            Some(cause) => return Err(self.mismatch(cause)),
+        }
+        let step = self.connection.negotiate();
+        self.run_handshake(step)
+    }
+
+    fn explain_failed_negotiation(&mut self, error: ClientError) -> ClientError {
+        let cause = match (&error, &self.connection.read_buffer()[..]) {
+            (ClientError::Malformed { .. }, start @ [_, ..]) => Mismatch::of_reply(start),
+            (ClientError::Disconnected { .. }, []) if self.settings.tls.is_none() => {
+                if !responds_to_tls(&self.address, self.timeout.min(PROBE_TIMEOUT)) {
+                    return error;
+                }
+                Mismatch::TlsRequired
+            }
+            _ => return error,
         };
-        let step = open.connection.negotiate();
-        open.run_handshake(step)?;
-        open.authenticate()?;
-        Ok(open)
+        self.mismatch(cause)
     }
 
     /// Sends a request in the highest version that both sides support, `version_max` at most. Requests may be
@@ -71,12 +117,39 @@ impl BlockingConnection {
 
     /// Waits for the response to the oldest request in flight.
     pub fn receive<A: Message>(&mut self, pending: &Pending) -> Result<A, ClientError> {
-        self.read(pending)?.decode().map_err(|error| self.failed(error))
+        let response = self.read(pending).map_err(|error| self.explain_rejected_request(error))?;
+        self.is_admitted = true;
+        response.decode().map_err(|error| self.failed(error))
+    }
+
+    /// A SASL listener closes the connection at the first request of a client that has not authenticated.
+    fn explain_rejected_request(&self, error: ClientError) -> ClientError {
+        let is_anonymous = !self.is_admitted && self.settings.credentials.is_none();
+        if !is_anonymous || !matches!(error, ClientError::Disconnected { .. }) {
+            return error;
+        }
+        match self.offered_mechanisms() {
+            Ok(offered) if !offered.is_empty() => {
+                self.mismatch(Mismatch::SaslRequired { offered, is_encrypted: self.settings.tls.is_some() })
+            }
+            _ => error,
+        }
+    }
+
+    /// Queries the listener's SASL mechanisms on a new connection, without authenticating.
+    fn offered_mechanisms(&self) -> Result<Vec<String>, ClientError> {
+        let timeout = self.timeout.min(PROBE_TIMEOUT);
+        let mut probe = Self::connect(&self.address, timeout, timeout, &self.settings)?;
+        probe.negotiate()?;
+        let pending = probe.send(&SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }, i16::MAX)?;
+        let response: SaslHandshakeResponse =
+            probe.read(&pending)?.decode().map_err(|error| self.failed(error))?;
+        Ok(response.mechanisms)
     }
 
     /// Authenticates with SASL. Does nothing if no credentials are configured.
     fn authenticate(&mut self) -> Result<(), ClientError> {
-        let Some(credentials) = &self.credentials else { return Ok(()) };
+        let Some(credentials) = &self.settings.credentials else { return Ok(()) };
         let step = self.connection.authenticate(credentials, nonce());
         self.run_handshake(step)
     }
@@ -127,6 +200,7 @@ impl BlockingConnection {
             |api: ApiKey, why| ClientError::Malformed { address: address.clone(), api: api.name(), why };
         let rejected = |what, code, message| ClientError::Rejected { what, code: ErrorCode(code), message };
         match error {
+            ProtocolError::UnsupportedApi(_) if self.is_controller() => self.mismatch(Mismatch::Controller),
             ProtocolError::UnsupportedApi(api) => ClientError::Unsupported { address, api: api.name() },
             ProtocolError::Malformed { api, why } => malformed(api, why),
             ProtocolError::WrongCorrelationId { api, expected, received } => malformed(
@@ -135,6 +209,9 @@ impl BlockingConnection {
             ),
             ProtocolError::NegotiationRejected { code } => {
                 rejected(format!("ApiVersions request to {address} failed"), code, None)
+            }
+            ProtocolError::MechanismRejected { code, offered, .. } if offered.is_empty() => {
+                rejected(format!("the listener at {address} does not use SASL"), code, None)
             }
             ProtocolError::MechanismRejected { mechanism, code, offered } => {
                 let offered = offered.join(", ");
@@ -151,31 +228,47 @@ impl BlockingConnection {
         }
     }
 
+    fn is_controller(&self) -> bool {
+        let serves = |api| self.connection.version(api, i16::MAX).is_ok();
+        serves(ApiKey::Vote) && !serves(ApiKey::Produce)
+    }
+
     fn lost(&self, source: io::Error) -> ClientError {
         let address = self.address.clone();
+        let tls_error = source.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+        if let Some(error) = tls_error.filter(|_| !self.is_admitted) {
+            let has_key =
+                self.settings.tls.as_ref().is_some_and(|it| it.client_auth_cert_resolver.has_certs());
+            return self.mismatch(Mismatch::Tls(match error {
+                // Java sends this alert for a missing certificate too.
+                rustls::Error::AlertReceived(AlertDescription::BadCertificate) if !has_key => {
+                    explain(&rustls::Error::AlertReceived(AlertDescription::CertificateRequired))
+                }
+                error => explain(error),
+            }));
+        }
         match source.kind() {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
                 ClientError::TimedOut { address, timeout: self.timeout }
             }
-            _ => ClientError::Disconnected { address, source },
+            io::ErrorKind::UnexpectedEof => {
+                let source = io::Error::new(source.kind(), "the server closed it");
+                ClientError::Disconnected { address, source }
+            }
+            _ => ClientError::Disconnected { address, source: explain_io(source) },
         }
+    }
+
+    fn mismatch(&self, cause: Mismatch) -> ClientError {
+        ClientError::Mismatch { address: self.address.clone(), cause }
     }
 }
 
-fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut failed = io::Error::other("the host name resolves to no address");
-    for candidate in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&candidate, timeout) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(timeout))?;
-                stream.set_write_timeout(Some(timeout))?;
-                return Ok(stream);
-            }
-            Err(error) => failed = error,
-        }
-    }
-    Err(failed)
+/// Whether the server replies to a ClientHello with a TLS record. The handshake is not completed.
+fn responds_to_tls(address: &str, timeout: Duration) -> bool {
+    let Ok(config) = configs::unverified_client(&SslSettings::default()) else { return false };
+    let reply = Stream::connect(address, timeout, timeout, Some(&config)).and_then(|mut it| it.start_tls());
+    reply.is_ok_and(|start| Mismatch::of_reply(&start.unwrap_or_default()) == Mismatch::TlsRequired)
 }
 
 fn nonce() -> String {

@@ -1,105 +1,75 @@
-//! The blocking client's TLS and SASL settings, read from Kafka's client properties.
+//! The blocking client's TLS and SASL settings, built from the properties of a Kafka client.
 
-use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
-use std::net::TcpStream;
-use std::path::Path;
 use std::sync::Arc;
 
-use cluster::metadata::SecurityProtocol;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use security::client_properties;
+use rustls::ClientConfig;
+use security::Secret;
 use security::sasl::Mechanism;
 use security::sasl::credentials::ClientCredentials;
-use security::tls::configs;
-use security::tls::failure::explain_io;
-use security::tls::settings::SslSettings;
-
-use crate::error::ClientError;
 
 mod bearer;
+mod names;
+mod properties;
+mod tls;
 
-/// The security settings for all connections of a client. The default is plaintext without authentication.
-#[derive(Clone, Debug, Default)]
-pub struct SecuritySettings {
-    tls: Option<Arc<ClientConfig>>,
+pub use properties::ClientProperties;
+
+const CLIENT_ID: &str = "millstream";
+
+/// The settings for all connections of a client.
+#[derive(Clone, Debug)]
+pub struct ClientSettings {
+    pub(crate) client_id: String,
+    pub(crate) tls: Option<Arc<ClientConfig>>,
     pub(crate) credentials: Option<ClientCredentials>,
 }
 
-/// A plaintext or TLS stream.
-pub(crate) enum Stream {
-    Plain(TcpStream),
-    Encrypted(Box<StreamOwned<ClientConnection, TcpStream>>),
-}
-
-impl SecuritySettings {
-    /// Reads a properties file and the stores that it names, and fetches an OAUTHBEARER token if needed.
-    #[allow(clippy::disallowed_methods, reason = "the blocking client runs without a reactor")]
-    pub fn read(file: &Path) -> Result<Self, ClientError> {
-        let path = file.display().to_string();
-        let invalid = |why: String| ClientError::Properties { path: path.clone(), why };
-        let bytes = std::fs::read(file).map_err(|error| invalid(error.to_string()))?;
-        let properties = client_properties::read(&path, &bytes).map_err(invalid)?;
-        Self::of(&properties).map_err(invalid)
+impl ClientSettings {
+    /// Reads the stores that resolved properties name, and fetches an OAUTHBEARER token if needed.
+    pub fn load(properties: &ClientProperties) -> Result<Self, String> {
+        Self::load_with(properties, bearer::token)
     }
 
-    fn of(properties: &BTreeMap<String, String>) -> Result<Self, String> {
-        let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |text| text.trim());
-        let protocol = SecurityProtocol::from_name(protocol)
-            .ok_or_else(|| format!("`security.protocol`: {protocol} is not a valid security protocol"))?;
-        let tls = protocol.is_encrypted().then(|| tls_config(properties)).transpose()?;
-        let credentials = protocol.uses_sasl().then(|| {
-            // Kafka: GSSAPI is the clients' default mechanism.
-            let mechanism = properties.get("sasl.mechanism").map_or("GSSAPI", |text| text.trim());
-            match Mechanism::from_name(mechanism) {
-                Some(Mechanism::OauthBearer) => Ok(ClientCredentials::bearer(bearer::token(properties)?)),
-                _ => ClientCredentials::of(mechanism, properties.get("sasl.jaas.config").map(String::as_str)),
+    /// Like [`Self::load`], without using the network.
+    pub fn check(properties: &ClientProperties) -> Result<(), String> {
+        Self::load_with(properties, |_| Ok(String::new())).map(drop)
+    }
+
+    fn load_with(
+        properties: &ClientProperties,
+        token: fn(&ClientProperties) -> Result<String, String>,
+    ) -> Result<Self, String> {
+        let (is_encrypted, uses_sasl) = properties.security();
+        let tls = is_encrypted.then(|| tls::config(properties)).transpose()?;
+        let credentials = uses_sasl.then(|| {
+            let mechanism = properties.get(names::MECHANISM).ok_or(NO_MECHANISM)?.to_uppercase();
+            match Mechanism::from_name(&mechanism) {
+                Some(Mechanism::OauthBearer) => token(properties).map(ClientCredentials::bearer),
+                _ => password_credentials(&mechanism, properties),
             }
         });
-        Ok(Self { tls, credentials: credentials.transpose()? })
-    }
-
-    /// Wraps the stream in TLS, if configured. The broker's certificate must match the host in `address`.
-    pub(crate) fn wrap(&self, stream: TcpStream, address: &str) -> io::Result<Stream> {
-        let Some(config) = &self.tls else { return Ok(Stream::Plain(stream)) };
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let session = ClientConnection::new(config.clone(), name).map_err(io::Error::other)?;
-        Ok(Stream::Encrypted(Box::new(StreamOwned::new(session, stream))))
+        let client_id = properties.get("client.id").unwrap_or(CLIENT_ID).to_owned();
+        Ok(Self { client_id, tls, credentials: credentials.transpose()? })
     }
 }
 
-fn tls_config(properties: &BTreeMap<String, String>) -> Result<Arc<ClientConfig>, String> {
-    // Kafka: host names are verified unless the setting is empty.
-    let default = |name: &str| (name == "ssl.endpoint.identification.algorithm").then(|| "https".to_owned());
-    let settings = SslSettings::from_settings(|name| properties.get(name).cloned().or_else(|| default(name)));
-    let settings = settings.map_err(|(setting, why)| format!("`{setting}`: {why}"))?;
-    configs::client(&settings).map_err(|error| error.to_string())
-}
+const NO_MECHANISM: &str = "`sasl.mechanism` is not set, and its default, GSSAPI, is not supported; set it to \
+                            PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
 
-impl Read for Stream {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Plain(stream) => stream.read(into),
-            Self::Encrypted(stream) => stream.read(into).map_err(explain_io),
-        }
-    }
-}
-
-impl Write for Stream {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Plain(stream) => stream.write(bytes),
-            Self::Encrypted(stream) => stream.write(bytes).map_err(explain_io),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Self::Plain(stream) => stream.flush(),
-            Self::Encrypted(stream) => stream.flush().map_err(explain_io),
-        }
+fn password_credentials(name: &str, properties: &ClientProperties) -> Result<ClientCredentials, String> {
+    let mechanism = ClientCredentials::supported(name)?;
+    match (properties.get("sasl.username"), properties.get("sasl.password")) {
+        (Some(user), Some(password)) => Ok(ClientCredentials {
+            mechanism,
+            user: user.to_owned(),
+            password: Secret(Some(password.to_owned())),
+            is_delegation_token: false,
+        }),
+        (None, None) => match properties.get("sasl.jaas.config") {
+            Some(jaas) => ClientCredentials::of(name, Some(jaas)),
+            None => ClientCredentials::of(name, None)
+                .map_err(|why| format!("{why}; or set `sasl.username` and `sasl.password`")),
+        },
+        _ => Err(format!("{name} needs both `sasl.username` and `sasl.password`")),
     }
 }

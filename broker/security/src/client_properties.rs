@@ -1,4 +1,4 @@
-//! Reads a Kafka client's properties file, which the command line accepts as Kafka's own tools do.
+//! Reads a Java properties file into a map.
 
 use std::collections::BTreeMap;
 

@@ -10,8 +10,14 @@ const PREFIX: &str = "MILLSTREAM_";
 /// Set by the container image.
 pub(super) const IN_IMAGE: &str = "MILLSTREAM_IN_IMAGE";
 /// Variables that are not settings and are read elsewhere.
-const OTHERS: &[&str] =
-    &["MILLSTREAM_LOG", "MILLSTREAM_CONFIG", "MILLSTREAM_BOOTSTRAP", "MILLSTREAM_COMMAND_CONFIG", IN_IMAGE];
+const OTHERS: &[&str] = &[
+    "MILLSTREAM_LOG",
+    "MILLSTREAM_CONFIG",
+    "MILLSTREAM_BOOTSTRAP",
+    "MILLSTREAM_COMMAND_CONFIG",
+    "MILLSTREAM_PROFILE",
+    IN_IMAGE,
+];
 const PROVIDER_SETTINGS: &[&str] = &["class", "param.allowed.paths", "param.allowlist.pattern"];
 
 /// What a variable sets.

@@ -19,7 +19,7 @@ cache=${INTEROP_CACHE:-$here/../../../target/interop}
 mkdir -p "$cache" && cache=$(cd "$cache" && pwd)
 scratch=$(mktemp -d)
 mkdir "$scratch/ports"
-export INTEROP_CACHE=$cache PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
+export MILLSTREAM_PROFILE= INTEROP_CACHE=$cache PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
 pid=
 
 # These run alone: they need both CPUs to meet short session timeouts, and disk-replacement listens on fixed

@@ -11,6 +11,7 @@ mod bandwidth_quotas;
 mod cli;
 mod clients;
 mod compat;
+mod connecting;
 mod connection_migration;
 mod core_nodes;
 mod core_usage;

@@ -15,7 +15,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 interop=$here/../interop
 scratch=$(mktemp -d)
 mkdir "$scratch/ports"
-export PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
+export MILLSTREAM_PROFILE= PORT_CLAIMS=$scratch/ports PYTHONDONTWRITEBYTECODE=1
 patterns=("$@")
 
 # Groups rebalance without delay, so that responses do not depend on the timing of requests.

@@ -1,6 +1,5 @@
 //! Obtains an OAUTHBEARER token, configured by Kafka's client properties.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use security::java_options::JavaOptions;
@@ -9,12 +8,14 @@ use security::sasl::credentials::client_entry;
 use security::tls::settings::SslSettings;
 use security::web;
 
+use super::properties::ClientProperties;
+
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fetches the token, blocking. A `file:` URL names a file that contains the token. Any other URL is called
 /// with the client credentials grant (RFC 6749, 4.4).
-pub(super) fn token(properties: &BTreeMap<String, String>) -> Result<String, String> {
+pub(super) fn token(properties: &ClientProperties) -> Result<String, String> {
     let url = properties
         .get(URL)
         .ok_or_else(|| format!("`{URL}` is not set; OAUTHBEARER needs it to obtain a token"))?;
@@ -24,11 +25,11 @@ pub(super) fn token(properties: &BTreeMap<String, String>) -> Result<String, Str
             .map_err(|_| format!("`{URL}`: the file does not contain a token (invalid UTF-8)"));
     }
     let java = JavaOptions::of_process();
-    let setting = properties.get("sasl.jaas.config").map(String::as_str);
+    let setting = properties.get("sasl.jaas.config");
     let entry = client_entry(Mechanism::OauthBearer, setting, &java)?.unwrap_or_default();
     // Kafka: the new property names take precedence over the JAAS options that they replace.
     let find = |name: &str, old: &str| {
-        let new = properties.get(&format!("sasl.oauthbearer.{name}")).map(String::as_str);
+        let new = properties.get(&format!("sasl.oauthbearer.{name}"));
         new.or_else(|| entry.option(old)).map(str::to_owned)
     };
     let needed = |name: &str, old| {

@@ -13,7 +13,7 @@ use super::certificate::{Certificate, Purpose};
 use super::chain::TrustStore;
 use super::settings::{ClientAuth, SslSettings};
 use super::stores::{StoreError, identity, trusted};
-use super::trust::{ClientVerifier, ServerVerifier};
+use super::trust::{ClientVerifier, ServerTrust, ServerVerifier};
 
 /// A listener's configuration. rustls picks P-384 whenever both sides have it, at several times the CPU and
 /// with an extra round trip, so that group is enabled only for clients that offer nothing cheaper.
@@ -135,12 +135,28 @@ const NO_TRUST_STORE: &str = "client certificates are required, but `ssl.trustst
 
 /// Builds a client's configuration. Without a trust store it uses the system's CAs. Blocks on file I/O.
 pub fn client(settings: &SslSettings) -> Result<Arc<ClientConfig>, StoreError> {
-    let provider = provider(settings)?;
-    let trusted =
-        trusted(settings, Purpose::Server)?.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
+    let trusted = trusted(settings, Purpose::Server)?;
+    let source = match (&trusted, &settings.trust_store.location) {
+        (Some(_), Some(path)) => path.display().to_string(),
+        (Some(_), None) => "the configured certificates".to_owned(),
+        (None, _) => format!("the system's CAs; set `{TRUST_STORE}` to trust another"),
+    };
+    let trusted = trusted.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
+    if trusted.is_empty() {
+        return Err(StoreError::Setting(TRUST_STORE, "it is not set, and the system has no CAs".to_owned()));
+    }
     let store = TrustStore::new(&trusted, Purpose::Server).map_err(setting_error(TRUST_STORE))?;
-    let servers =
-        ServerVerifier::new(store, settings.checks_host_name, provider.signature_verification_algorithms);
+    client_with(settings, Some(ServerTrust { store, source, checks_host_name: settings.checks_host_name }))
+}
+
+/// Like [`client`], but accepts any server certificate. Only for commands whose user has requested that.
+pub fn unverified_client(settings: &SslSettings) -> Result<Arc<ClientConfig>, StoreError> {
+    client_with(settings, None)
+}
+
+fn client_with(settings: &SslSettings, trust: Option<ServerTrust>) -> Result<Arc<ClientConfig>, StoreError> {
+    let provider = provider(settings)?;
+    let servers = ServerVerifier::new(trust, provider.signature_verification_algorithms);
     let builder = ClientConfig::builder_with_provider(provider.into());
     let builder =
         builder.with_protocol_versions(&versions(settings)?).map_err(setting_error("ssl.cipher.suites"))?;

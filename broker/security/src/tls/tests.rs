@@ -16,7 +16,7 @@ use super::configs::{self, ServerConfigs};
 use super::failure::explain;
 use super::settings::{ClientAuth, SslSettings, Store};
 use super::stores;
-use super::trust::ServerVerifier;
+use super::trust::{ServerTrust, ServerVerifier};
 use crate::secret::Secret;
 
 const VERSIONS: [&str; 2] = ["TLSv1.3", "TLSv1.2"];
@@ -264,7 +264,8 @@ fn p384_is_accepted_but_not_preferred() {
         let provider = CryptoProvider { kx_groups: kx_groups.to_vec(), ..configs::default_provider() };
         let trusted = stores::trusted(&settings("plain", "root"), Purpose::Server).unwrap().unwrap();
         let store = TrustStore::new(&trusted, Purpose::Server).unwrap();
-        let verifier = Arc::new(ServerVerifier::new(store, true, provider.signature_verification_algorithms));
+        let trust = ServerTrust { store, source: "test".to_owned(), checks_host_name: true };
+        let verifier = Arc::new(ServerVerifier::new(Some(trust), provider.signature_verification_algorithms));
         let builder =
             ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
         let client =

@@ -29,9 +29,18 @@ pub(super) struct ClientVerifier {
 /// Verifies the server's certificate on a client.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
-    store: TrustStore,
-    checks_host_name: bool,
+    /// `None` accepts any certificate.
+    trust: Option<ServerTrust>,
     signatures: SignatureVerifier,
+}
+
+/// The server certificates that a client accepts.
+#[derive(Debug)]
+pub(super) struct ServerTrust {
+    pub(super) store: TrustStore,
+    /// Where the store came from, for error messages.
+    pub(super) source: String,
+    pub(super) checks_host_name: bool,
 }
 
 /// Verifies handshake signatures by the bare public key, because rustls parses only version 3 of X.509.
@@ -46,12 +55,8 @@ impl ClientVerifier {
 }
 
 impl ServerVerifier {
-    pub(super) fn new(
-        store: TrustStore,
-        checks_host_name: bool,
-        algorithms: WebPkiSupportedAlgorithms,
-    ) -> Self {
-        Self { store, checks_host_name, signatures: SignatureVerifier(algorithms) }
+    pub(super) fn new(trust: Option<ServerTrust>, algorithms: WebPkiSupportedAlgorithms) -> Self {
+        Self { trust, signatures: SignatureVerifier(algorithms) }
     }
 }
 
@@ -106,8 +111,12 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified = self.store.verify(end_entity, intermediates, now).map_err(rejection)?;
-        if self.checks_host_name {
+        let Some(ServerTrust { store, source, checks_host_name }) = &self.trust else {
+            return Ok(ServerCertVerified::assertion());
+        };
+        let verified = store.verify(end_entity, intermediates, now);
+        let verified = verified.map_err(|why| rejection(format!("{why} (trust store: {source})")))?;
+        if *checks_host_name {
             host_name::check(&verified, server_name).map_err(rejection)?;
         }
         Ok(ServerCertVerified::assertion())

@@ -162,6 +162,7 @@ fn every_setting_has_a_variable() {
         "MILLSTREAM_CORE_1_CPU=7",
         "MILLSTREAM_num_partitions=3",
         "MILLSTREAM_COMMAND_CONFIG=client.properties",
+        "MILLSTREAM_PROFILE=prod",
     ];
     let config = load("", &environment, &[]).unwrap();
     assert_eq!((config.cores[1].plan.cpu, config.num_partitions, config.warnings), (Some(7), 3, vec![]));

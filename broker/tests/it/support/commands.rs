@@ -16,13 +16,14 @@ pub(crate) struct Outcome {
     pub(crate) err: String,
 }
 
-/// A command without the `MILLSTREAM_*` variables of the test's environment.
+/// A command without the `MILLSTREAM_*` variables and the profiles of the user who runs the test.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     let variables = env::vars_os().map(|(name, _)| name);
     for name in variables.filter(|name| name.to_string_lossy().starts_with("MILLSTREAM_")) {
         command.env_remove(name);
     }
+    command.env("XDG_CONFIG_HOME", "/nonexistent");
     command
 }
 
