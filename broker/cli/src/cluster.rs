@@ -1,11 +1,20 @@
 //! `millstream cluster`: status, partition reassignment and rebalancing for a multi-broker cluster.
 
+use std::fmt;
+use std::io::{self, Write};
+
 use client::admin::cluster::TopicPartition;
 
 use crate::failure::Failure;
 
+mod assignment_file;
 mod balance;
+mod cancel;
+mod directories;
+mod interrupts;
+mod move_partitions;
 mod moves;
+mod outcome;
 mod plan;
 mod reassign;
 mod status;
@@ -25,7 +34,9 @@ enum Command {
     /// Show brokers, controllers and problems; exits with 1 if there are problems
     Status(status::Arguments),
     /// Reassign partitions to other brokers while they stay online
-    Move(reassign::Arguments),
+    Move(move_partitions::Arguments),
+    /// Execute, verify or cancel a reassignment in the JSON format of kafka-reassign-partitions.sh
+    Reassign(reassign::Arguments),
     /// Balance replicas and leaders across the brokers, or drain a broker
     Balance(balance::Arguments),
 }
@@ -33,7 +44,8 @@ enum Command {
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     match &arguments.command {
         Command::Status(arguments) => status::run(arguments),
-        Command::Move(arguments) => reassign::run(arguments),
+        Command::Move(arguments) => move_partitions::run(arguments),
+        Command::Reassign(arguments) => reassign::run(arguments),
         Command::Balance(arguments) => balance::run(arguments),
     }
 }
@@ -52,4 +64,17 @@ fn ids(ids: &[i32]) -> String {
 
 fn format_size(bytes: u64) -> String {
     indicatif::HumanBytes(bytes).to_string()
+}
+
+/// Appends lines that state what a failed command did and did not do.
+fn with_details(mut failure: Failure, details: &[String]) -> Failure {
+    if let Failure::Error { text, .. } = &mut failure {
+        text.extend(details.iter().map(|line| format!("\n  {line}")));
+    }
+    failure
+}
+
+/// Prints to standard error. Unlike `eprintln!`, it does not panic half-way if the terminal has gone.
+fn note(text: fmt::Arguments<'_>) {
+    let _ = writeln!(io::stderr(), "millstream: {text}");
 }

@@ -28,6 +28,7 @@ mod log_dir_moves;
 mod metadata;
 mod operators;
 mod quotas;
+mod reassignment;
 mod resource_limits;
 mod responses;
 mod restart;

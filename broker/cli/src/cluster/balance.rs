@@ -5,73 +5,128 @@ use std::time::Duration;
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
+use serde::Serialize;
 
-use super::moves::{self, Confirmation, Move};
+use super::moves::{self, Confirmation, Move, PlanOutput};
+use super::steps::{self, Execution};
 use super::survey::Survey;
-use super::{format_partition, format_size, steps, traffic};
+use super::{format_partition, format_size, note, throttle, traffic, with_details};
 use crate::brokers::Brokers;
-use crate::failure::Failure;
+use crate::failure::{Failure, report_all};
 use crate::output::{Output, Table};
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Measures the write rate of each partition, then gives every broker about an equal share of the \
-         write traffic and disk usage, and leadership of an equal share of the traffic and partitions. A \
-         broker within 10% of its share is left unchanged. A partition's replicas keep spanning at least \
-         as many racks as before.\n\nCtrl-C stops after the reassignments in progress have completed; a \
-         second Ctrl-C cancels them. Run the same command again to continue.\n\nExamples:\n  millstream \
-         cluster balance --dry-run\n  millstream cluster balance --throttle 50000000\n  millstream \
-         cluster balance --without 3                 # before removing broker 3"
+    after_help = "Gives every broker an equal share of the replicas and leaders, of each topic and in total. \
+         Then evens out write traffic and disk usage, unless a broker is within 10% of its share. A \
+         partition's replicas keep spanning at least as many racks as before.\n\nCtrl-C stops after the \
+         reassignments in progress have completed; a second Ctrl-C cancels them. Run the same command again \
+         to continue.\n\nExamples:\n  millstream cluster balance --dry-run\n  millstream cluster balance \
+         --throttle 50MB/s\n  millstream cluster balance --export plan.json\n  millstream cluster balance \
+         --without 3                 # before removing broker 3"
 )]
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// Move all replicas off this broker; may be repeated
-    #[arg(long, value_name = "BROKER")]
+    /// Move all replicas off these brokers; may be repeated
+    #[arg(long, value_name = "BROKER", value_delimiter = ',')]
     without: Vec<i32>,
-    /// How long to measure write traffic; with 0, only partition sizes are considered
-    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
-    measure: u16,
+    /// How long to measure write traffic, in seconds or with a unit; with 0, traffic is not considered
+    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = measuring_time)]
+    measure: Duration,
     #[command(flatten)]
     consent: Confirmation,
-    /// Limit each broker's reassignment traffic, in bytes per second
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Limit each broker's reassignment traffic, such as 50MB/s
+    #[arg(long, value_name = "RATE", value_parser = throttle::rate)]
     throttle: Option<u64>,
-    /// Only print the plan, as JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    plan_output: PlanOutput,
+}
+
+/// What the plan does besides its moves, and its effect. Both are empty for a balanced cluster.
+#[derive(Serialize)]
+struct Details {
+    /// The partitions that stay where they are, but return to their preferred leader.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    elections: Vec<Election>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    brokers: Vec<BrokerChange>,
+}
+
+#[derive(Serialize)]
+struct Election {
+    topic: String,
+    partition: i32,
+}
+
+#[derive(Serialize)]
+struct BrokerChange {
+    id: i32,
+    rack: Option<String>,
+    before: Load,
+    after: Load,
+    bytes_received: u64,
+}
+
+#[derive(Default, Serialize)]
+struct Load {
+    leads: usize,
+    holds: usize,
+    bytes: u64,
+    /// Null unless it was measured.
+    bytes_per_second: Option<u64>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let (mut survey, mut brokers) = survey_cluster(&mut client, &arguments.without)?;
-    if arguments.measure > 0 && brokers.len() > 1 {
-        eprintln!("millstream: measuring write traffic for {} s", arguments.measure);
-        let traffic = traffic::measure(&mut client, Duration::from_secs(arguments.measure.into()))?;
+    if !arguments.measure.is_zero() && brokers.len() > 1 {
+        note(format_args!("measuring write traffic for {} s", arguments.measure.as_secs_f64()));
+        let traffic = traffic::measure(&mut client, arguments.measure)?;
         (survey, brokers) = survey_cluster(&mut client, &arguments.without)?;
         survey.traffic = traffic;
     }
     let topic_partitions: Vec<TopicPartition> = survey.partitions.keys().cloned().collect();
     let planned = moves::plan_moves(&survey, &topic_partitions, &brokers, None)?;
     let non_preferred = with_non_preferred_leader(&survey, &planned);
-    let mut output = Output::stdout();
-    if arguments.json {
-        return moves::print_json(&mut output, &planned);
+    let changes = planned.len() + non_preferred.len();
+    let brokers = if changes == 0 { Vec::new() } else { broker_changes(&survey, &planned) };
+    if arguments.plan_output.is_requested() {
+        let elections = non_preferred.into_iter().map(|(topic, partition)| Election { topic, partition });
+        let details = Details { elections: elections.collect(), brokers };
+        return arguments.plan_output.write(&arguments.consent, &planned, &details);
     }
-    if planned.is_empty() && non_preferred.is_empty() {
+    let mut output = Output::stdout();
+    if changes == 0 {
         output.line("The cluster is balanced: nothing to move.")?;
         return output.flush();
     }
-    print(&mut output, &survey, &planned)?;
+    arguments.consent.check_printed(print(&mut output, &brokers))?;
     let bytes = format_size(planned.iter().map(Move::copied_bytes).sum());
-    if !arguments
-        .consent
-        .confirm(&format!("change {} partitions and copy {bytes}", planned.len() + non_preferred.len()))?
-    {
+    if !arguments.consent.confirm(&format!("change {changes} partitions and copy {bytes}"))? {
         return Ok(());
     }
-    steps::execute(&mut client, &survey, &planned, arguments.throttle)?;
-    steps::elect(&mut client, &non_preferred)
+    if !planned.is_empty() {
+        let execution = Execution { throttle: arguments.throttle, no_wait: false };
+        steps::execute(&mut client, &survey, &planned, execution)?;
+    }
+    elect(&mut client, &non_preferred, planned.len())
+}
+
+fn measuring_time(text: &str) -> Result<Duration, String> {
+    let time = cluster::units::parse_duration(text, Duration::from_secs(1))?;
+    if time > MEASURING_TIME_MAX { Err("the limit is 24 hours".to_owned()) } else { Ok(time) }
+}
+
+fn elect(client: &mut Client, topic_partitions: &[TopicPartition], moved: usize) -> Result<(), Failure> {
+    if topic_partitions.is_empty() {
+        return Ok(());
+    }
+    let mut details = vec![format!("completed: all {moved} reassignments")];
+    let errors = client.elect_preferred(topic_partitions).map_err(|it| with_details(it.into(), &details))?;
+    let total = topic_partitions.len();
+    details.push(format!("elected: {} of {total} preferred leaders", total.saturating_sub(errors.len())));
+    report_all(errors).map_err(|failure| with_details(failure, &details))
 }
 
 /// Returns the cluster's state and the brokers to balance across. Fails if the cluster cannot be balanced
@@ -114,51 +169,62 @@ fn with_non_preferred_leader(survey: &Survey, planned: &[Move]) -> Vec<TopicPart
     with_non_preferred_leader.map(|(topic_partition, _)| topic_partition.clone()).collect()
 }
 
-fn print(output: &mut Output<'_>, survey: &Survey, planned: &[Move]) -> Result<(), Failure> {
+fn broker_changes(survey: &Survey, planned: &[Move]) -> Vec<BrokerChange> {
+    let idle = || Load { bytes_per_second: (!survey.traffic.is_empty()).then_some(0), ..Load::default() };
+    let mut changes: BTreeMap<i32, BrokerChange> = BTreeMap::new();
+    for broker in &survey.brokers {
+        let (id, rack) = (broker.node.id, broker.node.rack.clone());
+        changes.insert(id, BrokerChange { id, rack, before: idle(), after: idle(), bytes_received: 0 });
+    }
+    let targets: BTreeMap<TopicPartition, &Vec<i32>> =
+        planned.iter().map(|it| (it.topic_partition(), &it.after)).collect();
+    for (topic_partition, partition) in &survey.partitions {
+        let (bytes, traffic) = (survey.bytes(topic_partition), survey.traffic_of(topic_partition));
+        for id in &partition.replicas {
+            changes.entry(*id).and_modify(|it| it.before.add(partition.leader == Some(*id), bytes, traffic));
+        }
+        let after = targets.get(topic_partition).copied().unwrap_or(&partition.replicas);
+        for id in after {
+            changes.entry(*id).and_modify(|it| {
+                it.after.add(after[0] == *id, bytes, traffic);
+                it.bytes_received += if partition.replicas.contains(id) { 0 } else { bytes };
+            });
+        }
+    }
+    changes.into_values().collect()
+}
+
+impl Load {
+    fn add(&mut self, is_leader: bool, bytes: u64, traffic: u64) {
+        self.leads += usize::from(is_leader);
+        self.holds += 1;
+        self.bytes += bytes;
+        self.bytes_per_second = self.bytes_per_second.map(|sum| sum + traffic);
+    }
+}
+
+fn print(output: &mut Output<'_>, brokers: &[BrokerChange]) -> Result<(), Failure> {
     let mut table = Table::new(&[
         "BROKER", "RACK", "LEADS", "THEN", "HOLDS", "THEN", "SIZE", "THEN", "WRITES", "THEN", "GETS",
     ]);
-    let after: BTreeMap<TopicPartition, &Vec<i32>> =
-        planned.iter().map(|it| (it.topic_partition(), &it.after)).collect();
-    let rate =
-        |bytes| if survey.traffic.is_empty() { "-".to_owned() } else { format!("{}/s", format_size(bytes)) };
-    for broker in &survey.brokers {
-        let id = broker.node.id;
-        let (mut leads, mut leads_after, mut holds, mut bytes) = (0, 0, 0, 0);
-        let (mut writes, mut writes_after) = (0, 0);
-        for (topic_partition, partition) in &survey.partitions {
-            let traffic = |on: &[i32]| if on.contains(&id) { survey.traffic_of(topic_partition) } else { 0 };
-            writes += traffic(&partition.replicas);
-            writes_after += traffic(after.get(topic_partition).copied().unwrap_or(&partition.replicas));
-            leads += usize::from(partition.leader == Some(id));
-            leads_after += usize::from(partition.replicas.first() == Some(&id));
-            holds += usize::from(partition.replicas.contains(&id));
-            bytes += if partition.replicas.contains(&id) { survey.bytes(topic_partition) } else { 0 };
-        }
-        let (mut added, mut removed, mut bytes_in, mut bytes_out) = (0, 0, 0, 0);
-        for it in planned {
-            leads_after += usize::from(it.after.first() == Some(&id));
-            leads_after -= usize::from(it.before.first() == Some(&id));
-            let (was, is) = (it.before.contains(&id), it.after.contains(&id));
-            added += usize::from(is && !was);
-            removed += usize::from(was && !is);
-            bytes_in += if is && !was { it.bytes } else { 0 };
-            bytes_out += if was && !is { it.bytes } else { 0 };
-        }
+    let rate = |it: &Load| it.bytes_per_second.map_or("-".to_owned(), |it| format!("{}/s", format_size(it)));
+    for BrokerChange { id, rack, before, after, bytes_received } in brokers {
         table.row(vec![
             id.to_string(),
-            broker.node.rack.clone().unwrap_or_else(|| "-".to_owned()),
-            leads.to_string(),
-            leads_after.to_string(),
-            holds.to_string(),
-            (holds + added - removed).to_string(),
-            format_size(bytes),
-            format_size(bytes + bytes_in - bytes_out),
-            rate(writes),
-            rate(writes_after),
-            format_size(bytes_in),
+            rack.clone().unwrap_or_else(|| "-".to_owned()),
+            before.leads.to_string(),
+            after.leads.to_string(),
+            before.holds.to_string(),
+            after.holds.to_string(),
+            format_size(before.bytes),
+            format_size(after.bytes),
+            rate(before),
+            rate(after),
+            format_size(*bytes_received),
         ]);
     }
     output.table(&table)?;
     output.flush()
 }
+
+const MEASURING_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);

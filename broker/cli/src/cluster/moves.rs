@@ -2,18 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
 
+use client::admin::Client;
 use client::admin::cluster::TopicPartition;
 use serde::Serialize;
 
+use super::assignment_file::{AssignmentFile, Entry};
 use super::plan::{self, UNASSIGNED};
 use super::survey::Survey;
-use super::{format_partition, format_size, ids};
+use super::{format_partition, format_size, ids, note};
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
 
 /// The reassignment of one partition.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub(super) struct Move {
     pub(super) topic: String,
     pub(super) partition: i32,
@@ -22,12 +25,29 @@ pub(super) struct Move {
     pub(super) after: Vec<i32>,
     /// The size of one replica.
     pub(super) bytes: u64,
+    /// The target log directories by broker, where it matters.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) log_dirs: BTreeMap<i32, String>,
 }
 
 #[derive(Serialize)]
-struct Listing<'a> {
+struct Listing<'a, D> {
     version: u32,
     moves: &'a [Move],
+    #[serde(flatten)]
+    details: &'a D,
+}
+
+/// The options that write a plan instead of executing it.
+#[derive(clap::Args)]
+pub(super) struct PlanOutput {
+    /// Only print the plan, as JSON
+    #[arg(long)]
+    json: bool,
+    /// Only write the plan to a file, or - for standard output, in the format of `millstream cluster
+    /// reassign` and kafka-reassign-partitions.sh
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["json", "yes"])]
+    export: Option<PathBuf>,
 }
 
 /// The confirmation and dry-run options.
@@ -42,6 +62,25 @@ pub(super) struct Confirmation {
 }
 
 impl Move {
+    /// Returns the partition's reassignment in progress, or else a move that changes nothing. `None` if
+    /// there is no such partition.
+    pub(super) fn in_progress(survey: &Survey, topic_partition: &TopicPartition) -> Option<Self> {
+        let replicas = &survey.partitions.get(topic_partition)?.replicas;
+        let (mut before, mut after) = (replicas.clone(), replicas.clone());
+        if let Some(reassignment) = survey.reassignments.get(topic_partition) {
+            before.retain(|id| !reassignment.adding.contains(id));
+            after.retain(|id| !reassignment.removing.contains(id));
+        }
+        let ((topic, partition), bytes) = (topic_partition.clone(), survey.bytes(topic_partition));
+        Some(Self { topic, partition, before, after, bytes, log_dirs: BTreeMap::new() })
+    }
+
+    /// Formats the target brokers, each with its directory if one is named.
+    pub(super) fn target(&self) -> String {
+        let replica = |id: &i32| self.log_dirs.get(id).map_or(id.to_string(), |dir| format!("{id}:{dir}"));
+        self.after.iter().map(replica).collect::<Vec<_>>().join(",")
+    }
+
     pub(super) fn topic_partition(&self) -> TopicPartition {
         (self.topic.clone(), self.partition)
     }
@@ -57,7 +96,7 @@ impl Move {
 }
 
 /// Distributes partitions across `brokers`, each with `replicas` replicas or its current number. Returns only
-/// the partitions that change.
+/// the partitions that change. `topic_partitions` is sorted.
 pub(super) fn plan_moves(
     survey: &Survey,
     topic_partitions: &[TopicPartition],
@@ -67,17 +106,21 @@ pub(super) fn plan_moves(
     // Ignore duplicate broker IDs.
     let brokers: BTreeSet<i32> = brokers.iter().copied().collect();
     let hosts: Vec<plan::Broker> =
-        brokers.into_iter().map(|id| target_broker(survey, id)).collect::<Result<_, _>>()?;
-    let partition = |topic_partition: &TopicPartition| {
+        brokers.iter().map(|id| target_broker(survey, *id)).collect::<Result<_, _>>()?;
+    let partition = |topic: usize, topic_partition: &TopicPartition| {
         let mut on = survey.partitions[topic_partition].replicas.clone();
-        on.resize(replicas.unwrap_or(on.len()), UNASSIGNED);
-        plan::Partition {
-            replicas: on,
-            bytes: survey.bytes(topic_partition),
-            traffic: survey.traffic_of(topic_partition),
+        let factor = replicas.unwrap_or(on.len());
+        if factor < on.len() {
+            // Drop the replicas that would have to move anyway.
+            on.sort_by_key(|id| !brokers.contains(id));
         }
+        on.resize(factor, UNASSIGNED);
+        let (bytes, traffic) = (survey.bytes(topic_partition), survey.traffic_of(topic_partition));
+        plan::Partition { topic, replicas: on, bytes, traffic }
     };
-    let before: Vec<plan::Partition> = topic_partitions.iter().map(partition).collect();
+    let topics = topic_partitions.chunk_by(|a, b| a.0 == b.0).enumerate();
+    let before: Vec<plan::Partition> =
+        topics.flat_map(|(topic, all)| all.iter().map(move |it| partition(topic, it))).collect();
     let after = plan::plan(&hosts, &before).map_err(|too_few| {
         let (topic_partition, needed) =
             (&topic_partitions[too_few.partition], before[too_few.partition].replicas.len());
@@ -94,14 +137,32 @@ pub(super) fn plan_moves(
         before: survey.partitions[topic_partition].replicas.clone(),
         after,
         bytes: survey.bytes(topic_partition),
+        log_dirs: BTreeMap::new(),
     });
     let moves: Vec<Move> = moves.filter(|it| it.before != it.after).collect();
-    check_leaders(survey, &moves)?;
-    check_free_space(survey, &moves)?;
+    check(survey, &moves)?;
     Ok(moves)
 }
 
-fn target_broker(survey: &Survey, id: i32) -> Result<plan::Broker, Failure> {
+/// Checks that the moves can complete.
+pub(super) fn check(survey: &Survey, moves: &[Move]) -> Result<(), Failure> {
+    check_leaders(survey, moves)?;
+    check_free_space(survey, moves)
+}
+
+pub(super) fn check_not_in_progress(
+    survey: &Survey,
+    mut topic_partitions: impl Iterator<Item = TopicPartition>,
+) -> Result<(), Failure> {
+    let Some(moving) = topic_partitions.find(|it| survey.reassignments.contains_key(it)) else {
+        return Ok(());
+    };
+    let hint = "wait for it to complete, or cancel it with `millstream cluster move --cancel`";
+    Err(Failure::failed(format!("{} is already being reassigned", format_partition(&moving))).hint(hint))
+}
+
+/// Fails unless the broker can receive replicas.
+pub(super) fn target_broker(survey: &Survey, id: i32) -> Result<plan::Broker, Failure> {
     let hint = "`millstream cluster status` shows the brokers";
     let broker =
         survey.broker(id).ok_or_else(|| Failure::failed(format!("there is no broker {id}")).hint(hint))?;
@@ -144,9 +205,39 @@ fn check_free_space(survey: &Survey, moves: &[Move]) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn print_json(output: &mut Output<'_>, moves: &[Move]) -> Result<(), Failure> {
-    output.json(&Listing { version: JSON_VERSION, moves })?;
-    output.flush()
+/// Kafka: replicas that leave an ISR smaller than min.insync.replicas stay eligible leaders, even if they
+/// were reassigned away. After an unclean stop of the remaining ones the controller waits for them for ever.
+pub(super) fn warn_of_eligible_leaders(client: &mut Client, planned: &[Move]) {
+    let lowered = planned.iter().filter(|it| it.after.len() < it.before.len());
+    let topics: BTreeSet<String> = lowered.map(|it| it.topic.clone()).collect();
+    if topics.is_empty() {
+        return;
+    }
+    match client.min_insync_replicas(topics.into_iter()) {
+        Ok(min_isr) => {
+            for (topic, (replicas, min_isr)) in below_min_isr(planned, &min_isr) {
+                note(format_args!(
+                    "warning: {topic} would have fewer replicas ({replicas}) than its min.insync.replicas \
+                     ({min_isr}). The controller then keeps the removed replicas as eligible leaders, and \
+                     after a crash the partition has no leader until an unclean election. Set the topic's \
+                     min.insync.replicas to {replicas} first."
+                ));
+            }
+        }
+        Err(error) => note(format_args!("warning: failed to compare with min.insync.replicas: {error}")),
+    }
+}
+
+/// Topics that lose replicas and fall below their min.insync.replicas, with both numbers.
+fn below_min_isr<'a>(
+    planned: &'a [Move],
+    min_isr: &BTreeMap<String, usize>,
+) -> BTreeMap<&'a str, (usize, usize)> {
+    let below = |it: &'a Move| {
+        let (replicas, min_isr) = (it.after.len(), *min_isr.get(&it.topic)?);
+        (replicas < it.before.len().min(min_isr)).then_some((it.topic.as_str(), (replicas, min_isr)))
+    };
+    planned.iter().filter_map(below).collect()
 }
 
 pub(super) fn print(output: &mut Output<'_>, moves: &[Move]) -> Result<(), Failure> {
@@ -155,7 +246,7 @@ pub(super) fn print(output: &mut Output<'_>, moves: &[Move]) -> Result<(), Failu
         table.row(vec![
             format_partition(&it.topic_partition()),
             ids(&it.before),
-            ids(&it.after),
+            it.target(),
             format_size(it.copied_bytes()),
         ]);
     }
@@ -163,7 +254,45 @@ pub(super) fn print(output: &mut Output<'_>, moves: &[Move]) -> Result<(), Failu
     output.flush()
 }
 
+impl PlanOutput {
+    pub(super) fn is_requested(&self) -> bool {
+        self.json || self.export.is_some()
+    }
+
+    /// `details` adds its fields to the output of `--json`.
+    pub(super) fn write(
+        &self,
+        consent: &Confirmation,
+        moves: &[Move],
+        details: &impl Serialize,
+    ) -> Result<(), Failure> {
+        if let Some(path) = &self.export {
+            let entry = |it: &Move| Entry::new(it.topic_partition(), &it.after, &it.log_dirs);
+            AssignmentFile::new(moves.iter().map(entry).collect()).write(path)?;
+            note(format_args!("exported a plan for {} partitions; nothing was changed", moves.len()));
+            return Ok(());
+        }
+        if consent.yes {
+            note(format_args!("warning: --json only prints the plan; nothing was changed"));
+        }
+        let mut output = Output::stdout();
+        output.json(&Listing { version: JSON_VERSION, moves, details })?;
+        output.flush()
+    }
+}
+
 impl Confirmation {
+    /// Takes the result of printing a plan. A closed pipe is no error for a listing, but it must not pass for
+    /// success when the plan was to be executed.
+    pub(super) fn check_printed(&self, printed: Result<(), Failure>) -> Result<(), Failure> {
+        match printed {
+            Err(Failure::BrokenPipe) if !self.dry_run => {
+                Err(Failure::failed("standard output was closed; nothing was changed"))
+            }
+            printed => printed,
+        }
+    }
+
     /// Returns whether to proceed, prompting the user if necessary. Declining the prompt is an error.
     pub(super) fn confirm(&self, what: &str) -> Result<bool, Failure> {
         if self.dry_run || self.yes {
@@ -181,5 +310,22 @@ impl Confirmation {
             Ok(_) => Err(Failure::failed("nothing was changed")),
             Err(error) => Err(Failure::failed(format!("cannot read the confirmation: {error}"))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_lowering_replicas_below_min_isr_is_warned_of() {
+        let min_isr = BTreeMap::from([("orders".to_owned(), 2)]);
+        let is_warned = |before: &[i32], after: &[i32]| {
+            let (topic, before, after) = ("orders".to_owned(), before.to_vec(), after.to_vec());
+            !below_min_isr(&[Move { topic, before, after, ..Move::default() }], &min_isr).is_empty()
+        };
+        assert!(is_warned(&[1, 2, 3], &[1]));
+        assert!(!is_warned(&[1, 2, 3], &[1, 2]));
+        assert!(!is_warned(&[1], &[2]));
     }
 }

@@ -1,229 +1,214 @@
-//! `millstream cluster move`: reassigns partitions to other brokers while they stay online.
+//! `millstream cluster reassign`: executes, verifies and cancels a reassignment in Kafka's JSON format.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
 use client::error::ClientError;
+use serde::Serialize;
 
-use super::moves::{Confirmation, Move};
+use super::assignment_file::{AssignmentFile, Entry};
+use super::directories::Directories;
+use super::moves::{self, Confirmation, Move};
+use super::steps::{self, Execution};
 use super::survey::Survey;
-use super::throttle::Throttle;
-use super::{format_partition, format_size, moves, steps};
+use super::throttle::{self, Throttle};
+use super::{cancel, format_partition, format_size};
 use crate::brokers::Brokers;
-use crate::failure::{Failure, report_all};
-use crate::output::Output;
+use crate::failure::Failure;
+use crate::output::{JSON_VERSION, Output};
+
+mod report;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "The partitions stay online and keep their replication factor unless --replicas is given. If \
-         more brokers are listed than there are replicas, the partitions are distributed across them. \
-         Replicas that are already on a listed broker stay there where possible.\n\nCtrl-C stops after \
-         the reassignments in progress have completed; a second Ctrl-C cancels them.\n\nExamples:\n  \
-         millstream cluster move orders:0,3 --to 2,3,4\n  millstream cluster move orders payments --to \
-         4,5,6 --throttle 50000000\n  millstream cluster move orders --to 1,2,3 --replicas 3 \
-         --dry-run\n  millstream cluster move --cancel"
+    group = clap::ArgGroup::new("action").conflicts_with_all(["throttle", "no_wait", "rollback"]),
+    after_help = "Reads the format of kafka-reassign-partitions.sh, which `millstream cluster balance \
+         --export` also writes. The whole file is validated before anything changes, and the current \
+         assignment is printed in the same format, for a rollback.\n\nCtrl-C stops after the reassignments \
+         in progress have completed; a second Ctrl-C cancels them.\n\nExamples:\n  millstream cluster \
+         reassign --file plan.json --throttle 50MB/s --rollback undo.json\n  millstream cluster reassign \
+         --file plan.json --no-wait --yes\n  millstream cluster reassign --file plan.json --verify\n  \
+         millstream cluster reassign --list\n  millstream cluster reassign --clear-throttles"
 )]
 pub(crate) struct Arguments {
-    /// The partitions to move: all partitions of a topic, or the listed ones
-    #[arg(value_name = "TOPIC[:PARTITION,...]", required_unless_present = "cancel", value_parser = selection)]
-    selections: Vec<Selection>,
     #[command(flatten)]
     brokers: Brokers,
-    /// IDs of the target brokers
-    #[arg(long, value_name = "BROKER,...", value_delimiter = ',', required_unless_present = "cancel")]
-    to: Vec<i32>,
-    /// The new replication factor
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
-    replicas: Option<u8>,
+    /// The target assignment, or - for standard input
+    #[arg(short, long, alias = "reassignment-json-file", value_name = "FILE")]
+    #[arg(required_unless_present_any = ["list", "cancel", "clear_throttles"])]
+    file: Option<PathBuf>,
     #[command(flatten)]
     consent: Confirmation,
-    /// Limit each broker's reassignment traffic, in bytes per second
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    /// The same as --yes
+    #[arg(long, conflicts_with_all = ["action", "json"])]
+    execute: bool,
+    /// Limit each broker's reassignment traffic, such as 50MB/s
+    #[arg(long, value_name = "RATE", value_parser = throttle::rate)]
     throttle: Option<u64>,
-    /// Start the reassignment and exit; `millstream cluster status` shows its progress
-    #[arg(long, conflicts_with = "throttle")]
+    /// Start the reassignments and exit; a throttle stays until --verify finds them complete
+    #[arg(long)]
     no_wait: bool,
-    /// Cancel all reassignments in progress, or those of the listed partitions
-    #[arg(long, conflicts_with_all = ["to", "replicas", "throttle", "no_wait"])]
+    /// Save the current assignment to this new file before changing it
+    #[arg(long, value_name = "FILE")]
+    rollback: Option<PathBuf>,
+    /// Compare the cluster with the file, and remove the throttles once nothing is in progress; exits with 1
+    /// unless all is complete
+    #[arg(long, group = "action")]
+    verify: bool,
+    /// Cancel the file's reassignments, or all without --file, and remove the throttles
+    #[arg(long, group = "action", conflicts_with = "json")]
     cancel: bool,
-    /// Only print the plan, as JSON
-    #[arg(long, conflicts_with = "cancel")]
+    /// List the reassignments in progress
+    #[arg(long, group = "action", conflicts_with = "file")]
+    list: bool,
+    /// Remove the replication throttles of all brokers, and of the file's topics or all topics
+    #[arg(long, group = "action", conflicts_with = "json")]
+    clear_throttles: bool,
+    /// Keep the throttles with --verify or --cancel
+    #[arg(long, requires = "action", conflicts_with_all = ["list", "clear_throttles"])]
+    preserve_throttles: bool,
+    /// Print JSON; without --verify or --list, only print the plan and the rollback
+    #[arg(long, conflicts_with = "yes")]
     json: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Selection {
-    topic: String,
-    /// Empty means all partitions.
-    partitions: Vec<i32>,
+#[derive(Serialize)]
+struct Listing<'a> {
+    version: u32,
+    moves: &'a [Move],
+    rollback: &'a AssignmentFile,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let file = arguments.file.as_deref().map(AssignmentFile::read).transpose()?;
     let mut client = arguments.brokers.connect()?;
     let survey = Survey::collect_with_reassignments(&mut client)?;
-    let topic_partitions = selected_partitions(&survey, &arguments.selections)?;
-    if arguments.cancel {
-        return cancel(&mut client, arguments, &survey, &topic_partitions);
+    if arguments.list {
+        return report::list(&survey, arguments.json);
     }
-    if let Some(topic_partition) =
-        topic_partitions.iter().find(|topic_partition| survey.reassignments.contains_key(*topic_partition))
-    {
-        let hint = "wait for it to complete, or cancel it with `millstream cluster move --cancel`";
-        return Err(Failure::failed(format!(
-            "{} is already being reassigned",
-            format_partition(topic_partition)
-        ))
-        .hint(hint));
+    if arguments.clear_throttles {
+        return clear_throttles(&mut client, &survey, file.as_ref(), arguments.consent.dry_run);
     }
-    let planned =
-        moves::plan_moves(&survey, &topic_partitions, &arguments.to, arguments.replicas.map(usize::from))?;
-    warn_of_eligible_leaders(&mut client, &planned);
+    let keeps_throttles = arguments.preserve_throttles || arguments.consent.dry_run;
+    let Some(file) = file else {
+        let all = survey.reassignments.keys().filter_map(|it| Move::in_progress(&survey, it));
+        return cancel::run(&mut client, &survey, &Vec::from_iter(all), &arguments.consent, keeps_throttles);
+    };
+    let listed: Vec<Move> =
+        file.partitions.iter().map(|it| to_move(&survey, it)).collect::<Result<_, _>>()?;
+    if arguments.verify {
+        report::verify(&mut client, &survey, &listed, arguments.json, keeps_throttles)
+    } else if arguments.cancel {
+        cancel::run(&mut client, &survey, &listed, &arguments.consent, keeps_throttles)
+    } else {
+        execute(&mut client, &survey, listed, arguments)
+    }
+}
+
+fn to_move(survey: &Survey, entry: &Entry) -> Result<Move, Failure> {
+    let topic_partition = entry.topic_partition();
+    let Some(current) = Move::in_progress(survey, &topic_partition) else {
+        let name = entry.topic.escape_debug().to_string();
+        return Err(match survey.partitions.contains_key(&(entry.topic.clone(), 0)) {
+            true => Failure::failed(format!("topic {name} has no partition {}", entry.partition)),
+            false => ClientError::NoSuchTopic(name).into(),
+        });
+    };
+    Ok(Move { after: entry.replicas.clone(), log_dirs: entry.log_dirs(), ..current })
+}
+
+fn execute(
+    client: &mut Client,
+    survey: &Survey,
+    mut planned: Vec<Move>,
+    arguments: &Arguments,
+) -> Result<(), Failure> {
+    moves::check_not_in_progress(survey, planned.iter().map(Move::topic_partition))?;
+    planned.iter().try_for_each(|it| check_brokers(survey, it))?;
+    let directories = Directories::query(client, &planned)?;
+    planned.iter_mut().try_for_each(|it| resolve_log_dirs(&directories, it))?;
+    planned.retain(|it| {
+        it.before != it.after || directories.mismatch(it).is_some() || directories.is_moving(it)
+    });
+    moves::check(survey, &planned)?;
+    moves::warn_of_eligible_leaders(client, &planned);
+    let before = |it: &Move| Entry::new(it.topic_partition(), &it.before, &directories.current(it));
+    let rollback = AssignmentFile::new(planned.iter().map(before).collect());
     let mut output = Output::stdout();
     if arguments.json {
-        return moves::print_json(&mut output, &planned);
-    }
-    if planned.is_empty() {
-        output.line("The partitions are already on these brokers.")?;
+        output.json(&Listing { version: JSON_VERSION, moves: &planned, rollback: &rollback })?;
         return output.flush();
     }
-    moves::print(&mut output, &planned)?;
+    if planned.is_empty() {
+        output.line("The partitions are already assigned as listed.")?;
+        return output.flush();
+    }
+    arguments.consent.check_printed(print(&mut output, &planned, &rollback))?;
     let bytes = format_size(planned.iter().map(Move::copied_bytes).sum());
-    if !arguments.consent.confirm(&format!("copy {bytes}"))? {
-        return Ok(());
-    }
-    if arguments.no_wait {
-        return steps::start(&mut client, &planned);
-    }
-    steps::execute(&mut client, &survey, &planned, arguments.throttle)
-}
-
-/// Kafka: replicas that leave an ISR smaller than min.insync.replicas stay eligible leaders, even if they
-/// were reassigned away. After an unclean stop of the remaining ones the controller waits for them for ever.
-fn warn_of_eligible_leaders(client: &mut Client, planned: &[Move]) {
-    let lowered = planned.iter().filter(|it| it.after.len() < it.before.len());
-    let topics: BTreeSet<String> = lowered.map(|it| it.topic.clone()).collect();
-    if topics.is_empty() {
-        return;
-    }
-    match client.min_insync_replicas(topics.into_iter()) {
-        Ok(min_isr) => {
-            for (topic, (replicas, min_isr)) in below_min_isr(planned, &min_isr) {
-                eprintln!(
-                    "millstream: warning: {topic} would have fewer replicas ({replicas}) than its min.insync.replicas \
-                     ({min_isr}). The controller then keeps the removed replicas as eligible leaders, and after a \
-                     crash the partition has no leader until an unclean election. Set the topic's \
-                     min.insync.replicas to {replicas} first."
-                );
-            }
-        }
-        Err(error) => eprintln!("millstream: warning: failed to compare with min.insync.replicas: {error}"),
-    }
-}
-
-/// Topics that lose replicas and fall below their min.insync.replicas, with both numbers.
-fn below_min_isr<'a>(
-    planned: &'a [Move],
-    min_isr: &BTreeMap<String, usize>,
-) -> BTreeMap<&'a str, (usize, usize)> {
-    let below = |it: &'a Move| {
-        let (replicas, min_isr) = (it.after.len(), *min_isr.get(&it.topic)?);
-        (replicas < it.before.len().min(min_isr)).then_some((it.topic.as_str(), (replicas, min_isr)))
-    };
-    planned.iter().filter_map(below).collect()
-}
-
-/// Cancels reassignments. Also removes the throttles that an interrupted command may have left behind.
-fn cancel(
-    client: &mut Client,
-    arguments: &Arguments,
-    survey: &Survey,
-    topic_partitions: &[TopicPartition],
-) -> Result<(), Failure> {
-    let is_selected = |topic_partition: &&TopicPartition| {
-        arguments.selections.is_empty() || topic_partitions.contains(topic_partition)
-    };
-    let in_progress: Vec<TopicPartition> = survey.reassignments.keys().filter(is_selected).cloned().collect();
-    let mut output = Output::stdout();
-    for topic_partition in &in_progress {
-        output.line(&format_partition(topic_partition))?;
-    }
-    if in_progress.is_empty() {
-        output.line("No reassignments are in progress.")?;
-    }
-    output.flush()?;
-    if arguments.consent.dry_run
-        || !in_progress.is_empty() && !arguments.consent.confirm("cancel these reassignments")?
+    let is_executed = arguments.execute && !arguments.consent.dry_run;
+    if !is_executed
+        && !arguments.consent.confirm(&format!("reassign {} partitions and copy {bytes}", planned.len()))?
     {
         return Ok(());
     }
-    let topics: Vec<String> =
-        topic_partitions.iter().chain(&in_progress).map(|(topic, _)| topic.clone()).collect();
-    let is_all = in_progress.len() == survey.reassignments.len();
-    steps::cancel(client, in_progress.into_iter())?;
-    if !is_all {
-        return Ok(());
+    if let Some(path) = &arguments.rollback {
+        // Overwriting would lose the original assignment when an interrupted command is run again.
+        rollback.create(path).map_err(|it| it.hint("give --rollback a file that does not exist yet"))?;
     }
-    report_all(Throttle::for_topics(survey, topics.into_iter()).remove(client))
+    let execution = Execution { throttle: arguments.throttle, no_wait: arguments.no_wait };
+    steps::execute(client, survey, &planned, execution)
 }
 
-fn selected_partitions(survey: &Survey, selections: &[Selection]) -> Result<Vec<TopicPartition>, Failure> {
-    let mut selected_partitions = Vec::new();
-    for Selection { topic, partitions } in selections {
-        let mut all = survey.partitions.keys().filter(|(name, _)| name == topic).peekable();
-        if all.peek().is_none() {
-            return Err(ClientError::NoSuchTopic(topic.clone()).into());
-        }
-        let all: Vec<TopicPartition> = all.cloned().collect();
-        let missing = partitions.iter().find(|index| !all.iter().any(|(_, existing)| existing == *index));
-        if let Some(index) = missing {
-            return Err(Failure::failed(format!("topic {topic} has no partition {index}")));
-        }
-        selected_partitions
-            .extend(all.into_iter().filter(|(_, index)| partitions.is_empty() || partitions.contains(index)));
-    }
-    selected_partitions.sort();
-    selected_partitions.dedup();
-    Ok(selected_partitions)
+/// A broker that is down may keep a replica, but cannot receive one.
+fn check_brokers(survey: &Survey, it: &Move) -> Result<(), Failure> {
+    let is_idle =
+        |id: &i32| survey.broker(*id).is_some() && it.before.contains(id) && !it.log_dirs.contains_key(id);
+    it.after.iter().filter(|id| !is_idle(id)).try_for_each(|id| moves::target_broker(survey, *id).map(drop))
 }
 
-fn selection(text: &str) -> Result<Selection, String> {
-    let (topic, partitions) = text.split_once(':').map_or((text, None), |(topic, rest)| (topic, Some(rest)));
-    let partitions: Result<Vec<i32>, _> =
-        partitions.iter().flat_map(|it| it.split(',')).map(str::parse).collect();
-    match partitions {
-        Ok(partitions) if !topic.is_empty() => Ok(Selection { topic: topic.to_owned(), partitions }),
-        _ => Err("expected TOPIC or TOPIC:PARTITION,..., such as orders:0,3".to_owned()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_lowering_replicas_below_min_isr_is_warned_of() {
-        let min_isr = BTreeMap::from([("orders".to_owned(), 2)]);
-        let is_warned = |before: &[i32], after: &[i32]| {
-            let (topic, before, after) = ("orders".to_owned(), before.to_vec(), after.to_vec());
-            !below_min_isr(&[Move { topic, partition: 0, before, after, bytes: 0 }], &min_isr).is_empty()
+/// Checks that the brokers have the move's directories, and spells them as the brokers do.
+fn resolve_log_dirs(directories: &Directories, it: &mut Move) -> Result<(), Failure> {
+    let topic_partition: TopicPartition = it.topic_partition();
+    for (id, dir) in &mut it.log_dirs {
+        let online = directories.online(*id);
+        let Some(found) = online.iter().find(|path| Path::new(path) == Path::new(dir)) else {
+            let name = format_partition(&topic_partition);
+            let text = format!("{name}: broker {id} has no online log directory {dir:?}");
+            return Err(Failure::failed(text).hint(format!("use \"any\" or one of {}", online.join(", "))));
         };
-        assert!(is_warned(&[1, 2, 3], &[1]));
-        assert!(!is_warned(&[1, 2, 3], &[1, 2]));
-        assert!(!is_warned(&[1], &[2]));
+        dir.clone_from(found);
     }
+    Ok(())
+}
 
-    #[test]
-    fn selection_is_a_topic_or_some_of_its_partitions() {
-        let is = |text, topic: &str, partitions: &[i32]| {
-            let expected = Selection { topic: topic.to_owned(), partitions: partitions.to_vec() };
-            assert_eq!(selection(text), Ok(expected));
-        };
-        is("orders", "orders", &[]);
-        is("orders:3", "orders", &[3]);
-        is("orders:0,3", "orders", &[0, 3]);
-        for bad in ["", ":1", "orders:", "orders:x", "orders:1,"] {
-            assert!(selection(bad).is_err(), "{bad}");
+fn print(output: &mut Output<'_>, planned: &[Move], rollback: &AssignmentFile) -> Result<(), Failure> {
+    moves::print(output, planned)?;
+    output.line("\nTo roll back, pass the current assignment to --file:")?;
+    output.json(rollback)?;
+    output.line("")?;
+    output.flush()
+}
+
+fn clear_throttles(
+    client: &mut Client,
+    survey: &Survey,
+    file: Option<&AssignmentFile>,
+    is_dry_run: bool,
+) -> Result<(), Failure> {
+    let topics = match file {
+        Some(file) => {
+            let topics = file.partitions.iter().map(|it| it.topic.clone());
+            topics.filter(|topic| survey.partitions.contains_key(&(topic.clone(), 0))).collect()
         }
+        None => throttle::throttled_topics(client, survey)?,
+    };
+    let throttle = Throttle::for_topics(survey, topics.into_iter());
+    if !is_dry_run {
+        throttle.clear(client, survey)?;
     }
+    let mut output = Output::stdout();
+    let verb = if is_dry_run { "Would clear" } else { "Cleared" };
+    output.line(&format!("{verb} the throttles of {}.", throttle.resources()))?;
+    output.flush()
 }

@@ -1,6 +1,6 @@
 //! A snapshot of the cluster's brokers, partitions and reassignments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::cluster::{Node, TopicPartition};
 use client::admin::reassignments::Reassignment;
@@ -79,7 +79,10 @@ impl Broker {
             return broker;
         }
         match client.log_dirs_of(broker.node.id, None) {
-            Ok(dirs) => dirs.into_iter().for_each(|dir| broker.add(dir)),
+            Ok(dirs) => {
+                broker.free_bytes = free_bytes(&dirs);
+                dirs.into_iter().for_each(|dir| broker.add(dir));
+            }
             Err(error) => broker.trouble = Some(error.to_string()),
         }
         broker
@@ -90,14 +93,34 @@ impl Broker {
             self.trouble = Some(format!("{}: {}", dir.log_dir, ErrorCode(dir.error_code).name()));
             return;
         }
-        if let Ok(free) = u64::try_from(dir.usable_bytes) {
-            *self.free_bytes.get_or_insert(0) += free;
-        }
         for topic in dir.topics {
             for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
                 let bytes = it.partition_size.try_into().unwrap_or(0);
                 self.replica_bytes.insert((topic.name.clone(), it.partition_index), bytes);
             }
         }
+    }
+}
+
+/// Directories that report the same sizes are taken to share a file system, whose free space counts once.
+fn free_bytes(dirs: &[DescribeLogDirsResult]) -> Option<u64> {
+    let online = dirs.iter().filter(|dir| dir.error_code == 0);
+    let sizes: BTreeSet<(i64, i64)> = online.map(|dir| (dir.total_bytes, dir.usable_bytes)).collect();
+    sizes.into_iter().filter_map(|(_, usable)| u64::try_from(usable).ok()).reduce(u64::saturating_add)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn free_space_of_a_shared_file_system_counts_once() {
+        let dir = |total_bytes, usable_bytes| DescribeLogDirsResult {
+            total_bytes,
+            usable_bytes,
+            ..Default::default()
+        };
+        assert_eq!(free_bytes(&[dir(100, 40), dir(100, 40), dir(100, 7)]), Some(47));
+        assert_eq!(free_bytes(&[dir(-1, -1)]), None);
     }
 }

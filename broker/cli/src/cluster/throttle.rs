@@ -7,6 +7,8 @@ use client::error::ClientError;
 
 use super::moves::Move;
 use super::survey::Survey;
+use super::{ids, note, with_details};
+use crate::failure::Failure;
 
 /// Kafka's throttle settings: the rates are set per broker, and the throttled replicas per topic.
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
@@ -14,8 +16,29 @@ const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// The brokers and topics whose settings are changed during the reassignment.
+#[derive(Default)]
 pub(super) struct Throttle {
-    resources: Vec<(Resource, [&'static str; 2])>,
+    brokers: Vec<i32>,
+    topics: BTreeSet<String>,
+}
+
+/// Parses the value of `--throttle`.
+pub(super) fn rate(text: &str) -> Result<u64, String> {
+    match cluster::units::parse_byte_rate(text)? {
+        0 => Err("a throttle of 0 would stop the reassignment".to_owned()),
+        rate => Ok(rate),
+    }
+}
+
+/// Returns the topics that have throttled replicas.
+pub(super) fn throttled_topics(client: &mut Client, survey: &Survey) -> Result<Vec<String>, ClientError> {
+    let topics: BTreeSet<&String> = survey.partitions.keys().map(|(topic, _)| topic).collect();
+    let mut throttled = Vec::new();
+    for setting in REPLICAS {
+        let values = client.retry(|client| client.topic_setting(setting, topics.iter().copied().cloned()))?;
+        throttled.extend(values.into_iter().filter(|(_, value)| !value.is_empty()).map(|(topic, _)| topic));
+    }
+    Ok(throttled)
 }
 
 impl Throttle {
@@ -23,11 +46,7 @@ impl Throttle {
     /// throttle, and one that is down cannot be configured.
     pub(super) fn for_topics(survey: &Survey, topics: impl Iterator<Item = String>) -> Self {
         let up = survey.brokers.iter().filter(|broker| !broker.node.is_fenced);
-        let brokers =
-            up.map(|it| (Resource { kind: ResourceKind::Broker, name: it.node.id.to_string() }, RATES));
-        let topics: BTreeSet<String> = topics.collect();
-        let topics = topics.into_iter().map(|name| (Resource { kind: ResourceKind::Topic, name }, REPLICAS));
-        Self { resources: brokers.chain(topics).collect() }
+        Self { brokers: up.map(|it| it.node.id).collect(), topics: topics.collect() }
     }
 
     pub(super) fn set(&self, client: &mut Client, moves: &[Move], rate: u64) -> Result<(), ClientError> {
@@ -38,37 +57,83 @@ impl Throttle {
             senders.extend(it.before.iter().map(|id| format!("{}:{id}", it.partition)));
             fetchers.extend(it.added_brokers().map(|id| format!("{}:{id}", it.partition)));
         }
-        for (resource, names) in &self.resources {
-            let values = match listed.get(resource.name.as_str()) {
-                Some(replicas) if resource.kind == ResourceKind::Topic => {
-                    replicas.each_ref().map(|it| it.join(","))
-                }
-                _ => [rate.to_string(), rate.to_string()],
-            };
-            let changes = names.iter().zip(values).map(|(name, value)| Alteration {
-                name: (*name).to_owned(),
-                operation: Operation::Set,
-                value: Some(value),
-            });
-            client.alter_configs(resource, &changes.collect::<Vec<_>>(), false)?;
+        for id in &self.brokers {
+            alter(client, ResourceKind::Broker, id.to_string(), [(); 2].map(|()| Some(rate.to_string())))?;
+        }
+        for (topic, replicas) in listed {
+            alter(client, ResourceKind::Topic, topic.to_owned(), replicas.map(|it| Some(it.join(","))))?;
         }
         Ok(())
     }
 
-    /// Removes the throttle. Continues after a failure, because a forgotten throttle would keep slowing down
-    /// replication.
-    pub(super) fn remove(&self, client: &mut Client) -> Vec<ClientError> {
-        let remove = |(resource, names): &(Resource, [&str; 2])| {
-            let delete = |name: &&str| Alteration {
-                name: (*name).to_owned(),
-                operation: Operation::Delete,
-                value: None,
-            };
-            let changes: Vec<Alteration> = names.iter().map(delete).collect();
-            client.alter_configs(resource, &changes, false).err()
+    /// Removes the throttle, or returns the part that is left. Reports errors and continues, because a
+    /// forgotten throttle would keep slowing down replication.
+    pub(super) fn remove(&self, client: &mut Client) -> Result<(), Self> {
+        let mut is_left = |kind, name| match alter(client, kind, name, [None, None]) {
+            // A topic that was deleted in the meantime has no settings left to remove.
+            Ok(()) | Err(ClientError::NoSuchTopic(_)) => false,
+            Err(error) => {
+                Failure::from(error).report();
+                true
+            }
         };
-        // A topic that was deleted in the meantime has no settings left to remove.
-        let failed = self.resources.iter().filter_map(remove);
-        failed.filter(|error| !matches!(error, ClientError::NoSuchTopic(_))).collect()
+        let mut left = Self::default();
+        left.brokers.extend(self.brokers.iter().filter(|id| is_left(ResourceKind::Broker, id.to_string())));
+        left.topics
+            .extend(self.topics.iter().filter(|it| is_left(ResourceKind::Topic, (*it).clone())).cloned());
+        if left.brokers.is_empty() && left.topics.is_empty() { Ok(()) } else { Err(left) }
+    }
+
+    /// Removes a throttle that an earlier command may have set.
+    pub(super) fn clear(&self, client: &mut Client, survey: &Survey) -> Result<(), Failure> {
+        for id in survey.brokers.iter().filter(|broker| broker.node.is_fenced).map(|broker| broker.node.id) {
+            note(format_args!("warning: broker {id} is down, so it keeps any throttle rate that it has"));
+        }
+        let failure = Failure::failed("cannot remove all throttles");
+        self.remove(client).map_err(|left| with_details(failure, &[left.still_set()]))
+    }
+
+    pub(super) fn still_set(&self) -> String {
+        let command = "millstream cluster reassign --clear-throttles";
+        format!("throttles are still set on {}; `{command}` removes them", self.resources())
+    }
+
+    /// Names the brokers and topics.
+    pub(super) fn resources(&self) -> String {
+        let topics = Vec::from_iter(self.topics.iter().map(String::as_str)).join(",");
+        let named = |noun: &str, count: usize, names: String| match count {
+            0 => None,
+            1 => Some(format!("{noun} {names}")),
+            _ => Some(format!("{noun}s {names}")),
+        };
+        let brokers = named("broker", self.brokers.len(), ids(&self.brokers));
+        Vec::from_iter(brokers.into_iter().chain(named("topic", self.topics.len(), topics))).join(" and ")
+    }
+}
+
+/// Sets the leader's and the follower's setting of a broker or topic, or deletes them for `None`.
+fn alter(
+    client: &mut Client,
+    kind: ResourceKind,
+    name: String,
+    values: [Option<String>; 2],
+) -> Result<(), ClientError> {
+    let names = if kind == ResourceKind::Broker { RATES } else { REPLICAS };
+    let changes = names.iter().zip(values).map(|(name, value)| Alteration {
+        name: (*name).to_owned(),
+        operation: if value.is_some() { Operation::Set } else { Operation::Delete },
+        value,
+    });
+    client.alter_configs(&Resource { kind, name }, &changes.collect::<Vec<_>>(), false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_takes_units_and_is_positive() {
+        assert_eq!(["50MB/s", "50000000", "1 MiB"].map(rate), [Ok(50_000_000), Ok(50_000_000), Ok(1 << 20)]);
+        assert!(rate("0").is_err() && rate("fast").is_err());
     }
 }
