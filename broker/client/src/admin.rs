@@ -121,6 +121,23 @@ impl Client {
         self.with_connection(&address.ok_or_else(gone)?, |connection| connection.receive(pending))
     }
 
+    /// Like [`Self::receive`] for the only request in flight, but waits without a timeout until
+    /// `is_cancelled`, which closes the connection.
+    pub(crate) fn receive_unless<A: Message>(
+        &mut self,
+        node: i32,
+        pending: &Pending,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<A, ClientError> {
+        let address = self.brokers.get(&node).cloned().unwrap_or_default();
+        while self.connections.get(&address).is_some_and(|connection| !connection.becomes_readable()) {
+            if is_cancelled() {
+                self.connections.remove(&address);
+            }
+        }
+        self.receive(node, pending)
+    }
+
     /// Repeats `attempt` until it succeeds, fails with a non-retriable error, or the timeout expires.
     pub fn retry<T>(
         &mut self,

@@ -147,6 +147,17 @@ impl BlockingConnection {
         Ok(response.mechanisms)
     }
 
+    /// Whether the socket receives data or fails within a tenth of a second.
+    pub(crate) fn becomes_readable(&self) -> bool {
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+        let socket = match self.stream.get_ref() {
+            Stream::Plain(socket) => socket,
+            Stream::Encrypted(stream) => &stream.sock,
+        };
+        let wait = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+        poll(&mut [PollFd::new(socket, PollFlags::IN)], Some(&wait)).is_ok_and(|ready| ready > 0)
+    }
+
     /// Authenticates with SASL. Does nothing if no credentials are configured.
     fn authenticate(&mut self) -> Result<(), ClientError> {
         let Some(credentials) = &self.settings.credentials else { return Ok(()) };

@@ -5,10 +5,12 @@
 //!   negotiation and SASL.
 //! - [`blocking`] drives it on a blocking socket, and [`peer`] on a core's reactor.
 //! - [`admin`] routes requests over blocking connections to the brokers of a cluster, and retries them.
+//! - [`group`] is a member of a consumer group.
 
 pub mod admin;
 pub mod blocking;
 pub mod connection;
 pub mod error;
+pub mod group;
 pub mod peer;
 pub mod settings;

@@ -89,6 +89,10 @@ const PURE: &[(&str, &[&str])] = &[
         "broker/client/src/connection",
         &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
     ),
+    (
+        "broker/client/src/group/member",
+        &["async", ".await", "std::net", "std::thread", "Instant", "SystemTime"],
+    ),
     ("storage/src/", &["std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
 ];
 
