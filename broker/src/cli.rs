@@ -56,7 +56,7 @@ enum Command {
     Acl(acl::Arguments),
     /// Produce records, one per line of standard input or a file
     Produce(produce::Arguments),
-    /// Consume and print the records of a topic
+    /// Print the records of topics, alone or in a consumer group
     Consume(consume::Arguments),
     /// Inspect and verify log files, and manage data directories
     Log(log::Arguments),

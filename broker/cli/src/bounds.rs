@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use client::admin::{Client, EARLIEST, Isolation, LATEST, Topic};
 use client::error::ClientError;
 
+use crate::time::{now_ms, parse_time};
+
 /// The value of one `-o` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bound {
@@ -27,19 +29,21 @@ pub(crate) enum Start {
 impl Bound {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let number = |digits: &str| digits.parse::<i64>().ok().filter(|number| *number >= 0);
-        let time = |digits: &str| {
-            number(digits).ok_or("expected a Unix timestamp in milliseconds after the @".to_owned())
-        };
+        let time = |text: &str| parse_time(text, now_ms());
         let start = match text {
-            "beginning" | "earliest" => Start::Beginning,
-            "end" | "latest" => Start::End,
+            "beginning" | "earliest" | "start" | "oldest" => Start::Beginning,
+            "end" | "latest" | "newest" => Start::End,
+            // rpk's range from the beginning to the current end. No record is as late as this.
+            ":end" => return Ok(Self::Until(i64::MAX)),
             _ => match text.split_once('@') {
-                Some(("s", digits)) => Start::Since(time(digits)?),
-                Some(("e", digits)) => return Ok(Self::Until(time(digits)?)),
+                Some(("s" | "", text)) => Start::Since(time(text)?),
+                Some(("e", text)) => return Ok(Self::Until(time(text)?)),
                 _ => match (number(text), text.strip_prefix('-').and_then(number)) {
                     (Some(offset), _) => Start::At(offset),
                     (_, Some(count)) => Start::BeforeEnd(count),
-                    _ => return Err("expected beginning, end, OFFSET, -N, s@MS or e@MS".to_owned()),
+                    _ => Start::Since(
+                        time(text).map_err(|_| "expected beginning, end, OFFSET, -N, s@TIME or e@TIME")?,
+                    ),
                 },
             },
         };
@@ -62,6 +66,12 @@ pub(crate) struct Range {
     pub(crate) stop: Option<i64>,
 }
 
+impl Range {
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.stop.is_none_or(|stop| self.next < stop)
+    }
+}
+
 /// The ListOffsets results for one partition.
 struct ListedOffsets {
     earliest: i64,
@@ -81,7 +91,11 @@ impl Bounds {
             }
         }
         if starts > 1 || ends > 1 {
-            return Err("-o accepts at most one start position and one e@MS".to_owned());
+            return Err("give at most one start position (-o, --since, --from-beginning) and one stop time"
+                .to_owned());
+        }
+        if matches!((bounds.start, bounds.until), (Start::Since(since), Some(until)) if since > until) {
+            return Err("the start time is later than the stop time".to_owned());
         }
         Ok(bounds)
     }
@@ -133,6 +147,16 @@ impl Bounds {
         Range { next: next.clamp(listed.earliest, listed.latest.max(listed.earliest)), stop }
     }
 
+    pub(crate) fn has_stop(&self) -> bool {
+        self.stops_at_end || self.until.is_some()
+    }
+
+    /// Returns the range of a partition that was created after the command started. All of its records come
+    /// after the start position, and after the stop position if there is one.
+    pub(crate) fn of_new_partition(&self) -> Range {
+        Range { next: 0, stop: self.has_stop().then_some(0) }
+    }
+
     /// Returns the start offset if it was given as an absolute number.
     pub(crate) fn exact(&self) -> Option<i64> {
         match self.start {
@@ -157,6 +181,9 @@ mod tests {
         starts("42", Start::At(42));
         starts("-5", Start::BeforeEnd(5));
         starts("s@1700000000000", Start::Since(1_700_000_000_000));
+        for text in ["s@1700000000", "@1700000000000", "s@2023-11-14T22:13:20Z", "2023-11-14 22:13:20Z"] {
+            starts(text, Start::Since(1_700_000_000_000));
+        }
         assert_eq!(Bound::parse("e@5"), Ok(Bound::Until(5)));
         for text in ["", "-", "--5", "5-", "s@", "s@-1", "s@x", "x@5", "stored", "1.5", "9223372036854775808"]
         {
@@ -199,6 +226,6 @@ mod tests {
             Bounds::of(&given, false)
         };
         assert!(bounds(&["end", "5"]).is_err() && bounds(&["e@1", "e@2"]).is_err());
-        assert!(bounds(&["e@9", "5"]).is_ok());
+        assert!(bounds(&["e@9", "5"]).is_ok() && bounds(&["e@9", "s@10"]).is_err());
     }
 }

@@ -1,52 +1,88 @@
-//! `millstream consume`: prints the records of a topic, without joining a consumer group.
+//! `millstream consume`: prints the records of topics, alone or as a member of a consumer group.
 
-use std::io::{self, IsTerminal, Write};
-use std::ops::ControlFlow;
+use std::time::Duration;
 
-use client::admin::{IfMissing, Isolation};
+use client::admin::Isolation;
+use client::group::{GroupSession, MemberSettings};
+use cluster::units::parse_duration;
 
-use crate::bounds::{Bound, Bounds};
+use crate::bounds::{Bound, Bounds, Start};
 use crate::brokers::Brokers;
-use crate::envelope::{Envelope, Headers, Text};
 use crate::escapes::unescape;
 use crate::failure::Failure;
-use crate::output::Output;
-use crate::progress::{Progress, Unit};
-use reader::{Consumed, Reader};
+use crate::time::{now_ms, parse_time};
+use consumer::{Consumer, Settings};
+use printer::OutputFormat;
+use reader::Reader;
+use subscription::Subscription;
 use template::Template;
 
+mod consumer;
+mod printer;
 mod reader;
+mod subscription;
 mod template;
 
 #[derive(clap::Args)]
 #[command(
+    group = clap::ArgGroup::new("subscription").required(true).multiple(true),
     after_help = "Without -f or -J, each payload is printed on its own line. Format tokens: %t topic, %p \
          partition, %o offset, %k key, %s payload, %T timestamp in ms, %h headers, %K and %S length of \
          key and payload (-1 for null), %R payload length as 4 binary bytes, %% and \\n \\t \
-         \\x1f.\n\nExamples:\n  millstream consume orders -e                          # all existing \
-         records, then exit\n  millstream consume orders -o end                      # only new \
-         records\n  millstream consume orders -o -10 -e                   # the last ten of each \
-         partition\n  millstream consume orders -o s@1700000000000 -c 100   # 100 records from a \
-         timestamp on\n  millstream consume orders -e -f '%p/%o %k = %s\\n'\n  millstream consume orders \
-         -e -J | jq .payload"
+         \\x1f.\n\nA TIME is 2026-12-26, '2026-12-26 10:00' (local time), 2026-12-26T10:00:00Z, '10m ago', \
+         -10m, now, or milliseconds or seconds since 1970.\n\nExamples:\n  \
+         millstream consume orders -e                    # all existing records, then exit\n  \
+         millstream consume orders -o end                # only new records\n  \
+         millstream consume orders -o -10 -e             # the last ten of each partition\n  \
+         millstream consume orders --since '10m ago' -e\n  \
+         millstream consume orders refunds -g billing    # continue where the group stopped\n  \
+         millstream consume --include 'orders.*' -f '%t %p/%o %k = %s\\n'\n  \
+         millstream consume orders -e -J | jq .payload"
 )]
 pub struct Arguments {
-    /// The topic to consume
-    topic: String,
+    /// The topics to consume
+    #[arg(value_name = "TOPIC", group = "subscription")]
+    topics: Vec<String>,
+    /// A topic, as in Kafka's tools; may be repeated
+    #[arg(short = 't', long = "topic", value_name = "TOPIC", group = "subscription")]
+    flagged_topics: Vec<String>,
+    /// Consume the topics whose whole name matches this regular expression, also those created later
+    #[arg(long, alias = "whitelist", value_name = "PATTERN", group = "subscription")]
+    include: Vec<String>,
+    /// Treat each TOPIC as a pattern for --include
+    #[arg(short, long)]
+    regex: bool,
     #[command(flatten)]
     brokers: Brokers,
-    /// Start position: beginning, end, OFFSET, -N (N before the end) or s@MS (from a timestamp); e@MS sets
-    /// the stop position; may be given twice
+    /// Join this consumer group, continue at its committed offsets and commit what is printed
+    #[arg(short, long, short_alias = 'G', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    group: Option<String>,
+    /// Start position: beginning, end, OFFSET, -N (N before the end) or s@TIME; e@TIME sets the stop
+    /// position; may be given twice
     #[arg(short, long = "offset", value_name = "OFFSET", allow_hyphen_values = true, value_parser = Bound::parse)]
     offsets: Vec<Bound>,
+    /// Start at the oldest record, which is the default
+    #[arg(long)]
+    from_beginning: bool,
+    /// Start at the first record of this time or later
+    #[arg(long, visible_alias = "from", value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
+    since: Option<i64>,
+    /// Stop before the first record of this time or later, or at the current end if there is none
+    #[arg(long, alias = "to", value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
+    until: Option<i64>,
     /// Exit on reaching the offsets at which the partitions ended when the command started
     #[arg(short = 'e', long)]
     exit_at_end: bool,
     /// Exit after this many records
-    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short, long, visible_short_alias = 'n', visible_alias = "max-messages", alias = "num")]
+    #[arg(value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Consume only this partition; may be repeated
-    #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
+    /// Exit when no record has arrived for this long, such as 10s; a plain number is in milliseconds
+    #[arg(long, visible_alias = "timeout-ms", value_name = "DURATION", value_parser = duration)]
+    idle_timeout: Option<Duration>,
+    /// Consume only these partitions, separated by commas; may be repeated
+    #[arg(short, long = "partition", alias = "partitions", value_name = "N", value_delimiter = ',')]
+    #[arg(value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
     partitions: Vec<i32>,
     /// Format string for each record
     #[arg(short, long, value_name = "FORMAT", value_parser = Template::parse, conflicts_with_all = ["json", "key_delimiter"])]
@@ -60,15 +96,25 @@ pub struct Arguments {
     /// Print null as NULL
     #[arg(short = 'Z', long)]
     null: bool,
+    /// Print as kafka-console-consumer.sh does with this property, such as print.key=true; may be repeated
+    #[arg(long = "property", alias = "formatter-property", value_name = "NAME=VALUE")]
+    #[arg(conflicts_with_all = ["format", "json", "key_delimiter"])]
+    properties: Vec<String>,
     /// Isolation level; read_committed skips the records of open and aborted transactions
-    #[arg(long, value_enum, default_value = "read_committed")]
+    #[arg(long, visible_alias = "isolation-level", value_enum, default_value = "read_committed")]
     isolation: IsolationLevel,
-}
-
-/// How records are printed.
-enum OutputFormat {
-    Text(Template),
-    Json,
+    /// How long the group waits for this member after it is killed
+    #[arg(long, value_name = "DURATION", default_value = "45s", value_parser = duration)]
+    session_timeout: Duration,
+    /// How often to look for new topics and partitions
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration)]
+    metadata_interval: Duration,
+    /// Show no progress bar and no notice at the end of the topic
+    #[arg(short, long)]
+    quiet: bool,
+    /// kcat's flag for unbuffered output. Records are always written as they arrive.
+    #[arg(short = 'u', hide = true)]
+    _unbuffered: bool,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -88,89 +134,56 @@ impl From<IsolationLevel> for Isolation {
 }
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let bounds = Bounds::of(&arguments.offsets, arguments.exit_at_end).map_err(Failure::usage)?;
-    let form = form(arguments).map_err(Failure::usage)?;
+    let given = given_bounds(arguments);
+    let bounds = Bounds::of(&given, arguments.exit_at_end).map_err(Failure::usage)?;
+    let names = [&arguments.topics[..], &arguments.flagged_topics].concat();
+    let subscription = match arguments.regex {
+        true => Subscription::new(&[], &[&names[..], &arguments.include].concat(), &arguments.partitions),
+        false => Subscription::new(&names, &arguments.include, &arguments.partitions),
+    };
+    let subscription = subscription.map_err(Failure::usage)?;
+    let settings = Settings {
+        format: output_format(arguments).map_err(Failure::usage)?,
+        count: arguments.count.unwrap_or(u64::MAX),
+        idle_timeout: arguments.idle_timeout,
+        metadata_interval: arguments.metadata_interval,
+        has_start_position: given.iter().any(|bound| matches!(bound, Bound::Start(_))),
+        is_quiet: arguments.quiet,
+    };
+    let group = arguments.group.clone().map(|group| {
+        GroupSession::new(MemberSettings {
+            group,
+            session_timeout_ms: arguments.session_timeout.as_millis().try_into().unwrap_or(i32::MAX),
+            metadata_interval_ms: arguments.metadata_interval.as_millis() as u64,
+        })
+    });
     let mut client = arguments.brokers.connect()?;
-    let topic = client.topic(&arguments.topic, IfMissing::Fail)?;
-    let partitions = selected(arguments, topic.partitions.iter().map(|partition| partition.index).collect())?;
-    let mut reader = Reader::open(client, topic, &partitions, &bounds, arguments.isolation.into())?;
-    let mut output = Output::stdout();
-    let mut left = arguments.count.unwrap_or(u64::MAX);
-    let mut progress = Progress::beside_output(Unit::Records);
-    let mut shows_wait_notice = io::stderr().is_terminal();
-    if let Some(all) = reader.offsets_left() {
-        progress.set_total(all.min(left));
-    } else {
-        progress = Progress::hidden();
-    }
-    while reader.has_more() && left > 0 {
-        let before = left;
-        reader.poll(&mut |consumed| {
-            print(&mut output, &form, &arguments.topic, arguments.null, consumed)?;
-            left -= 1;
-            Ok(if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        })?;
-        progress.suspend(|| output.flush())?;
-        progress.advance(before - left);
-        if shows_wait_notice && before == left && reader.has_more() {
-            // Shown only on a terminal, where a user might wonder why nothing happens.
-            let _ = writeln!(io::stderr(), "(at the end, waiting for more; Ctrl-C stops)");
-            shows_wait_notice = false;
-        }
-    }
-    progress.finish();
-    output.flush()
+    let reader = Reader::open(&mut client, subscription, bounds, arguments.isolation.into())?;
+    Consumer::new(client, group, settings)?.run(reader)
 }
 
-fn form(arguments: &Arguments) -> Result<OutputFormat, String> {
-    if arguments.json {
-        return Ok(OutputFormat::Json);
-    }
-    if let Some(format) = &arguments.format {
-        return Ok(OutputFormat::Text(format.clone()));
-    }
-    let delimiter = arguments.key_delimiter.as_deref().map(unescape).transpose()?;
-    Ok(OutputFormat::Text(Template::lines(delimiter)))
+fn given_bounds(arguments: &Arguments) -> Vec<Bound> {
+    let mut given = arguments.offsets.clone();
+    given.extend(arguments.from_beginning.then_some(Bound::Start(Start::Beginning)));
+    given.extend(arguments.since.map(|time| Bound::Start(Start::Since(time))));
+    given.extend(arguments.until.map(Bound::Until));
+    given
 }
 
-fn selected(arguments: &Arguments, all: Vec<i32>) -> Result<Vec<i32>, Failure> {
-    if let Some(missing) = arguments.partitions.iter().find(|partition| !all.contains(partition)) {
-        let text = format!("topic {} has no partition {missing}", arguments.topic);
-        return Err(Failure::failed(text)
-            .hint(format!("list its partitions with `millstream topic describe {}`", arguments.topic)));
-    }
-    if arguments.partitions.is_empty() {
-        return Ok(all);
-    }
-    let mut selected = arguments.partitions.clone();
-    selected.sort_unstable();
-    selected.dedup();
-    Ok(selected)
+fn output_format(arguments: &Arguments) -> Result<OutputFormat, String> {
+    let template = match &arguments.format {
+        _ if arguments.json => return Ok(OutputFormat::Json),
+        Some(format) => format.clone(),
+        None if !arguments.properties.is_empty() => Template::of_properties(&arguments.properties)?,
+        None => Template::lines(arguments.key_delimiter.as_deref().map(unescape).transpose()?),
+    };
+    Ok(OutputFormat::Text { template, shows_null: arguments.null })
 }
 
-fn print(
-    output: &mut Output<'_>,
-    form: &OutputFormat,
-    topic: &str,
-    shows_null: bool,
-    consumed: &Consumed<'_>,
-) -> Result<(), Failure> {
-    match form {
-        OutputFormat::Text(template) => {
-            let mut line = Vec::new();
-            template.render(topic, consumed, shows_null, &mut line);
-            output.bytes(&line)
-        }
-        OutputFormat::Json => output.json(&Envelope {
-            topic,
-            partition: consumed.partition,
-            offset: consumed.offset,
-            tstype: if consumed.is_log_append_time { "logappend" } else { "create" },
-            ts: consumed.timestamp,
-            broker: consumed.leader,
-            headers: Headers(consumed.record.headers().map(|header| (header.key, header.value)).collect()),
-            key: Text(consumed.record.key),
-            payload: Text(consumed.record.value),
-        }),
-    }
+fn time(text: &str) -> Result<i64, String> {
+    parse_time(text, now_ms())
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    parse_duration(text, Duration::from_millis(1))
 }

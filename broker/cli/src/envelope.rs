@@ -69,6 +69,8 @@ const BASE64: &str = "base64";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerRecord {
     pub(crate) partition: Option<i32>,
+    /// Whether the record was consumed from a topic, whose partition `partition` is.
+    pub(crate) is_copy: bool,
     pub(crate) timestamp: Option<i64>,
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) payload: Option<Vec<u8>>,
@@ -76,7 +78,7 @@ pub(crate) struct ProducerRecord {
 }
 
 /// The JSON accepted by `produce --json`. Fields such as topic and offset describe where the record came
-/// from, and are ignored.
+/// from, and are not sent.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct JsonRecord {
@@ -92,8 +94,8 @@ struct JsonRecord {
     headers: Vec<Value>,
     #[serde(default, rename = "topic")]
     _topic: Value,
-    #[serde(default, rename = "offset")]
-    _offset: Value,
+    #[serde(default)]
+    offset: Value,
     #[serde(default, rename = "tstype")]
     _tstype: Value,
     #[serde(default, rename = "broker")]
@@ -120,6 +122,7 @@ impl ProducerRecord {
         });
         Ok(Self {
             partition: parsed.partition,
+            is_copy: !parsed.offset.is_null(),
             timestamp: parsed.ts.filter(|timestamp| *timestamp >= 0),
             key: bytes(&parsed.key, "key")?,
             payload: bytes(&parsed.payload, "payload")?,
@@ -193,6 +196,7 @@ mod tests {
             record,
             ProducerRecord {
                 partition: Some(3),
+                is_copy: true,
                 timestamp: Some(1_700_000_000_000),
                 key: Some("schlüssel".as_bytes().to_vec()),
                 payload: Some(binary.to_vec()),

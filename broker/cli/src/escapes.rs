@@ -1,5 +1,4 @@
-//! Backslash escapes in command line arguments: `
-//! `, `\t`, `\x1f`.
+//! Backslash escapes in command line arguments: `\n`, `\t`, `\x1f`.
 
 /// Replaces the escapes in `text` with the bytes they stand for.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {

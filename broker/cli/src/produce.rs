@@ -2,71 +2,95 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
+use std::time::Duration;
 
+use cluster::units::parse_bytes;
 use protocol::records::compression::Codec;
 
-use self::input::Input;
+use self::input::{Input, Next};
 use self::line_format::LineFormat;
+use self::receipt::Position;
 use self::sender::{Sender, Settings};
 use crate::brokers::Brokers;
 use crate::escapes::unescape;
 use crate::failure::Failure;
+use crate::interrupt::CHECK_INTERVAL;
 use crate::progress::{Progress, Unit};
+use crate::properties::Properties;
 
 mod input;
 mod line_format;
+mod partitioner;
+mod receipt;
 mod sender;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Each line is one record. Without --partition, records with equal keys go to the same partition, \
-         chosen as by Kafka's default partitioner. The command exits once the broker has acknowledged \
-         all records.\n\nExamples:\n  echo hello | millstream produce greetings\n  millstream produce \
-         users -K : <<< 'alice:{\"age\": 30}'\n  echo 'alice:' | millstream produce users -K : \
-         -Z                  # a tombstone\n  millstream produce logs --file access.log -z zstd -H \
-         source=web\n  millstream consume orders -e -J | millstream produce copy --json  # with keys, \
-         headers and timestamps"
+    after_help = "Each line is one record. Without --partition, records with equal keys go to the same \
+         partition, chosen as by Kafka's default partitioner, and records without a key go to each partition \
+         in turn. The command exits once the broker has acknowledged all records. If it stops earlier, it \
+         reports how many were acknowledged and at which line to resume.\n\nExamples:\n  \
+         echo hello | millstream produce greetings\n  \
+         millstream produce users -K : <<< 'alice:{\"age\": 30}'\n  \
+         echo 'alice:' | millstream produce users -K : -Z   # a tombstone\n  \
+         millstream produce logs --file access.log -z zstd -H source=web\n  \
+         millstream consume orders -e -J | millstream produce copy --json --ignore-partitions"
 )]
 pub struct Arguments {
     /// The topic to produce to; created if the broker has auto.create.topics.enable
-    topic: String,
+    #[arg(required_unless_present = "flagged_topic")]
+    topic: Option<String>,
+    /// The topic, as in Kafka's tools
+    #[arg(short = 't', long = "topic", value_name = "TOPIC", conflicts_with = "topic")]
+    flagged_topic: Option<String>,
     #[command(flatten)]
     brokers: Brokers,
-    /// Read from a file instead of standard input; may be repeated
+    /// Read from a file instead of standard input, which is -; may be repeated
     #[arg(long = "file", value_name = "FILE")]
     files: Vec<PathBuf>,
+    /// Skip the lines of the first input before this one, to resume after a failure
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    from_line: u64,
     /// Split each line into key and payload at the first occurrence of this delimiter; escapes such as \t and
     /// \x1f are supported
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = bytes, conflicts_with = "json")]
     key_delimiter: Option<Bytes>,
+    /// parse.key=true and key.separator=TEXT, as for kafka-console-producer.sh
+    #[arg(long = "property", alias = "reader-property", value_name = "NAME=VALUE")]
+    #[arg(conflicts_with_all = ["json", "key_delimiter"])]
+    properties: Vec<String>,
     /// The key for records that have none
     #[arg(short, long, value_name = "TEXT")]
     key: Option<String>,
-    /// Add a header to every record; may be repeated
+    /// Add a header to every record, as NAME=VALUE or NAME:VALUE; may be repeated
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<Header>,
     /// Send all records to this partition
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
+    /// Ignore the partitions in JSON input, and choose them by key or in turn
+    #[arg(long, alias = "ignore-partition", requires = "json")]
+    ignore_partitions: bool,
     /// Compression codec: none, gzip, snappy, lz4 or zstd
-    #[arg(short = 'z', long, value_name = "CODEC", default_value = "none", value_parser = codec)]
+    #[arg(short = 'z', long, alias = "compression-codec", value_name = "CODEC", default_value = "none", value_parser = codec)]
     compression: Codec,
     /// Acknowledgement to wait for: all (all in-sync replicas), 1 (the leader) or 0 (none)
-    #[arg(long, default_value = "all", value_parser = acks, allow_hyphen_values = true)]
+    #[arg(long, alias = "request-required-acks", default_value = "all")]
+    #[arg(value_parser = acks, allow_hyphen_values = true)]
     acks: i16,
     /// Parse lines as JSON in the format of `consume -J` (key, payload, headers, partition, ts); empty lines
     /// are skipped
-    #[arg(long)]
+    #[arg(short = 'J', long)]
     json: bool,
     /// Send empty payloads and keys as null
-    #[arg(short = 'Z', long)]
+    #[arg(short = 'Z', long, alias = "tombstone")]
     null: bool,
     /// Disable idempotence; a retry may then write a record twice
     #[arg(long)]
     no_idempotence: bool,
-    /// The batch size per partition
-    #[arg(long, value_name = "BYTES", default_value_t = 256 << 10)]
-    batch_bytes: usize,
+    /// The batch size per partition, such as 64KiB or 1MB
+    #[arg(long, alias = "batch-size", value_name = "SIZE", default_value = "256KiB", value_parser = parse_bytes)]
+    batch_bytes: u64,
     /// Print the partition and offsets of each batch
     #[arg(short, long)]
     verbose: bool,
@@ -81,50 +105,116 @@ struct Header(Vec<u8>, Option<Vec<u8>>);
 const ACKS_ALL: i16 = -1;
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let line_format = LineFormat {
-        is_json: arguments.json,
-        key_delimiter: arguments.key_delimiter.as_ref().map(|Bytes(bytes)| bytes.clone()),
-        key: arguments.key.as_ref().map(|key| key.clone().into_bytes()),
-        headers: arguments.headers.iter().map(|Header(name, value)| (name.clone(), value.clone())).collect(),
-        partition: arguments.partition,
-        is_empty_null: arguments.null,
-    };
-    let client = arguments.brokers.connect()?;
+    let topic = arguments.topic.as_ref().or(arguments.flagged_topic.as_ref()).expect("clap requires a topic");
+    let format = line_format(arguments).map_err(Failure::usage)?;
+    // Order: opening the sender may create the topic, which a missing file must not do.
+    let mut inputs = Input::all(&arguments.files)?;
     let settings = Settings {
         codec: arguments.compression,
         acks: arguments.acks,
         is_idempotent: arguments.acks == ACKS_ALL && !arguments.no_idempotence,
-        batch_bytes: arguments.batch_bytes,
+        batch_bytes: arguments.batch_bytes.try_into().unwrap_or(usize::MAX),
         is_verbose: arguments.verbose,
     };
-    let mut sender = Sender::open(client, &arguments.topic, settings)?;
-    let inputs = Input::all(&arguments.files)?;
-    let is_quiet = arguments.verbose || arguments.files.is_empty();
+    let mut sender = Sender::open(arguments.brokers.connect()?, topic, settings)?;
+    let is_quiet = arguments.verbose || inputs.iter().any(|input| input.bytes() == 0);
     let mut progress = if is_quiet { Progress::hidden() } else { Progress::new(Unit::Bytes) };
     progress.set_total(inputs.iter().map(Input::bytes).sum());
-    for mut input in inputs {
-        while let Some(line) = input.next_line()? {
-            progress.advance(line.len() as u64 + 1);
-            if arguments.json && line.trim_ascii().is_empty() {
-                continue;
-            }
-            let record = line_format
-                .record(line)
-                .map_err(|why| Failure::failed(format!("{}: {why}", input.location())))?;
-            sender.push(&record)?;
-            if input.would_block() {
-                sender.flush()?;
-            }
-        }
-    }
-    sender.flush()?;
+    let mut next = Position { input: 0, line: 1 };
+    let read = inputs.iter_mut().enumerate().try_for_each(|(index, input)| {
+        next = Position { input: index, line: if index == 0 { arguments.from_line } else { 1 } };
+        send_lines(input, &format, &mut sender, &mut next, &mut progress)
+    });
+    // The lines before a bad one are sent too. If that fails, its failure comes first in the input.
+    let result = sender.flush().and(read);
     progress.finish();
+    let receipt = sender.receipt(next);
+    if let Err(mut failure) = result {
+        if let Failure::Error { text, .. } = &mut failure {
+            let names: Vec<&str> = inputs.iter().map(Input::name).collect();
+            *text = format!("{text}\n  {}", receipt.describe(&names, arguments.acks != 0));
+        }
+        return Err(failure);
+    }
     if arguments.verbose || io::stderr().is_terminal() {
-        let (records, s) = (sender.sent(), if sender.sent() == 1 { "" } else { "s" });
+        let (records, s) = (receipt.acknowledged, if receipt.acknowledged == 1 { "" } else { "s" });
         // Informational only, so a write error is ignored. The exit code reports success.
-        let _ = writeln!(io::stderr(), "{records} record{s} to {}", arguments.topic);
+        let _ = writeln!(io::stderr(), "{records} record{s} to {topic}");
     }
     Ok(())
+}
+
+fn line_format(arguments: &Arguments) -> Result<LineFormat, String> {
+    let mut properties = Properties::parse(&arguments.properties)?;
+    let separator = properties.bytes("key.separator", "\t")?;
+    let separator = properties.flag("parse.key", false)?.then_some(separator);
+    properties.finish()?;
+    if separator.as_ref().is_some_and(Vec::is_empty) {
+        return Err("key.separator must not be empty".to_owned());
+    }
+    for Header(name, _) in arguments.headers.iter().filter(|Header(name, _)| name.contains(&b':')) {
+        let name = String::from_utf8_lossy(name);
+        let _ =
+            writeln!(io::stderr(), "millstream: -H splits at the first `=`, so a header is named `{name}`");
+    }
+    Ok(LineFormat {
+        is_json: arguments.json,
+        key_delimiter: arguments.key_delimiter.as_ref().map(|Bytes(bytes)| bytes.clone()).or(separator),
+        key: arguments.key.as_ref().map(|key| key.clone().into_bytes()),
+        headers: arguments.headers.iter().map(|Header(name, value)| (name.clone(), value.clone())).collect(),
+        partition: arguments.partition,
+        ignores_partitions: arguments.ignore_partitions,
+        is_empty_null: arguments.null,
+    })
+}
+
+/// Pushes the lines of an input from `next` on, and leaves `next` at the first line that was not pushed.
+fn send_lines(
+    input: &mut Input,
+    format: &LineFormat,
+    sender: &mut Sender,
+    next: &mut Position,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let (mut to_skip, mut wait) = (next.line - 1, Duration::ZERO);
+    loop {
+        let read = input.next_line(wait)?;
+        // Order: Ctrl-C also ends the writer of a pipe, whose last line may then be incomplete.
+        sender.interrupt().check()?;
+        let line = match read {
+            Next::Line(line) => line,
+            Next::Pending => {
+                sender.flush()?;
+                wait = CHECK_INTERVAL;
+                continue;
+            }
+            Next::End if to_skip > 0 => {
+                let lines = next.line - 1 - to_skip;
+                return Err(Failure::failed(format!("{} has only {lines} lines", input.name())));
+            }
+            Next::End => return Ok(()),
+        };
+        wait = Duration::ZERO;
+        progress.advance(line.len() as u64 + 1);
+        if to_skip > 0 {
+            to_skip -= 1;
+            continue;
+        }
+        if !(format.is_json && line.trim_ascii().is_empty()) {
+            let record = format.record(line);
+            let failure = |why: String| Failure::failed(format!("{}: {why}", input.location()));
+            let record = record.map_err(failure)?;
+            let partition = sender.partition_of(&record).map_err(|why| match format.partition {
+                Some(_) => Failure::failed(why),
+                None => failure(why).hint(
+                    "choose partitions by key with --ignore-partitions, or create the topic with as many \
+                     partitions as the source",
+                ),
+            })?;
+            sender.push(&record, partition, *next)?;
+        }
+        next.line += 1;
+    }
 }
 
 fn bytes(text: &str) -> Result<Bytes, String> {
@@ -134,9 +224,10 @@ fn bytes(text: &str) -> Result<Bytes, String> {
     }
 }
 
-/// Parses `NAME=VALUE`. Without `=`, the value is null.
+/// Parses `NAME=VALUE`, or else rpk's `NAME:VALUE`. A name alone has a null value.
 fn header(text: &str) -> Result<Header, String> {
-    let (name, value) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
+    let split = text.split_once('=').or_else(|| text.split_once(':'));
+    let (name, value) = split.map_or((text, None), |(name, value)| (name, Some(value)));
     if name.is_empty() {
         return Err("expected NAME=VALUE".to_owned());
     }
@@ -166,6 +257,8 @@ mod tests {
         assert_eq!(header("a=b=c"), Ok(Header(b"a".to_vec(), some("b=c"))));
         assert_eq!(header("a="), Ok(Header(b"a".to_vec(), some(""))));
         assert_eq!(header("a"), Ok(Header(b"a".to_vec(), None)));
+        assert_eq!(header("a:b:c"), Ok(Header(b"a".to_vec(), some("b:c"))));
+        assert_eq!(header("a:b=c"), Ok(Header(b"a:b".to_vec(), some("c"))));
         assert!(header("=b").is_err());
     }
 

@@ -1,15 +1,21 @@
-//! Reads partitions from their leaders in rounds. Each round sends one Fetch request to every leader and then
-//! processes the responses.
+//! Reads partitions from their leaders in rounds. Each round sends one Fetch request to every leader, and the
+//! caller then reads the records of the responses.
+#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use std::{mem, thread};
 
-use client::admin::{Backoff, Client, EARLIEST, IfMissing, Isolation, LATEST, Topic};
+use client::admin::groups::CommittedOffsets;
+use client::admin::{Backoff, Client, EARLIEST, Isolation, LATEST, Topic};
 use client::error::ClientError;
+use client::group::Assignment;
 use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::aborted::AbortedFilter;
 use protocol::records::batch::BatchView;
@@ -17,9 +23,11 @@ use protocol::records::compression::Decompressor;
 use protocol::records::legacy::entries;
 use protocol::records::record::Record;
 
+use super::subscription::Subscription;
 use crate::DECOMPRESSED_BYTES_MAX;
 use crate::bounds::{Bounds, Range};
 use crate::failure::Failure;
+use crate::interrupt::CHECK_INTERVAL;
 
 /// A record and where it came from.
 pub(super) struct Consumed<'a> {
@@ -34,14 +42,35 @@ pub(super) struct Consumed<'a> {
 /// A callback that processes a record and returns whether to continue.
 pub(super) type RecordHandler<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
 
+/// One partition of a Fetch response.
+pub(super) struct Fetched {
+    pub(super) topic: Rc<str>,
+    leader: i32,
+    range: Range,
+    response: PartitionData,
+}
+
 pub(super) struct Reader {
-    client: Client,
-    topic: Topic,
+    subscription: Subscription,
+    bounds: Bounds,
     isolation: Isolation,
-    ranges: BTreeMap<i32, Range>,
+    sources: BTreeMap<Rc<str>, Source>,
+    /// Whether a group decides which partitions are read.
+    is_assigned: bool,
+    /// `None` if the metadata is suspected to be stale.
+    refreshed_at: Option<Instant>,
     decompressor: Decompressor,
-    /// The retry backoff, reset after each successful round.
-    backoff: Backoff,
+    /// Present from the first of consecutive failed rounds.
+    backoff: Option<Backoff>,
+}
+
+/// A topic that is being read.
+struct Source {
+    topic: Topic,
+    /// The ranges of the partitions that existed when the command started.
+    initial: BTreeMap<i32, Range>,
+    /// What is left of the partitions to read.
+    ranges: BTreeMap<i32, Range>,
 }
 
 const WAIT_MS: i32 = 500;
@@ -54,240 +83,313 @@ const NO_SESSION_EPOCH: i32 = -1;
 
 impl Reader {
     pub(super) fn open(
-        mut client: Client,
-        topic: Topic,
-        partitions: &[i32],
-        bounds: &Bounds,
+        client: &mut Client,
+        subscription: Subscription,
+        bounds: Bounds,
         isolation: Isolation,
     ) -> Result<Self, Failure> {
-        let name = topic.name.clone();
-        let (topic, ranges) = client.retry(|client| {
-            let topic = client.topic(&name, IfMissing::Fail)?;
-            let ranges = bounds.resolve(client, &topic, partitions, isolation)?;
-            Ok((topic, ranges))
+        let sources: BTreeMap<Rc<str>, Source> = client.retry(|client| {
+            let mut sources = BTreeMap::new();
+            for topic in subscription.topics(client)? {
+                let partitions: Vec<i32> = topic.partitions.iter().map(|it| it.index).collect();
+                let initial = bounds.resolve(client, &topic, &partitions, isolation)?;
+                sources
+                    .insert(topic.name.as_str().into(), Source { topic, ranges: initial.clone(), initial });
+            }
+            Ok(sources)
         })?;
-        for (index, range) in &ranges {
-            if let Some(requested) = bounds.exact().filter(|requested| *requested != range.next) {
-                let why = if requested < range.next { "has been deleted" } else { "is beyond the end" };
-                print_notice(&format!(
-                    "{name} [{index}]: offset {requested} {why}; starting at {}",
-                    range.next
-                ));
+        if sources.is_empty() && bounds.has_stop() {
+            return Err(Failure::failed(subscription.describe_no_match())
+                .hint("list the topics with `millstream topic list`; `.*` matches the rest of a name"));
+        } else if sources.is_empty() {
+            print_notice(&format!("{}; waiting for one", subscription.describe_no_match()));
+        }
+        for (name, source) in &sources {
+            subscription.check_partitions(&source.topic)?;
+            for (index, Range { next, .. }) in &source.ranges {
+                if let Some(requested) = bounds.exact().filter(|requested| requested != next) {
+                    let why = if requested < *next { "has been deleted" } else { "is beyond the end" };
+                    print_notice(&format!("{name} [{index}]: offset {requested} {why}; starting at {next}"));
+                }
             }
         }
-        let backoff = Backoff::new(client.timeout());
-        Ok(Self { client, topic, isolation, ranges, decompressor: Decompressor::new(), backoff })
+        let (refreshed_at, decompressor) = (Some(Instant::now()), Decompressor::new());
+        let (is_assigned, backoff) = (false, None);
+        Ok(Self {
+            subscription,
+            bounds,
+            isolation,
+            sources,
+            is_assigned,
+            refreshed_at,
+            decompressor,
+            backoff,
+        })
     }
 
-    /// Whether any partition has records left to read, now or in the future.
+    pub(super) fn topic_names(&self) -> Vec<String> {
+        self.sources.keys().map(|name| name.to_string()).collect()
+    }
+
+    /// Whether there are records left to read, now or in the future.
     pub(super) fn has_more(&self) -> bool {
-        self.ranges.values().any(is_wanted)
+        !self.bounds.has_stop() || self.ranges().any(Range::is_wanted)
     }
 
     /// Returns the number of offsets before the stop position, or `None` if there is no stop position.
     pub(super) fn offsets_left(&self) -> Option<u64> {
-        let left = |range: &Range| Some(u64::try_from(range.stop? - range.next).unwrap_or(0));
-        self.ranges.values().map(left).sum()
+        let left = |range: &Range| u64::try_from(range.stop? - range.next).ok();
+        self.bounds.has_stop().then(|| self.ranges().filter_map(left).sum())
     }
 
-    /// Fetches once from every leader, waiting up to half a second for new records.
-    pub(super) fn poll(&mut self, handler: &mut RecordHandler<'_>) -> Result<(), Failure> {
-        match self.try_poll(handler)? {
-            Ok(()) => {
-                self.backoff = Backoff::new(self.client.timeout());
-                Ok(())
+    /// Reads only these partitions from now on. Returns the offsets at which they start.
+    pub(super) fn assign(&mut self, assignment: &Assignment) -> CommittedOffsets {
+        self.is_assigned = true;
+        let mut offsets = CommittedOffsets::new();
+        for (name, source) in &mut self.sources {
+            source.ranges.clear();
+            for (&index, committed) in assignment.get(&**name).into_iter().flatten() {
+                let range = source.initial.get(&index).copied().unwrap_or(self.bounds.of_new_partition());
+                let next = committed.unwrap_or(range.next);
+                source.ranges.insert(index, Range { next, ..range });
+                offsets.entry(name.to_string()).or_default().insert(index, next);
             }
-            Err(error) if error.is_retriable() && self.backoff.wait() => {
-                match self.client.topic(&self.topic.name, IfMissing::Fail) {
-                    Ok(topic) => self.topic = topic,
-                    Err(error) if error.is_retriable() => {}
-                    Err(error) => return Err(error.into()),
-                }
-                Ok(())
-            }
-            Err(error) => Err(error.into()),
         }
+        offsets
     }
 
-    /// The outer error is fatal. The inner error may be retriable.
-    fn try_poll(&mut self, handler: &mut RecordHandler<'_>) -> Result<Result<(), ClientError>, Failure> {
-        let mut failed = Ok(());
-        let mut in_flight = Vec::new();
-        for (leader, partitions) in self.by_leader(&mut failed) {
-            let request = self.request(&partitions);
-            match self.client.send(leader, &request, self.topic.version_max(FETCH_IDS_FROM)) {
-                Ok(pending) => in_flight.push((leader, pending)),
-                Err(error) => failed = Err(error),
-            }
+    /// Looks for new leaders, partitions and topics, if the metadata is older than `age_max` or stale.
+    pub(super) fn refresh_after(
+        &mut self,
+        client: &mut Client,
+        age_max: Duration,
+    ) -> Result<(), ClientError> {
+        if self.refreshed_at.is_some_and(|at| at.elapsed() < age_max) {
+            return Ok(());
         }
-        for (leader, pending) in in_flight {
-            let response: FetchResponse = match self.client.receive(leader, &pending) {
-                Ok(response) => response,
-                Err(error) => {
-                    failed = Err(error);
-                    continue;
-                }
+        let topics = client.retry(|client| self.subscription.topics(client))?;
+        self.refreshed_at = Some(Instant::now());
+        let (mut known, whole) = (mem::take(&mut self.sources), self.bounds.of_new_partition());
+        for topic in topics {
+            let (initial, mut ranges) = match known.remove(topic.name.as_str()) {
+                Some(old) if old.topic.id == topic.id => (old.initial, old.ranges),
+                // The topic was deleted and created again.
+                Some(old) => (BTreeMap::new(), old.ranges.into_keys().map(|index| (index, whole)).collect()),
+                None => (BTreeMap::new(), BTreeMap::new()),
             };
-            let what = || format!("cannot consume from node {leader}");
-            failed = failed.and(ClientError::check(response.error_code, None, what));
-            for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-                match self.process_partition(leader, &partition, handler)? {
-                    Ok(ControlFlow::Continue(())) => {}
-                    Ok(ControlFlow::Break(())) => return Ok(Ok(())),
-                    Err(error) => failed = Err(error),
+            if !self.is_assigned {
+                for partition in &topic.partitions {
+                    ranges.entry(partition.index).or_insert(whole);
                 }
             }
+            self.sources.insert(topic.name.as_str().into(), Source { topic, initial, ranges });
         }
-        Ok(failed)
+        Ok(())
     }
 
-    fn by_leader(&self, failed: &mut Result<(), ClientError>) -> BTreeMap<i32, Vec<FetchPartition>> {
-        let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
-        for (index, range) in self.ranges.iter().filter(|(_, range)| is_wanted(range)) {
-            match self.topic.leader(*index) {
-                Ok(leader) => by_leader.entry(leader).or_default().push(FetchPartition {
-                    partition: *index,
-                    fetch_offset: range.next,
-                    partition_max_bytes: PARTITION_BYTES_MAX,
-                    ..Default::default()
-                }),
-                Err(error) => *failed = Err(error),
+    /// Fetches once from every leader, waiting up to half a second for new records. Retriable errors are
+    /// returned only after they have lasted for the client's timeout.
+    pub(super) fn fetch(&mut self, client: &mut Client) -> Result<Vec<Fetched>, ClientError> {
+        let (mut fetched, mut errors, mut in_flight) = (Vec::new(), Vec::new(), Vec::new());
+        let versions = self.sources.values().map(|source| source.topic.version_max(FETCH_IDS_FROM));
+        let version_max = versions.min().unwrap_or(i16::MAX);
+        for (leader, topics) in self.by_leader(&mut errors) {
+            match client.send(leader, &self.request(topics), version_max) {
+                Ok(pending) => in_flight.push((leader, pending)),
+                Err(error) => errors.push(error),
+            }
+        }
+        if in_flight.is_empty() && !self.bounds.has_stop() {
+            thread::sleep(CHECK_INTERVAL);
+        }
+        let mut responses = Vec::new();
+        for (leader, pending) in in_flight {
+            match client.receive::<FetchResponse>(leader, &pending) {
+                Ok(response) => responses.push((leader, response)),
+                Err(error) => errors.push(error),
+            }
+        }
+        for (leader, response) in responses {
+            let what = || format!("cannot consume from node {leader}");
+            errors.extend(ClientError::check(response.error_code, None, what).err());
+            for topic in response.responses {
+                fetched.extend(self.accept(client, leader, topic, &mut errors));
+            }
+        }
+        let Some(error) = errors.into_iter().min_by_key(ClientError::is_retriable) else {
+            self.backoff = None;
+            return Ok(fetched);
+        };
+        self.refreshed_at = None;
+        let backoff = self.backoff.get_or_insert_with(|| Backoff::new(client.timeout()));
+        if error.is_retriable() && backoff.wait() { Ok(fetched) } else { Err(error) }
+    }
+
+    /// Passes the records to `handler`. Unless it stops early, returns the partition's next offset.
+    pub(super) fn read(
+        &mut self,
+        fetched: &Fetched,
+        handler: &mut RecordHandler<'_>,
+    ) -> Result<ControlFlow<(), i64>, Failure> {
+        let records = fetched.response.records.as_deref().unwrap_or_default();
+        let mut aborted =
+            AbortedFilter::new(fetched.response.aborted_transactions.as_deref().unwrap_or_default());
+        let mut range = fetched.range;
+        for entry in entries(records) {
+            let entry = entry.map_err(|error| fetched.corruption_error(range.next, &error))?;
+            let batch = entry.batch();
+            let is_hidden = match self.isolation {
+                Isolation::ReadCommitted => aborted.should_skip(&batch),
+                Isolation::ReadUncommitted => batch.is_control(),
+            };
+            // A response starts with the batch that contains the offset, so it may include earlier offsets.
+            if batch.last_offset() < range.next || !range.is_wanted() {
+                continue;
+            }
+            batch.verify_crc().map_err(|error| fetched.corruption_error(range.next, &error))?;
+            if !is_hidden && self.read_batch(fetched, range, &batch, handler)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+            range.next = batch.next_offset().min(range.stop.unwrap_or(i64::MAX));
+        }
+        if !records.is_empty() && range.next == fetched.range.next {
+            return Err(fetched.corruption_error(range.next, &"the broker returned no complete batch"));
+        }
+        if let Some(source) = self.sources.get_mut(&fetched.topic) {
+            source.ranges.insert(fetched.partition(), range);
+        }
+        Ok(ControlFlow::Continue(range.next))
+    }
+
+    fn ranges(&self) -> impl Iterator<Item = &Range> {
+        self.sources.values().flat_map(|source| source.ranges.values())
+    }
+
+    fn by_leader(&self, errors: &mut Vec<ClientError>) -> BTreeMap<i32, Vec<FetchTopic>> {
+        let mut by_leader: BTreeMap<i32, Vec<FetchTopic>> = BTreeMap::new();
+        for Source { topic, ranges, .. } in self.sources.values() {
+            let mut of_topic: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
+            for (index, range) in ranges.iter().filter(|(_, range)| range.is_wanted()) {
+                match topic.leader(*index) {
+                    Ok(leader) => of_topic.entry(leader).or_default().push(FetchPartition {
+                        partition: *index,
+                        fetch_offset: range.next,
+                        partition_max_bytes: PARTITION_BYTES_MAX,
+                        ..Default::default()
+                    }),
+                    Err(error) => errors.push(error),
+                }
+            }
+            for (leader, partitions) in of_topic {
+                let topic = FetchTopic { topic: topic.name.clone(), topic_id: topic.id, partitions };
+                by_leader.entry(leader).or_default().push(topic);
             }
         }
         by_leader
     }
 
-    fn request(&self, partitions: &[FetchPartition]) -> FetchRequest {
+    fn request(&self, topics: Vec<FetchTopic>) -> FetchRequest {
         FetchRequest {
             max_wait_ms: WAIT_MS,
             min_bytes: 1,
             max_bytes: FETCH_BYTES_MAX,
             isolation_level: self.isolation.level(),
             session_epoch: NO_SESSION_EPOCH,
-            topics: vec![FetchTopic {
-                topic: self.topic.name.clone(),
-                topic_id: self.topic.id,
-                partitions: partitions.to_vec(),
-            }],
+            topics,
             ..Default::default()
         }
     }
 
-    fn process_partition(
+    /// Returns the partitions of a topic's response that have no error.
+    fn accept(
         &mut self,
+        client: &mut Client,
         leader: i32,
-        response: &PartitionData,
-        handler: &mut RecordHandler<'_>,
-    ) -> Result<Result<ControlFlow<()>, ClientError>, Failure> {
-        let index = response.partition_index;
-        if ErrorCode(response.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE {
-            return Ok(self.reset_position(index).map(ControlFlow::Continue));
-        }
-        let what = || format!("cannot consume {} [{index}]", self.topic.name);
-        if let Err(error) = ClientError::check(response.error_code, None, what) {
-            return Ok(Err(error));
-        }
-        let Some(mut range) = self.ranges.get(&index).copied() else {
-            return Ok(Ok(ControlFlow::Continue(())));
+        response: FetchableTopicResponse,
+        errors: &mut Vec<ClientError>,
+    ) -> Vec<Fetched> {
+        let is_same = |topic: &Topic| match response.topic_id.is_zero() {
+            true => topic.name == response.topic,
+            false => topic.id == response.topic_id,
         };
-        let records = response.records.as_deref().unwrap_or_default();
-        let mut aborted = AbortedFilter::new(response.aborted_transactions.as_deref().unwrap_or_default());
-        let before = range.next;
-        for entry in entries(records) {
-            let entry = entry.map_err(|error| self.corruption_error_at(index, range.next, &error))?;
-            let batch = entry.batch();
-            let flow = self.process_batch(leader, index, &mut range, &batch, &mut aborted, handler)?;
-            if flow.is_break() {
-                return Ok(Ok(flow));
+        let mut fetched = Vec::new();
+        let Some((name, source)) = self.sources.iter_mut().find(|(_, source)| is_same(&source.topic)) else {
+            return fetched;
+        };
+        for response in response.partitions {
+            let index = response.partition_index;
+            let Some(range) = source.ranges.get_mut(&index) else { continue };
+            let what = || format!("cannot consume {name} [{index}]");
+            match ErrorCode(response.error_code) {
+                ErrorCode::NONE => {
+                    fetched.push(Fetched { topic: name.clone(), leader, range: *range, response })
+                }
+                ErrorCode::OFFSET_OUT_OF_RANGE => {
+                    errors.extend(reset(client, &source.topic, index, range).err())
+                }
+                code => errors.push(ClientError::Rejected { what: what(), code, message: None }),
             }
         }
-        self.ranges.insert(index, range);
-        if !records.is_empty() && range.next == before {
-            return Err(self.corruption_error_at(index, before, &"the broker returned no complete batch"));
-        }
-        Ok(Ok(ControlFlow::Continue(())))
+        fetched
     }
 
-    fn process_batch(
+    fn read_batch(
         &mut self,
-        leader: i32,
-        partition: i32,
-        range: &mut Range,
+        fetched: &Fetched,
+        range: Range,
         batch: &BatchView<'_>,
-        aborted: &mut AbortedFilter,
         handler: &mut RecordHandler<'_>,
     ) -> Result<ControlFlow<()>, Failure> {
-        let is_hidden = match self.isolation {
-            Isolation::ReadCommitted => aborted.should_skip(batch),
-            Isolation::ReadUncommitted => batch.is_control(),
-        };
-        // A fetch response starts with the batch that contains the offset, so it may include earlier offsets.
-        if batch.last_offset() < range.next {
-            return Ok(ControlFlow::Continue(()));
-        }
-        let (name, from) = (&self.topic.name, range.next);
-        batch.verify_crc().map_err(|error| corruption_error(name, partition, from, &error))?;
-        if !is_hidden {
-            let records = batch.records(&mut self.decompressor, DECOMPRESSED_BYTES_MAX);
-            for record in records.map_err(|error| corruption_error(name, partition, from, &error))? {
-                let record = record.map_err(|error| corruption_error(name, partition, from, &error))?;
-                let offset = batch.offset_of(&record);
-                if offset < range.next || range.stop.is_some_and(|stop| offset >= stop) {
-                    continue;
-                }
-                let flow = handler(&Consumed {
-                    partition,
-                    leader,
-                    offset,
-                    timestamp: batch.timestamp_of(&record),
-                    is_log_append_time: batch.has_log_append_time(),
-                    record: &record,
-                })?;
-                if flow.is_break() {
-                    return Ok(flow);
-                }
+        let records = batch.records(&mut self.decompressor, DECOMPRESSED_BYTES_MAX);
+        for record in records.map_err(|error| fetched.corruption_error(range.next, &error))? {
+            let record = record.map_err(|error| fetched.corruption_error(range.next, &error))?;
+            let offset = batch.offset_of(&record);
+            if offset < range.next || range.stop.is_some_and(|stop| offset >= stop) {
+                continue;
+            }
+            let flow = handler(&Consumed {
+                partition: fetched.partition(),
+                leader: fetched.leader,
+                offset,
+                timestamp: batch.timestamp_of(&record),
+                is_log_append_time: batch.has_log_append_time(),
+                record: &record,
+            })?;
+            if flow.is_break() {
+                return Ok(flow);
             }
         }
-        range.next = batch.next_offset();
         Ok(ControlFlow::Continue(()))
     }
+}
 
-    /// Resets an out-of-range position. Retention has deleted the offset, or a new leader never had it.
-    fn reset_position(&mut self, index: i32) -> Result<(), ClientError> {
-        let end = |client: &mut Client, topic: &Topic, end| {
-            let mut found = client.offsets(topic, &[(index, end)], Isolation::ReadUncommitted);
-            found.remove(&index).expect("the result has an entry for every requested partition")
-        };
-        let earliest = end(&mut self.client, &self.topic, EARLIEST)?;
-        let latest = end(&mut self.client, &self.topic, LATEST)?;
-        let Some(range) = self.ranges.get_mut(&index) else { return Ok(()) };
-        let lost = range.next;
-        range.next = lost.clamp(earliest, latest.max(earliest));
-        let why = if lost < earliest { "was deleted meanwhile" } else { "is beyond the end" };
-        print_notice(&format!(
-            "{} [{index}]: offset {lost} {why}; continuing at {}",
-            self.topic.name, range.next
-        ));
-        Ok(())
+impl Fetched {
+    pub(super) fn partition(&self) -> i32 {
+        self.response.partition_index
     }
 
-    fn corruption_error_at(&self, partition: i32, offset: i64, why: &dyn std::fmt::Display) -> Failure {
-        corruption_error(&self.topic.name, partition, offset, why)
+    fn corruption_error(&self, offset: i64, why: &dyn std::fmt::Display) -> Failure {
+        Failure::failed(format!("{} [{}] from offset {offset}: {why}", self.topic, self.partition())).hint(
+            "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is \
+             corrupt too",
+        )
     }
 }
 
-fn is_wanted(range: &Range) -> bool {
-    range.stop.is_none_or(|stop| range.next < stop)
-}
-
-fn corruption_error(topic: &str, partition: i32, offset: i64, why: &dyn std::fmt::Display) -> Failure {
-    Failure::failed(format!("{topic} [{partition}] from offset {offset}: {why}")).hint(
-        "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is \
-         corrupt too",
-    )
+/// Resets an out-of-range position. Retention has deleted the offset, or a new leader never had it.
+fn reset(client: &mut Client, topic: &Topic, index: i32, range: &mut Range) -> Result<(), ClientError> {
+    let mut offset_at = |end| {
+        let mut found = client.offsets(topic, &[(index, end)], Isolation::ReadUncommitted);
+        found.remove(&index).expect("the result has an entry for every requested partition")
+    };
+    let (earliest, latest, lost) = (offset_at(EARLIEST)?, offset_at(LATEST)?, range.next);
+    range.next = lost.clamp(earliest, latest.max(earliest));
+    let why = if lost < earliest { "was deleted meanwhile" } else { "is beyond the end" };
+    print_notice(&format!("{} [{index}]: offset {lost} {why}; continuing at {}", topic.name, range.next));
+    Ok(())
 }
 
 /// Prints a notice to standard error, so that it does not mix with the records.
-fn print_notice(text: &str) {
+pub(super) fn print_notice(text: &str) {
     let _ = writeln!(io::stderr(), "millstream: {text}");
 }

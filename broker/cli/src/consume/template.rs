@@ -1,11 +1,14 @@
-//! kcat's format strings: `%p/%o %k = %s\n`.
+//! kcat's format strings: `%p/%o %k = %s\n`, and the properties of Kafka's console consumer.
 
 use super::reader::Consumed;
 use crate::escapes::escape;
+use crate::properties::Properties;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Template {
     parts: Vec<Part>,
+    /// What a null key or payload is printed as.
+    null: Vec<u8>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +18,11 @@ enum Part {
     Partition,
     Offset,
     Timestamp,
+    /// `CreateTime:` or `LogAppendTime:`.
+    TimestampType,
     Headers,
+    /// Headers in Kafka's format, with this separator.
+    ConsoleHeaders(Vec<u8>),
     Key,
     KeyLength,
     Payload,
@@ -26,7 +33,7 @@ enum Part {
 
 impl Template {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let mut template = Self { parts: Vec::new() };
+        let mut template = Self { parts: Vec::new(), null: Vec::new() };
         let mut rest = text.as_bytes();
         while let Some((first, after)) = rest.split_first() {
             rest = after;
@@ -53,7 +60,31 @@ impl Template {
     pub(crate) fn lines(key_delimiter: Option<Vec<u8>>) -> Self {
         let key = key_delimiter.map(|delimiter| [Part::Key, Part::Bytes(delimiter)]);
         let parts = key.into_iter().flatten().chain([Part::Payload, Part::Bytes(b"\n".to_vec())]);
-        Self { parts: parts.collect() }
+        Self { parts: parts.collect(), null: Vec::new() }
+    }
+
+    /// Returns the format that `kafka-console-consumer.sh` prints with these properties.
+    pub(crate) fn of_properties(given: &[String]) -> Result<Self, String> {
+        let mut properties = Properties::parse(given)?;
+        let label = |text: &str| Part::Bytes(text.as_bytes().to_vec());
+        let columns = [
+            ("print.timestamp", false, vec![Part::TimestampType, Part::Timestamp]),
+            ("print.partition", false, vec![label("Partition:"), Part::Partition]),
+            ("print.offset", false, vec![label("Offset:"), Part::Offset]),
+            ("print.headers", false, vec![Part::ConsoleHeaders(properties.bytes("headers.separator", ",")?)]),
+            ("print.key", false, vec![Part::Key]),
+            ("print.value", true, vec![Part::Payload]),
+        ];
+        let mut printed = Vec::new();
+        for (name, default, parts) in columns {
+            if properties.flag(name, default)? {
+                printed.push(parts);
+            }
+        }
+        let mut parts = printed.join(&Part::Bytes(properties.bytes("key.separator", "\t")?));
+        parts.push(Part::Bytes(properties.bytes("line.separator", "\n")?));
+        let null = properties.bytes("null.literal", "null")?;
+        properties.finish().map(|()| Self { parts, null })
     }
 
     fn byte(&mut self, byte: u8) {
@@ -88,7 +119,7 @@ impl Template {
     }
 
     pub(crate) fn render(&self, topic: &str, consumed: &Consumed<'_>, shows_null: bool, out: &mut Vec<u8>) {
-        let null: &[u8] = if shows_null { b"NULL" } else { b"" };
+        let null: &[u8] = if shows_null { b"NULL" } else { &self.null };
         let record = consumed.record;
         for part in &self.parts {
             match part {
@@ -97,7 +128,15 @@ impl Template {
                 Part::Partition => out.extend_from_slice(consumed.partition.to_string().as_bytes()),
                 Part::Offset => out.extend_from_slice(consumed.offset.to_string().as_bytes()),
                 Part::Timestamp => out.extend_from_slice(consumed.timestamp.to_string().as_bytes()),
-                Part::Headers => headers(consumed, out),
+                Part::TimestampType if consumed.is_log_append_time => {
+                    out.extend_from_slice(b"LogAppendTime:")
+                }
+                Part::TimestampType => out.extend_from_slice(b"CreateTime:"),
+                Part::Headers => headers(consumed, (b",", b'=', b"NULL"), out),
+                Part::ConsoleHeaders(_) if record.headers().len() == 0 => {
+                    out.extend_from_slice(b"NO_HEADERS")
+                }
+                Part::ConsoleHeaders(separator) => headers(consumed, (separator, b':', null), out),
                 Part::Key => out.extend_from_slice(record.key.unwrap_or(null)),
                 Part::KeyLength => out.extend_from_slice(length(record.key).to_string().as_bytes()),
                 Part::Payload => out.extend_from_slice(record.value.unwrap_or(null)),
@@ -112,14 +151,14 @@ fn length(bytes: Option<&[u8]>) -> i32 {
     bytes.map_or(-1, |bytes| bytes.len() as i32)
 }
 
-fn headers(consumed: &Consumed<'_>, out: &mut Vec<u8>) {
+fn headers(consumed: &Consumed<'_>, (separator, after_name, null): (&[u8], u8, &[u8]), out: &mut Vec<u8>) {
     for (count, header) in consumed.record.headers().enumerate() {
         if count > 0 {
-            out.push(b',');
+            out.extend_from_slice(separator);
         }
         out.extend_from_slice(header.key);
-        out.push(b'=');
-        out.extend_from_slice(header.value.unwrap_or(b"NULL"));
+        out.push(after_name);
+        out.extend_from_slice(header.value.unwrap_or(null));
     }
 }
 
@@ -184,6 +223,20 @@ mod tests {
             rendered(&Template::lines(Some(b": ".to_vec())), Some(b"k"), Some(b"v"), false),
             b"k: v\n"
         );
+    }
+
+    #[test]
+    fn properties_print_as_in_kafka() {
+        let template =
+            |given: &str| Template::of_properties(&given.split(' ').map(String::from).collect::<Vec<_>>());
+        let printed = |given| rendered(&template(given).unwrap(), None, Some(b"v"), false);
+        assert_eq!(printed("print.key=true key.separator=-"), b"null-v\n");
+        assert_eq!(
+            printed("print.offset=true print.headers=true print.timestamp=true print.partition=true"),
+            b"CreateTime:1000\tPartition:3\tOffset:7\ta:1,b:null\tv\n"
+        );
+        assert!(template("print.kye=true").unwrap_err().contains("print.kye is not supported"));
+        assert!(template("print.key=yes").unwrap_err().contains("true or false"));
     }
 
     #[test]

@@ -1,13 +1,17 @@
-//! Reads lines from standard input or files, and detects whether the next read would block.
+//! Reads lines from standard input or files, without blocking for longer than the caller allows.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read plain files")]
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
-use std::path::PathBuf;
+use std::io::{self, BufRead, BufReader, ErrorKind};
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::event::PollFlags;
 
 use crate::failure::Failure;
+use crate::interrupt::becomes_ready;
 
-/// About one batch, so that a file is sent in full batches.
 const READ_BYTES: usize = 256 << 10;
 /// No broker accepts a larger record, and such input is probably not text.
 const LINE_BYTES_MAX: usize = 256 << 20;
@@ -15,59 +19,100 @@ const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 pub(super) struct Input {
     name: String,
-    reader: BufReader<Box<dyn Read>>,
+    reader: BufReader<File>,
     line: Vec<u8>,
+    /// Whether `line` is complete and has been returned.
+    is_returned: bool,
+    /// Remembered because a terminal reports the end only once.
+    has_ended: bool,
     count: u64,
     /// The total size of the input, or 0 if it is unknown.
     bytes: u64,
 }
 
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Next<'a> {
+    /// A line without its LF or CRLF ending, which the last line may lack, and without a byte-order mark.
+    Line(&'a [u8]),
+    /// No complete line has arrived yet.
+    Pending,
+    End,
+}
+
 impl Input {
-    /// Opens all files before anything is sent. Uses standard input if there are none.
+    /// Opens all files before anything is sent. `-` is standard input, which is also the default.
     pub(super) fn all(files: &[PathBuf]) -> Result<Vec<Self>, Failure> {
         if files.is_empty() {
-            return Ok(vec![Self::of("standard input", Box::new(io::stdin()))]);
+            return Ok(vec![Self::open(Path::new("-"))?]);
         }
-        let open = |path: &PathBuf| {
-            let name = path.display().to_string();
-            let file =
-                File::open(path).map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
-            let bytes = file.metadata().map_or(0, |metadata| metadata.len());
-            Ok(Self { bytes, ..Self::of(&name, Box::new(file)) })
+        files.iter().map(|path| Self::open(path)).collect()
+    }
+
+    fn open(path: &Path) -> Result<Self, Failure> {
+        let (name, file) = match path == Path::new("-") {
+            true => ("standard input".to_owned(), io::stdin().as_fd().try_clone_to_owned().map(File::from)),
+            false => (path.display().to_string(), File::open(path)),
         };
-        files.iter().map(open).collect()
-    }
-
-    fn of(name: &str, reader: Box<dyn Read>) -> Self {
-        let reader = BufReader::with_capacity(READ_BYTES, reader);
-        Self { name: name.to_owned(), reader, line: Vec::new(), count: 0, bytes: 0 }
-    }
-
-    /// Returns the next line without its LF or CRLF ending, which the last line may lack. A byte-order mark
-    /// is stripped from the first line.
-    pub(super) fn next_line(&mut self) -> Result<Option<&[u8]>, Failure> {
-        self.line.clear();
-        let limit = LINE_BYTES_MAX as u64 + 1;
-        let read = (&mut self.reader).take(limit).read_until(b'\n', &mut self.line);
-        read.map_err(|error| Failure::failed(format!("cannot read {}: {error}", self.name)))?;
-        if self.line.is_empty() {
-            return Ok(None);
+        let failure = |error: io::Error| Failure::failed(format!("cannot read {name}: {error}"));
+        let file = file.map_err(failure)?;
+        let metadata = file.metadata().map_err(failure)?;
+        if metadata.is_dir() {
+            return Err(failure(ErrorKind::IsADirectory.into()));
         }
-        self.count += 1;
+        Ok(Self { bytes: metadata.len(), ..Self::of(&name, file) })
+    }
+
+    fn of(name: &str, file: File) -> Self {
+        let (name, reader) = (name.to_owned(), BufReader::with_capacity(READ_BYTES, file));
+        Self { name, reader, line: Vec::new(), is_returned: false, has_ended: false, count: 0, bytes: 0 }
+    }
+
+    /// Returns the next line, unless the input stalls for `wait`.
+    pub(super) fn next_line(&mut self, wait: Duration) -> Result<Next<'_>, Failure> {
+        if std::mem::take(&mut self.is_returned) {
+            self.line.clear();
+        }
+        while self.line.last() != Some(&b'\n') && !self.has_ended {
+            if !self.read(wait)? {
+                return Ok(Next::Pending);
+            }
+        }
+        if self.line.is_empty() {
+            return Ok(Next::End);
+        }
+        (self.count, self.is_returned) = (self.count + 1, true);
         if self.count == 1 {
             self.strip_bom()?;
         }
-        if self.line.last() == Some(&b'\n') {
-            self.line.pop();
+        if self.line.pop_if(|last| *last == b'\n').is_some() {
             // Kafka: the console producer also strips the carriage return.
             self.line.pop_if(|last| *last == b'\r');
-        } else if self.line.len() > LINE_BYTES_MAX {
+        }
+        Ok(Next::Line(&self.line))
+    }
+
+    /// Extends the line by what one read returns. Returns false if there is nothing to read within `wait`.
+    fn read(&mut self, wait: Duration) -> Result<bool, Failure> {
+        if self.reader.buffer().is_empty() && !becomes_ready(self.reader.get_ref(), PollFlags::IN, wait) {
+            return Ok(false);
+        }
+        let mut available = match self.reader.fill_buf() {
+            Ok(available) => available,
+            Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {
+                return Ok(false);
+            }
+            Err(error) => return Err(Failure::failed(format!("cannot read {}: {error}", self.name))),
+        };
+        let taken = available.read_until(b'\n', &mut self.line).expect("reading from memory does not fail");
+        self.reader.consume(taken);
+        self.has_ended = taken == 0;
+        if self.line.len() > LINE_BYTES_MAX {
+            let (name, number) = (&self.name, self.count + 1);
             return Err(Failure::failed(format!(
-                "{}: the line is longer than {LINE_BYTES_MAX} bytes",
-                self.location()
+                "{name}, line {number}: the line is longer than {LINE_BYTES_MAX} bytes"
             )));
         }
-        Ok(Some(&self.line))
+        Ok(true)
     }
 
     fn strip_bom(&mut self) -> Result<(), Failure> {
@@ -100,9 +145,8 @@ impl Input {
         self.bytes
     }
 
-    /// Whether reading the next line may block, in which case the pending records should be flushed first.
-    pub(super) fn would_block(&self) -> bool {
-        !self.reader.buffer().contains(&b'\n')
+    pub(super) fn name(&self) -> &str {
+        &self.name
     }
 
     /// Returns the input name and number of the line that was read last.
@@ -113,45 +157,54 @@ impl Input {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{PipeWriter, Write};
+    use std::os::fd::OwnedFd;
+
     use super::*;
+
+    fn piped(text: &[u8]) -> (Input, PipeWriter) {
+        let (reader, mut writer) = io::pipe().unwrap();
+        writer.write_all(text).unwrap();
+        (Input::of("test", OwnedFd::from(reader).into()), writer)
+    }
+
+    fn lines(text: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
+        let (mut input, _) = piped(text);
+        let mut lines = Vec::new();
+        while let Next::Line(line) = input.next_line(Duration::from_secs(20))? {
+            lines.push(line.to_vec());
+        }
+        assert_eq!(input.location(), format!("test, line {}", lines.len()));
+        Ok(lines)
+    }
 
     #[test]
     fn lines_lose_their_end_and_nothing_else() {
-        let mut input = Input::of("test", Box::new(&b"a\r\r\n\n b \nlast"[..]));
-        let mut lines = Vec::new();
-        while let Some(line) = input.next_line().unwrap() {
-            lines.push(line.to_vec());
-        }
-        assert_eq!(lines, [&b"a\r"[..], b"", b" b ", b"last"]);
-        assert_eq!(input.location(), "test, line 4");
+        assert_eq!(lines(b"a\r\r\n\n b \nlast").unwrap(), [&b"a\r"[..], b"", b" b ", b"last"]);
     }
 
     #[test]
     fn windows_text_is_read_as_it_looks() {
-        let mut input = Input::of("test", Box::new(&b"\xef\xbb\xbfa:1\r\n\xef\xbb\xbfb\r\n"[..]));
-        assert_eq!(input.next_line().unwrap(), Some(&b"a:1"[..]));
-        assert_eq!(input.next_line().unwrap(), Some(&b"\xef\xbb\xbfb"[..]));
-        assert_eq!(input.next_line().unwrap(), None);
-        let mut empty = Input::of("test", Box::new(&b"\xef\xbb\xbf\r\n"[..]));
-        assert_eq!(empty.next_line().unwrap(), Some(&b""[..]));
+        assert_eq!(lines(b"\xef\xbb\xbfa:1\r\n\xef\xbb\xbfb\r\n").unwrap(), [&b"a:1"[..], b"\xef\xbb\xbfb"]);
+        assert_eq!(lines(b"\xef\xbb\xbf\r\n").unwrap(), [b""]);
         for text in [
             &b"\xff\xfea\0\n\0"[..],
             b"\xfe\xff\0a\0\n",
             b"\xff\xfe\x14\x04\x10\x04\n\0\x14\x04",
             b"\xfe\xff\x04\x14\x04\x10\0\n\x04\x14",
         ] {
-            assert!(Input::of("test", Box::new(text)).next_line().is_err());
+            assert!(lines(text).is_err());
         }
-        let mut bytes = Input::of("test", Box::new(&b"\xff\xfeab\n"[..]));
-        assert_eq!(bytes.next_line().unwrap(), Some(&b"\xff\xfeab"[..]));
+        assert_eq!(lines(b"\xff\xfeab\n").unwrap(), [b"\xff\xfeab"]);
     }
 
     #[test]
     fn line_that_is_already_there_is_not_waited_for() {
-        let mut input = Input::of("test", Box::new(&b"a\nb\nhalf"[..]));
-        input.next_line().unwrap();
-        assert!(!input.would_block(), "line b is buffered");
-        input.next_line().unwrap();
-        assert!(input.would_block(), "only a partial line is buffered");
+        let (mut input, mut writer) = piped(b"a\nb\nhalf");
+        for expected in [Next::Line(b"a"), Next::Line(b"b"), Next::Pending, Next::Pending] {
+            assert_eq!(input.next_line(Duration::ZERO).unwrap(), expected);
+        }
+        writer.write_all(b" and half\n").unwrap();
+        assert_eq!(input.next_line(Duration::ZERO).unwrap(), Next::Line(b"half and half"));
     }
 }

@@ -12,6 +12,7 @@ pub(super) struct LineFormat {
     pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Overrides the record's own partition.
     pub(super) partition: Option<i32>,
+    pub(super) ignores_partitions: bool,
     pub(super) is_empty_null: bool,
 }
 
@@ -20,7 +21,8 @@ impl LineFormat {
     pub(super) fn record(&self, line: &[u8]) -> Result<ProducerRecord, String> {
         let mut record = if self.is_json { ProducerRecord::from_json(line)? } else { self.split(line) };
         record.key = record.key.or_else(|| self.key.clone());
-        record.partition = self.partition.or(record.partition);
+        record.partition = self.partition.or(record.partition.filter(|_| !self.ignores_partitions));
+        record.is_copy &= self.partition.is_none();
         record.headers.extend_from_slice(&self.headers);
         Ok(record)
     }

@@ -1,26 +1,29 @@
 //! Collects records into batches and sends them to the partition leaders, exactly once if the producer is
 //! idempotent.
-#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use client::admin::{Backoff, Client, IfMissing, Target, Topic};
+use client::admin::{Backoff, Client, IfMissing, Resource, ResourceKind, Target, Topic};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse};
-use protocol::partitioner::partition_of_key;
-use protocol::records::batch::{BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, sequence_after};
+use protocol::records::batch::{
+    BatchHeader, HEADER_BYTES, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, sequence_after,
+};
 use protocol::records::builder::BatchBuilder;
 use protocol::records::compression::Codec;
 use protocol::records::record::Header;
 
+use super::partitioner::Partitioner;
+use super::receipt::{Position, Receipt};
 use crate::envelope::ProducerRecord;
 use crate::failure::Failure;
+use crate::interrupt::Interrupt;
+use crate::time::now_ms;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
@@ -40,24 +43,43 @@ pub(super) struct Sender {
     producer: (i64, i16),
     /// The sequence number of the next record, by partition.
     sequences: BTreeMap<i32, i32>,
-    open: BTreeMap<i32, BatchBuilder>,
+    open: BTreeMap<i32, (Origin, BatchBuilder)>,
     open_bytes: usize,
-    /// The partition for records without a key, until the next flush.
-    sticky: i32,
-    sent: u64,
+    partitioner: Partitioner,
+    /// Whether the topic is compacted, which makes the broker reject records without a key.
+    needs_keys: bool,
+    interrupt: Interrupt,
+    /// The number of records that were added to batches.
+    pushed: u64,
+    /// The number of records that were acknowledged, or sent if `acks=0`.
+    acknowledged: u64,
+    /// The number of records that failed, but may have been written.
+    in_doubt: u64,
+    first_failed: Option<Origin>,
+}
+
+/// Where the first record of a batch is in the input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Origin {
+    records_before: u64,
+    position: Position,
 }
 
 /// A completed batch that has not been acknowledged yet.
 struct Batch {
     partition: i32,
+    origin: Origin,
     count: i32,
     records: Bytes,
+    /// Whether an earlier attempt may have been written.
+    is_in_doubt: bool,
 }
 
 /// The limit on buffered bytes over all partitions. Reaching it triggers a flush.
 const OPEN_BYTES_MAX: usize = 32 << 20;
 /// An upper bound on a record's size besides its key, value and headers.
 const RECORD_OVERHEAD_BYTES: usize = 32;
+const FITS: &str = "the limits on lines and on buffered bytes are far below that of a batch";
 /// The first Produce version that identifies topics by ID.
 const PRODUCE_IDS_FROM: i16 = 13;
 
@@ -68,18 +90,54 @@ impl Sender {
             true => init_producer_id(&mut client).map_err(with_idempotence_hint)?,
             false => (NO_PRODUCER_ID, NO_PRODUCER_EPOCH),
         };
-        let sticky = first_with_leader(&topic, (now_ms() & i64::from(i32::MAX)) as i32);
-        let (sequences, open) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { client, topic, settings, producer, sequences, open, open_bytes: 0, sticky, sent: 0 })
+        Ok(Self {
+            client,
+            topic,
+            settings,
+            producer,
+            sequences: BTreeMap::new(),
+            open: BTreeMap::new(),
+            open_bytes: 0,
+            partitioner: Partitioner::at_random(),
+            needs_keys: false,
+            interrupt: Interrupt::watch()?,
+            pushed: 0,
+            acknowledged: 0,
+            in_doubt: 0,
+            first_failed: None,
+        })
     }
 
-    /// Returns the number of records acknowledged so far, or sent if `acks=0`.
-    pub(super) fn sent(&self) -> u64 {
-        self.sent
+    pub(super) fn interrupt(&self) -> &Interrupt {
+        &self.interrupt
     }
 
-    pub(super) fn push(&mut self, record: &ProducerRecord) -> Result<(), Failure> {
-        let partition = self.partition_of(record)?;
+    /// Returns what has been written. All batches must have been flushed, and `next` is the first line that
+    /// was not pushed.
+    pub(super) fn receipt(&self, next: Position) -> Receipt {
+        let first_missing =
+            self.first_failed.unwrap_or(Origin { records_before: self.pushed, position: next });
+        Receipt {
+            acknowledged: self.acknowledged,
+            resume_at: first_missing.position,
+            acknowledged_later: self.acknowledged - first_missing.records_before,
+            in_doubt: self.in_doubt,
+        }
+    }
+
+    pub(super) fn partition_of(&mut self, record: &ProducerRecord) -> Result<i32, String> {
+        self.partitioner.partition_of(&self.topic, record)
+    }
+
+    pub(super) fn push(
+        &mut self,
+        record: &ProducerRecord,
+        partition: i32,
+        position: Position,
+    ) -> Result<(), Failure> {
+        if self.pushed == 1 {
+            self.read_topic_limits();
+        }
         let headers: Vec<Header<'_>> =
             record.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
         let (key, payload) = (record.key.as_deref(), record.payload.as_deref());
@@ -89,85 +147,87 @@ impl Sender {
             + payload.map_or(0, <[u8]>::len)
             + in_headers.sum::<usize>()
             + RECORD_OVERHEAD_BYTES;
-        let in_batch = self.open.get(&partition).map_or(0, BatchBuilder::uncompressed_bytes);
-        let is_full = in_batch > 0 && in_batch + bytes > self.settings.batch_bytes;
-        if is_full || self.open_bytes + bytes > OPEN_BYTES_MAX {
+        // A record that the broker may reject is sent alone, so that the command stops exactly at its line.
+        // The first one is too, because the topic's limits are not known yet.
+        let is_alone = self.pushed == 0
+            || HEADER_BYTES + bytes > self.settings.batch_bytes
+            || (self.needs_keys && key.is_none());
+        let in_batch = self.open.get(&partition).map_or(0, |(_, builder)| builder.uncompressed_bytes());
+        if is_alone
+            || in_batch + bytes > self.settings.batch_bytes
+            || self.open_bytes + bytes > OPEN_BYTES_MAX
+        {
             self.flush()?;
         }
-        let builder = self.open.entry(partition).or_insert_with(|| {
+        let (_, builder) = self.open.entry(partition).or_insert_with(|| {
             let base_sequence = self.sequences.get(&partition).copied().unwrap_or(0);
-            BatchBuilder::new(BatchHeader {
+            let builder = BatchBuilder::new(BatchHeader {
                 codec: self.settings.codec,
                 producer_id: self.producer.0,
                 producer_epoch: self.producer.1,
                 base_sequence: if self.settings.is_idempotent { base_sequence } else { NO_SEQUENCE },
                 ..BatchHeader::default()
-            })
+            });
+            (Origin { records_before: self.pushed, position }, builder)
         });
-        let timestamp = record.timestamp.unwrap_or_else(now_ms);
-        let appended = builder.append(timestamp, key, payload, &headers);
-        self.open_bytes += bytes;
-        appended.map(|_| ()).map_err(|error| Failure::failed(format!("a record is too large: {error}")))
+        builder.append(record.timestamp.unwrap_or_else(now_ms), key, payload, &headers).expect(FITS);
+        (self.pushed, self.open_bytes) = (self.pushed + 1, self.open_bytes + bytes);
+        if is_alone { self.flush() } else { Ok(()) }
     }
 
-    fn partition_of(&self, record: &ProducerRecord) -> Result<i32, Failure> {
-        let partitions = self.topic.partitions.len() as i32;
-        match (record.partition, &record.key) {
-            _ if partitions == 0 => {
-                Err(Failure::failed(format!("topic {} has no partitions", self.topic.name)))
+    /// Keeps batches within the topic's limits. A client that may not read them produces without.
+    fn read_topic_limits(&mut self) {
+        let resource = Resource { kind: ResourceKind::Topic, name: self.topic.name.clone() };
+        let names = ["max.message.bytes", "cleanup.policy"].map(String::from);
+        for setting in self.client.describe_configs(&resource, &names).unwrap_or_default() {
+            let value = setting.value.unwrap_or_default();
+            if setting.name == "cleanup.policy" {
+                self.needs_keys = value.contains("compact");
+            } else if let Ok(bytes_max) = value.parse::<usize>() {
+                self.settings.batch_bytes = self.settings.batch_bytes.min(bytes_max);
             }
-            (Some(partition), _) if !(0..partitions).contains(&partition) => {
-                let range = if partitions == 1 {
-                    "partition 0".to_owned()
-                } else {
-                    format!("partitions 0 to {}", partitions - 1)
-                };
-                Err(Failure::failed(format!("topic {} has {range}, not {partition}", self.topic.name)))
-            }
-            (Some(partition), _) => Ok(partition),
-            (None, Some(key)) => Ok(partition_of_key(key, partitions)),
-            (None, None) => Ok(self.sticky),
         }
     }
 
     /// Sends the buffered records and waits until they are acknowledged.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
-        let mut waiting = self.close_batches()?;
+        let mut waiting = self.close_batches();
         let mut backoff = Backoff::new(self.client.timeout());
         while !waiting.is_empty() {
             let failed = self.deliver(waiting);
-            let Some((_, worst)) = failed.iter().find(|(_, error)| !error.is_retriable()).or(failed.first())
-            else {
-                break;
-            };
-            if !worst.is_retriable() || !backoff.wait() {
-                return Err(self.delivery_failure(failed));
+            let is_retriable = !failed.is_empty() && failed.iter().all(|(_, error)| error.is_retriable());
+            if !is_retriable || self.interrupt.is_raised() || !backoff.wait() {
+                return self.give_up(failed).map_or(Ok(()), |error| Err(error.into()));
             }
             match self.client.topic(&self.topic.name, IfMissing::Fail) {
                 Ok(topic) => self.topic = topic,
-                Err(error) if error.is_retriable() => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => {
+                    self.give_up(failed);
+                    return Err(error.into());
+                }
             }
-            waiting = failed.into_iter().map(|(batch, _)| batch).collect();
+            let again = |(batch, error): (Batch, ClientError)| Batch {
+                is_in_doubt: batch.is_in_doubt || may_be_written(&error),
+                ..batch
+            };
+            waiting = failed.into_iter().map(again).collect();
         }
-        self.sticky = first_with_leader(&self.topic, self.sticky + 1);
         Ok(())
     }
 
-    fn close_batches(&mut self) -> Result<Vec<Batch>, Failure> {
+    fn close_batches(&mut self) -> Vec<Batch> {
         self.open_bytes = 0;
         let mut batches = Vec::with_capacity(self.open.len());
-        for (partition, builder) in std::mem::take(&mut self.open) {
+        for (partition, (origin, builder)) in std::mem::take(&mut self.open) {
             let count = builder.count();
             if self.settings.is_idempotent {
                 let next = self.sequences.entry(partition).or_insert(0);
                 *next = sequence_after(*next, count);
             }
-            let records =
-                builder.build().map_err(|error| Failure::failed(format!("a batch is too large: {error}")))?;
-            batches.push(Batch { partition, count, records: records.into() });
+            let records = builder.build().expect(FITS).into();
+            batches.push(Batch { partition, origin, count, records, is_in_doubt: false });
         }
-        Ok(batches)
+        batches
     }
 
     /// Sends one request to each leader before reading any response. Returns the failed batches with their
@@ -246,7 +306,7 @@ impl Sender {
     }
 
     fn count(&mut self, batch: &Batch) {
-        self.sent += u64::from(batch.count.unsigned_abs());
+        self.acknowledged += u64::from(batch.count.unsigned_abs());
     }
 
     fn print_batch(&self, batch: &Batch, base_offset: i64) {
@@ -259,30 +319,22 @@ impl Sender {
         }
     }
 
-    fn delivery_failure(&self, failed: Vec<(Batch, ClientError)>) -> Failure {
-        let records: i64 = failed.iter().map(|(batch, _)| i64::from(batch.count)).sum();
-        let is_final = |(_, error): &(Batch, ClientError)| !error.is_retriable();
-        let at = failed.iter().position(is_final).unwrap_or(0);
-        let failure = failed.into_iter().nth(at).map(|(_, error)| Failure::from(error));
-        match failure.expect("at least one batch failed") {
-            Failure::Error { code, text, hint: next } => {
-                let text =
-                    format!("{text} ({records} records not acknowledged, {} before them were)", self.sent);
-                Failure::Error { code, text, hint: next }
-            }
-            other @ Failure::BrokenPipe => other,
-        }
+    /// Records which batches are missing, and returns the error to report.
+    fn give_up(&mut self, failed: Vec<(Batch, ClientError)>) -> Option<ClientError> {
+        self.first_failed = failed.iter().map(|(batch, _)| batch.origin).min();
+        let in_doubt = failed.iter().filter(|(batch, error)| batch.is_in_doubt || may_be_written(error));
+        self.in_doubt = in_doubt.map(|(batch, _)| u64::from(batch.count.unsigned_abs())).sum();
+        failed.into_iter().map(|(_, error)| error).min_by_key(ClientError::is_retriable)
     }
 }
 
-/// Returns the first partition at or after `from` that has a leader, as Kafka's clients do, or `from` if none
-/// has.
-fn first_with_leader(topic: &Topic, from: i32) -> i32 {
-    let count = (topic.partitions.len() as i32).max(1);
-    let mut candidates = (0..count).map(|step| (from % count + step) % count);
-    let has_leader =
-        |index: &i32| topic.partitions.get(*index as usize).is_some_and(|it| it.leader.is_some());
-    candidates.find(has_leader).unwrap_or(from % count)
+/// Whether the broker may have appended a batch despite the error.
+fn may_be_written(error: &ClientError) -> bool {
+    match error.code() {
+        Some(ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::LEADER_NOT_AVAILABLE) => false,
+        Some(code) => code.is_retriable() || code == ErrorCode::UNKNOWN_SERVER_ERROR,
+        None => true,
+    }
 }
 
 /// Requests a producer ID and epoch.
@@ -325,9 +377,4 @@ fn error_context(topic: &Topic, batch: &Batch) -> String {
 fn reason(response: &PartitionProduceResponse) -> Option<String> {
     let of_record = response.record_errors.first().and_then(|error| error.batch_index_error_message.clone());
     of_record.or_else(|| response.error_message.clone())
-}
-
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    since.as_millis() as i64
 }

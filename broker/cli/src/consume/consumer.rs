@@ -1,0 +1,234 @@
+//! The loop of `consume`: fetches, prints, and takes part in the group.
+//!
+//! It runs on one thread. In a group it never blocks on standard output, so that a slow reader delays neither
+//! heartbeats nor rebalances.
+#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
+
+use std::io::{self, IsTerminal, Write};
+use std::ops::ControlFlow;
+use std::os::fd::AsFd;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use client::admin::Client;
+use client::admin::groups::CommittedOffsets;
+use client::error::ClientError;
+use client::group::{GroupSession, is_fenced};
+use protocol::error_code::ErrorCode;
+
+use super::printer::{OutputFormat, Printer};
+use super::reader::{Consumed, Reader, print_notice};
+use crate::failure::Failure;
+use crate::interrupt::{CHECK_INTERVAL, Interrupt};
+use crate::progress::{Progress, Unit};
+
+pub(super) struct Settings {
+    pub(super) format: OutputFormat,
+    /// The number of records after which to exit.
+    pub(super) count: u64,
+    pub(super) idle_timeout: Option<Duration>,
+    pub(super) metadata_interval: Duration,
+    pub(super) has_start_position: bool,
+    pub(super) is_quiet: bool,
+}
+
+pub(super) struct Consumer {
+    client: Client,
+    group: Option<GroupSession>,
+    settings: Settings,
+    printer: Printer,
+    interrupt: Interrupt,
+    /// When a record was last printed, or partitions were assigned.
+    active_at: Instant,
+}
+
+/// How long to try to complete a partly written record before giving up its partition.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
+const REPRINTED: &str = "the group will receive the records since its last commit again";
+
+impl Consumer {
+    pub(super) fn new(
+        client: Client,
+        group: Option<GroupSession>,
+        settings: Settings,
+    ) -> Result<Self, Failure> {
+        let out =
+            io::stdout().as_fd().try_clone_to_owned().map_err(|error| Failure::from_output_error(&error))?;
+        let printer = Printer::new(out.into(), group.is_none());
+        let interrupt = if group.is_some() { Interrupt::watch()? } else { Interrupt::default() };
+        Ok(Self { client, group, settings, printer, interrupt, active_at: Instant::now() })
+    }
+
+    pub(super) fn run(mut self, mut reader: Reader) -> Result<(), Failure> {
+        let total = reader.offsets_left().filter(|_| self.group.is_none() && !self.settings.is_quiet);
+        let mut progress = total.map_or_else(Progress::hidden, |_| Progress::beside_output(Unit::Records));
+        progress.set_total(total.unwrap_or(0).min(self.settings.count));
+        let consumed = self.consume(&mut reader, &mut progress);
+        progress.finish();
+        if consumed.is_err() {
+            // The records before a failed fetch are valid. The first failure is the one to report.
+            let _ = self.drain();
+        }
+        match (consumed, self.close()) {
+            (Ok(()) | Err(Failure::BrokenPipe), closed) => closed,
+            (Err(failure), Ok(())) => Err(failure),
+            (Err(failure), Err(_)) => {
+                print_notice(&format!("the offsets could not be committed; {REPRINTED}"));
+                Err(failure)
+            }
+        }
+    }
+
+    fn consume(&mut self, reader: &mut Reader, progress: &mut Progress) -> Result<(), Failure> {
+        let mut shows_wait_notice = io::stderr().is_terminal() && !self.settings.is_quiet;
+        loop {
+            reader.refresh_after(&mut self.client, self.settings.metadata_interval)?;
+            self.follow_group(reader)?;
+            if self.interrupt.is_raised() || self.printer.is_closed() {
+                return Ok(());
+            }
+            let before = self.printer.records();
+            self.fetch(reader)?;
+            progress.suspend(|| self.drain())?;
+            let printed = self.printer.records().saturating_sub(before);
+            progress.advance(printed);
+            if printed > 0 {
+                self.active_at = Instant::now();
+            }
+            if self.interrupt.is_raised() || self.is_finished(reader)? {
+                return Ok(());
+            }
+            if shows_wait_notice && printed == 0 {
+                // Shown only on a terminal, where a user might wonder why nothing happens.
+                let _ = writeln!(io::stderr(), "(at the end, waiting for more; Ctrl-C stops)");
+                shows_wait_notice = false;
+            }
+        }
+    }
+
+    /// Joins the group, or rejoins it if a rebalance has started.
+    fn follow_group(&mut self, reader: &mut Reader) -> Result<(), Failure> {
+        let Some(group) = &mut self.group else { return Ok(()) };
+        group.subscribe(reader.topic_names());
+        if group.keep_alive(&mut self.client, self.printer.written()).map_err(group_failure)? {
+            return Ok(());
+        }
+        // Order: the next owners of the partitions read the offsets as soon as this member has rejoined.
+        match group.commit(&mut self.client, self.printer.written()) {
+            Err(error) if error.code().is_some_and(is_fenced) => {
+                print_notice(&format!("{error}; {REPRINTED}"))
+            }
+            result => result?,
+        }
+        self.printer.discard();
+        self.printer.track(CommittedOffsets::new());
+        let assignment = match group.join(&mut self.client, &|| self.interrupt.is_raised()) {
+            Ok(Some(assignment)) => assignment,
+            Err(error) if !self.interrupt.is_raised() => return Err(group_failure(error)),
+            Ok(None) | Err(_) => return Ok(()),
+        };
+        let has_offsets = assignment.values().flat_map(|offsets| offsets.values()).any(Option::is_some);
+        if std::mem::take(&mut self.settings.has_start_position) && has_offsets {
+            print_notice(&format!(
+                "group {} continues at its committed offsets; move them with `millstream group reset-offsets`",
+                group.group()
+            ));
+        }
+        reader.refresh_after(&mut self.client, Duration::ZERO)?;
+        self.printer.track(reader.assign(&assignment));
+        self.active_at = Instant::now();
+        Ok(())
+    }
+
+    fn fetch(&mut self, reader: &mut Reader) -> Result<(), Failure> {
+        if self.has_count() {
+            return Ok(());
+        }
+        for fetched in reader.fetch(&mut self.client)? {
+            match reader.read(&fetched, &mut |consumed| self.print(&fetched.topic, consumed))? {
+                ControlFlow::Continue(next) => {
+                    self.printer.skip_to(&fetched.topic, fetched.partition(), next)
+                }
+                ControlFlow::Break(()) => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn print(&mut self, topic: &Rc<str>, consumed: &Consumed<'_>) -> Result<ControlFlow<()>, Failure> {
+        self.printer.push(&self.settings.format, topic, consumed);
+        let is_stopped = self.has_count() || (self.printer.is_full() && !self.drain()?);
+        Ok(if is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    }
+
+    /// Writes the buffered records. Returns false if a signal or a rebalance came first.
+    fn drain(&mut self) -> Result<bool, Failure> {
+        while !self.printer.is_empty() {
+            if self.interrupt.is_raised() || !self.owns_partitions()? {
+                let deadline = Instant::now() + COMPLETION_TIMEOUT;
+                while self.printer.is_inside_record() && Instant::now() < deadline {
+                    self.printer.write(CHECK_INTERVAL)?;
+                }
+                return Ok(false);
+            }
+            self.printer.write(CHECK_INTERVAL)?;
+        }
+        Ok(true)
+    }
+
+    fn owns_partitions(&mut self) -> Result<bool, Failure> {
+        let Some(group) = &mut self.group else { return Ok(true) };
+        group.keep_alive(&mut self.client, self.printer.written()).map_err(group_failure)
+    }
+
+    fn has_count(&self) -> bool {
+        self.printer.records() >= self.settings.count
+    }
+
+    fn is_finished(&mut self, reader: &Reader) -> Result<bool, Failure> {
+        if !self.printer.is_empty() {
+            return Ok(false);
+        }
+        if self.has_count() || self.settings.idle_timeout.is_some_and(|it| self.active_at.elapsed() >= it) {
+            return Ok(true);
+        }
+        if reader.has_more() || !self.owns_partitions()? {
+            return Ok(false);
+        }
+        let Some(group) = &self.group else { return Ok(true) };
+        // With the consumer protocol, partitions arrive in later assignments, as their owners release them.
+        let described = self.client.group(group.group()).ok().flatten();
+        let is_moving = described.is_some_and(|it| it.kind == "consumer" && it.state != "Stable");
+        if is_moving && self.active_at.elapsed() < self.client.timeout() {
+            std::thread::sleep(CHECK_INTERVAL);
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Commits what was written, and leaves the group.
+    fn close(mut self) -> Result<(), Failure> {
+        let Some(mut group) = self.group else { return Ok(()) };
+        let committed = group.commit(&mut self.client, self.printer.written());
+        if let Err(error) = group.leave(&mut self.client) {
+            print_notice(&format!("{error}; the group removes this member after --session-timeout"));
+        }
+        committed.map_err(|error| Failure::from(error).hint(REPRINTED))
+    }
+}
+
+fn group_failure(error: ClientError) -> Failure {
+    let hint = match error.code() {
+        Some(ErrorCode::INCONSISTENT_GROUP_PROTOCOL) => {
+            "its members offer neither the range nor the roundrobin assignor, or are not consumers; see \
+             `millstream group describe`"
+        }
+        Some(ErrorCode::INVALID_SESSION_TIMEOUT) => {
+            "choose a --session-timeout between the broker's group.min.session.timeout.ms and \
+             group.max.session.timeout.ms"
+        }
+        Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => "an administrator must allow READ on the group",
+        _ => return error.into(),
+    };
+    Failure::from(error).hint(hint)
+}

@@ -1,0 +1,160 @@
+//! `millstream consume`: subscriptions, times, and membership of a group beside librdkafka.
+
+use std::io::{BufRead, BufReader, Read};
+use std::process::Child;
+use std::thread;
+use std::time::Duration;
+
+use client::admin::Client;
+use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+use rdkafka::config::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::message::Message;
+use rustix::process::{Pid, Signal, kill_process};
+use test_support::wire::Wire;
+
+use crate::support::commands::fails;
+use crate::support::polling::wait_until;
+use crate::support::server::Server;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Records of 100 bytes, several times as many as a pipe holds.
+const RECORDS: usize = 4000;
+
+#[test]
+fn consume_selects_records_and_shares_them_in_groups() {
+    let settings = [
+        "group.initial.rebalance.delay.ms=0",
+        "offsets.topic.num.partitions=1",
+        "group.consumer.min.heartbeat.interval.ms=100",
+        "group.consumer.heartbeat.interval.ms=100",
+        "group.consumer.assignment.interval.ms=0",
+    ];
+    let broker = Server::start("consume", &settings.map(|it| ["--set", it]).concat());
+    let address = [broker.bootstrap()];
+    let client = || Client::connect(&address, TIMEOUT, Default::default()).unwrap();
+    broker.stdout_of(&["topic", "create", "shared", "--partitions", "4"], "");
+    broker
+        .stdout_of(&["produce", "shared"], &(0..RECORDS).map(|it| format!("{it:099}\n")).collect::<String>());
+    thread::scope(|scope| {
+        scope.spawn(|| partitions_are_shared_while_the_output_is_blocked(&broker, &mut client(), "classic"));
+        scope.spawn(|| partitions_are_shared_while_the_output_is_blocked(&broker, &mut client(), "consumer"));
+        scope.spawn(|| new_topics_and_partitions_are_read_whole(&broker, "alone", &[]));
+        scope.spawn(|| new_topics_and_partitions_are_read_whole(&broker, "member", &["-g", "member"]));
+        only_written_records_are_committed(&broker, &mut client());
+        topics_partitions_and_times_are_selected(&broker);
+    });
+}
+
+fn partitions_are_shared_while_the_output_is_blocked(broker: &Server, client: &mut Client, protocol: &str) {
+    let mut process = broker.spawn_command(&["consume", "shared", "--group", protocol]);
+    wait_until(TIMEOUT, "the pipe is full", || committed(client, protocol) > 0);
+    let other: BaseConsumer = ClientConfig::new()
+        .set("bootstrap.servers", broker.bootstrap())
+        .set("group.id", protocol)
+        .set("group.protocol", protocol)
+        .set("enable.auto.commit", "false")
+        .create()
+        .unwrap();
+    other.subscribe(&["shared"]).unwrap();
+    let mut received = Vec::new();
+    // The other member's two partitions are read to their end while nobody reads the pipe.
+    let mut finished = 0;
+    wait_until(TIMEOUT, "librdkafka has read two partitions", || {
+        while let Some(message) = other.poll(Duration::ZERO) {
+            let message = message.unwrap();
+            received.push(number(message.payload_view::<str>().unwrap().unwrap()));
+            finished += usize::from(message.offset() + 1 == RECORDS as i64 / 4);
+        }
+        finished == 2
+    });
+    let taken = received.len();
+    let mut output = BufReader::new(process.stdout.take().unwrap());
+    received.extend(output.by_ref().lines().take(RECORDS - taken).map(|line| number(&line.unwrap())));
+    assert_eq!(stop(process, Signal::INT), Some(0));
+    assert_eq!(output.lines().count(), 0, "{protocol}: no record is printed twice");
+    received.sort_unstable();
+    assert!(received.into_iter().eq(0..RECORDS), "{protocol}: each record reaches exactly one member");
+    assert_eq!(committed(client, protocol), RECORDS - taken, "{protocol}");
+    assert_eq!(client.group(protocol).unwrap().unwrap().members.len(), 1, "{protocol}");
+}
+
+fn only_written_records_are_committed(broker: &Server, client: &mut Client) {
+    let consume = ["consume", "shared", "-g", "steps"];
+    let mut printed = broker.stdout_of(&[&consume[..], &["--max-messages", "7"]].concat(), "");
+    assert_eq!((printed.lines().count(), committed(client, "steps")), (7, 7));
+
+    let mut process = broker.spawn_command(&consume);
+    let mut output = BufReader::new(process.stdout.take().unwrap());
+    output.read_line(&mut printed).unwrap();
+    assert_eq!(stop(process, Signal::TERM), Some(0));
+    output.read_to_string(&mut printed).unwrap();
+    assert!(printed.lines().count() < RECORDS);
+    assert_eq!(committed(client, "steps"), printed.lines().count());
+
+    printed += &broker.stdout_of(&[&consume[..], &["-e"]].concat(), "");
+    let mut numbers: Vec<usize> = printed.lines().map(number).collect();
+    numbers.sort_unstable();
+    assert!(numbers.into_iter().eq(0..RECORDS));
+
+    let mut process = broker.spawn_command(&["consume", "shared", "-g", "closed"]);
+    process.stdout.take().unwrap().read_exact(&mut [0; 100]).unwrap();
+    assert_eq!(process.wait().unwrap().code(), Some(0));
+    let (written, pipe_records) = (committed(client, "closed"), (64 << 10) / 100);
+    assert!((1..=pipe_records + 1).contains(&written), "{written}");
+    assert!(client.group("closed").unwrap().unwrap().members.is_empty());
+}
+
+fn new_topics_and_partitions_are_read_whole(broker: &Server, prefix: &str, options: &[&str]) {
+    let [first, second, pattern] = ["1", "2", r"\d"].map(|suffix| format!("{prefix}-{suffix}"));
+    broker.stdout_of(&["produce", &first], "skipped\nlast\n");
+    let consume = ["consume", "--include", &pattern, "-o", "-1", "-n", "5", "--metadata-interval", "50ms"];
+    let mut process = broker.spawn_command(&[&consume[..], &["--idle-timeout", "30s"], options].concat());
+    let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "last");
+    let more = CreatePartitionsTopic { name: first.clone(), count: 2, assignments: None };
+    let request = CreatePartitionsRequest { topics: vec![more], timeout_ms: 10_000, ..Default::default() };
+    let response: CreatePartitionsResponse = Wire::connect(broker.address()).call(2, &request);
+    assert_eq!(response.results[0].error_code, 0);
+    broker.stdout_of(&["produce", &first, "-p", "1"], "a\nb\n");
+    assert_eq!(Vec::from_iter(lines.by_ref().take(2)), ["a", "b"]);
+    broker.stdout_of(&["produce", &format!("{second}-other")], "unmatched\n");
+    broker.stdout_of(&["produce", &second], "c\nd\n");
+    assert_eq!(Vec::from_iter(lines), ["c", "d"]);
+    assert_eq!(process.wait().unwrap().code(), Some(0));
+}
+
+fn topics_partitions_and_times_are_selected(broker: &Server) {
+    let consume = |options: &[&str]| broker.stdout_of(&[&["consume", "-e"], options].concat(), "");
+    // Noon UTC on the first two days of 2026.
+    let days = [("first", 1_767_268_800_000_i64), ("second", 1_767_355_200_000)];
+    let days = days.map(|(payload, ts)| format!(r#"{{"payload":"{payload}","ts":{ts}}}"#)).join("\n");
+    broker.stdout_of(&["produce", "days", "--json"], &format!("{days}\n{{\"payload\":\"now\"}}"));
+    assert_eq!(consume(&["days", "--since", "2026-01-02T12:00:00Z"]), "second\nnow\n");
+    assert_eq!(consume(&["days", "--until", "2026-01-02 13:00 +01:00"]), "first\n");
+    assert_eq!(consume(&["days", "-o", "s@1767355200", "-o", "e@10m ago"]), "second\n");
+    assert_eq!(consume(&["days", "--since", "-10m", "--isolation-level", "read_uncommitted"]), "now\n");
+
+    let topics = consume(&["--topic", "days", "--topic", "shared", "--from-beginning", "-f", "%t\n"]);
+    assert_eq!((topics.matches("days").count(), topics.matches("shared").count()), (3, RECORDS));
+    let partitions = consume(&["shared", "-p", "0,2", "-f", "%p"]);
+    assert_eq!(["0", "1", "2", "3"].map(|it| partitions.matches(it).count()), [1000, 0, 1000, 0]);
+    assert_eq!(consume(&["--regex", "d.ys", "-n", "1", "--property", "print.key=true"]), "null\tfirst\n");
+    fails(&broker.run(&["consume", "-e", "--include", "day"], b""), 1, "no topic matches `day`");
+}
+
+fn number(payload: &str) -> usize {
+    payload.parse().unwrap()
+}
+
+/// Returns the sum of a group's committed offsets.
+fn committed(client: &mut Client, group: &str) -> usize {
+    let offsets = client.retry(|client| client.committed(group)).unwrap();
+    offsets.values().flat_map(|partitions| partitions.values()).sum::<i64>() as usize
+}
+
+fn stop(mut process: Child, signal: Signal) -> Option<i32> {
+    kill_process(Pid::from_child(&process), signal).unwrap();
+    process.wait().unwrap().code()
+}

@@ -1,0 +1,118 @@
+//! `millstream produce`: how records are spread, and what it reports when it stops early.
+
+use std::fs;
+use std::io::Write;
+use std::ops::Range;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::support::commands::fails;
+use crate::support::polling::wait_until;
+use crate::support::server::Server;
+
+#[test]
+fn produce_spreads_records_and_accounts_for_every_line() {
+    let broker = Server::start("produce", &["--shards", "1"]);
+    keyless_records_are_spread_evenly(&broker);
+    a_bad_line_stops_after_the_lines_before_it(&broker);
+    a_rejected_record_stops_at_its_line(&broker);
+    an_interrupt_reports_where_to_resume(&broker);
+    topics_are_copied_to_any_partition_count(&broker);
+
+    for unreadable in ["/nonexistent/lines.txt", "/"] {
+        fails(&broker.run(&["produce", "unwanted", "--file", unreadable], b""), 1, "cannot read /");
+    }
+    assert!(!broker.stdout_of(&["topic", "list"], "").contains("unwanted"));
+
+    let spelled = ["produce", "--topic", "spelled", "--file", "-", "-H", "a:b", "--batch-bytes", "16KiB"];
+    let properties = ["--property", "parse.key=true", "--property", "key.separator=,"];
+    broker.stdout_of(&[&spelled[..], &properties].concat(), "k,v\n");
+    assert_eq!(broker.stdout_of(&["consume", "spelled", "-e", "-f", "%k %s %h"], ""), "k v a=b");
+}
+
+fn keyless_records_are_spread_evenly(broker: &Server) {
+    create(broker, "even", "6", &[]);
+    broker.stdout_of(&["produce", "even"], &lines(0..6));
+    assert_eq!(counts(broker, "even"), [1; 6]);
+    let file = broker.directory().join("lines.txt");
+    fs::write(&file, format!("{}\n", "x".repeat(999)).repeat(2400)).unwrap();
+    broker.stdout_of(&["produce", "even", "--file", file.to_str().unwrap()], "");
+    assert_eq!(counts(broker, "even"), [401; 6]);
+    broker.stdout_of(&["produce", "even", "--batch-bytes", "2KiB"], &lines(0..3000));
+    assert_eq!(counts(broker, "even"), [901; 6]);
+}
+
+fn a_bad_line_stops_after_the_lines_before_it(broker: &Server) {
+    create(broker, "json", "3", &[]);
+    let json =
+        |numbers: Range<u32>| -> String { numbers.map(|it| format!("{{\"payload\":\"{it}\"}}\n")).collect() };
+    let input = format!("\n{}{{\"payload\":\n{}", json(0..500), json(500..510));
+    let stopped = broker.run(&["produce", "json", "--json"], input.as_bytes());
+    fails(&stopped, 1, "500 records were acknowledged; resume at line 502 of standard input");
+    assert_eq!(numbers(broker, "json"), Vec::from_iter(0..500));
+    broker.stdout_of(&["produce", "json", "--json", "--from-line", "503"], &input);
+    assert_eq!(numbers(broker, "json"), Vec::from_iter(0..510));
+}
+
+fn a_rejected_record_stops_at_its_line(broker: &Server) {
+    create(broker, "small", "3", &["--config", "max.message.bytes=1000"]);
+    let input = format!("{}{}\n{}", lines(0..500), "9".repeat(2000), lines(500..510));
+    let stopped = broker.run(&["produce", "small"], input.as_bytes());
+    fails(&stopped, 1, "MESSAGE_TOO_LARGE");
+    fails(&stopped, 1, "500 records were acknowledged; resume at line 501 ");
+    assert_eq!(numbers(broker, "small"), Vec::from_iter(0..500));
+
+    create(broker, "compacted", "3", &["--config", "cleanup.policy=compact"]);
+    let stopped = broker.run(&["produce", "compacted", "-K", ":"], b"a:0\nb:1\nc:2\n3\nd:4\ne:5\n");
+    fails(&stopped, 1, "3 records were acknowledged; resume at line 4 ");
+    assert_eq!(numbers(broker, "compacted"), [0, 1, 2]);
+}
+
+fn an_interrupt_reports_where_to_resume(broker: &Server) {
+    create(broker, "interrupted", "2", &[]);
+    let mut process = broker.spawn_command(&["produce", "interrupted"]);
+    let mut input = process.stdin.take().unwrap();
+    input.write_all(b"0\n1\n2\nincomplete").unwrap();
+    wait_until(Duration::from_secs(20), "the lines arrive", || numbers(broker, "interrupted").len() == 3);
+    kill_process(Pid::from_child(&process), Signal::INT).unwrap();
+    let output = process.wait_with_output().unwrap();
+    let report = String::from_utf8(output.stderr).unwrap();
+    assert!(report.contains("3 records were acknowledged; resume at line 4 "), "{report}");
+    assert_eq!((output.status.code(), numbers(broker, "interrupted")), (Some(130), vec![0, 1, 2]));
+}
+
+fn topics_are_copied_to_any_partition_count(broker: &Server) {
+    create(broker, "source", "4", &[]);
+    broker.stdout_of(&["produce", "source", "-p", "3"], &lines(0..6));
+    let records = broker.stdout_of(&["consume", "source", "-e", "-J"], "");
+    broker.stdout_of(&["produce", "single", "--json"], &records);
+    assert_eq!(broker.stdout_of(&["consume", "single", "-e"], ""), lines(0..6));
+    create(broker, "fewer", "2", &[]);
+    fails(&broker.run(&["produce", "fewer", "--json"], records.as_bytes()), 1, "--ignore-partitions");
+    broker.stdout_of(&["produce", "fewer", "--json", "--ignore-partitions"], &records);
+    assert_eq!(counts(broker, "fewer"), [3, 3]);
+}
+
+fn create(broker: &Server, topic: &str, partitions: &str, options: &[&str]) {
+    broker.stdout_of(&[&["topic", "create", topic, "--partitions", partitions], options].concat(), "");
+}
+
+fn lines(numbers: Range<u32>) -> String {
+    numbers.map(|number| format!("{number}\n")).collect()
+}
+
+/// Returns the payloads of a topic, sorted.
+fn numbers(broker: &Server, topic: &str) -> Vec<u32> {
+    let payloads = broker.stdout_of(&["consume", topic, "-e"], "");
+    let mut numbers: Vec<u32> = payloads.lines().map(|line| line.parse().unwrap()).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+/// Returns the number of records in each partition that has any.
+fn counts(broker: &Server, topic: &str) -> Vec<usize> {
+    let mut partitions = broker.stdout_of(&["consume", topic, "-e", "-f", "%p"], "").into_bytes();
+    partitions.sort_unstable();
+    partitions.chunk_by(u8::eq).map(<[u8]>::len).collect()
+}
