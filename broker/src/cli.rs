@@ -15,6 +15,7 @@ mod check_data_dir;
 mod commit_logs;
 mod config;
 mod format;
+mod image;
 mod log;
 mod logging;
 mod man_pages;
@@ -89,7 +90,13 @@ enum Command {
 }
 
 pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
-    let parsed = Arguments::try_parse_from(arguments);
+    let parsed = Arguments::try_parse_from(&arguments);
+    if parsed.as_ref().is_err_and(|error| error.kind() == ErrorKind::InvalidSubcommand)
+        && arguments.get(1).is_some_and(|first| Arguments::command().find_subcommand(first).is_none())
+        && let Some(failure) = image::exec_program(&arguments[1..])
+    {
+        return failure.report();
+    }
     let result = match parsed.unwrap_or_else(|error| redact_secrets(error).exit()).command {
         Command::Start(arguments) => return start::run(&arguments),
         Command::Topic(arguments) => topic::run(&arguments),

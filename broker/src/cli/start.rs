@@ -66,7 +66,7 @@ impl SettingFlags {
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     logging::start(arguments.flags.log_format);
-    let command_line = CommandLine {
+    let mut command_line = CommandLine {
         dev: arguments.dev,
         data_dir: arguments.data_dir.clone(),
         listen: arguments.listen.clone(),
@@ -74,6 +74,7 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
         shards: arguments.shards,
         ..arguments.flags.command_line()
     };
+    super::image::add_defaults(&mut command_line, arguments.config.is_some());
     let config = match load_config(arguments.config.as_deref(), &command_line) {
         Ok(config) => config,
         Err(error) => return Failure::usage(error).report(),

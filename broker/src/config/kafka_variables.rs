@@ -77,14 +77,19 @@ pub(super) fn not_read(environment: &[(String, String)]) -> Option<String> {
 
 /// Returns a warning if the image uses its default data directory while a volume is mounted at another
 /// image's default. The data would not outlive the container.
-pub(super) fn unused_volume(external: &ExternalSources<'_>) -> Option<String> {
+pub(super) fn unused_volume(external: &ExternalSources<'_>, in_use: &str) -> Option<String> {
     if !are_read(external.environment) {
         return None;
     }
     let mounts = (external.read)(Path::new("/proc/self/mounts")).ok()?;
     let mounts = String::from_utf8_lossy(&mounts);
-    let volume = mounts.lines().filter_map(|line| line.split(' ').nth(1)).find(|it| VOLUMES.contains(it))?;
+    let volume = volumes(&mounts).find(|it| !Path::new(in_use).starts_with(it))?;
     Some(format!("data is not stored on the volume at {volume}: set KAFKA_LOG_DIRS to a directory on it"))
+}
+
+/// Returns the mount points in the text of `/proc/self/mounts` that are meant for another image's data.
+pub(crate) fn volumes(mounts: &str) -> impl Iterator<Item = &str> {
+    mounts.lines().filter_map(|line| line.split(' ').nth(1)).filter(|it| VOLUMES.contains(it))
 }
 
 /// Converts the variables to entries. If two set the same setting, the later one wins.

@@ -70,8 +70,10 @@ impl Layers {
             return Err(ConfigError(layers.problems));
         }
         layers.warn_of_default_directory(sources);
-        if layers.values.given("log.dirs").is_some_and(|it| matches!(it.origin, Origin::Default(_))) {
-            layers.warnings.extend(kafka_variables::unused_volume(&external));
+        if let Some(dirs) =
+            layers.values.given("log.dirs").filter(|it| matches!(it.origin, Origin::Default(_)))
+        {
+            layers.warnings.extend(kafka_variables::unused_volume(&external, &dirs.text));
         }
         layers.default_node_id();
         match layers.is_member() {
