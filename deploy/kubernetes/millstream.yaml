@@ -1,5 +1,5 @@
 # A single broker, with its service, configuration and volume.
-#   kubectl apply -f deploy/kubernetes/local-nvme.yaml -f deploy/kubernetes/millstream.yaml
+# Set `image` to the one in your registry first; deploy/README.md has the commands.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -20,6 +20,8 @@ metadata:
   labels: {app.kubernetes.io/name: millstream}
 spec:
   clusterIP: None
+  # The name must resolve before the broker is ready, because its peers in a cluster connect to it.
+  publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: millstream}
   ports:
     - {name: kafka, port: 9092}
@@ -96,9 +98,9 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           # HTTP is served once the broker accepts clients. Crash recovery gets an hour before the pod is
-          # restarted.
+          # restarted. A probe that restarts the pod must not use /readyz, which fails while replicas catch up.
           startupProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /livez, port: http}
             periodSeconds: 2
             timeoutSeconds: 6
             failureThreshold: 1800
@@ -109,6 +111,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 6
             failureThreshold: 6
+          # /readyz fails until the broker's replicas are in sync, and during its shutdown.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5

@@ -60,6 +60,9 @@ def configuration_serves():
         for name in ("startup", "liveness", "readiness"):
             path = CONTAINER[f"{name}Probe"]["httpGet"]["path"]
             assert get(broker.http + path)[0] == 200, path
+    # Only the readiness probe may fail while replicas catch up, because the others restart the pod.
+    paths = [CONTAINER[f"{name}Probe"]["httpGet"]["path"] for name in ("startup", "liveness", "readiness")]
+    assert paths == ["/livez", "/livez", "/readyz"], paths
     # The probes must wait longer than the five seconds that the broker waits for a core.
     assert all(CONTAINER[f"{name}Probe"]["timeoutSeconds"] > 5 for name in ("startup", "liveness", "readiness"))
     assert re.search(r'log.dirs = "([^"]*)"', text)[1].startswith(CONTAINER["volumeMounts"][0]["mountPath"])
