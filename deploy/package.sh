@@ -1,27 +1,53 @@
 #!/usr/bin/env bash
-# Builds the Debian package, the tarball and the contents of the container image.
+# Builds the tarball, the contents of the container image and the Debian package, as far as this machine has
+# the tools, and lists what it skipped.
 #
 #   package.sh [DIR]    writes them to DIR (target/package)
 #
-# Builds two binaries with the `dist` profile, a static one for the tarball and a dynamic one for the package.
-# With MILLSTREAM_BIN, that binary is used for both. Needs Debian's dpkg-dev, debhelper and ca-certificates.
+# Builds two binaries with the `dist` profile, a static one for the tarball and the image, and a dynamic one
+# for the package. With MILLSTREAM_BIN, that binary is used for all. Needs Rust, a C compiler, tar and gzip.
 set -euo pipefail
+umask 022
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/.."
-mkdir -p "${1:-target/package}"
-out=$(cd "${1:-target/package}" && pwd)
-version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
-machine=$(uname -m)
-# Makes the output reproducible.
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
-export SOURCE_DATE_EPOCH
+skipped=()
+
+has() { type -P "$1" > /dev/null; }
+
+skip() {
+  skipped+=("skipped $1")
+  echo "skipping $1" >&2
+}
+
+# Finds out what can be built before the first build, which takes minutes.
+find_tools() {
+  local name required=(tar gzip) missing=()
+  [ -n "${MILLSTREAM_BIN:-}" ] || required+=(cargo "${CC:-cc}")
+  for name in "${required[@]}"; do has "${name%% *}" || missing+=("$name"); done
+  [ ${#missing[@]} = 0 ] || { echo "package.sh: cannot build anything: install ${missing[*]}" >&2; exit 1; }
+
+  builds_deb=true builds_static=true strip=(-s)
+  has dh && has dpkg-buildpackage || { builds_deb=; skip "the Debian package: install debhelper"; }
+  has strip || { strip=(); skip "stripping the binary: install binutils"; }
+  if [ -z "${MILLSTREAM_BIN:-}" ] && [[ $(${CC:-cc} -print-file-name=libc.a) != /* ]]; then
+    builds_static=
+    skip "static linking, so the tarball needs this machine's glibc or a newer one: install glibc-static"
+  fi
+}
+
+write_licenses() {
+  if has python3 && has cargo && python3 "$here/licenses.py"; then return; fi
+  skip "the texts of third-party licenses, which redistribution requires: they need python3 and cargo"
+  cargo tree --locked --package=broker --edges=normal --prefix=none --no-dedupe --format='{p}: {l}' 2> /dev/null |
+    sed '/ (\//d' | sort -u || echo 'Cargo.lock in the source lists the third-party crates.'
+}
 
 # lay_out BINARY DIR    Creates the tree that is installed under /usr or /usr/local.
 lay_out() {
   local share=$2/share
   rm -rf "$2"
   mkdir -p "$share"/{doc/millstream,bash-completion/completions,fish/vendor_completions.d,zsh/site-functions}
-  install -D -s "$1" "$2/bin/millstream"
+  install -D "${strip[@]}" "$1" "$2/bin/millstream"
   install -Dm644 "$here/millstream.service" "$2/lib/systemd/system/millstream.service"
   install -Dm644 "$here/sysusers.conf" "$2/lib/sysusers.d/millstream.conf"
   "$1" man-pages "$share/man/man1"
@@ -48,27 +74,42 @@ debian_package() {
   (cd "$work" && DEB_BUILD_OPTIONS=noautodbgsym dpkg-buildpackage --build=binary --no-check-builddeps --unsigned-changes --unsigned-buildinfo) > "$out/deb/log" 2>&1 || { tail -20 "$out/deb/log"; return 1; }
   mv "$out/deb/millstream_${version}_"*.deb "$out/"
   rm -rf "$out/deb"
+  built+=("$out/millstream_${version}_"*.deb)
 }
 
-tarball() {
-  local name=millstream-$version-$machine-linux
+tarball_and_image() {
+  local name=millstream-$version-$machine-linux notes
   lay_out "$1" "$out/$name"
   tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
   # The container image is built from the same tree.
   rm -rf "$out/image" && mv "$out/$name" "$out/image"
-  mkdir "$out/image/empty"
-  # Mozilla's, not this machine's bundle, which may hold private CAs.
-  awk 1 /usr/share/ca-certificates/mozilla/*.crt > "$out/image/ca-certificates.crt"
+  notes=$("$here/container/context.sh" "$out/image")
+  [ -z "$notes" ] || skipped+=("$notes")
+  built+=("$out/$name.tar.gz" "$out/image")
 }
 
+find_tools
+mkdir -p "${1:-target/package}"
+out=$(cd "${1:-target/package}" && pwd)
+# The install commands select these by a pattern, which must not match an earlier build.
+[ $# != 0 ] || rm -f "$out"/millstream_*.deb "$out"/millstream-*.tar.gz
+version=$(sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q}' Cargo.toml)
+machine=$(uname -m)
+# Makes the output reproducible. A source archive has no history, but its files have the commit's time.
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2> /dev/null || date -r Cargo.toml +%s)}
+export SOURCE_DATE_EPOCH
 licenses=$(mktemp)
 trap 'rm -f "$licenses"' EXIT
-python3 "$here/licenses.py" > "$licenses"
-binary=${MILLSTREAM_BIN:-${CARGO_TARGET_DIR:-target}/dist/millstream}
+write_licenses > "$licenses"
+
+built=() binary=${MILLSTREAM_BIN:-${CARGO_TARGET_DIR:-target}/dist/millstream}
+build() { [ -n "${MILLSTREAM_BIN:-}" ] || cargo rustc --profile dist --locked -p broker --bin millstream -- "$@"; }
 # Order: both builds write the same file. The static one uses glibc, because the reactor does not build for
 # musl.
-[ -n "${MILLSTREAM_BIN:-}" ] || cargo rustc --profile dist --locked -p broker --bin millstream -- -C target-feature=+crt-static
-tarball "$binary"
-[ -n "${MILLSTREAM_BIN:-}" ] || cargo build --profile dist --locked -p broker
-debian_package "$binary"
-ls "$out"/*.deb "$out"/*.tar.gz
+build ${builds_static:+-C target-feature=+crt-static}
+tarball_and_image "$binary"
+if [ -n "$builds_deb" ]; then
+  build
+  debian_package "$binary"
+fi
+printf '%s\n' "${built[@]}" "${skipped[@]}"

@@ -1,35 +1,40 @@
 #!/usr/bin/env bash
-# Builds the container image, and runs it with and without io_uring.
+# Builds the container image, and runs it with and without io_uring, and in place of apache/kafka.
 #
 #   container.sh check SCRATCH
 #   container.sh clean SCRATCH
 set -u
-here=$(cd "$(dirname "$0")" && pwd)
-. "$here/../../broker/tests/interop/checks.sh"
+. "$(dirname "$0")/common.sh"
 client=container scratch=$2
-# Images and containers are stored in the scratch directory. Uses runc, because crun needs cgroups v2.
-podman() { command podman --runtime=runc --root "$scratch/podman/root" --runroot "$scratch/podman/run" --storage-driver=vfs --cgroup-manager=cgroupfs --events-backend=none "$@"; }
-# podman's default limits cannot be set where root lacks some capabilities.
-limits=(--ulimit=nofile=4096:4096 --ulimit=nproc=4096:4096)
+export BUILDAH_ISOLATION=chroot BUILDAH_LAYERS=false
 
 [ "$1" = check ] || { podman rm --all --force --time 0; exit; }
 
-# A dynamically linked binary needs its libraries, which an image from scratch lacks.
+# The README's line, in a directory that looks like the checkout.
 builds() {
+  local line
+  mkdir -p "$scratch/checkout/target" && ln -s "$root/deploy" "$scratch/checkout/" &&
+    ln -s "$scratch/package" "$scratch/checkout/target/" && line=$(readme_line 'podman build') &&
+    (cd "$scratch/checkout" && eval "$line") &&
+    [ "$(podman inspect -f '{{.User}} {{.Config.Entrypoint}}' millstream)" = '65532:65532 [/usr/bin/millstream]' ]
+}
+
+# A dynamically linked binary needs its libraries, which an image from scratch lacks.
+without_shell() {
   local base=scratch
   if ldd "$MILLSTREAM_BIN" | grep -q '=>'; then
     ldd "$MILLSTREAM_BIN" | grep -o '/[^ ]*' | tar --dereference -cf "$scratch/libraries.tar" --files-from=- && podman import -q "$scratch/libraries.tar" base || return
     base=localhost/base
   fi
-  podman build --isolation=chroot --build-arg "BASE=$base" -t millstream -f "$here/../container/Containerfile" "$scratch/package/image" &&
-    [ "$(podman inspect -f '{{.User}}' millstream)" = 65532:65532 ]
+  podman build --build-arg "BASE=$base" -t minimal -f "$here/../container/Containerfile" "$scratch/package/image" &&
+    start minimal "$here/../container/seccomp.json" minimal && ! podman exec minimal /bin/sh -c : && serves minimal ring
 }
 
-# start NAME PROFILE    with the image's own command, on a port that a KAFKA_ variable names
+# start NAME PROFILE [IMAGE]    with the image's own command, on a port that a KAFKA_ variable names
 start() {
   port=$(cd "$here" && python3 -c 'from broker import free_port; print(free_port())')
   podman run -d --name "$1" --network=host "${limits[@]}" --read-only --cap-drop=all --security-opt=no-new-privileges \
-    --security-opt="seccomp=$2" -e "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:$port" -e MILLSTREAM_HTTP_LISTEN=127.0.0.1:0 millstream || return
+    --security-opt="seccomp=$2" -e "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:$port" -e MILLSTREAM_HTTP_LISTEN=127.0.0.1:0 "${3:-millstream}" || return
   for _ in $(seq 100); do podman logs "$1" 2>&1 | grep -q '^Try:' && return; sleep 0.1; done
   podman logs "$1"
   return 1
@@ -43,7 +48,11 @@ serves() {
     podman stop --time 20 "$1" && [ "$(podman inspect -f '{{.State.ExitCode}}' "$1")" = 0 ]
 }
 
-with_io_uring() { start ring "$here/../container/seccomp.json" && serves ring ring; }
+with_io_uring() {
+  start ring "$here/../container/seccomp.json" &&
+    podman exec ring sh -c "nc -z 127.0.0.1 $port && kafka-topics.sh --bootstrap-server 127.0.0.1:$port --list" &&
+    serves ring ring
+}
 
 without_io_uring() {
   python3 -c 'import json, sys; profile = json.load(sys.stdin); del profile["syscalls"][0]; json.dump(profile, sys.stdout)' < "$here/../container/seccomp.json" > "$scratch/seccomp.json"
@@ -57,4 +66,6 @@ why=$(podman run --rm --network=host "${limits[@]}" millstream --version 2>&1) |
 check "it serves records on io_uring, with the shipped seccomp profile" with_io_uring
 check "it has the certificates of public CAs" has_ca_certificates
 check "it serves records where io_uring is forbidden" without_io_uring
+check "the variant without a shell serves records" without_shell
+unshare --net "$here/drop_in.sh" "$scratch" || failed=1
 exit $((failed > 0))

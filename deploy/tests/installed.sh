@@ -8,7 +8,7 @@ main_pid() { systemctl show -p MainPID --value millstream; }
 restarts() { systemctl show -p NRestarts --value millstream; }
 restarted() { [ "$(restarts)" -gt "$1" ] && systemctl is-active millstream; }
 
-installs() { dpkg -i /millstream.deb && systemctl is-active millstream; }
+installs() { apt install -y /millstream.deb && systemctl is-active millstream; }
 
 serves() { echo hello | millstream produce greetings && [ "$(records)" = hello ]; }
 
@@ -71,7 +71,8 @@ is_removed() { dpkg --purge millstream && ! systemctl is-active millstream && [ 
 unpacks() {
   hash -r
   tar -xzf /millstream.tar.gz -C /usr/local --strip-components=1 && systemd-sysusers /usr/local/lib/sysusers.d/millstream.conf &&
-    install -D -m644 /usr/local/share/doc/millstream/broker.toml /etc/millstream/broker.toml && systemctl daemon-reload && systemctl enable --now millstream && [ "$(records)" = hello ]
+    install -D -m644 /usr/local/share/doc/millstream/broker.toml /etc/millstream/broker.toml && systemctl daemon-reload && systemctl enable --now millstream && [ "$(records)" = hello ] &&
+    echo again | millstream produce greetings && [ "$(records | tail -1)" = again ]
 }
 
 check "the package is installed, and the service runs" installs

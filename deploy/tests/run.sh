@@ -3,13 +3,13 @@
 #
 #   run.sh [NAME ...]    the checks are listed below
 #
-#  MILLSTREAM_BIN  the binary to install (target/release/millstream); a static one gets an image from scratch
+#  MILLSTREAM_BIN  the binary to install (target/release/millstream)
 #  REQUIRE=1       a check whose tools cannot be installed fails instead of being skipped. Checks that the
 #                  host does not allow are always skipped.
 #  DEPLOY_CACHE    where tools are kept between runs (target/deploy)
 #
-# `crates` compiles everything from scratch, so it runs only when named. Prints one line per check, and `N
-# passed, M failed` at the end.
+# `install` and `crates` compile the broker, so they run only when named. Prints one line per check, and
+# `N passed, M failed` at the end.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -20,7 +20,7 @@ trap '"$here/container.sh" clean "$scratch" > /dev/null 2>&1; rm -rf "$scratch"'
 chmod a+rx "$scratch"
 export MILLSTREAM_PROFILE= TMPDIR=$scratch PYTHONDONTWRITEBYTECODE=1 MILLSTREAM_BIN=${MILLSTREAM_BIN:-$root/target/release/millstream}
 names=("$@")
-[ $# -gt 0 ] || names=(configs watchdog monitoring kubernetes compose package container)
+[ $# -gt 0 ] || names=(configs watchdog monitoring kubernetes compose examples packaging package container)
 
 # Each has_* function installs a tool, or prints why it cannot.
 has_packages() {
@@ -70,20 +70,23 @@ needs() {
     monitoring) has_prometheus ;;
     kubernetes) has_python ;;
     compose) has_compose ;;
+    examples) has_packages kcat jq curl openssl ;;
+    packaging) has_built ;;
     package) has_clean_root && has_built ;;
-    container) has_packages podman runc && has_built ;;
+    container) has_packages podman runc iproute2 openssl && has_built ;;
   esac
 }
 
 run() {
   case $1 in
-    configs | watchdog) python3 "$here/$1.py" ;;
+    configs | watchdog | examples) python3 "$here/$1.py" ;;
     monitoring) python3 "$here/monitoring.py" "$cache/prometheus/usr/bin" ;;
     kubernetes) "$cache/python/bin/python" "$here/manifests.py" ;;
     compose) python3 "$here/compose.py" "$cache/cmd" ;;
     package) "$here/clean_root.sh" "$cache/root.tar" "$scratch/package" ;;
     container) "$here/container.sh" check "$scratch" ;;
-    crates) "$here/crates.sh" "$scratch/crates" ;;
+    packaging) "$here/packaging.sh" "$scratch" ;;
+    install | crates) "$here/$1.sh" "$scratch/$1" ;;
     *) echo "FAIL $1: there is no such check" ;;
   esac
 }

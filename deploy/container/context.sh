@@ -1,0 +1,97 @@
+#!/usr/bin/env bash
+# Adds what the Containerfile needs to a tree that package.sh has laid out: context.sh DIR
+# Prints a `skipped` line for each part that this machine cannot provide.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+cd "$1"
+
+# What health checks and init containers run, besides bash.
+programs=(
+  '[' awk basename cat chmod chown cp cut date dirname echo env false find grep head hostname id ln ls mkdir
+  mktemp mv printf readlink rm sed seq sleep sort tail tee test timeout touch tr true uname uniq wc xargs
+)
+kafka_scripts=(
+  acls broker-api-versions cluster configs console-consumer console-producer consumer-groups get-offsets
+  metadata-quorum server-start storage topics
+)
+# Ours, and where compose files for Apache Kafka's, Confluent's and Bitnami's images keep their data.
+data_directories=(
+  var/lib/millstream var/lib/kafka var/lib/kafka/data tmp tmp/kraft-combined-logs tmp/kafka-logs
+  opt/kafka/data opt/kafka/logs bitnami/kafka
+)
+
+certificates() {
+  local mozilla=(/usr/share/ca-certificates/mozilla/*.crt) bundle
+  # Mozilla's are preferred, because this machine's bundle may hold private CAs.
+  if [ -f "${mozilla[0]}" ]; then sed '' "${mozilla[@]}" > ca-certificates.crt && return; fi
+  for bundle in /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/{ca-bundle,cert}.pem; do
+    [ -s "$bundle" ] || continue
+    install -m644 "$bundle" ca-certificates.crt
+    echo "skipped Mozilla's CA certificates: the image has $bundle instead, with any private CAs in it"
+    return
+  done
+  : > ca-certificates.crt
+  echo "skipped the image's CA certificates: install ca-certificates"
+}
+
+# A new volume takes its owner and mode from the image. The mode lets a container run as any other user.
+directories() {
+  mkdir -p "${data_directories[@]/#/directories/}"
+  tar -C directories --no-recursion --owner=65532 --group=65532 --numeric-owner --mode=1777 \
+    --mtime="@$SOURCE_DATE_EPOCH" -cf directories.tar "${data_directories[@]}"
+  rm -r directories
+}
+
+scripts() {
+  local name confluent=scripts/etc/confluent/docker
+  install -D -t scripts/opt/kafka/bin "$here/scripts/"{kafka-tool,nc}
+  for name in "${kafka_scripts[@]}"; do ln -s kafka-tool "scripts/opt/kafka/bin/kafka-$name.sh"; done
+  install -D -t scripts/etc/kafka/docker "$here/scripts/run"
+  # Testcontainers' modules for Confluent's image run these.
+  install -D /dev/null "$confluent/bash-config"
+  install /dev/null "$confluent/configure"
+  for name in run launch; do ln -s ../../kafka/docker/run "$confluent/$name"; done
+}
+
+# Copies a file to the same path under shell/. The links to a multi-call binary share one copy.
+copy() {
+  local target
+  target=$(readlink -f "$1")
+  [ -e "shell$target" ] || install -D "$target" "shell$target"
+  [ -e "shell$2" ] || [ -L "shell$2" ] || { mkdir -p "shell${2%/*}" && ln -s "$target" "shell$2"; }
+}
+
+copy_libraries() {
+  local library name
+  for library in $(ldd "$@" 2> /dev/null | sed -n 's|^.*[[:space:]]\(/[^ ]*\) (0x.*|\1|p' | sort -u); do
+    install -D "$library" "shell$library"
+    # Before version 2.34, glibc loads these to resolve host names.
+    [[ $library != */libc.so.* ]] || for name in libnss_files.so.2 libnss_dns.so.2 libresolv.so.2; do
+      [ ! -e "${library%/*}/$name" ] || install "${library%/*}/$name" "shell${library%/*}/"
+    done
+  done
+}
+
+# This machine's bash and basic tools, so that the image builds without a registry.
+shell() {
+  local name path paths=() missing=()
+  mkdir -p shell/usr/{bin,sbin} shell/etc no-shell
+  ln -s usr/bin shell/bin
+  for name in bash "${programs[@]}"; do
+    path=$(type -P "$name") || { missing+=("$name"); continue; }
+    copy "$path" "/usr/bin/$name"
+    paths+=("$path")
+  done
+  ln -s bash shell/usr/bin/sh
+  copy_libraries bin/millstream "${paths[@]}"
+  echo 'hosts: files dns' > shell/etc/nsswitch.conf
+  # Compose files name Apache Kafka's user.
+  printf '%s:x:%s:%s::/tmp:/bin/bash\n' root 0 0 appuser 1000 1000 millstream 65532 65532 > shell/etc/passwd
+  printf '%s:x:%s:\n' root 0 appuser 1000 millstream 65532 > shell/etc/group
+  [ ${#missing[@]} = 0 ] || echo "skipped in the image's shell, because they are not installed: ${missing[*]}"
+}
+
+certificates
+directories
+scripts
+shell

@@ -1,0 +1,25 @@
+# Sourced by the suites that are shell scripts.
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+root=$(cd "$here/../.." && pwd)
+. "$root/broker/tests/interop/checks.sh"
+
+# Prints the one line of the README that starts with this text.
+readme_line() { [ "$(grep -c "^$1" "$root/README.md")" = 1 ] && grep "^$1" "$root/README.md"; }
+
+# Starts a broker from this binary outside the checkout, and produces and consumes with it.
+serves_records() {
+  (cd "$scratch" && MILLSTREAM_BIN=$1 PYTHONPATH=$here python3 -c '
+from broker import Broker
+with Broker() as broker:
+    broker.run("produce", "greetings", stdin="hello\n")
+    assert broker.run("consume", "greetings", "-e") == "hello\n"
+    assert broker.stop() == 0, broker.output()')
+}
+
+# Images and containers are stored in the scratch directory. Uses runc, because crun needs cgroups v2.
+podman() {
+  command podman --runtime=runc --root "$scratch/podman/root" --runroot "$scratch/podman/run" \
+    --storage-driver=vfs --cgroup-manager=cgroupfs --events-backend=none "$@"
+}
+# podman's default limits cannot be set where root lacks some capabilities.
+limits=(--ulimit=nofile=4096:4096 --ulimit=nproc=4096:4096)

@@ -1,0 +1,153 @@
+#!/usr/bin/env bash
+# Uses the image as compose files and Testcontainers use apache/kafka: drop_in.sh SCRATCH
+# container.sh runs this in a network namespace, where Kafka's usual ports are free.
+set -u
+. "$(dirname "$0")/common.sh"
+client=container scratch=$1
+ip link set lo up
+bin=/opt/kafka/bin
+run=(run --network=host --add-host=kafka:127.0.0.1 "${limits[@]}")
+
+# A single node in combined mode, as most compose files have it.
+combined=(
+  KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker,controller CLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qk
+  KAFKA_LISTENERS=INTERNAL://kafka:29092,CONTROLLER://kafka:29093,HOST://0.0.0.0:9092
+  KAFKA_ADVERTISED_LISTENERS=INTERNAL://kafka:29092,HOST://localhost:9092
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT,HOST:PLAINTEXT
+  KAFKA_INTER_BROKER_LISTENER_NAME=INTERNAL KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER
+  KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:29093 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1
+  KAFKA_TRANSACTION_STATE_LOG_MIN_ISR=1 KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0 KAFKA_HEAP_OPTS=-Xmx512m
+)
+combined=("${combined[@]/#/--env=}")
+
+logged() {
+  for _ in $(seq 200); do podman logs kafka 2>&1 | grep -q "$1" && return; sleep 0.1; done
+  podman logs kafka
+  return 1
+}
+
+# start [OPTION ...]    replaces the container
+start() { podman "${run[@]}" -d --replace --name kafka "$@" millstream && logged '^Try:'; }
+inside() { podman exec -i kafka sh -ec "$1"; }
+is() { [ "$2" = "$1" ] || { echo "expected \`$1\`, but got \`$2\`"; return 1; }; }
+produces() { echo hello | "$MILLSTREAM_BIN" produce greetings --bootstrap "localhost:${1:-9092}"; }
+consumes() { is hello "$("$MILLSTREAM_BIN" consume greetings -e --bootstrap "localhost:${1:-9092}")"; }
+finally_remove() { "$@"; local status=$?; podman rm --force --time 0 --ignore kafka init > /dev/null; return $status; }
+
+needs_no_variables() {
+  start && produces && consumes && "$MILLSTREAM_BIN" cluster status --json | grep '"address":"localhost:9092"'
+}
+
+# The init container starts first, and waits as Kafka's tools do.
+init_container_creates_topics() {
+  local create="$bin/kafka-topics.sh --bootstrap-server kafka:29092 --create --if-not-exists --topic orders"
+  podman "${run[@]}" -d --name init millstream /bin/bash -ec "
+    $create --partitions 3 --replication-factor 1 --config cleanup.policy=compact,delete --config retention.ms=5000
+    $create
+    $bin/kafka-topics.sh --bootstrap-server=kafka:29092 --list" &&
+    start "${combined[@]}" && is 0 "$(podman wait init)" && is $'Created topic orders.\norders' "$(podman logs init 2>&1)" &&
+    "$MILLSTREAM_BIN" topic describe orders --json | grep '"index":2.*"compact,delete".*"5000"'
+}
+
+health_checks_pass() {
+  is "localhost:9092 (id: 1 rack: null)
+Cluster ID: MkU3OEVBNTcwNTJENDM2Qk
+orders" "$(inside "$bin/kafka-broker-api-versions.sh --bootstrap-server localhost:9092
+    $bin/kafka-cluster.sh cluster-id --bootstrap-server :9092
+    $bin/kafka-metadata-quorum.sh --bootstrap-server localhost:9092 describe --status > /dev/null
+    nc -z localhost 9092; nc -zw 1 kafka 29092; nc kafka 29092 -z; bash -c 'echo > /dev/tcp/localhost/9092'
+    $bin/kafka-topics.sh --bootstrap-server localhost:9092 --list | grep orders" < /dev/null)"
+}
+
+console_tools_work() {
+  is hello "$(echo hello | inside "$bin/kafka-console-producer.sh --bootstrap-server :9092 --topic demo
+    $bin/kafka-console-consumer.sh --bootstrap-server :9092 --topic demo --from-beginning --max-messages 1
+    $bin/kafka-topics.sh --bootstrap-server :9092 --describe | grep -q demo
+    $bin/kafka-topics.sh --bootstrap-server :9092 --delete --topic demo
+    $bin/kafka-topics.sh --bootstrap-server :9092 --list --topic demo")"
+}
+
+# fails STATUS MESSAGE COMMAND
+fails() { is "$1" "$(inside "$3 2> /tmp/error || { status=\$?; grep -q -e '$2' /tmp/error && echo \$status; }" < /dev/null)"; }
+
+failures_are_reported() {
+  local topics="$bin/kafka-topics.sh --bootstrap-server :9092"
+  fails 1 exists "$topics --create --topic orders" &&
+    fails 2 'replica-assignment. is not supported' "$topics --create --topic other --replica-assignment 1" &&
+    fails 2 'partitions with --list' "$topics --list --partitions 1" &&
+    fails 2 pattern "$topics --delete --topic 'order.*'" &&
+    fails 2 'millstream acl' "$bin/kafka-acls.sh --list" &&
+    fails 2 'only .nc -z' 'nc -l 9099' &&
+    ! inside 'nc -z localhost 9099' < /dev/null && ! inside "timeout 1 $bin/kafka-topics.sh --bootstrap-server :9099 --list" < /dev/null
+}
+
+# keeps_data OPTION ...    The second container has a new anonymous volume.
+keeps_data() { start "$@" && produces && ! podman logs kafka 2>&1 | grep 'not stored' && start "$@" && consumes; }
+
+recovers() {
+  keeps_data -v three:/var/lib/millstream && podman kill kafka &&
+    podman "${run[@]}" --rm -v three:/var/lib/millstream millstream recover --data-dir /var/lib/millstream
+}
+
+reads_secrets() {
+  local secrets=$scratch/secrets
+  mkdir -p "$secrets" && echo secret > "$secrets/credentials" &&
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost \
+      -keyout "$secrets/key" -out "$secrets/crt" &&
+    openssl pkcs12 -export -inkey "$secrets/key" -in "$secrets/crt" -passout pass:secret -out "$secrets/store.p12" &&
+    chmod -R a+rX "$secrets" &&
+    start -v "$secrets:/etc/kafka/secrets" -e KAFKA_ADVERTISED_LISTENERS=SSL://localhost:9093 \
+      -e KAFKA_SSL_KEYSTORE_FILENAME=store.p12 --env=KAFKA_SSL_{KEY,KEYSTORE}_CREDENTIALS=credentials \
+      -e KAFKA_SSL_KEYSTORE_TYPE=PKCS12 -e KAFKA_INTER_BROKER_LISTENER_NAME=SSL &&
+    openssl s_client -connect localhost:9093 -CAfile "$secrets/crt" -verify_return_error < /dev/null
+}
+
+# testcontainer SCRIPT PORT TEXT ARGUMENT ...    The Kafka modules start a shell that waits for a script, copy
+# that script into the container once they know its port, and wait for a log line.
+testcontainer() {
+  local variables=(
+    KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
+    KAFKA_INTER_BROKER_LISTENER_NAME=BROKER KAFKA_PROCESS_ROLES=broker,controller KAFKA_NODE_ID=1
+    KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9094
+    KAFKA_OFFSETS_TOPIC_{REPLICATION_FACTOR,NUM_PARTITIONS}=1 KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0
+    KAFKA_TRANSACTION_STATE_LOG_{REPLICATION_FACTOR,MIN_ISR}=1 KAFKA_LOG_FLUSH_INTERVAL_MESSAGES=9223372036854775807
+  )
+  printf '#!/bin/bash\n%s\n' "$3" > "$scratch/starter" && chmod 755 "$scratch/starter" &&
+    podman "${run[@]}" -d --name kafka "${variables[@]/#/--env=}" "${@:4}" &&
+    podman cp "$scratch/starter" "kafka:$1" && logged 'Transitioning from RECOVERY to RUNNING' &&
+    produces "$2" && consumes "$2"
+}
+
+java_module() {
+  local script=/tmp/testcontainers_start.sh
+  testcontainer $script 9092 'export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092,BROKER://kafka:9093
+    /etc/kafka/docker/run' -e CLUSTER_ID=4L6g3nShT-eMCtK--X86sw \
+    -e KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092,BROKER://0.0.0.0:9093,CONTROLLER://0.0.0.0:9094 \
+    millstream sh -c "while [ ! -f $script ]; do sleep 0.1; done; $script"
+}
+
+# The module's attempts to edit Confluent's scripts fail, which does not stop it.
+go_module() {
+  local script=/usr/sbin/testcontainers_start.sh scripts=/etc/confluent/docker
+  testcontainer $script 9093 "source $scripts/bash-config
+    export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9093,BROKER://kafka:9092
+    sed -i /ZOOKEEPER/d $scripts/configure; echo 'kafka-storage format' >> $scripts/configure; echo > $scripts/ensure
+    $scripts/configure
+    $scripts/launch" -e KAFKA_BROKER_ID=1 \
+    --env=KAFKA_{LISTENERS,REST_BOOTSTRAP_SERVERS}=PLAINTEXT://0.0.0.0:9093,BROKER://0.0.0.0:9092,CONTROLLER://0.0.0.0:9094 \
+    --entrypoint sh millstream -c "while [ ! -f $script ]; do sleep 0.1; done; bash $script"
+}
+
+check "without variables, it advertises localhost:9092" finally_remove needs_no_variables
+check "an init container creates topics on a broker in combined mode" init_container_creates_topics
+check "the usual health checks pass" health_checks_pass
+check "the console producer and consumer work" console_tools_work
+check "the stand-ins fail, or refuse what they do not translate" finally_remove failures_are_reported
+check "data stays on a volume at /var/lib/kafka/data" finally_remove keeps_data "${combined[@]}" -v one:/var/lib/kafka/data
+check "data stays on a volume at KAFKA_LOG_DIRS, also as Kafka's user" finally_remove keeps_data "${combined[@]}" \
+  -v two:/tmp/kraft-combined-logs -e KAFKA_LOG_DIRS=/tmp/kraft-combined-logs --user appuser
+check "data stays on the image's own volume, and is recovered after a kill" finally_remove recovers
+check "keys are read from /etc/kafka/secrets" finally_remove reads_secrets
+check "it starts as Testcontainers for Java starts it" finally_remove java_module
+check "it starts as Testcontainers for Go starts it" finally_remove go_module
+exit $((failed > 0))

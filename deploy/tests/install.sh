@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Runs the README's `cargo install` lines, and then each binary outside the checkout: install.sh SCRATCH
+#
+#  INSTALL_PROFILE     replaces the `dist` profile; `dev` or `release` is quicker
+#  INSTALL_TARGET_DIR  where the builds are kept, and reused from (the checkout's target)
+#
+# The git URL installs the last commit, without uncommitted changes.
+set -u
+. "$(dirname "$0")/common.sh"
+client=install scratch=$1
+mkdir -p "$scratch"
+export CARGO_TARGET_DIR=${INSTALL_TARGET_DIR:-$root/target}
+
+# installs OPTION
+installs() {
+  local line
+  line=$(readme_line "cargo install .* --$1 ") || return
+  (cd "$root" && CARGO_INSTALL_ROOT=$scratch/$1 bash -c "${line/--profile dist/--profile ${INSTALL_PROFILE:-dist}}") &&
+    serves_records "$scratch/$1/bin/millstream"
+}
+
+# The path is last, so that the binary left in the target directory is the checkout's.
+check "cargo install from a git URL" installs git
+check "cargo install from a path" installs path
+exit $((failed > 0))

@@ -1,0 +1,71 @@
+#!/usr/bin/env bash
+# Runs package.sh on machines that lack tools, and runs what it builds: packaging.sh SCRATCH
+# SCRATCH/package is the result with all tools.
+set -u
+. "$(dirname "$0")/common.sh"
+client=packaging scratch=$1
+
+# A Linux with only basic tools. Its cargo records its calls, and builds by copying the binary under test.
+bare=$scratch/bare
+mkdir -p "$bare/bin" "$bare/target/dist"
+for name in bash cc chmod cp date dirname env gzip install ldd ln mkdir mktemp mv readlink rm sed sort tar uname; do
+  ln -s "$(type -P "$name")" "$bare/bin/"
+done
+cat > "$bare/bin/cargo" << CARGO
+#!/bin/bash
+[ "\$1" != tree ] || { echo 'bytes v1.0.0: MIT'; exit; }
+echo "\$*" >> $bare/builds
+cp $MILLSTREAM_BIN $bare/target/dist/millstream
+CARGO
+chmod +x "$bare/bin/cargo"
+
+# package [PREFIX ...]
+package() {
+  : > "$bare/builds"
+  "$@" env -i "PATH=$bare/bin" "CARGO_TARGET_DIR=$bare/target" "$root/deploy/package.sh" "$bare/out" > "$bare/report" 2>&1
+  local status=$?
+  cat "$bare/report"
+  return $status
+}
+
+reports() { local part; for part in "$@"; do grep -q "^skipped $part" "$bare/report" || return; done; }
+
+builds_what_it_can() {
+  package && reports 'the Debian package' 'the texts of third-party licenses' stripping "in the image's shell.* grep" &&
+    [ "$(wc -l < "$bare/builds")" = 1 ] && grep -q MIT "$bare/out/image/share/doc/millstream/third-party-licenses"
+}
+
+# The README's line, with other directories.
+tarball_serves() {
+  local line
+  line=$(readme_line 'sudo tar') && line=${line#sudo } && line=${line/target\/package/$bare/out} &&
+    mkdir "$scratch/local" && bash -c "${line/\/usr\/local/$scratch/local}" && serves_records "$scratch/local/bin/millstream"
+}
+
+deb_serves() { dpkg -x "$scratch"/package/millstream_*.deb "$scratch/deb" && serves_records "$scratch/deb/usr/bin/millstream"; }
+
+without_mozilla() { unshare --map-root-user --mount sh -c 'mount -t tmpfs none /usr/share/ca-certificates &&
+  mount -t tmpfs none /etc/ssl/certs && echo bundle > /etc/ssl/certs/ca-certificates.crt && exec "$@"' - "$@"; }
+
+uses_the_bundle() {
+  package without_mozilla && reports "Mozilla's CA" && [ "$(cat "$bare/out/image/ca-certificates.crt")" = bundle ]
+}
+
+links_dynamically() {
+  rm "$bare/bin/cc" && printf '#!/bin/bash\necho libc.a\n' > "$bare/bin/cc" && chmod +x "$bare/bin/cc" &&
+    package && reports 'static linking' && ! grep crt-static "$bare/builds"
+}
+
+fails_before_building() { rm "$bare/bin/tar" && ! package && grep -q 'install tar' "$bare/report" && [ ! -s "$bare/builds" ]; }
+
+check "without git, python3, debhelper and strip, one binary is built and the rest is listed" builds_what_it_can
+check "that tarball serves records outside the checkout" tarball_serves
+check "the Debian package's binary serves records outside the checkout" deb_serves
+if without_mozilla true 2> /dev/null; then
+  check "without Debian's CA directory, the machine's bundle is used" uses_the_bundle
+else
+  echo "skip $client: mount namespaces are not allowed here"
+fi
+check "without a static C library, the binary is linked dynamically" links_dynamically
+check "a missing required tool is reported before the first build" fails_before_building
+exit $((failed > 0))
