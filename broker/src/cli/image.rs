@@ -32,20 +32,21 @@ pub(super) fn exec_program(command: &[OsString]) -> Option<Failure> {
 
 /// Adds the defaults that depend on how the container was started. Any setting overrides them.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
-pub(super) fn add_defaults(command_line: &mut CommandLine, has_file: bool) {
-    let environment = environment();
-    if !kafka_variables::are_read(&environment) || !command_line.defaults.iter().any(|it| it == OWN_DIRECTORY)
-    {
-        return;
+pub(super) fn with_defaults(
+    given: &CommandLine,
+    environment: &[(String, String)],
+    has_file: bool,
+) -> CommandLine {
+    let mut command_line = given.clone();
+    if kafka_variables::are_read(environment) && given.defaults.iter().any(|it| it == OWN_DIRECTORY) {
+        let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+        let dir = directory_on_volume(&mounts, state_of);
+        command_line.defaults.extend(dir.map(|dir| format!("log.dirs={dir}")));
+        if !has_file && !names_listeners(given, environment) {
+            command_line.defaults.push(ADVERTISED.to_owned());
+        }
     }
-    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    if let Some(dir) = directory_on_volume(&mounts, state_of) {
-        command_line.defaults.push(format!("log.dirs={dir}"));
-    }
-    let has_file = has_file || kafka_variables::MOUNTED_FILES.iter().any(|it| Path::new(it).exists());
-    if !has_file && !names_listeners(command_line, &environment) {
-        command_line.defaults.push(ADVERTISED.to_owned());
-    }
+    command_line
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

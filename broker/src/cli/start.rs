@@ -66,7 +66,7 @@ impl SettingFlags {
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     logging::start(arguments.flags.log_format);
-    let mut command_line = CommandLine {
+    let command_line = CommandLine {
         dev: arguments.dev,
         data_dir: arguments.data_dir.clone(),
         listen: arguments.listen.clone(),
@@ -74,7 +74,6 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
         shards: arguments.shards,
         ..arguments.flags.command_line()
     };
-    super::image::add_defaults(&mut command_line, arguments.config.is_some());
     let config = match load_config(arguments.config.as_deref(), &command_line) {
         Ok(config) => config,
         Err(error) => return Failure::usage(error).report(),
@@ -106,6 +105,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
     let environment: Vec<_> = std::env::vars_os().filter_map(as_text).collect();
     let file = file.or_else(|| mounted_file(&environment, kafka_variables::MOUNTED_FILES));
+    let command_line = &super::image::with_defaults(command_line, &environment, file.is_some());
     let content = match file {
         Some(path) => {
             let content = std::fs::read(path);
