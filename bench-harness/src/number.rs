@@ -94,17 +94,20 @@ fn short(value: f64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Parses a duration into seconds: `10s`, `500ms`, `2m`, `1h`, or a plain number of seconds.
+/// Parses a duration into seconds: `10s`, `500ms`, `2m`, `1 hour`, `7 days`, or a plain number of seconds.
 pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
     let unit = match &text[digits.len()..] {
+        "us" => 1e-6,
         "ms" => 1e-3,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3_600.0,
-        unit => return Err(format!("unknown unit {unit:?}: expected ms, s, m or h")),
+        "" | "s" | "sec" | "second" | "seconds" => 1.0,
+        "m" | "min" | "minute" | "minutes" => 60.0,
+        "h" | "hour" | "hours" => 3_600.0,
+        "d" | "day" | "days" => 86_400.0,
+        unit => return Err(format!("unknown unit {unit:?}: expected us, ms, s, m, h or d")),
     };
-    let number: f64 = digits.parse().map_err(|_| format!("{text:?} is not a duration such as 10s"))?;
+    let number: f64 =
+        digits.trim_end().parse().map_err(|_| format!("{text:?} is not a duration such as 10s"))?;
     match (0.0..=SECONDS_MAX).contains(&(number * unit)) {
         true => Ok(number * unit),
         false => Err("the duration must be between 0 and 30 days".into()),
@@ -172,6 +175,7 @@ mod tests {
         for (text, s) in [("10s", 10.0), ("500ms", 0.5), ("2m", 120.0), ("1h", 3_600.0), ("1.5", 1.5)] {
             assert_eq!(seconds(text), Ok(s));
         }
+        assert_eq!((seconds("7 days"), seconds("5 min")), (Ok(604_800.0), Ok(300.0)));
         for text in ["", "s", "10 parsecs", "-1s", "NaN", "infs"] {
             assert!(seconds(text).is_err(), "{text}");
         }
