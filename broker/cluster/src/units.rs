@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use crate::setting::{Kind, Setting};
+use crate::{group_settings, live_settings, topic_settings};
+
 /// The unit of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
@@ -70,12 +73,34 @@ pub fn parse_duration(text: &str, bare_number_unit: Duration) -> Result<Duration
 ///
 /// If the value has a unit that does not fit the setting, or cannot be converted exactly.
 pub fn to_plain_value(setting_name: &str, value: &str) -> Result<String, String> {
+    let known = topic_settings::find(setting_name)
+        .map(|topic| topic.setting.kind)
+        .or_else(|| group_settings::find(setting_name).map(|group| group.setting.kind))
+        .or_else(|| live_settings::find(setting_name).map(|setting| setting.kind));
+    plain_value(setting_name, known.unwrap_or(Kind::Long), value)
+}
+
+/// Like [`to_plain_value`], for a setting that may not be in this crate's tables.
+///
+/// # Errors
+///
+/// Like [`to_plain_value`].
+pub fn to_plain_value_of(setting: &Setting, value: &str) -> Result<String, String> {
+    plain_value(setting.name, setting.kind, value)
+}
+
+fn plain_value(setting_name: &str, kind: Kind, value: &str) -> Result<String, String> {
     let text = value.trim();
     if !text.starts_with(|c: char| c.is_ascii_digit() || c == '.') || text.parse::<f64>().is_ok() {
         return Ok(value.to_owned());
     }
     match Unit::of(setting_name) {
         Some(unit) => match unit.convert(text) {
+            Ok(number) if kind == Kind::Int && number > i64::from(i32::MAX) => Err(format!(
+                "`{setting_name}`: {text} is more than the maximum of {} {}",
+                i32::MAX,
+                unit.name()
+            )),
             Ok(number) => Ok(number.to_string()),
             Err(error) => Err(format!("`{setting_name}`: {}", error.describe(text, unit))),
         },
@@ -367,5 +392,6 @@ mod tests {
         check("log.retention.hours", "90min", "not a whole number of hours");
         check("retention.ms", "50us", "not a whole number of milliseconds");
         check("retention.bytes", "9999999 TiB", "too large");
+        check("segment.bytes", "2G", "more than the maximum of 2147483647 bytes");
     }
 }

@@ -1,6 +1,7 @@
 //! `millstream config set` and `unset`.
 
 use client::admin::{Alteration, Operation};
+use cluster::units;
 
 use super::{ResourceSelector, connect};
 use crate::brokers::Brokers;
@@ -8,15 +9,18 @@ use crate::failure::Failure;
 use crate::output::Output;
 
 #[derive(clap::Args)]
-#[command(after_help = "The changes are applied atomically. Other settings are left unchanged.
+#[command(
+    after_help = "The changes are applied atomically. Other settings are left unchanged. Sizes and durations may
+have units.
 
 Examples:
-  millstream config set topic orders retention.ms=86400000
+  millstream config set topic orders retention.ms=7d segment.bytes=512M
   millstream config set topic users cleanup.policy+=compact
   millstream config set group billing consumer.session.timeout.ms=50000
   millstream config set client-metrics all metrics=* interval.ms=30000
   millstream config set broker-loggers 1 millstream::net=DEBUG
-  millstream config set broker all message.max.bytes=2097152 --dry-run")]
+  millstream config set broker all message.max.bytes=2097152 --dry-run"
+)]
 pub struct Set {
     #[command(flatten)]
     selector: ResourceSelector,
@@ -93,7 +97,7 @@ fn format_change(
     format!("{selector} {done}: {what}")
 }
 
-/// Parses one change. The value may be empty or contain another `=`.
+/// Parses one change and converts its unit. The value may be empty or contain another `=`.
 fn alteration(text: &str) -> Result<Alteration, String> {
     let expected = || "expected KEY=VALUE, such as retention.ms=86400000".to_owned();
     let (name, value) = text.split_once('=').ok_or_else(expected)?;
@@ -104,7 +108,10 @@ fn alteration(text: &str) -> Result<Alteration, String> {
     };
     match name.trim() {
         "" => Err(expected()),
-        name => Ok(Alteration { name: name.to_owned(), operation, value: Some(value.to_owned()) }),
+        name => {
+            let value = Some(units::to_plain_value(name, value)?);
+            Ok(Alteration { name: name.to_owned(), operation, value })
+        }
     }
 }
 
@@ -119,11 +126,13 @@ mod tests {
             assert_eq!(alteration(text), Ok(Alteration { name: name.to_owned(), operation, value }));
         };
         is("retention.ms=1000", "retention.ms", Operation::Set, "1000");
+        is("retention.ms=7 days", "retention.ms", Operation::Set, "604800000");
+        is("segment.bytes=512M", "segment.bytes", Operation::Set, "536870912");
         is(" a = b=c", "a", Operation::Set, " b=c");
         is("a=", "a", Operation::Set, "");
         is("cleanup.policy+=compact", "cleanup.policy", Operation::Append, "compact");
         is("cleanup.policy-=compact", "cleanup.policy", Operation::Subtract, "compact");
-        for bad in ["retention.ms", "=1", "+=1", "-=1", " =1"] {
+        for bad in ["retention.ms", "=1", "+=1", "-=1", " =1", "retention.ms=50us", "segment.bytes=5m"] {
             assert!(alteration(bad).is_err(), "{bad}");
         }
     }

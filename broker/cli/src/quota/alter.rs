@@ -1,5 +1,7 @@
 //! `millstream quota set` and `remove`.
 
+use cluster::units;
+
 use super::{EntitySelector, format_entity};
 use crate::brokers::Brokers;
 use crate::failure::Failure;
@@ -10,7 +12,7 @@ use crate::output::Output;
          second),\nrequest_percentage (of one core's time), controller_mutation_rate (partitions created \
          or deleted per second).\nQuota for IP addresses: connection_creation_rate (new connections per \
          second). Each quota applies per broker.\n\nExamples:\n  millstream quota set --user alice \
-         producer_byte_rate=1048576 consumer_byte_rate=2097152\n  millstream quota set --user alice \
+         producer_byte_rate=10MB/s consumer_byte_rate=20MiB/s\n  millstream quota set --user alice \
          --client etl request_percentage=50\n  millstream quota set --client-defaults \
          producer_byte_rate=10485760\n  millstream quota set --ip 10.0.0.7 connection_creation_rate=5")]
 pub(crate) struct Set {
@@ -73,6 +75,7 @@ fn alter(
 fn change(text: &str) -> Result<(String, f64), String> {
     let expected = || "expected QUOTA=VALUE, such as producer_byte_rate=1048576".to_owned();
     let (name, value) = text.split_once('=').ok_or_else(expected)?;
+    let value = units::to_plain_value(name.trim(), value)?;
     let value = value.trim().parse::<f64>().ok().filter(|value| value.is_finite()).ok_or_else(expected)?;
     Ok((name.trim().to_owned(), value))
 }
@@ -84,7 +87,8 @@ mod tests {
     #[test]
     fn a_change_is_a_name_and_a_number() {
         assert_eq!(change("request_percentage=12.5"), Ok(("request_percentage".to_owned(), 12.5)));
-        for bad in ["a", "a=", "a=x", "a=inf", "a=1MB"] {
+        assert_eq!(change("producer_byte_rate=10MB/s"), Ok(("producer_byte_rate".to_owned(), 1e7)));
+        for bad in ["a", "a=", "a=x", "a=inf", "a=1MB", "producer_byte_rate=10Mb/s"] {
             assert!(change(bad).is_err(), "{bad}");
         }
     }
