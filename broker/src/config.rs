@@ -6,6 +6,7 @@
 //! module does no I/O itself: it takes text and returns values.
 
 pub(crate) mod access;
+mod bitnami;
 pub(crate) mod broker_settings;
 pub(crate) mod connections;
 mod cores;
@@ -43,11 +44,12 @@ use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::{CorePlan, Kind, Pin, Plan};
+use security::java_options::JavaOptions;
 
 use cores::planned_cores;
 use layers::Layers;
 pub(crate) use listeners::{HTTP, HttpListener, Listener};
-use values::{Problem, Values};
+use values::{Origin, Problem, Values};
 
 /// The configuration that the broker was started with.
 #[derive(Clone, Debug)]
@@ -75,6 +77,7 @@ pub(crate) struct Config {
     pub(crate) http_tls: bool,
     pub(crate) http_login: bool,
     pub(crate) cores: Vec<Core>,
+    pub(crate) core_count_source: CoreCountSource,
     /// Whether each core is advertised as a node to clients of the per-core listeners.
     pub(crate) core_nodes: bool,
     pub(crate) reactor: Kind,
@@ -117,6 +120,8 @@ pub(crate) struct Config {
     /// settings that have no effect and need none.
     pub(crate) warnings: Vec<String>,
     pub(crate) notes: Vec<String>,
+    /// In an offline configuration, the settings whose values would come from providers.
+    pub(crate) unresolved: Vec<String>,
 }
 
 /// The settings that can change at runtime, other than the defaults of topics and groups.
@@ -148,6 +153,17 @@ pub(crate) struct Core {
     pub(crate) values: Values,
 }
 
+/// What determines the number of cores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CoreCountSource {
+    /// The `cores` setting.
+    Setting,
+    /// The number of `[[core]]` tables.
+    Tables,
+    /// The number of CPUs that this process may use.
+    Cpus,
+}
+
 /// When a record counts as written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {
@@ -158,7 +174,7 @@ pub(crate) enum Durability {
 }
 
 /// The settings from the command line.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CommandLine {
     pub(crate) dev: bool,
     pub(crate) data_dir: Option<PathBuf>,
@@ -171,6 +187,11 @@ pub(crate) struct CommandLine {
     pub(crate) settings: Vec<String>,
     /// Like `settings`, but with lower precedence than all other layers.
     pub(crate) defaults: Vec<String>,
+    /// Like `settings`, but read like the lines of Apache Kafka's file.
+    pub(crate) overrides: Vec<String>,
+    /// Whether the configuration is for another machine. Placeholders then replace the content of the files
+    /// and variables that it refers to.
+    pub(crate) is_offline: bool,
 }
 
 /// The inputs from which a configuration is built.
@@ -278,22 +299,46 @@ impl Config {
     }
 }
 
-fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
-    let Layers { values, cores, kafka_findings, mut problems, mut warnings, .. } = layers;
+/// The parts of a configuration that depend on several settings. They are incomplete if there is a problem.
+struct Parts {
+    listeners: Vec<Listener>,
+    sasl: BTreeMap<String, security::sasl::settings::Sasl>,
+    cores: Vec<Core>,
+    membership: Option<membership::Membership>,
+    http: Option<HttpListener>,
+    authorizer: Option<Authorizer>,
+}
+
+/// Validates the combinations of settings, and adds to the problems and warnings of `layers`.
+fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
+    let Layers { values, cores, kafka_findings, problems, warnings, unresolved, .. } = layers;
     warnings.extend(kafka_findings.iter().flat_map(kafka_file::Findings::warnings));
-    warnings.extend(log_dirs(&values).iter().filter_map(|dir| literal_path_warning(&dir.to_string_lossy())));
-    problems.extend(check_roles(&values));
-    problems.extend(groups::check(&values));
-    problems.extend(replication::check(&values));
-    let listeners = listeners::read(&values, &cores, sources.host_name);
-    let (mut listeners, unopened) = or_record_all(listeners, &mut problems);
+    warnings.extend(log_dirs(values).iter().filter_map(|dir| literal_path_warning(&dir.to_string_lossy())));
+    problems.extend(check_roles(values));
+    problems.extend(groups::check(values));
+    problems.extend(replication::check(values));
+    let (mut listeners, unopened) =
+        or_record_all(listeners::read(values, cores, sources.host_name), problems);
     warnings.extend(unopened);
-    let java = security::java_options::JavaOptions::new(&sources.environment, sources.read);
-    let sasl = or_record_all(sasl::read(&values, &java, &mut listeners, &mut warnings), &mut problems);
-    let cores = planned_cores(&values, &cores, sources.cpus, &listeners, &mut problems);
-    let membership = or_record(membership::read(&values, &listeners), &mut problems);
-    let http = or_record(http(&values), &mut problems);
-    let authorizer = or_record(access::authorizer(&values, &mut warnings), &mut problems);
+    let sasl = or_record_all(sasl_settings(values, sources, &mut listeners, warnings), problems);
+    let cores = planned_cores(values, cores, sources.cpus, &listeners, problems);
+    warnings.extend(cores::warnings(&cores, pinning(values)));
+    let membership = or_record(membership::read(values, &listeners), problems);
+    let http = or_record(http(values), problems);
+    let authorizer = or_record(access::authorizer(values, warnings), problems);
+    if !problems.is_empty() && !unresolved.is_empty() {
+        let names = unresolved.join(", ");
+        let message = format!(
+            "providers were not read for {names}; if that causes an error, pass the value with --set"
+        );
+        problems.push(Problem { origin: Origin::CommandLine("--offline".to_owned()), message });
+    }
+    Parts { listeners, sasl, cores, membership, http, authorizer }
+}
+
+fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
+    let Parts { listeners, sasl, cores, membership, http, authorizer } = validate(&mut layers, sources);
+    let Layers { values, cores: tables, kafka_findings, problems, warnings, unresolved, .. } = layers;
     if !problems.is_empty() {
         return Err(ConfigError(problems));
     }
@@ -317,6 +362,7 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         http_tls: values.boolean("http_tls"),
         http_login: values.boolean("http_login"),
         cores,
+        core_count_source: cores::count_source(&values, tables.len()),
         core_nodes: values.boolean("core_nodes"),
         reactor: reactor(&values),
         pinning: pinning(&values),
@@ -344,10 +390,33 @@ fn build(layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
         statics: values.statics(),
         authorizer,
         audit_log: access::AuditLog::of(&values),
+        notes: notes(&values, &kafka_findings),
         values,
         warnings,
-        notes: kafka_findings.iter().flat_map(kafka_file::Findings::notes).collect(),
+        unresolved,
     })
+}
+
+fn sasl_settings(
+    values: &Values,
+    sources: &Sources<'_>,
+    listeners: &mut Vec<Listener>,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<String, security::sasl::settings::Sasl>, Vec<Problem>> {
+    let java = JavaOptions::new(&sources.environment, sources.read);
+    if !sources.command_line.is_offline {
+        return sasl::read(values, &java, listeners, warnings);
+    }
+    let mut values = values.clone();
+    if java.property(sasl::JAAS_FILE).is_some() {
+        values.set_if_absent("sasl.jaas.config", sasl::JAAS_PLACEHOLDER);
+    }
+    sasl::read(&values, &JavaOptions::new(&[], sources.read), listeners, warnings)
+}
+
+fn notes(values: &Values, kafka_findings: &[kafka_file::Findings]) -> Vec<String> {
+    let of_files = kafka_findings.iter().flat_map(kafka_file::Findings::notes);
+    of_files.chain(listeners::controller_notes(values)).collect()
 }
 
 /// Kafka: -1 means "no limit". No broker can honor that, so a default limit applies.
@@ -445,13 +514,20 @@ fn check_roles(values: &Values) -> Vec<Problem> {
         return problems;
     }
     if roles != ["broker", "controller"] {
-        let message = "a controller-only node is not supported yet";
+        let message = "a controller-only node is not supported yet: run Apache Kafka on this node";
         problems.push(values.problem("process.roles", message));
+        return problems;
     }
-    for name in ["controller.quorum.voters", "controller.quorum.bootstrap.servers"] {
-        if values.list(name).is_some_and(|list| list.len() > 1) {
-            problems.push(values.problem(name, "a quorum of several controllers is not supported yet"));
-        }
+    let quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+    if let Some(name) = quorum.iter().find(|name| values.list(name).is_some_and(|list| list.len() > 1)) {
+        let message = format!(
+            "a quorum of several controllers is not supported yet. For a cluster, run Apache Kafka with \
+             `process.roles=controller` as the controllers, and give this node `process.roles=broker` and a \
+             `node.id` that no controller has (see \"Join a cluster\" in docs/replication.md). For a single \
+             node, remove the other nodes from `{name}`"
+        );
+        problems.push(values.problem(name, message));
+        return problems;
     }
     let voters = values.list("controller.quorum.voters").unwrap_or_default();
     if let Some(voter) = voters.first()

@@ -1,5 +1,5 @@
-//! Broker startup and shutdown. Startup order is data directories, cores, ports, metadata, clients and
-//! control thread; shutdown is the reverse.
+//! Broker startup and shutdown. Startup order is preflight checks, data directories, cores, ports, metadata,
+//! clients and control thread; shutdown is the reverse.
 
 use std::collections::{HashMap, HashSet};
 use std::future::ready;
@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
+use reactor::runtime::{Main, start_inspected};
 use reactor::{Handle, Plan, host};
 
 use cluster::data_dirs::{Assignment, DataDir};
@@ -38,16 +39,19 @@ use security::tls::stores::StoreError;
 mod ballast;
 pub(crate) mod banner;
 pub(crate) mod data_dirs;
+mod dir_access;
 pub(crate) mod dir_lock;
-pub(crate) mod keys;
+mod keys;
 mod membership;
 mod placement;
+pub(crate) mod preflight;
 pub(crate) mod recover;
 mod signals;
 pub mod simulated;
 mod strays;
 
 use keys::AllKeys;
+use preflight::Preflight;
 
 /// The process exit code after a fatal error.
 const EXIT_FAILURE: i32 = 1;
@@ -100,10 +104,10 @@ struct BoundListener {
 
 /// Runs the broker until it is stopped.
 pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
-    let keys = AllKeys::read(&mut config)?;
-    let config = Arc::new(config);
     signals::survive_incidental_signals()?;
-    let mut dirs = data_dirs::prepare(&config)?;
+    let Preflight { keys, host: inspected, dirs } = preflight::before_start(&mut config)?;
+    let config = Arc::new(config);
+    let mut dirs = dirs.prepare(&config)?;
     let locations = dirs.locations();
     let data_dirs = locations.iter().map(|place| place.path.clone()).collect();
     let plan = Plan { data_dirs, ..config.runtime_plan() };
@@ -125,7 +129,8 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     // accept clients.
     let cores = Arc::new(OnceLock::new());
     signals::stop_on_signal(cores.clone(), is_open, config.shutdown_timeout())?;
-    let runtime = reactor::start(plan, Arc::new(move || Box::pin(run_core(start.clone()))))?;
+    let main: Main = Arc::new(move || Box::pin(run_core(start.clone())));
+    let runtime = start_inspected(plan, inspected, main)?;
     cores.get_or_init(|| runtime.handle());
     let listening = match when_started.recv() {
         Ok(Ok(listening)) => listening,

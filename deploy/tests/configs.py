@@ -10,7 +10,7 @@ DEPLOY = pathlib.Path(__file__).parent.parent
 
 def test_for(file):
     def test():
-        assert run("config", "check", str(file)) == f"{file} is fine\n"
+        assert (report := run("config", "check", "--offline", str(file))).endswith(f"{file} is fine\n") and "warning" not in report, report
         with Broker("--config", str(file)) as broker:
             broker.run("produce", "greetings", stdin="hello\n")
             assert broker.run("consume", "greetings", "-e") == "hello\n"

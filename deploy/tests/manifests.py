@@ -55,7 +55,7 @@ def configuration_serves():
     text = one("ConfigMap")["data"]["broker.toml"]
     file = pathlib.Path(tempfile.mkdtemp(prefix="manifest-")) / "broker.toml"
     file.write_text(text)
-    assert "is fine" in run("config", "check", str(file))
+    assert "is fine" in run("config", "check", "--offline", str(file))
     with Broker("--config", str(file)) as broker:
         for name in ("startup", "liveness", "readiness"):
             path = CONTAINER[f"{name}Probe"]["httpGet"]["path"]

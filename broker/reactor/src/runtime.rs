@@ -90,10 +90,13 @@ impl Handle {
 
 /// Starts a runtime. `main` runs on every core once all cores are up.
 pub fn start(plan: Plan, main: Main) -> io::Result<Runtime> {
-    if plan.cores.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the runtime needs at least one core"));
-    }
-    let mut environment = inspect(&plan)?;
+    let host = inspect_host(&plan)?;
+    start_inspected(plan, host, main)
+}
+
+/// Like [`start`], with the result of an earlier [`inspect_host`] for the same cores.
+pub fn start_inspected(plan: Plan, host: Environment, main: Main) -> io::Result<Runtime> {
+    let mut environment = inspect_dirs(&plan, host)?;
     let auto = plan.kind == Kind::Auto && environment.kind == Kind::Ring;
     match start_on(&plan, environment.clone(), main.clone()) {
         Err(error) if auto => {
@@ -126,8 +129,12 @@ fn start_on(plan: &Plan, environment: Environment, main: Main) -> io::Result<Run
     Ok(Runtime { environment, shared, threads })
 }
 
-/// Inspects the host and chooses the event loop implementation and pinning.
-fn inspect(plan: &Plan) -> io::Result<Environment> {
+/// Inspects the host and chooses the event loop implementation and pinning. Raises this process's resource
+/// limits, and does not touch the data directories.
+pub fn inspect_host(plan: &Plan) -> io::Result<Environment> {
+    if plan.cores.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the runtime needs at least one core"));
+    }
     let io_uring = probe::io_uring(plan.cores.len());
     let kind = match (plan.kind, &io_uring) {
         (Kind::Portable, _) | (Kind::Auto, Err(_)) => Kind::Portable,
@@ -158,8 +165,13 @@ fn inspect(plan: &Plan) -> io::Result<Environment> {
         open_files: limits::raise_open_files(),
         memlock: limits::raise_memlock(),
         io_uring,
-        dirs: plan.data_dirs.iter().map(|path| dirs::inspect(path)).collect::<io::Result<_>>()?,
+        dirs: Vec::new(),
     })
+}
+
+fn inspect_dirs(plan: &Plan, host: Environment) -> io::Result<Environment> {
+    let dirs = plan.data_dirs.iter().map(|path| dirs::inspect(path)).collect::<io::Result<_>>()?;
+    Ok(Environment { dirs, ..host })
 }
 
 /// Rejects a plan that pins a core to a CPU outside this process's affinity mask.
@@ -297,7 +309,7 @@ mod tests {
             if probe::io_uring(1).is_ok() { [Kind::Portable, Kind::Ring] } else { [Kind::Portable; 2] };
         for kind in kinds {
             let plan = Plan { kind, pin: Pin::Off, ..Plan::new(1, vec![dir.clone()]) };
-            let mut environment = inspect(&plan).unwrap();
+            let mut environment = inspect_dirs(&plan, inspect_host(&plan).unwrap()).unwrap();
             environment.dirs[0].direct = DirectIo::No("for this test".into());
             let main: Main = Arc::new(|| {
                 Box::pin(async {

@@ -16,7 +16,7 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Validate a configuration file as the broker would at startup
+    /// Check a configuration as `start` does, without starting a broker
     Check(check::Arguments),
     /// Show the settings of a topic, group, broker or client metrics subscription, with their sources
     Get(get::Arguments),

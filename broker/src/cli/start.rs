@@ -14,14 +14,18 @@ use crate::server;
 #[command(after_help = "Examples:
   millstream start --dev
   millstream start --config /etc/millstream/broker.toml
-  millstream start --config /opt/kafka/config/server.properties
+  millstream start /opt/kafka/config/server.properties --override num.partitions=8
   millstream start --dev --listen 127.0.0.1:9192 --set num.partitions=8")]
+#[group(id = "start")]
 pub(crate) struct Arguments {
+    /// Configuration file: TOML that uses Kafka's setting names, or Apache Kafka's server.properties
+    #[arg(value_name = "FILE", conflicts_with = "config")]
+    file: Option<PathBuf>,
     /// Development mode: listen on 127.0.0.1:9092, store data in ./millstream-data, and do not pin cores to
     /// CPUs
     #[arg(long)]
     dev: bool,
-    /// Configuration file: TOML that uses Kafka's setting names, or Apache Kafka's server.properties
+    /// The same as FILE
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The data directory (log.dirs)
@@ -36,6 +40,9 @@ pub(crate) struct Arguments {
     /// Number of cores to use; defaults to all CPUs available to this process
     #[arg(long, value_name = "N")]
     shards: Option<usize>,
+    /// Like --set, but as for kafka-server-start: an unknown or unsupported setting is only a warning
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    overrides: Vec<String>,
     #[command(flatten)]
     flags: SettingFlags,
 }
@@ -64,17 +71,39 @@ impl SettingFlags {
     }
 }
 
+impl Arguments {
+    pub(super) fn file(&self) -> Option<&Path> {
+        self.file.as_deref().or(self.config.as_deref())
+    }
+
+    /// Whether there is a file, a setting on the command line, or the container image's variables.
+    pub(super) fn configures_anything(&self) -> bool {
+        let is_in_image = kafka_variables::are_read(&environment());
+        self.file().is_some() || self.command_line(false) != CommandLine::default() || is_in_image
+    }
+
+    /// Loads the configuration. An offline one is for another machine, and cannot be started.
+    pub(super) fn load(&self, is_offline: bool) -> Result<Config, String> {
+        load_config(self.file(), &self.command_line(is_offline))
+    }
+
+    fn command_line(&self, is_offline: bool) -> CommandLine {
+        CommandLine {
+            dev: self.dev,
+            data_dir: self.data_dir.clone(),
+            listen: self.listen.clone(),
+            http: self.http.clone(),
+            shards: self.shards,
+            overrides: self.overrides.clone(),
+            is_offline,
+            ..self.flags.command_line()
+        }
+    }
+}
+
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     logging::start(arguments.flags.log_format);
-    let command_line = CommandLine {
-        dev: arguments.dev,
-        data_dir: arguments.data_dir.clone(),
-        listen: arguments.listen.clone(),
-        http: arguments.http.clone(),
-        shards: arguments.shards,
-        ..arguments.flags.command_line()
-    };
-    let config = match load_config(arguments.config.as_deref(), &command_line) {
+    let config = match arguments.load(false) {
         Ok(config) => config,
         Err(error) => return Failure::usage(error).report(),
     };
@@ -90,6 +119,10 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
+fn environment() -> Vec<(String, String)> {
+    std::env::vars_os().filter_map(as_text).collect()
+}
+
 /// Converts an environment variable to text. Unrelated variables need not be valid UTF-8.
 fn as_text((name, value): (OsString, OsString)) -> Option<(String, String)> {
     Some((name.into_string().ok()?, value.to_string_lossy().into_owned()))
@@ -103,7 +136,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 /// Loads the configuration. In increasing precedence: defaults, the file, the environment, the command line.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
-    let environment: Vec<_> = std::env::vars_os().filter_map(as_text).collect();
+    let environment = environment();
     let file = file.or_else(|| mounted_file(&environment, kafka_variables::MOUNTED_FILES));
     let command_line = &super::image::with_defaults(command_line, &environment, file.is_some());
     let content = match file {

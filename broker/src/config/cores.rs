@@ -1,12 +1,13 @@
 //! Determines the number of cores and the settings of each.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use reactor::{CorePlan, Shares};
+use reactor::{CorePlan, Pin, Shares};
 use storage::commit_log::Limits;
 
 use super::values::{Problem, Values};
-use super::{Core, IDS_PER_BROKER, Listener, or_record};
+use super::{Core, CoreCountSource, IDS_PER_BROKER, Listener, or_record};
 
 /// A larger number of cores is assumed to be a mistake.
 pub(super) const CORES_MAX: usize = 1024;
@@ -25,6 +26,27 @@ pub(super) fn planned_cores(
         problems.extend(check_core_nodes(values, listeners, cores.len()).err());
     }
     cores
+}
+
+pub(super) fn count_source(values: &Values, tables: usize) -> CoreCountSource {
+    match values.text("cores").filter(|text| text != "auto") {
+        Some(_) => CoreCountSource::Setting,
+        None if tables > 0 => CoreCountSource::Tables,
+        None => CoreCountSource::Cpus,
+    }
+}
+
+/// Returns the warnings about `cpu` settings that hold on any machine.
+pub(super) fn warnings(cores: &[Core], pinning: Pin) -> Vec<String> {
+    let mut by_cpu: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    for (index, cpu) in cores.iter().enumerate().filter_map(|(index, core)| Some((index, core.plan.cpu?))) {
+        by_cpu.entry(cpu).or_default().push(index);
+    }
+    let shared = by_cpu.iter().filter(|(_, cores)| cores.len() > 1).map(|(cpu, cores)| {
+        format!("cores {cores:?} have the same CPU {cpu} and would compete for it: give each its own `cpu`")
+    });
+    let is_unpinned = pinning == Pin::Off && !by_cpu.is_empty();
+    shared.chain(is_unpinned.then(|| "`cpu` has no effect, because `pinning` is off".to_owned())).collect()
 }
 
 fn core_count(values: &Values, described: usize, cpus: usize) -> Result<usize, Problem> {

@@ -5,9 +5,10 @@ use std::path::Path;
 
 use security::properties;
 
+use super::bitnami;
 use super::file::Entry;
 use super::providers::ExternalSources;
-use super::values::{Origin, Problem};
+use super::values::{self, MECHANISMS, Origin, Problem};
 use super::variables::IN_IMAGE;
 
 /// Where Apache Kafka's and Bitnami's images look for a mounted configuration file.
@@ -95,7 +96,7 @@ pub(crate) fn volumes(mounts: &str) -> impl Iterator<Item = &str> {
 /// Converts the variables to entries. If two set the same setting, the later one wins.
 pub(super) fn entries(external: &ExternalSources<'_>, problems: &mut Vec<Problem>) -> Vec<Entry> {
     let (mut entries, mut from_files) = (Vec::new(), Vec::new());
-    for (variable, text) in settings(external.environment) {
+    for (variable, text) in settings(external.environment).into_iter().filter(|it| !bitnami::reads(&it.0)) {
         let origin = Origin::KafkaVariable(variable.clone());
         let entry = |name: &str, text: String| Entry::at(origin.clone(), name, text);
         let mut fail = |message: String| problems.push(Problem { origin: origin.clone(), message });
@@ -109,6 +110,8 @@ pub(super) fn entries(external: &ExternalSources<'_>, problems: &mut Vec<Problem
             // Kafka: an empty value is treated as unset.
         } else if let Some(name) = lookup(STORES) {
             from_files.extend((!text.is_empty()).then(|| entry(name, path)));
+        } else if lookup(CREDENTIALS).is_some() && external.is_offline {
+            // The file is on another machine.
         } else if let Some(name) = lookup(CREDENTIALS) {
             match (external.read)(Path::new(&path)) {
                 Ok(bytes) => from_files.push(entry(name, String::from_utf8_lossy(&bytes).into_owned())),
@@ -160,5 +163,16 @@ fn client_auth_setting(variable: &str) -> Option<String> {
 /// Kafka: `_` is a dot, `__` an underscore and `___` a dash.
 fn setting_name(variable: &str) -> String {
     let key = variable.strip_prefix(BITNAMI_PREFIX).or_else(|| variable.strip_prefix(PREFIX));
-    key.unwrap_or(variable).to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
+    let name =
+        key.unwrap_or(variable).to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+    with_protocol_as_listener(&name).filter(|_| variable.starts_with(BITNAMI_PREFIX)).unwrap_or(name)
+}
+
+/// Bitnami's image takes `SASL_SSL` and `SASL_PLAINTEXT` as listener names without a doubled underscore.
+/// Returns `None` for a setting of a listener that is named `SASL`.
+fn with_protocol_as_listener(name: &str) -> Option<String> {
+    let (transport, setting) = name.strip_prefix("listener.name.sasl.")?.split_once('.')?;
+    let is_setting = values::is_per_listener(setting) || MECHANISMS.iter().any(|it| setting.starts_with(it));
+    (is_setting && ["ssl", "plaintext"].contains(&transport))
+        .then(|| format!("listener.name.sasl_{transport}.{setting}"))
 }

@@ -11,8 +11,8 @@ use super::restrictions::Restrictions;
 use super::values::{self, Origin, Problem, SettingError, Values};
 use super::variables::{self, VariableTarget};
 use super::{
-    CommandLine, ConfigError, STANDALONE_REPLICATION_FACTOR, Sources, broker_settings, kafka_variables,
-    listeners, secrets,
+    CommandLine, ConfigError, STANDALONE_REPLICATION_FACTOR, Sources, bitnami, broker_settings,
+    kafka_variables, listeners, secrets,
 };
 
 /// The result of applying all layers.
@@ -25,6 +25,8 @@ pub(super) struct Layers {
     pub(super) kafka_findings: Vec<Findings>,
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<String>,
+    /// In an offline configuration, the settings whose values would come from providers.
+    pub(super) unresolved: Vec<String>,
     /// `MILLSTREAM_` variables that match no setting.
     unknown_variables: Vec<Entry>,
 }
@@ -52,6 +54,7 @@ impl Layers {
             environment: &sources.environment,
             read: sources.read,
             resolve: sources.resolve,
+            is_offline: sources.command_line.is_offline,
         };
         let mut all = layers.collect(sources, &external);
         let mut entries: Vec<_> = all.iter_mut().map(|source| &mut source.entries).collect();
@@ -59,10 +62,16 @@ impl Layers {
         for entry in entries.into_iter().flatten() {
             layers.problems.extend(providers.substitute(entry, &external).err());
         }
-        for source in all {
+        for mut source in all {
+            if external.is_offline {
+                layers.unresolved.extend(providers.skip_placeholders(&mut source.entries));
+            }
             layers.apply(source);
         }
         layers.listeners_from_advertised();
+        if kafka_variables::are_read(&sources.environment) {
+            layers.add_bitnami_settings(&external);
+        }
         layers.problems.extend(providers.unresolved_secrets(&layers.values));
         layers.check_restrictions(&JavaOptions::new(&sources.environment, sources.read));
         if !layers.problems.is_empty() {
@@ -111,6 +120,8 @@ impl Layers {
             }
         }
         all.push(strict(flags(command_line)));
+        let entries = self.assignments("--override", &command_line.overrides, Origin::CommandLine);
+        all.push(Source { kind: Kind::Kafka("--override".to_owned()), entries });
         all.push(strict(self.assignments("--set", &command_line.settings, Origin::CommandLine)));
         all.push(Source { kind: Kind::ListenerVariables, entries: others });
         all
@@ -217,6 +228,13 @@ impl Layers {
             let advertised = self.values.list("advertised.listeners").unwrap_or_default();
             self.set(Entry::at(origin, "listeners", kafka_variables::listeners_for(&advertised)));
         }
+    }
+
+    fn add_bitnami_settings(&mut self, external: &ExternalSources<'_>) {
+        let additions = bitnami::Additions::to(&self.values, &self.cores, external);
+        additions.entries.into_iter().for_each(|entry| self.set(entry));
+        self.problems.extend(additions.problems);
+        self.warnings.extend(additions.warnings);
     }
 
     fn check_restrictions(&mut self, java: &JavaOptions) {

@@ -51,7 +51,7 @@ struct Endpoint {
     port: u16,
 }
 
-/// Returns the listeners to open, and a warning for each that stays closed. `cores` has the values of the
+/// Returns the listeners to open, and a warning for each that has no key. `cores` has the values of the
 /// `[[core]]` tables.
 pub(super) fn read(
     values: &Values,
@@ -71,13 +71,9 @@ pub(super) fn read(
     if for_controllers.is_empty() {
         check_controller_port(values, &for_clients, &map).map_err(|message| one("listeners", message))?;
     }
-    let controller_warning = |it: &Endpoint| {
-        let why = "it is for controllers, and the controller is part of this process";
-        format!("listener {} is not opened: {why}", it.name)
-    };
-    let mut unopened: Vec<_> = for_controllers.iter().map(controller_warning).collect();
     let keyless = take_keyless(&mut for_clients, &map, values);
-    unopened.extend(keyless.iter().map(|it| format!("listener {} is not opened: {KEYLESS}", it.name)));
+    let unopened =
+        keyless.iter().map(|it| format!("listener {} is not opened: {KEYLESS}", it.name)).collect();
     let is_unopened = |advertised: &Endpoint| {
         is_controller(advertised) || keyless.iter().any(|it| it.name == advertised.name)
     };
@@ -106,6 +102,15 @@ pub(super) fn read(
         }
     }
     if problems.is_empty() { Ok((listeners, unopened)) } else { Err(problems) }
+}
+
+/// Returns a note for each controller listener, which is never opened.
+pub(super) fn controller_notes(values: &Values) -> Vec<String> {
+    let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
+    let why = if is_member { "this node is only a broker" } else { "the controller is part of this process" };
+    let (all, controllers) = (endpoints(values, "listeners").unwrap_or_default(), controller_names(values));
+    let closed = all.iter().filter(|it| controllers.contains(&it.name));
+    closed.map(|it| format!("listener {} is not opened: it is for controllers, and {why}", it.name)).collect()
 }
 
 /// Returns all configured listeners. Malformed ones are reported by [`read`].
@@ -187,7 +192,7 @@ fn take_keyless(
     keyless
 }
 
-fn has_key(own: &Values) -> bool {
+pub(super) fn has_key(own: &Values) -> bool {
     ["ssl.keystore.location", "ssl.keystore.key"].iter().any(|name| own.given(name).is_some())
 }
 
@@ -408,6 +413,7 @@ mod tests {
                     .map(|it| format!("{it} advertised {}:{}", it.advertised_host, it.advertised_port))
                     .collect();
                 lines.extend(unopened);
+                lines.extend(controller_notes(&values));
                 lines.join(", ")
             }
             Err(problems) => problems.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),

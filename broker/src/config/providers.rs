@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 
 use cluster::access::JavaRegex;
 use cluster::setting::has_reference;
+use cluster::units::Unit;
 
 use super::file::Entry;
+use super::sasl::JAAS_PLACEHOLDER;
 use super::secrets;
 use super::values::{Origin, Problem, Values};
 use super::variables::to_variable_form;
@@ -26,6 +28,8 @@ pub(super) struct ExternalSources<'a> {
     pub(super) environment: &'a [(String, String)],
     pub(super) read: ReadFile,
     pub(super) resolve: ResolvePath,
+    /// Whether the configuration is for another machine, so that nothing may be read.
+    pub(super) is_offline: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -46,6 +50,10 @@ enum Kind {
 
 const PROVIDERS: &str = "config.providers";
 
+/// The first of the numbers that stand in for other values. A number is valid as a host, port, ID or
+/// password.
+const FIRST_PLACEHOLDER: usize = 50_000;
+
 /// Kafka's built-in providers. Any other class would be a plug-in.
 const CLASSES: &[(&str, Kind)] = &[
     ("EnvVarConfigProvider", Kind::Environment),
@@ -61,6 +69,8 @@ pub(super) struct Providers {
     provided: Vec<Origin>,
     /// The origins of values with a `${...}` that no provider resolves.
     unresolved: Vec<Origin>,
+    /// The references that were replaced by placeholders. The same reference gets the same one.
+    placeholders: Vec<String>,
 }
 
 impl Providers {
@@ -102,6 +112,10 @@ impl Providers {
         while let Some((before, reference)) = rest.split_once("${") {
             let Some((inner, after)) = reference.split_once('}') else { break };
             match inner.split_once(':').and_then(|(name, what)| Some((self.by_name.get(name)?, what))) {
+                Some(_) if external.is_offline => {
+                    filled.extend([before, &self.placeholder(inner)]);
+                    self.provided.push(entry.value_at.clone());
+                }
                 Some((provider, what)) => {
                     let value = provider.value(what, external).map_err(|why| Problem {
                         origin: entry.value_at.clone(),
@@ -125,6 +139,43 @@ impl Providers {
         Ok(())
     }
 
+    fn placeholder(&mut self, reference: &str) -> String {
+        let index = self.placeholders.iter().position(|it| it == reference).unwrap_or_else(|| {
+            self.placeholders.push(reference.to_owned());
+            self.placeholders.len() - 1
+        });
+        (FIRST_PLACEHOLDER + index).to_string()
+    }
+
+    /// In an offline configuration, removes the entries that a placeholder cannot stand in for. Returns the
+    /// names of all entries with placeholders.
+    pub(super) fn skip_placeholders(&self, entries: &mut Vec<Entry>) -> Vec<String> {
+        let mut names = Vec::new();
+        entries.retain_mut(|entry| {
+            if !self.provided.contains(&entry.value_at) {
+                return true;
+            }
+            names.extend(secrets::is_name(&entry.name).then(|| entry.name.clone()));
+            // Unless the placeholder is the whole value, the rest can still be checked.
+            if entry.text.trim().parse::<usize>().is_err() {
+                return true;
+            }
+            let ends_with = |endings: &[&str]| endings.iter().any(|it| entry.name.ends_with(it));
+            if ends_with(&["sasl.jaas.config"]) {
+                JAAS_PLACEHOLDER.clone_into(&mut entry.text);
+            } else if ends_with(&[".url"]) {
+                entry.text.insert_str(0, "file:");
+            } else if ends_with(&["quorum.voters", "quorum.bootstrap.servers"]) {
+                entry.text = format!("{FIRST_PLACEHOLDER}@controller:9093");
+            } else {
+                return secrets::is_secret(&entry.name)
+                    || ends_with(&[".location", ".issuer", ".audience", "node.id", "broker.id"]);
+            }
+            true
+        });
+        names
+    }
+
     /// Returns an error for each secret that contains an unresolved reference, because that text is easy to
     /// guess.
     pub(super) fn unresolved_secrets(&self, values: &Values) -> Vec<Problem> {
@@ -144,9 +195,15 @@ impl Providers {
 
     /// Removes a provider's value from the error message that rejects it.
     pub(super) fn hide_value(&self, problem: &mut Problem) {
-        if self.provided.contains(&problem.origin)
-            && let Some((_, rest)) = problem.message.rsplit_once(" for configuration ")
-        {
+        if !self.provided.contains(&problem.origin) {
+            return;
+        }
+        let of_unit = || {
+            let (name, _) = problem.message.strip_prefix('`')?.split_once("`: ")?;
+            Unit::of(name).map(|_| name)
+        };
+        let of_type = problem.message.rsplit_once(" for configuration ").map(|(_, rest)| rest);
+        if let Some(rest) = of_type.or_else(of_unit) {
             problem.message = format!("Invalid value from a provider for configuration {rest}");
         }
     }
@@ -165,7 +222,10 @@ fn provider(name: &str, named_at: &Origin, entries: &mut Vec<Entry>) -> Result<P
     let simple = class.text.rsplit('.').next().unwrap_or_default().trim();
     let Some((_, kind)) = CLASSES.iter().find(|(known, _)| *known == simple) else {
         let known: Vec<_> = CLASSES.iter().map(|(class, _)| *class).collect();
-        let message = format!("plug-ins are not supported; the built-in providers are {}", known.join(", "));
+        let message = format!(
+            "plug-ins are not supported, and provider `{name}` is one; the built-in providers are {}",
+            known.join(", ")
+        );
         return Err(problem(&class.value_at, message));
     };
     if *kind == Kind::Environment {

@@ -41,13 +41,14 @@ tail_cache_bytes = "512 MiB"
 An Apache Kafka `server.properties` file can be used unchanged: see [below](#from-apache-kafka).
 
 - **Layers.** Defaults (and `--default name=value`), then the file, then the environment, then the command line
-  (`--set name=value`). Later layers take precedence.
+  (`--override name=value`, then `--set name=value`). Later layers take precedence.
 - **Environment.** A setting's variable is `MILLSTREAM_` plus its name in upper case, with underscores for dots and dashes:
   `MILLSTREAM_LOG_SEGMENT_BYTES` is `log.segment.bytes`, and `MILLSTREAM_LISTENER_NAME_SASL_SSL_SCRAM_SHA_512_SASL_JAAS_CONFIG` is
   `listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config`. `MILLSTREAM_CORE_2_CPU` is `cpu` in the third `[[core]]` table.
   `KAFKA_` variables are read only in [the container image](../deploy/README.md#container); elsewhere a warning lists them.
-- **Units.** A size or duration may be a string with a unit: `"64 MiB"`, `"1 GB"`, `"500 ms"`, `"30 s"`, `"15 min"`, `"12 h"`,
-  `"7d"`. A plain number is in the unit in the setting's name.
+- **Units.** A size, duration or rate may be a string with [a unit](#units). A plain number is in the unit in the setting's name.
+- **Cores.** Each `[[core]]` table is one core, so a file with one table makes a broker with one core. Settings of the whole broker
+  belong above the first table.
 - **Lists** are written as in Kafka (`"a,b"`) or as a TOML list.
 - **Tables.** `[kafka]` and `[node]` may be used to group settings and have no other effect. In TOML a name cannot be both a key and
   a prefix of another key, so these names need quotation marks if both are set: {quoted}.
@@ -71,10 +72,41 @@ The *Support* column has one of three values:
 - *not yet*: not implemented. The broker refuses to start with any value but the default. On a topic it may be set, because clients set it:
   the value is stored but has no effect yet. On a group it is rejected.
 
+## Units
+
+Units work in files, variables, `--set`, `config set`, `quota set` and the flags of commands. Commands send plain numbers, so they
+also take units when the broker is Apache Kafka.
+
+| Quantity | Examples | Units |
+|--|--|--|
+| Size | `512M`, `1.5 GiB`, `10MB` | `B`; decimal `kB`, `MB`, `GB`, `TB`; binary `KiB`, `MiB`, `GiB`, `TiB`, also written `Ki` or `K` and so on |
+| Duration | `50us`, `1h30m`, `7 days` | `us`, `ms`, `s`, `m` or `min`, `h`, `d`, `w`, and their full names |
+| Rate | `10MB/s` | a size, with or without `/s` |
+
+A value is never rounded or guessed: `50us` for a setting in milliseconds, `5m` for a size, `10Mb` and `1,5G` are errors.
+
+## Check a configuration
+
+`millstream config check` takes the arguments and variables of `millstream start` and runs the same checks. It changes and locks
+nothing, so it works next to a running Millstream or Kafka broker. Run it as the broker's user. It exits with 1 on an error.
+
+| Subject | Error: the broker does not start | Warning: it starts |
+|--|--|--|
+| Files | A key store, trust store, keytab or provider's file that is needed cannot be used | A JWKS file cannot be used; an unneeded store or JAAS file is missing |
+| CPUs | A core is pinned to a CPU that the process may not use; `reactor = "ring"` without io_uring | Two cores have one CPU; `cpu` without pinning; more cores than CPUs |
+| Memory | | The cores' caches and buffers exceed 90 % of the memory or of the cgroup's limit |
+| Addresses | A listener's address is not one of this machine | A port is in use, which a start needs to be free |
+| Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted | One of several has failed |
+
+It connects to no controller or identity provider, and does not read the metadata log: [`check-data-dir`](migration.md) does.
+
+`--offline` checks a file for another machine. It skips the table's checks of this machine and the values of providers, and lists
+what it skipped. `--json` prints `valid`, `cores`, `pinned`, `errors`, `warnings`, `notes` and `skipped`.
+
 ## From Apache Kafka
 
-`millstream start --config server.properties` starts with Kafka's own configuration file, and `millstream config check` shows
-the result beforehand. A file is read as Kafka's if its name ends with `.properties`, or if it is not valid TOML
+`millstream start server.properties` starts with Kafka's own configuration file, and takes `--override name=value` as
+`kafka-server-start.sh` does. A file is read as Kafka's if its name ends with `.properties`, or if it is not valid TOML
 and contains nothing quoted. It may also contain Millstream's own settings.
 
 - Settings that have no effect here, are not supported yet, or are unknown are ignored and logged at startup. A line
@@ -84,8 +116,26 @@ and contains nothing quoted. It may also contain Millstream's own settings.
 - Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JCEKS store, a
   plug-in that checks passwords) stays closed. If it is the only listener or the inter-broker listener, the broker refuses to start. A plug-in that builds principals,
   validates tokens or creates TLS engines also prevents startup.
-- One node of a multi-node cluster, or a node whose metadata is in ZooKeeper, cannot be taken over. Migrate from ZooKeeper to KRaft first.
+- A node with `process.roles=broker` [joins its cluster](replication.md#join-a-cluster). A controller-only node, or a combined node of a
+  quorum with several voters, cannot be taken over: keep Apache Kafka for the controllers, and run Millstream brokers with node IDs of
+  their own. A cluster that uses ZooKeeper must migrate to KRaft first.
 - On a single node every topic gets one replica, regardless of the replication factors in the file.
+- Kafka's file, directory and variable providers work, as in Strimzi's files; a provider plug-in is an error. The JAAS file that
+  `KAFKA_OPTS` names is read.
+
+### Container images
+
+[The image](../deploy/README.md#container) reads the `KAFKA_` variables of Apache Kafka's, Confluent's and Bitnami's images, and a
+warning names those that it ignores. Bitnami's own variables supply settings that are not set otherwise. Each may have the suffix
+`_FILE` and then names a file with the value.
+
+| Variable or file | Meaning |
+|--|--|
+| `KAFKA_CLIENT_USERS`, `KAFKA_CLIENT_PASSWORDS` | The PLAIN users of all SASL listeners. There is no default user, and no SCRAM credentials are created |
+| `KAFKA_INTER_BROKER_USER`, `KAFKA_CONTROLLER_USER` and their `_PASSWORD` | This node's credentials on those listeners |
+| `kafka.keystore.jks` and `kafka.truststore.jks` in `/bitnami/kafka/config/certs` or `/opt/bitnami/kafka/config/certs` | The stores of the TLS listeners. `ssl.client.auth` then defaults to `required` |
+| `KAFKA_TLS_TYPE=PEM` | Use `kafka.keystore.pem`, `kafka.keystore.key` and `kafka.truststore.pem` instead |
+| `KAFKA_CERTIFICATE_PASSWORD`, `KAFKA_TLS_TRUSTSTORE_FILE` | The password of the stores and the key; another trust store |
 "#;
 
 /// Returns the complete document.

@@ -297,7 +297,7 @@ impl<'a> Restrictions<'a> {
             warnings.push(format!("ignored, no listener uses TLS: {CLIENT_AUTH}"));
         }
         for name in [MECHANISMS, "sasl.jaas.config"] {
-            if none_is(Subject::Sasl) && values.given(name).is_some() {
+            if none_is(Subject::Sasl) && values.given(name).is_some_and(|given| !given.text.is_empty()) {
                 warnings.push(format!("ignored, no listener uses SASL: {name}"));
             }
         }

@@ -17,6 +17,7 @@ use security::sasl::settings::{OauthBearer, Sasl};
 
 use super::listeners::Listener;
 use super::values::{Problem, Values};
+pub(super) use jaas_modules::JAAS_PLACEHOLDER;
 use jaas_modules::JaasModules;
 
 /// Returns this node's credentials for connecting to other nodes through `listener`. `setting` is the setting
@@ -58,6 +59,8 @@ pub(super) fn delegation_tokens(values: &Values) -> Option<DelegationTokens> {
     })
 }
 
+/// The Java system property that names the JAAS file.
+pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
 const SERVICE: &str = "sasl.kerberos.service.name";
 const LOCAL_RULES: &str = "sasl.kerberos.principal.to.local.rules";
 const HANDLER: &str = "sasl.server.callback.handler.class";

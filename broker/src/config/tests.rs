@@ -244,7 +244,7 @@ fn unsupported_setting_is_rejected_unless_it_is_disabled() {
         "controller.quorum.voters = '1@a:1,2@b:1'",
         "controller.quorum.bootstrap.servers = 'a:1,b:1'",
     ] {
-        assert!(rejected(file).ends_with("is not supported yet"), "{file}");
+        assert!(rejected(file).contains("is not supported yet"), "{file}");
     }
     assert_eq!(
         rejected("controller.quorum.voters = '2@a:1'"),
@@ -274,7 +274,47 @@ fn kafkas_single_node_configuration_is_accepted() {
     );
     assert_eq!(config.listeners.len(), 1);
     assert_eq!(config.listeners[0].advertised_host, "localhost");
-    assert_eq!(config.warnings.len(), 1, "{:?}", config.warnings);
+    assert_eq!(config.warnings, [""; 0]);
+}
+
+#[test]
+fn combined_node_of_a_quorum_gets_one_error_with_a_way_out() {
+    let error = rejected("node.id = 2\ncontroller.quorum.voters = '1@a:1,2@b:1,3@c:1'");
+    assert!(error.contains("give this node `process.roles=broker`") && error.lines().count() == 1, "{error}");
+}
+
+#[test]
+fn mistakes_in_core_tables_are_explained() {
+    assert_eq!(
+        rejected("[[core]]\ncpu = 1\nnum.partitions = 3"),
+        "broker.toml:3:1: `num.partitions` is a setting of the whole broker, but is in a `[[core]]` table: \
+         move it above the first one"
+    );
+    assert_eq!(
+        load("pinning = 'off'\ncore = [{ cpu = 3 }, { cpu = 4 }, { cpu = 3, spin_us = '0.05ms' }]").warnings,
+        [
+            "cores [0, 2] have the same CPU 3 and would compete for it: give each its own `cpu`",
+            "`cpu` has no effect, because `pinning` is off"
+        ]
+    );
+}
+
+#[test]
+fn units_apply_in_every_layer() {
+    let flags =
+        CommandLine { overrides: vec!["fetch.max.bytes=1.5 MiB".to_owned()], ..set(&["spin_us=50us"]) };
+    let environment = [("MILLSTREAM_TAIL_CACHE_BYTES", "512Mi")];
+    let config = load_all("log.retention.hours = '7 days'", &environment, &flags).unwrap();
+    assert_eq!((config.fetch_max_bytes, config.statics.get("log.retention.hours")), (3 << 19, Some("168")));
+    assert_eq!((config.cores[0].plan.spin.as_micros(), config.tail_cache_bytes(0)), (50, 512 << 20));
+}
+
+#[test]
+fn overrides_are_read_like_kafkas_file() {
+    let overrides = ["num.partitions=3", "my.reporter.url=x"].map(str::to_owned).into();
+    let config = load_all("num.partitions = 2", &[], &CommandLine { overrides, ..set(&[]) }).unwrap();
+    assert_eq!(config.num_partitions, 3);
+    assert_eq!(config.warnings, ["--override: unknown settings, ignored: --override my.reporter.url"]);
 }
 
 #[test]
@@ -496,6 +536,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             (
                 "controller.quorum.voters"
                 | "controller.quorum.bootstrap.servers"
+                | "controller.listener.names"
                 | "controlled.shutdown.enable"
                 | "broker.heartbeat.interval.ms"
                 | "broker.session.timeout.ms"
@@ -548,7 +589,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
         };
         assert_ne!(shown(&format!("{name} = {other}")), before, "{name}");
     }
-    assert_eq!(of_members.len(), 10, "{of_members:?}: see the next test");
+    assert_eq!(of_members.len(), 11, "{of_members:?}: see the next test");
 }
 
 #[test]
@@ -559,6 +600,7 @@ fn cluster_settings_change_the_configuration() {
     assert_eq!(shown(voters), shown(&text), "both settings specify the controllers");
     for line in [
         "controlled.shutdown.enable = false",
+        "controller.listener.names = 'QUORUM'",
         "broker.heartbeat.interval.ms = 77",
         "broker.session.timeout.ms = 7777",
         "initial.broker.registration.timeout.ms = 77",

@@ -131,6 +131,14 @@ impl Values {
         all
     }
 
+    /// Returns the settings that name a key store or trust store file, each with its path.
+    pub(crate) fn stores(&self) -> Vec<(String, &str)> {
+        let general = self.iter().map(|(name, given)| (name.to_owned(), given));
+        let all = general.chain(self.scoped().into_iter().map(|it| (it.to_string(), it.given)));
+        let stores = all.filter(|(name, given)| name.ends_with("store.location") && !given.text.is_empty());
+        stores.map(|(name, given)| (name, given.text.as_str())).collect()
+    }
+
     /// Like [`Self::given`], but `name` may have a listener prefix.
     pub(super) fn given_as(&self, name: &str) -> Option<&Given> {
         let is_match = |scoped: &Scoped<'_>| scoped.to_string().eq_ignore_ascii_case(name);
@@ -240,6 +248,12 @@ impl Values {
         origin: Origin,
     ) -> Result<(), SettingError> {
         let Some(own) = own_settings::find(name).filter(|own| own.per_core) else {
+            if setting(name).is_ok() || name.starts_with(LISTENER_PREFIX) {
+                return Err(SettingError::Name(format!(
+                    "`{name}` is a setting of the whole broker, but is in a `[[core]]` table: move it above \
+                     the first one"
+                )));
+            }
             let names = OWN_SETTINGS.iter().filter(|own| own.per_core).map(|own| own.setting.name);
             let message = format!("unknown setting `{name}` of a core{}", did_you_mean(name, names));
             return Err(SettingError::Name(message));
@@ -369,7 +383,7 @@ fn read(
 ) -> Result<(&'static str, Given), SettingError> {
     let plain = match setting.parse(text.trim()) {
         Ok(_) => text.trim().to_owned(),
-        Err(_) => units::to_plain_value(setting.name, text.trim()).map_err(SettingError::Value)?,
+        Err(_) => units::to_plain_value_of(setting, text.trim()).map_err(SettingError::Value)?,
     };
     let value = setting.parse(&plain).map_err(|invalid| SettingError::Value(invalid.0))?;
     reject_unsupported(setting, &value).map_err(SettingError::NotYet)?;

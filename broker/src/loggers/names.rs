@@ -67,6 +67,7 @@ pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
     ("millstream::replication::roles", "millstream::shard::replicas"),
     ("millstream::request", "millstream::api"),
     ("millstream::server::placement", "millstream::server::judgement"),
+    ("millstream::server::preflight", "millstream::server::keys"),
     ("millstream::shard::apply", "millstream::shard::publish"),
     ("millstream::telemetry::service", "millstream::shard::telemetry"),
     ("client::peer::client_key", "millstream::peer::own_key"),

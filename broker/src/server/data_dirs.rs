@@ -1,11 +1,11 @@
 //! Prepares the data directories at startup: creates them, locks them against a second broker, identifies
 //! them by `meta.properties` and lists them once. Runs before the cores, so it uses blocking file I/O.
-//! `cluster::data_dirs` evaluates the result.
+//! `cluster::data_dirs` evaluates the result. `config check` makes the same survey without changes or locks.
 #![allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,8 @@ use storage::format::{
 };
 
 use super::ServerError;
-use super::dir_lock::{DirLock, LockError, owner_hint};
+use super::dir_access::{check_creatable, check_writable, other_owner_note, owner_hint, split_existing};
+use super::dir_lock::{DirLock, LockError};
 use crate::config::Config;
 use crate::metadata::METADATA_NAME;
 use crate::partition::log_dir::DirLocation;
@@ -55,61 +56,100 @@ impl DataDirs {
 /// One data directory while it is being inspected.
 struct OpenedDir {
     path: PathBuf,
-    /// The device and inode numbers.
-    inode: (u64, u64),
+    /// The device and inode numbers of the part of the path that exists, and the rest of the path.
+    inode: (u64, u64, PathBuf),
     properties: Option<MetaProperties>,
     found: DataDir,
 }
 
-/// Creates, locks and lists every data directory. Those of a new cluster are formatted here; others only
-/// after they are validated.
-pub(crate) fn prepare(config: &Config) -> Result<DataDirs, ServerError> {
-    let mut locks = Vec::new();
-    let (mut opened, mut failures) = (Vec::new(), Vec::new());
-    for path in &config.log_dirs {
-        match open(path, &mut locks) {
-            Ok(dir) => opened.push(dir),
-            Err(error) if error.is_tolerable => failures.push(error),
-            Err(error) => return Err(error.into()),
-        }
-    }
-    check_distinct(&opened)?;
-    let log_dirs = opened.len();
-    let configured = match &config.metadata_log_dir {
-        Some(path) => Some(find_or_add(open(path, &mut locks)?, &mut opened)),
-        None => None,
-    };
-    let has_metadata_log = opened.iter().any(|dir| dir.found.has_metadata_log);
-    for failure in failures {
-        // The failed directory may hold the metadata log, or be the only one.
-        if log_dirs == 0 || !has_metadata_log {
-            return Err(failure.into());
-        }
-        tracing::error!("{}; its partitions are offline until the next start", failure.text);
-    }
-    let cluster_id = cluster_id(config, &opened)?;
-    for dir in &opened {
-        check(dir, &cluster_id, config.node_id)?;
-    }
-    if !has_metadata_log {
-        opened.iter_mut().for_each(read_owners);
-    }
-    let mut found: Vec<DataDir> = opened.into_iter().map(|dir| dir.found).collect();
-    if config.membership.is_some() {
-        rename_duplicate_metadata_logs(&mut found)?;
-    }
-    let located = find_metadata_log(config, &found, log_dirs, configured);
-    let metadata_log = match located.map_err(ServerError::DataDir)? {
-        MetadataLog::Found(at) => at,
-        MetadataLog::New(at) => {
-            for dir in found.iter_mut().filter(|dir| dir.id.is_none()) {
-                write(dir, &cluster_id, config.node_id)?;
-                dir.id = Some(dir.fresh_id);
+/// How a survey treats the data directories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    /// Creates and locks them.
+    Exclusive,
+    /// Only predicts whether that would succeed.
+    ReadOnly,
+}
+
+/// Data directories on which the broker can start. None has been formatted yet.
+pub(super) struct Survey {
+    dirs: DataDirs,
+    /// Whether there is no metadata log yet.
+    pub(super) is_new: bool,
+    /// The directories whose metadata logs are set aside.
+    duplicate_logs: Vec<PathBuf>,
+    /// A message for each directory that the broker would run without.
+    pub(super) offline: Vec<String>,
+    /// With [`Access::ReadOnly`], a message for each directory that a running broker has locked.
+    pub(super) in_use: Vec<String>,
+    /// A message if the survey ran with more permissions than the broker is likely to have.
+    pub(super) other_owner: Option<String>,
+}
+
+impl Survey {
+    /// Lists every data directory and validates its identity.
+    pub(super) fn of(config: &Config, access: Access) -> Result<Self, ServerError> {
+        let mut opener = Opener { access, locks: Vec::new(), in_use: Vec::new() };
+        let (mut opened, mut failures) = (Vec::new(), Vec::new());
+        for path in &config.log_dirs {
+            match opener.open(path) {
+                Ok(dir) => opened.push(dir),
+                Err(error) if error.is_tolerable => failures.push(error),
+                Err(error) => return Err(error.into()),
             }
-            at
         }
-    };
-    Ok(DataDirs { cluster_id, found, log_dirs, metadata_log, _locks: locks })
+        check_distinct(&opened)?;
+        let log_dirs = opened.len();
+        let configured = match &config.metadata_log_dir {
+            Some(path) => Some(find_or_add(opener.open(path)?, &mut opened)),
+            None => None,
+        };
+        let has_metadata_log = opened.iter().any(|dir| dir.found.has_metadata_log);
+        // A failed directory may hold the metadata log, or be the only one.
+        if (log_dirs == 0 || !has_metadata_log) && !failures.is_empty() {
+            return Err(failures.remove(0).into());
+        }
+        let cluster_id = cluster_id(config, &opened)?;
+        for dir in &opened {
+            check(dir, &cluster_id, config.node_id)?;
+        }
+        if !has_metadata_log {
+            opened.iter_mut().for_each(read_owners);
+        }
+        let other_owner = opened.iter().find_map(|dir| other_owner_note(&dir.path));
+        let mut found: Vec<DataDir> = opened.into_iter().map(|dir| dir.found).collect();
+        let duplicate_logs =
+            if config.membership.is_some() { take_duplicate_logs(&mut found) } else { Vec::new() };
+        let located =
+            find_metadata_log(config, &found, log_dirs, configured).map_err(ServerError::DataDir)?;
+        let (MetadataLog::Found(metadata_log) | MetadataLog::New(metadata_log)) = located;
+        let offline = |it: &DirError| format!("{}; its partitions are offline until the next start", it.text);
+        Ok(Self {
+            dirs: DataDirs { cluster_id, found, log_dirs, metadata_log, _locks: opener.locks },
+            is_new: matches!(located, MetadataLog::New(_)),
+            duplicate_logs,
+            offline: failures.iter().map(offline).collect(),
+            in_use: opener.in_use,
+            other_owner,
+        })
+    }
+
+    /// Formats the directories of a new cluster. Others are formatted only after they are validated against
+    /// the metadata.
+    pub(super) fn prepare(self, config: &Config) -> Result<DataDirs, ServerError> {
+        let mut dirs = self.dirs;
+        for failure in self.offline {
+            tracing::error!("{failure}");
+        }
+        for path in &self.duplicate_logs {
+            set_metadata_log_aside(path)?;
+        }
+        for dir in dirs.found.iter_mut().filter(|dir| self.is_new && dir.id.is_none()) {
+            write(dir, &dirs.cluster_id, config.node_id)?;
+            dir.id = Some(dir.fresh_id);
+        }
+        Ok(dirs)
+    }
 }
 
 pub(super) fn find_metadata_log(
@@ -124,21 +164,25 @@ pub(super) fn find_metadata_log(
     }
 }
 
-/// Renames all metadata logs if there are several, so that the log is fetched again. This happens when a disk
-/// returns after the log was fetched onto another one, and neither log then shows reliably which broker ran
-/// last.
-fn rename_duplicate_metadata_logs(dirs: &mut [DataDir]) -> Result<(), ServerError> {
+/// Disregards all metadata logs if there are several, so that the log is fetched again, and returns their
+/// directories. This happens when a disk returns after the log was fetched onto another one, and neither log
+/// then shows reliably which broker ran last.
+fn take_duplicate_logs(dirs: &mut [DataDir]) -> Vec<PathBuf> {
     let ids: BTreeSet<Uuid> =
         dirs.iter().filter(|dir| dir.has_metadata_log).filter_map(|dir| dir.id).collect();
+    let mut paths = Vec::new();
     for dir in dirs.iter_mut().filter(|dir| ids.len() > 1 && dir.has_metadata_log) {
-        let path = Path::new(&dir.path);
-        let kept_as = path.join(suffixed_dir_name(METADATA_NAME, 0, PartitionDirState::Stray, random_id()?));
-        let renamed =
-            fs::rename(path.join(METADATA_LOG), &kept_as).and_then(|()| File::open(path)?.sync_all());
-        renamed.map_err(|error| dir_error(path, "cannot rename the metadata log in", &error))?;
-        tracing::warn!(kept_as = %kept_as.display(), "found more than one metadata log; fetching it again");
         dir.has_metadata_log = false;
+        paths.push(PathBuf::from(&dir.path));
     }
+    paths
+}
+
+fn set_metadata_log_aside(path: &Path) -> Result<(), ServerError> {
+    let kept_as = path.join(suffixed_dir_name(METADATA_NAME, 0, PartitionDirState::Stray, random_id()?));
+    let renamed = fs::rename(path.join(METADATA_LOG), &kept_as).and_then(|()| File::open(path)?.sync_all());
+    renamed.map_err(|error| dir_error(path, "cannot rename the metadata log in", &error))?;
+    tracing::warn!(kept_as = %kept_as.display(), "found more than one metadata log; fetching it again");
     Ok(())
 }
 
@@ -162,20 +206,54 @@ fn dir_error(path: &Path, what: &str, error: &dyn std::fmt::Display) -> DirError
 /// Data directories hold records and credentials, so only their owner may access them.
 pub(crate) const OWNER_ONLY: u32 = 0o700;
 
-fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<OpenedDir, DirError> {
-    let created = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path);
-    created.map_err(|error| {
-        dir_error(path, "cannot create data directory", &format!("{error}{}", owner_hint(path, &error)))
-    })?;
-    let lock = DirLock::exclusive(path).map_err(|error| DirError {
-        is_tolerable: !matches!(error, LockError::Held(_)),
-        ..dir_error(path, "data directory", &error)
-    })?;
-    // Keep the lock before anything can fail: closing the file would release the lock on the same directory
-    // under another name.
-    locks.push(lock);
+/// Opens data directories and keeps their locks.
+struct Opener {
+    access: Access,
+    locks: Vec<DirLock>,
+    in_use: Vec<String>,
+}
+
+impl Opener {
+    fn open(&mut self, path: &Path) -> Result<OpenedDir, DirError> {
+        let denied = |what: &str, error: io::Error| {
+            dir_error(path, what, &format!("{error}{}", owner_hint(path, &error)))
+        };
+        let created = match self.access {
+            Access::Exclusive => DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path),
+            Access::ReadOnly => check_creatable(path),
+        };
+        created.map_err(|error| denied("cannot create data directory", error))?;
+        self.lock(path)?;
+        let opened = list(path)?;
+        let unwritable =
+            |error| DirError { is_tolerable: false, ..denied("cannot write to data directory", error) };
+        check_writable(path).map_err(unwritable)?;
+        Ok(opened)
+    }
+
+    fn lock(&mut self, path: &Path) -> Result<(), DirError> {
+        let locked = match self.access {
+            // Keep the lock even if a later step fails: closing the file would release the lock on the same
+            // directory under another name.
+            Access::Exclusive => DirLock::exclusive(path).map(|lock| self.locks.push(lock)),
+            Access::ReadOnly => DirLock::probe(path),
+        };
+        let Err(error) = locked else { return Ok(()) };
+        let is_held = matches!(error, LockError::Held(_));
+        let error = DirError { is_tolerable: !is_held, ..dir_error(path, "data directory", &error) };
+        if is_held && self.access == Access::ReadOnly {
+            self.in_use.push(format!("{}; stop it before the start", error.text));
+            return Ok(());
+        }
+        Err(error)
+    }
+}
+
+/// Identifies and lists a directory. One that does not exist yet is empty.
+fn list(path: &Path) -> Result<OpenedDir, DirError> {
     let failed = |error| dir_error(path, "cannot read data directory", &error);
-    let facts = fs::metadata(path).map_err(failed)?;
+    let (existing, rest) = split_existing(path);
+    let facts = fs::metadata(existing).map_err(failed)?;
     let properties = read(path)?;
     let fresh_id =
         random_id().map_err(|error| dir_error(path, "cannot generate a directory id for", &error))?;
@@ -185,14 +263,20 @@ fn open(path: &Path, locks: &mut Vec<DirLock>) -> Result<OpenedDir, DirError> {
         fresh_id,
         ..DataDir::default()
     };
-    for entry in fs::read_dir(path).map_err(failed)? {
+    let entries = rest.as_os_str().is_empty().then(|| fs::read_dir(path)).transpose().map_err(failed)?;
+    for entry in entries.into_iter().flatten() {
         let entry = entry.map_err(failed)?;
         // A partition directory may be a symbolic link to another disk.
         let is_dir =
             entry.file_type().is_ok_and(|kind| kind.is_dir() || kind.is_symlink() && entry.path().is_dir());
         add_entry(&mut found, &entry.file_name().to_string_lossy(), is_dir, || owner(&entry.path()));
     }
-    Ok(OpenedDir { path: path.to_owned(), inode: (facts.dev(), facts.ino()), properties, found })
+    Ok(OpenedDir {
+        path: path.to_owned(),
+        inode: (facts.dev(), facts.ino(), rest.to_owned()),
+        properties,
+        found,
+    })
 }
 
 fn read(dir: &Path) -> Result<Option<MetaProperties>, DirError> {
@@ -203,7 +287,7 @@ fn read(dir: &Path) -> Result<Option<MetaProperties>, DirError> {
             Err(error) => Err(DirError { is_tolerable: false, ..dir_error(&path, "cannot parse", &error) }),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(dir_error(&path, "cannot read", &error)),
+        Err(error) => Err(dir_error(&path, "cannot read", &format!("{error}{}", owner_hint(dir, &error)))),
     }
 }
 
@@ -244,7 +328,7 @@ fn owner(directory: &Path) -> Owner {
 fn check_distinct(opened: &[OpenedDir]) -> Result<(), ServerError> {
     let mut seen = BTreeMap::new();
     for dir in opened {
-        if let Some(other) = seen.insert(dir.inode, &dir.found.path) {
+        if let Some(other) = seen.insert(&dir.inode, &dir.found.path) {
             let text = format!("data directories {other} and {} are the same", dir.found.path);
             return Err(ServerError::DataDir(text));
         }
@@ -311,8 +395,7 @@ fn write(dir: &DataDir, cluster_id: &str, node_id: i32) -> Result<(), ServerErro
 
 fn random_id() -> Result<Uuid, ServerError> {
     let mut bytes = [0; 16];
-    let read =
-        File::open("/dev/urandom").and_then(|mut file| std::io::Read::read_exact(&mut file, &mut bytes));
+    let read = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
     read.map_err(|error| ServerError::DataDir(format!("cannot generate a random id: {error}")))?;
     Ok(Uuid::from_random(bytes))
 }
@@ -327,9 +410,8 @@ mod tests {
         let names = [root.join("a"), root.join("b"), root.join("same")];
         fs::create_dir_all(&names[0]).unwrap();
         std::os::unix::fs::symlink(&names[0], &names[2]).unwrap();
-        let mut locks = Vec::new();
-        let mut open =
-            |name: &PathBuf| open(name, &mut locks).unwrap_or_else(|error| panic!("{}", error.text));
+        let mut opener = Opener { access: Access::Exclusive, locks: Vec::new(), in_use: Vec::new() };
+        let mut open = |name: &PathBuf| opener.open(name).unwrap_or_else(|error| panic!("{}", error.text));
         let mut opened: Vec<_> = names[..2].iter().map(&mut open).collect();
         check_distinct(&opened).unwrap();
         assert_eq!(

@@ -11,7 +11,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
-use rustix::process::{Flock, FlockType, fcntl_getlk, getegid, geteuid};
+use rustix::process::{Flock, FlockType, fcntl_getlk};
+
+use super::dir_access::{check_writable, owner_hint};
 
 /// Keeps a data directory locked while it lives.
 #[derive(Debug)]
@@ -38,22 +40,28 @@ fn held_message(by: Option<i32>) -> String {
     }
 }
 
-/// A hint to append to a permission error for `dir`, which may belong to another user, like a fresh mount in
-/// a container.
-pub(crate) fn owner_hint(dir: &Path, error: &io::Error) -> String {
-    if error.kind() != ErrorKind::PermissionDenied {
-        return String::new();
-    }
-    let (user, group) = (geteuid().as_raw(), getegid().as_raw());
-    format!("; user {user} needs to own the directory: `chown -R {user}:{group} {}`", dir.display())
-}
-
 impl DirLock {
     /// Takes the exclusive lock that a broker needs.
     pub(crate) fn exclusive(dir: &Path) -> Result<Self, LockError> {
         let mut options = OpenOptions::new();
         options.create(true).truncate(false).write(true);
         take(dir, &options, FlockOperation::NonBlockingLockExclusive)
+    }
+
+    /// Returns the error that [`Self::exclusive`] would return, without creating the file or locking it.
+    pub(super) fn probe(dir: &Path) -> Result<(), LockError> {
+        let path = dir.join(storage::format::LOCK);
+        let file = match OpenOptions::new().write(true).open(&path) {
+            Ok(file) => file,
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return check_writable(dir).map_err(|source| LockError::Open { path, source });
+            }
+            Err(source) => return Err(LockError::Open { path, source }),
+        };
+        match fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)) {
+            Ok(Some(_)) => Err(LockError::Held(holder(&file))),
+            _ => Ok(()),
+        }
     }
 
     /// Takes a shared lock for a read-only tool, which keeps brokers out. The lock file must exist.
@@ -90,6 +98,8 @@ impl LockError {
 
 #[cfg(test)]
 mod tests {
+    use rustix::process::{getegid, geteuid};
+
     use super::*;
 
     #[test]

@@ -28,17 +28,8 @@ impl AllKeys {
         [&self.to_brokers, &self.to_controllers].iter().filter_map(|it| it.tls.clone()).collect()
     }
 
-    /// Loads the keys and logs warnings. An unusable key fails the start.
-    pub(super) fn read(config: &mut Config) -> Result<Self, ServerError> {
-        let mut warnings = Vec::new();
-        let keys = Self::open(config, &mut warnings);
-        for warning in warnings {
-            tracing::warn!("{warning}");
-        }
-        keys
-    }
-
-    fn open(config: &mut Config, warnings: &mut Vec<String>) -> Result<Self, ServerError> {
+    /// Loads the keys. An unusable key fails the start.
+    pub(super) fn read(config: &mut Config, warnings: &mut Vec<String>) -> Result<Self, ServerError> {
         let of_listeners = of_listeners(config, warnings)?;
         for (listener, sasl) in &config.sasl {
             let checked = sasl.gssapi.as_ref().map_or(Ok(()), |settings| gssapi::check(settings));
@@ -68,11 +59,8 @@ impl AllKeys {
     }
 }
 
-/// Opens every key, store and keytab as startup would, and adds the warnings to those of `config`.
-pub(crate) fn check(config: &mut Config) -> Result<(), ServerError> {
-    let mut warnings = Vec::new();
-    AllKeys::open(config, &mut warnings)?;
-    config.warnings.append(&mut warnings);
+/// Opens the static key of the HTTP server.
+pub(super) fn check_http(config: &Config) -> Result<(), ServerError> {
     if config.http_tls && config.http.is_some() {
         let key = ssl_settings(&config.values, HTTP).and_then(TlsKey::for_server);
         key.map_err(|source| ServerError::Keys { listener: HTTP.to_owned(), source })?;

@@ -135,7 +135,7 @@ fn load_config(settings: Vec<String>, cores: usize) -> Result<Config, String> {
     Config::load(&sources).map_err(|error| error.to_string())
 }
 
-/// The equivalent of [`data_dirs::prepare`] for an in-memory disk.
+/// The equivalent of [`data_dirs::Survey::prepare`] for an in-memory disk.
 fn prepare_disk(
     disk: &MemoryDisk,
     config: &Config,

@@ -419,7 +419,8 @@ fn unreadable_trust_store_for_the_identity_provider_fails_the_configuration_chec
             env!("CARGO_MANIFEST_DIR")
         );
         std::fs::write(&file, settings).unwrap();
-        let done = commands::offline(&["config", "check"], &file);
+        let done =
+            commands::offline(&["config", "check", "--data-dir", directory.data().to_str().unwrap()], &file);
         assert_eq!(done.code == 0, is_valid, "{done:?}");
     }
 }
@@ -480,7 +481,10 @@ fn authentication_plugins_are_never_silently_ignored() {
         for (protocol, is_accepted) in [("PLAINTEXT", true), ("SASL_PLAINTEXT", false)] {
             let listener = format!("listeners={protocol}://localhost:9092\nsasl.enabled.mechanisms=PLAIN");
             std::fs::write(&file, format!("{listener}\n{USERS}\n{setting}=com.example.Own\n")).unwrap();
-            let done = commands::offline(&["config", "check"], &file);
+            let done = commands::offline(
+                &["config", "check", "--data-dir", directory.data().to_str().unwrap()],
+                &file,
+            );
             assert_eq!(done.code == 0, is_accepted, "{setting}: {done:?}");
         }
     }

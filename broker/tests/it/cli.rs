@@ -306,7 +306,7 @@ fn config_errors_have_line_and_column() {
     let config = directory.join("broker.toml");
     let check = |text: &str| {
         fs::write(&config, text).unwrap();
-        offline(&["config", "check"], &config)
+        offline(&["config", "check", "--data-dir", directory.data().to_str().unwrap()], &config)
     };
     let checked = check("num.partitions = 3\n");
     assert!(checked.code == 0 && checked.out.ends_with("broker.toml is fine\n"), "{checked:?}");

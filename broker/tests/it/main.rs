@@ -11,6 +11,7 @@ mod bandwidth_quotas;
 mod cli;
 mod clients;
 mod compat;
+mod config_check;
 mod connecting;
 mod connection_migration;
 mod consume;

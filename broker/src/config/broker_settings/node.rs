@@ -13,8 +13,9 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
     row("process.roles", List, Required, ElementsOneOf { of: &["broker", "controller"], may_be_empty: false, may_repeat: false }, High, ReadOnly, Honoured,
         "Roles of this node: broker and controller for a standalone node, or broker for a node with \
          external controllers."),
-    row("controller.listener.names", List, Required, Elements { may_be_empty: false }, High, ReadOnly, Accepted(EMBEDDED),
-        "Listeners that only controllers use."),
+    row("controller.listener.names", List, Required, Elements { may_be_empty: false }, High, ReadOnly, Honoured,
+        "Listeners that only controllers use, which are not opened. A broker in a cluster connects to the \
+         controllers with the security settings of the first."),
     row("controller.quorum.voters", List, Text(""), Any, High, ReadOnly, Honoured,
         "Quorum voters, as id@host:port; a broker connects to them if no bootstrap servers are set."),
     row("controller.quorum.bootstrap.servers", List, Text(""), Any, High, ReadOnly, Honoured,

@@ -33,7 +33,8 @@ fn single_node_file_is_accepted_unchanged() {
     assert_eq!((config.node_id, config.log_dirs), (1, vec!["/tmp/kraft-combined-logs".into()]));
     assert_eq!(config.listeners.len(), 1);
     assert_eq!((config.listeners[0].port, &*config.listeners[0].advertised_host), (9092, "localhost"));
-    assert_eq!(config.warnings.len(), 1, "the controller's listener: {:?}", config.warnings);
+    assert_eq!(config.warnings, [""; 0]);
+    assert!(config.notes.iter().any(|note| note.starts_with("listener CONTROLLER is not opened")));
     let threads = "server.properties: these settings have no effect because the broker runs one thread per \
                    core and has no thread pools or request queue: \
                    num.network.threads, num.io.threads, num.recovery.threads.per.data.dir";

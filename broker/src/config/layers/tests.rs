@@ -34,7 +34,7 @@ fn load_with(file: &str, environment: &[&str], command_line: &CommandLine) -> Re
             }
             _ => Err("No such file".to_owned()),
         },
-        resolve: |path| Some(path.to_owned()),
+        resolve: |path| (!path.to_string_lossy().contains("/bitnami/")).then(|| path.to_owned()),
     };
     Config::load(&sources).map_err(|error| error.to_string())
 }
@@ -317,6 +317,7 @@ fn no_secret_is_in_a_message() {
         load("num.partitions=1\\\nssl.key.password=geheim", &[], &[]),
         load("listeners=PLAINTEXT://:1,\\\nssl.key.password=geheim", &[], &[]),
         load(&provider, &[], &["num.partitions=${file:/secrets:plain}"]),
+        load(&provider, &[], &["log.roll.ms=1${file:/secrets:plain}"]),
         load("", &["MILLSTREAM_NUM_PARTITIONS=1 MILLSTREAM_SSL_KEY_PASSWORD=geheim"], &[]),
         load("", &[IMAGE, "KAFKA_SSL_KEY_CREDENTIALS=geheim"], &[]),
         load("ssl.keystore.location=-----BEGIN PRIVATE KEY-----geheim", &[], &[]),
@@ -327,4 +328,21 @@ fn no_secret_is_in_a_message() {
         let output = output(loaded);
         assert!(!output.is_empty() && !output.contains("geheim"), "{output}");
     }
+}
+
+#[test]
+fn offline_configuration_reads_neither_providers_nor_the_jaas_file() {
+    let offline = CommandLine { is_offline: true, ..CommandLine::default() };
+    let plain = format!(
+        "{SASL}sasl.enabled.mechanisms=PLAIN\nconfig.providers=file\nconfig.providers.file.class={FILE_PROVIDER}"
+    );
+    load_with(&plain, &["KAFKA_OPTS=-Djava.security.auth.login.config=/missing"], &offline).unwrap();
+    let provided =
+        format!("{plain}\nsasl.jaas.config=${{file:/missing:a}}\nlog.roll.hours=${{file:/missing:b}}");
+    assert_eq!(
+        load_with(&provided, &[], &offline).unwrap().unresolved,
+        ["sasl.jaas.config", "log.roll.hours"]
+    );
+    let needed = format!("{provided}\nlisteners=SAFE://0.0.0.0:1\nadvertised.listeners=${{file:/missing:c}}");
+    assert!(output(load_with(&needed, &[], &offline)).ends_with("pass the value with --set"));
 }

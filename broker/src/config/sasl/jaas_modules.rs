@@ -7,6 +7,10 @@ use security::sasl::Mechanism;
 use super::JAAS;
 use crate::config::values::Values;
 
+/// Stands in for a JAAS entry that is on another machine. It has the options that PLAIN and GSSAPI require.
+pub(in crate::config) const JAAS_PLACEHOLDER: &str =
+    "Placeholder required user_a=a keyTab=a principal=kafka;";
+
 /// The JAAS configuration of one listener.
 pub(super) struct JaasModules<'a> {
     pub(super) values: &'a Values,
@@ -28,7 +32,12 @@ impl JaasModules<'_> {
                 return Ok(Some(entry));
             }
         }
-        own.narrowed_to(mechanism.name()).text(JAAS).as_deref().map(JaasEntry::parse).transpose()
+        let Some(text) = own.narrowed_to(mechanism.name()).text(JAAS) else { return Ok(None) };
+        let mut entry = JaasEntry::parse(&text)?;
+        if text == JAAS_PLACEHOLDER {
+            mechanism.module().clone_into(&mut entry.module);
+        }
+        Ok(Some(entry))
     }
 }
 

@@ -17,7 +17,8 @@ fn text(name: &str) -> String {
 fn config_check(name: &str, lines: &[&str]) -> Outcome {
     let directory = TestDir::new(name);
     let path = directory.join("server.properties");
-    let common = "log.dirs=/nonexistent\nlisteners=PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.1:9093\n";
+    let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0";
+    let common = format!("log.dirs={}\ncluster_id=a\n{listeners}\n", directory.data().display());
     fs::write(&path, format!("{common}{}\n", lines.join("\n"))).expect("a file of ours");
     run(&["config", "check", path.to_str().expect("a path of ours")], b"")
 }

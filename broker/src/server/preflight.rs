@@ -1,0 +1,98 @@
+//! The checks between loading the configuration and starting the cores: keys, the host, addresses and data
+//! directories. `start` continues with their result, and `config check` ends after them.
+#![allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
+
+mod addresses;
+mod cores;
+
+use std::fs::File;
+use std::time::Duration;
+
+use reactor::{Environment, Plan};
+use security::jaas::JaasFile;
+use security::java_options::JavaOptions;
+use security::sasl::jwt::Jwks;
+use security::web;
+
+use super::ServerError;
+use super::data_dirs::{Access, Survey};
+use super::keys::{self, AllKeys};
+use crate::config::Config;
+
+/// What the checks have opened and detected.
+pub(super) struct Preflight {
+    pub(super) keys: AllKeys,
+    pub(super) host: Environment,
+    pub(super) dirs: Survey,
+}
+
+/// What does not prevent a start. Warnings are about behavior that the operator may not expect.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    pub(crate) warnings: Vec<String>,
+    pub(crate) notes: Vec<String>,
+}
+
+/// Runs the checks for a start, which creates and locks the data directories, and logs the findings.
+pub(super) fn before_start(config: &mut Config) -> Result<Preflight, ServerError> {
+    let mut findings = Findings::default();
+    let preflight = run(config, Access::Exclusive, &mut findings);
+    for note in findings.notes {
+        tracing::info!("{note}");
+    }
+    for warning in findings.warnings {
+        tracing::warn!("{warning}");
+    }
+    preflight
+}
+
+/// Runs the checks without changing or locking anything, and returns what the cores would run on.
+pub(crate) fn check(config: &mut Config, findings: &mut Findings) -> Result<Environment, ServerError> {
+    let Preflight { host, dirs, .. } = run(config, Access::ReadOnly, findings)?;
+    // A start reports these when it reaches them.
+    findings.warnings.extend(host.warnings());
+    findings.warnings.extend(dirs.offline);
+    if dirs.in_use.is_empty() {
+        findings.warnings.extend(addresses::in_use(config));
+    }
+    findings.notes.extend(dirs.in_use);
+    findings.notes.extend(dirs.other_owner);
+    Ok(host)
+}
+
+fn run(config: &mut Config, access: Access, findings: &mut Findings) -> Result<Preflight, ServerError> {
+    let keys = AllKeys::read(config, &mut findings.warnings)?;
+    check_other_files(config, &mut findings.warnings);
+    let host = reactor::runtime::inspect_host(&Plan { data_dirs: Vec::new(), ..config.runtime_plan() })?;
+    cores::check(config, &host, findings);
+    addresses::check(config)?;
+    let dirs = Survey::of(config, access)?;
+    // A dynamic setting may replace this key, which only a start finds out by loading the metadata.
+    if access == Access::ReadOnly || (dirs.is_new && config.membership.is_none()) {
+        keys::check_http(config)?;
+    }
+    Ok(Preflight { keys, host, dirs })
+}
+
+/// Opens the files that are named but without which the broker starts.
+fn check_other_files(config: &Config, warnings: &mut Vec<String>) {
+    for (listener, sasl) in &config.sasl {
+        let Some(oauth) = sasl.oauthbearer.as_ref().filter(|it| it.jwks_url.starts_with("file:")) else {
+            continue;
+        };
+        let content = web::read(&oauth.jwks_url, &oauth.https, Duration::ZERO);
+        if let Err(why) = content.and_then(|content| Jwks::parse(&content)?.check_usable()) {
+            warnings.push(format!("listener {listener} rejects every token until its JWKS is usable: {why}"));
+        }
+    }
+    for (setting, path) in config.values.stores() {
+        if let Err(error) = File::open(path) {
+            warnings.push(format!("`{setting}`: cannot read {path}: {error}"));
+        }
+    }
+    if let Err(why) = JaasFile::read(&JavaOptions::of_process())
+        && !config.warnings.iter().any(|warning| warning.contains(&why))
+    {
+        warnings.push(why);
+    }
+}

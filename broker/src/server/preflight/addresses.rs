@@ -1,0 +1,56 @@
+//! Checks that the listeners' addresses exist on this host. Nothing listens, so a running broker is not
+//! disturbed.
+
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, SocketAddr};
+
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
+
+use crate::config::Config;
+use crate::server::ServerError;
+
+/// Fails if an address cannot be bound. A port in use is no error, because its owner may stop first.
+pub(super) fn check(config: &Config) -> Result<(), ServerError> {
+    failures(config).find(|(kind, _)| *kind != ErrorKind::AddrInUse).map_or(Ok(()), |(_, error)| Err(error))
+}
+
+/// Returns a warning for each port that another process listens on.
+pub(super) fn in_use(config: &Config) -> Vec<String> {
+    let in_use = failures(config).filter(|(kind, _)| *kind == ErrorKind::AddrInUse);
+    in_use.map(|(_, error)| format!("{error}; stop the process that uses the port first")).collect()
+}
+
+fn failures(config: &Config) -> impl Iterator<Item = (ErrorKind, ServerError)> + '_ {
+    let of_listeners = config.listeners.iter().filter_map(|listener| {
+        let source = listener.addresses().and_then(bind_any).err()?;
+        Some((source.kind(), ServerError::Listen { address: listener.to_string(), source }))
+    });
+    let of_http = config.http.iter().filter_map(|http| {
+        let error = http.addresses().and_then(bind_any).err()?;
+        Some((error.kind(), io::Error::other(format!("cannot serve HTTP on {http}: {error}")).into()))
+    });
+    of_listeners.chain(of_http)
+}
+
+/// One address is enough: a name may resolve to an address family that this host lacks.
+fn bind_any(addresses: Vec<SocketAddr>) -> io::Result<()> {
+    let mut first_error = None;
+    for address in addresses {
+        match bind(address) {
+            Err(error) if error.kind() != ErrorKind::AddrInUse => _ = first_error.get_or_insert(error),
+            bound => return bound,
+        }
+    }
+    first_error.map_or(Ok(()), Err)
+}
+
+fn bind(mut address: SocketAddr) -> io::Result<()> {
+    // A listener on all interfaces also works without IPv6.
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+    }
+    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let socket = net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    Ok(net::bind(&socket, &address)?)
+}
