@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::frame::{LENGTH_BYTES, RequestHead, decode_response_head, frame_len};
@@ -100,13 +100,23 @@ impl Client {
 
     /// Sends a request without waiting for its response, so that requests can be pipelined.
     pub(crate) async fn send<Q: Message>(&mut self, version: i16, request: &Q) -> io::Result<()> {
+        let frame = self.start_request(version, request);
+        self.write(frame).await
+    }
+
+    /// Returns the frame of the next request, which the caller must write.
+    pub(crate) fn start_request<Q: Message>(&mut self, version: i16, request: &Q) -> Bytes {
         let key = Q::KEY.and_then(ApiKey::from_i16).expect("only requests are sent");
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
         let head = RequestHead { key, version, correlation_id, client_id: Some(Cow::from(&self.name)) };
         let frame = head.frame(request).expect("the request can be encoded");
         self.in_flight.push_back((correlation_id, version));
-        with_timeout(REQUEST_TIMEOUT, self.conn.write(&[frame])).await?
+        frame
+    }
+
+    pub(crate) async fn write(&self, bytes: Bytes) -> io::Result<()> {
+        with_timeout(REQUEST_TIMEOUT, self.conn.write(&[bytes])).await?
     }
 
     /// Receives the response to the oldest request in flight.

@@ -3,7 +3,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use protocol::messages::create_delegation_token_request::CreatableRenewers;
@@ -16,7 +15,6 @@ use protocol::messages::{
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
-use test_support::isolation::run_alone;
 use test_support::test_dir::TestDir;
 use test_support::wire::{self, Received, Wire};
 
@@ -162,36 +160,6 @@ fn old_clients_authenticate_with_raw_sasl_frames() {
     let mut wire = broker.after_handshake();
     wire.send(&1001_i32.to_be_bytes()).expect("the connection is open");
     assert!(is_closed(&mut wire), "an oversized SASL message closes the connection");
-}
-
-#[test]
-fn a_session_expires_unless_reauthenticated() {
-    run_alone();
-    let broker = SaslBroker::start("sasl-again", &["connections.max.reauth.ms=3000"]);
-    let mut wire = broker.after_handshake();
-    assert_eq!(authenticate(&mut wire, "carol", "c").session_lifetime_ms, 3000);
-    let mut idle = broker.authenticated("carol", "c");
-    thread::sleep(Duration::from_millis(1500));
-    assert_eq!(handshake(&mut wire, 1, "PLAIN").error_code, 0);
-    assert_eq!(authenticate(&mut wire, "carol", "c").error_code, 0);
-    assert_eq!(
-        handshake(&mut wire, 1, "PLAIN").error_code,
-        34,
-        "re-authentication is not allowed again so soon"
-    );
-    assert!(is_served(&mut wire));
-    thread::sleep(Duration::from_millis(2000));
-    assert!(
-        is_served(&mut wire) && !is_served(&mut idle),
-        "only the re-authenticated session is still served"
-    );
-    assert_eq!(handshake(&mut wire, 1, "PLAIN").error_code, 0);
-    let rejected = authenticate(&mut wire, "dave", "d");
-    let message = "Cannot change principals during re-authentication from User.carol: User.dave";
-    assert_eq!((rejected.error_code, rejected.error_message.as_deref()), (58, Some(message)));
-    let mut wire = broker.authenticated("carol", "c");
-    assert_eq!(handshake(&mut wire, 1, "SCRAM-SHA-256").error_code, 0);
-    assert!(!is_served(&mut wire), "re-authentication must use the same mechanism");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Scenarios that random faults would rarely produce, and timeout tests. These run in virtual time, so a busy
 //! host cannot affect them.
 
+mod connections;
+
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::fetch_request::FetchPartition;

@@ -122,13 +122,12 @@ fn half_a_frame(address: SocketAddr) {
     }
 }
 
-/// Sends one byte per second through the length prefix and a little beyond, then faster to keep the test
-/// short.
+/// Sends each byte in its own packet. The simulator tests long pauses between them.
 fn byte_by_byte(address: SocketAddr) {
     let mut wire = Wire::connect(address);
-    for (at, byte) in frame(0, 1, &ApiVersionsRequest::default()).into_iter().enumerate() {
+    for byte in frame(0, 1, &ApiVersionsRequest::default()) {
         wire.send(&[byte]).expect("sent");
-        thread::sleep(Duration::from_millis(if at < 6 { 1000 } else { 5 }));
+        thread::sleep(Duration::from_millis(5));
     }
     assert!(matches!(wire.receive(TIMEOUT), Received::Frame(_)), "a slow client must be served");
 }
