@@ -61,6 +61,8 @@ const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The TCP connect timeout for an advertised address, which may be one whose packets are dropped.
 const ADVERTISED_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A broker holds a fetch that finds no records, which must not count as a timeout.
+const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// How many other brokers are tried to distinguish an outage from wrong advertised addresses.
 const OTHER_BROKERS_TRIED: usize = 2;
 const KAFKA_PORT: u16 = 9092;
@@ -183,8 +185,8 @@ impl Client {
             let is_bootstrap = self.bootstrap.iter().any(|it| it == address);
             let connect_timeout =
                 if is_bootstrap { self.timeout } else { self.timeout.min(ADVERTISED_CONNECT_TIMEOUT) };
-            let connection =
-                BlockingConnection::open(address, connect_timeout, self.timeout, &self.settings)?;
+            let timeout = self.timeout.max(RESPONSE_TIMEOUT_MIN);
+            let connection = BlockingConnection::open(address, connect_timeout, timeout, &self.settings)?;
             self.connections.insert(address.to_owned(), connection);
             self.reached.insert(address.to_owned());
         }
