@@ -24,6 +24,13 @@ pub struct ClientSettings {
     pub(crate) credentials: Option<ClientCredentials>,
 }
 
+/// Plaintext without authentication.
+impl Default for ClientSettings {
+    fn default() -> Self {
+        Self { client_id: CLIENT_ID.to_owned(), tls: None, credentials: None }
+    }
+}
+
 impl ClientSettings {
     /// Reads the stores that resolved properties name, and fetches an OAUTHBEARER token if needed.
     pub fn load(properties: &ClientProperties) -> Result<Self, String> {

@@ -23,8 +23,8 @@ const TERMINATED: i32 = 143;
 /// The minimum time between two reloads.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Keeps a closed terminal, log rotation scripts and `ulimit -f` from killing the process. Rust's runtime does
-/// the same for SIGPIPE. The writes that cause such signals fail instead.
+/// Keeps a closed terminal, log rotation scripts and `ulimit -f` from killing the process. Rust's runtime
+/// does the same for SIGPIPE. The writes that cause such signals fail instead.
 pub(crate) fn survive_incidental_signals() -> io::Result<()> {
     let survive = |signal| signal_hook::flag::register(signal, Arc::default()).map(drop);
     [SIGHUP, SIGUSR1, SIGUSR2, SIGXFSZ].into_iter().try_for_each(survive)

@@ -1,4 +1,4 @@
-//! How commands connect: flags, client files, profiles and the errors on both sides; and the broker's signals.
+//! How commands connect: flags, client files, profiles and the errors on both sides. Also signals.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -22,8 +22,8 @@ const KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/tls");
 const TIMEOUT: Duration = Duration::from_secs(20);
 const ALICE: &str = r"-X sasl.mechanisms=PLAIN -X sasl.username=alice -X sasl.password=te\a";
 
-/// A broker with one listener of each kind. `{NAME}` in a command stands for a listener's address, and `{DIR}`
-/// for the test's directory.
+/// A broker with one listener of each kind. `{NAME}` in a command stands for a listener's address, and
+/// `{DIR}` for the test's directory.
 struct Listeners {
     server: Server,
     places: Vec<(String, String)>,
