@@ -26,6 +26,12 @@ comes_back() {
   systemctl kill -s KILL millstream && eventually restarted "$before" && [ "$(records)" = hello ]
 }
 
+reloads() {
+  local before
+  before=$(main_pid)
+  systemctl reload millstream && [ "$(records)" = hello ] && [ "$(main_pid)" = "$before" ]
+}
+
 has_marker() { echo more | millstream produce small && [ -d /var/lib/millstream/run-millstream-recover-first ]; }
 
 # Without the restart, which would replay the commit logs, too.
@@ -79,6 +85,7 @@ check "the package is installed, and the service runs" installs
 check "records are written and read" serves
 check "it runs as its own user, in a sandbox" is_sandboxed
 check "it has io_uring" uses_the_ring
+check "a reload does not stop it" reloads
 check "killed, it comes back with its records" comes_back
 check "killed and not restarted, it leaves all records in its segments" is_recovered
 check "the watchdog restarts it when it hangs" is_watched
