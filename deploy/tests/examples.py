@@ -51,6 +51,9 @@ done
 cat {state}/log
 """
 
+# The scripts of Apache Kafka that examples use, and their main classes.
+KAFKA_SCRIPTS = {"kafka-delegation-tokens.sh": "org.apache.kafka.tools.DelegationTokenCommand"}
+
 CLUSTER = """MILLSTREAM_BIN={binary} {root}/deploy/cluster.sh {state}/cluster > {state}/cluster.log 2>&1 &
 until grep -qs '^Try:' {state}/cluster.log; do kill -0 $! || {{ cat {state}/cluster.log; break; }}; sleep 0.1; done
 kill -0 $!
@@ -69,7 +72,10 @@ class Shell:
             (scratch / directory).mkdir(parents=True)
         self.paths = {"binary": shlex.quote(BINARY), "state": self.state, "root": shlex.quote(str(ROOT))}
         (self.state / "pid").touch()
-        for name, script in (("millstream", MILLSTREAM), ("stop-broker", STOP_BROKER)):
+        scripts = {"millstream": MILLSTREAM, "stop-broker": STOP_BROKER}
+        for name, main_class in KAFKA_SCRIPTS.items():
+            scripts[name] = f'#!/bin/sh\nexec {{root}}/broker/tests/interop/kafka.sh tool {main_class} "$@"\n'
+        for name, script in scripts.items():
             (self.state / "bin" / name).write_text(script.format(**self.paths))
             (self.state / "bin" / name).chmod(0o755)
         environment = {name: os.environ[name] for name in ("JAVA_HOME", "KAFKA_LIB") if name in os.environ}
@@ -139,9 +145,10 @@ def check_exempt(command):
     binary = words and {"millstream": BINARY, "millstream-bench": BENCH}.get(words[0])
     if binary:
         end = next((at for at, word in enumerate(words) if word[:1] in "|&<>"), len(words))
-        # The parser rejects what it does not know before it reaches --help.
+        # The parser rejects what it does not know before it reaches --help. Placeholders are not values.
         done = subprocess.run([binary, *words[1:end], "--help"], capture_output=True, text=True)
-        assert done.returncode == 0, f"line {command.line}: {done.stderr[:300]}"
+        is_known = done.returncode == 0 or re.search(r"invalid value '\$?[A-Z_]+'", done.stderr)
+        assert is_known, f"line {command.line}: {done.stderr[:300]}"
 
 
 def has_examples(page):
@@ -150,7 +157,7 @@ def has_examples(page):
 
 def run_isolated(path, page):
     environment = dict(os.environ)
-    if page.needs_cluster:
+    if page.needs_cluster or any(name in step.text for step in page.steps for name in KAFKA_SCRIPTS):
         jars = subprocess.run([ROOT / "broker/tests/interop/kafka.sh", "jars"], capture_output=True, text=True)
         assert jars.returncode == 0, f"Apache Kafka's jars are missing: {jars.stderr[-300:]}"
         environment["KAFKA_LIB"] = jars.stdout.strip()
