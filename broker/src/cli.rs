@@ -8,7 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 use cli::failure::Failure;
 use cli::output::Output;
-use cli::{acl, cluster, consume, cores, group, produce, profile, quota, topic, transaction, user};
+use cli::{acl, cluster, consume, cores, group, produce, profile, quota, token, topic, transaction, user};
 
 mod batch_file;
 mod check_data_dir;
@@ -45,14 +45,18 @@ struct Arguments {
 enum Command {
     /// Run the broker
     Start(start::Arguments),
-    /// List, create, describe and delete topics
+    /// Manage topics, their partitions and their records
     Topic(topic::Arguments),
-    /// List, describe and delete consumer groups, and reset their offsets
+    /// Manage consumer groups, their members and their offsets
     Group(group::Arguments),
     /// Manage SCRAM users and their passwords
     User(user::Arguments),
     /// List, describe and abort transactions
+    #[command(alias = "txn")]
     Transaction(transaction::Arguments),
+    /// Manage delegation tokens
+    #[command(alias = "delegation-token")]
+    Token(token::Arguments),
     /// Manage ACLs
     Acl(acl::Arguments),
     /// Produce records, one per line of standard input or a file
@@ -65,7 +69,7 @@ enum Command {
     Config(config::Arguments),
     /// Manage quotas of users, client IDs and IP addresses
     Quota(quota::Arguments),
-    /// Show cluster health, reassign partitions and rebalance the load
+    /// Show cluster health, reassign partitions, elect leaders, and manage nodes and features
     Cluster(cluster::Arguments),
     /// Manage profiles, which hold the address and credentials of a cluster
     Profile(profile::Arguments),
@@ -103,6 +107,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Group(arguments) => group::run(&arguments),
         Command::Transaction(arguments) => transaction::run(&arguments),
         Command::User(arguments) => user::run(&arguments),
+        Command::Token(arguments) => token::run(&arguments),
         Command::Acl(arguments) => acl::run(&arguments),
         Command::Produce(arguments) => produce::run(&arguments),
         Command::Consume(arguments) => consume::run(&arguments),
@@ -135,7 +140,7 @@ fn redact_secrets(mut error: clap::Error) -> clap::Error {
     let is_flag = error.get(quoted).is_some_and(|it| it.to_string().starts_with("--"));
     let has_secret = std::env::args_os().skip(1).any(|argument| {
         let argument = argument.to_string_lossy().to_lowercase();
-        ["password", "pass=", "key.pem", "secret", "jaas", "keystore.key"]
+        ["password", "pass=", "key.pem", "secret", "jaas", "keystore.key", "--hmac"]
             .iter()
             .any(|word| argument.contains(word))
     });
@@ -176,6 +181,63 @@ mod tests {
             }
         }
         check(&Arguments::command(), "");
+    }
+
+    /// A new command fails this test until it has `--json` or is declared not to be a listing.
+    #[test]
+    fn every_listing_accepts_json() {
+        const ACTIONS: &str = "abort add add-controller add-partitions check commit create delete disable \
+            downgrade expire format move recover remove remove-controller remove-members renew set start \
+            unregister unset upgrade use verify";
+        // Their output has a format that others defined.
+        const OTHER_FORMATS: &str = "completions dump man-pages";
+        fn without_json(command: &clap::Command, path: &str) -> Vec<String> {
+            let (name, path) = (command.get_name(), format!("{path} {}", command.get_name()));
+            if command.has_subcommands() {
+                return command.get_subcommands().flat_map(|it| without_json(it, &path)).collect();
+            }
+            let is_exempt = ACTIONS.split(' ').chain(OTHER_FORMATS.split(' ')).any(|it| it == name);
+            let has_json = command.get_arguments().any(|it| it.get_long() == Some("json"));
+            if is_exempt || has_json { Vec::new() } else { vec![path] }
+        }
+        assert_eq!(without_json(&Arguments::command(), ""), Vec::<String>::new());
+    }
+
+    #[test]
+    fn spellings_of_kafka_and_rpk_are_accepted() {
+        for line in [
+            "topic create -p 3 -r 1 -c retention.ms=7d orders",
+            "topic create --topic orders --partitions 3 --replication-factor 1 --config a=b",
+            "topic create orders --replicas 3 --topic-config a=b",
+            "topic alter --topic orders --partitions 12",
+            "topic add-partitions orders -n 2",
+            "topic describe --under-min-isr-partitions",
+            "topic trim-prefix orders -o 5 -p 0,1 --no-confirm",
+            "topic get-offsets --topic orders --time -2",
+            "topic ls -i",
+            "topic rm -r a.* -y",
+            "group ls --state stable,empty --type consumer",
+            "group describe --all-groups",
+            "group reset-offsets --group g --all-topics --shift-by -5 --dry-run",
+            "group seek g --to start --topics orders",
+            "group offset-delete g -t orders:0,1",
+            "group rm --group a --group b",
+            "cluster elect-leaders --election-type PREFERRED --all-topic-partitions",
+            "cluster elect-leaders --election-type unclean --topic orders --partition 0",
+            "cluster unregister --id 3",
+            "cluster features describe",
+            "cluster features upgrade --release-version 4.0 --dry-run",
+            "cluster quorum --json",
+            "token create --max-life-time-period -1 --renewer-principal User:a",
+            "token expire --hmac abc --expiry-time-period -1",
+            "txn describe --transactional-id a",
+            "txn ls --state ongoing",
+            "acl delete --topic orders",
+            "user rm alice",
+        ] {
+            let parsed = Arguments::try_parse_from(["millstream"].into_iter().chain(line.split(' ')));
+            assert!(parsed.is_ok(), "{line}: {}", parsed.err().map(|it| it.to_string()).unwrap_or_default());
+        }
     }
 
     #[test]

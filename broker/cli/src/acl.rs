@@ -21,10 +21,13 @@ pub struct Arguments {
 #[derive(clap::Subcommand)]
 enum Command {
     /// List ACLs
+    #[command(visible_alias = "ls")]
     List(list::Arguments),
     /// Add ACLs that allow or deny operations
+    #[command(visible_alias = "create")]
     Add(add::Arguments),
     /// Remove ACLs
+    #[command(visible_aliases = ["rm", "delete"])]
     Remove(remove::Arguments),
     /// Check whether a principal may perform an operation, and show the ACL that decides it
     Test(test::Arguments),

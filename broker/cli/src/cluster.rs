@@ -1,4 +1,4 @@
-//! `millstream cluster`: status, partition reassignment and rebalancing for a multi-broker cluster.
+//! `millstream cluster`: status, partition reassignment, leader elections, membership and feature levels.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -7,21 +7,27 @@ use client::admin::cluster::TopicPartition;
 
 use crate::failure::Failure;
 
+mod api_versions;
 mod assignment_file;
 mod balance;
 mod cancel;
 mod directories;
+mod elect_leaders;
+mod features;
 mod interrupts;
 mod move_partitions;
 mod moves;
 mod outcome;
 mod plan;
+mod quorum;
 mod reassign;
+mod releases;
 mod status;
 mod steps;
 mod survey;
 mod throttle;
 mod traffic;
+mod unregister;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -32,6 +38,7 @@ pub struct Arguments {
 #[derive(clap::Subcommand)]
 enum Command {
     /// Show brokers, controllers and problems; exits with 1 if there are problems
+    #[command(aliases = ["health", "info"])]
     Status(status::Arguments),
     /// Reassign partitions to other brokers while they stay online
     Move(move_partitions::Arguments),
@@ -39,6 +46,16 @@ enum Command {
     Reassign(reassign::Arguments),
     /// Balance replicas and leaders across the brokers, or drain a broker
     Balance(balance::Arguments),
+    /// Elect the preferred leaders of partitions, or any replica of those without a leader
+    ElectLeaders(elect_leaders::Arguments),
+    /// Remove the registration of a broker that was shut down permanently
+    Unregister(unregister::Arguments),
+    /// Show and change feature levels, such as metadata.version
+    Features(features::Arguments),
+    /// Show the controller quorum, and add and remove controllers
+    Quorum(quorum::Arguments),
+    /// Show the API versions that each broker supports
+    ApiVersions(api_versions::Arguments),
 }
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -47,6 +64,11 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         Command::Move(arguments) => move_partitions::run(arguments),
         Command::Reassign(arguments) => reassign::run(arguments),
         Command::Balance(arguments) => balance::run(arguments),
+        Command::ElectLeaders(arguments) => elect_leaders::run(arguments),
+        Command::Unregister(arguments) => unregister::run(arguments),
+        Command::Features(arguments) => features::run(arguments),
+        Command::Quorum(arguments) => quorum::run(arguments),
+        Command::ApiVersions(arguments) => api_versions::run(arguments),
     }
 }
 

@@ -6,6 +6,8 @@ use std::process::ExitCode;
 use client::error::{ClientError, Mismatch};
 use protocol::error_code::ErrorCode;
 
+use crate::printable::printable_lines;
+
 /// Exit codes that scripts may rely on.
 const EXIT_FAILED: u8 = 1;
 const EXIT_USAGE: u8 = 2;
@@ -57,14 +59,14 @@ impl Failure {
         let Self::Error { code, text, hint } = self else { return ExitCode::SUCCESS };
         let hint = hint.map_or_else(String::new, |step| format!("  next: {step}\n"));
         // A failure to write to standard error cannot be reported anywhere.
-        let _ = write!(io::stderr().lock(), "millstream: {text}\n{hint}");
+        let _ = write!(io::stderr().lock(), "{}", printable_lines(&format!("millstream: {text}\n{hint}")));
         ExitCode::from(code)
     }
 }
 
 /// Reports the errors of independent operations. Prints all but the last, which is returned.
-pub(crate) fn report_all(failures: Vec<ClientError>) -> Result<(), Failure> {
-    let mut failures = failures.into_iter().map(Failure::from);
+pub(crate) fn report_all(failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
+    let mut failures = failures.into_iter().map(Into::<Failure>::into);
     let Some(last) = failures.next_back() else { return Ok(()) };
     for failure in failures {
         failure.report();
@@ -178,7 +180,7 @@ fn hint_for(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::MISMATCHED_ENDPOINT_TYPE => BROKER_LISTENER,
         ErrorCode::KAFKA_STORAGE_ERROR => "the disk has failed or is full; see the broker's log",
         ErrorCode::LEADER_NOT_AVAILABLE => {
-            "`millstream topic describe` shows which partitions have no leader"
+            "`millstream cluster status` shows which brokers and disks are down"
         }
         _ => return None,
     })

@@ -2,9 +2,11 @@
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
+use chrono::DateTime;
 use serde::Serialize;
 
 use crate::failure::Failure;
+use crate::printable::{printable, printable_lines};
 
 /// The version of the `--json` formats. An incompatible change increments it.
 pub const JSON_VERSION: u32 = 1;
@@ -29,9 +31,16 @@ impl<'w> Output<'w> {
         self.out.write_all(bytes).map_err(|error| Failure::from_output_error(&error))
     }
 
+    /// Writes text that may have several lines. A pipe receives it unchanged.
     pub fn line(&mut self, line: &str) -> Result<(), Failure> {
+        let line = if self.is_terminal { printable_lines(line) } else { line.into() };
         self.bytes(line.as_bytes())?;
         self.bytes(b"\n")
+    }
+
+    /// Writes exactly one line, whatever characters the names in it have.
+    pub fn message(&mut self, text: &str) -> Result<(), Failure> {
+        self.line(&printable(text))
     }
 
     /// Writes a value as one line of JSON.
@@ -63,7 +72,7 @@ impl<'w> Output<'w> {
     }
 }
 
-/// A header and its rows.
+/// A header and its rows. Control characters in cells are escaped.
 pub struct Table {
     header: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -71,17 +80,46 @@ pub struct Table {
 
 impl Table {
     pub fn new(header: &[&str]) -> Self {
-        Self { header: header.iter().map(|name| (*name).to_owned()).collect(), rows: Vec::new() }
+        Self { header: header.iter().map(|name| printable(name).into_owned()).collect(), rows: Vec::new() }
     }
 
     pub fn row(&mut self, cells: Vec<String>) {
         assert_eq!(cells.len(), self.header.len(), "a row must have one cell per column");
-        self.rows.push(cells);
+        self.rows.push(cells.iter().map(|cell| printable(cell).into_owned()).collect());
     }
 
     fn lines(&self) -> impl Iterator<Item = &Vec<String>> {
         std::iter::once(&self.header).chain(&self.rows)
     }
+}
+
+/// Writes the only line of a command's output.
+pub(crate) fn print_message(text: &str) -> Result<(), Failure> {
+    let mut output = Output::stdout();
+    output.message(text)?;
+    output.flush()
+}
+
+/// Writes a remark to standard error, where it does not disturb the data on standard output.
+pub(crate) fn remark(text: &str) {
+    // A failure to write to standard error cannot be reported anywhere.
+    let _ = writeln!(io::stderr().lock(), "millstream: {}", printable(text));
+}
+
+/// Formats an optional value. By convention `absent` is `-` if there is none, and `?` if it is unknown.
+pub(crate) fn cell(value: Option<impl ToString>, absent: &str) -> String {
+    value.map_or_else(|| absent.to_owned(), |value| value.to_string())
+}
+
+/// Formats a number with a noun that has a regular plural.
+pub(crate) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Formats milliseconds since 1970 as RFC 3339 in UTC, to the second.
+pub(crate) fn format_time(ms: i64) -> String {
+    let time = DateTime::from_timestamp(ms / 1_000, 0).filter(|_| ms >= 0);
+    time.map_or_else(|| "-".to_owned(), |time| format!("{time:?}"))
 }
 
 #[cfg(test)]
@@ -103,6 +141,11 @@ mod tests {
     fn tables_are_aligned_for_people_and_split_by_tabs_for_pipes() {
         assert_eq!(printed(true), "TOPIC   PARTITIONS\norders  12\n");
         assert_eq!(printed(false), "TOPIC\tPARTITIONS\norders\t12\n");
+    }
+
+    #[test]
+    fn times_are_shown_in_utc() {
+        assert_eq!([format_time(1_767_225_600_999), format_time(-1)], ["2026-01-01T00:00:00Z", "-"]);
     }
 
     #[test]

@@ -19,10 +19,12 @@ pub struct Arguments {
 #[derive(clap::Subcommand)]
 enum Command {
     /// List transactional IDs, or hanging transactions
+    #[command(visible_alias = "ls")]
     List(list::Arguments),
     /// Show the producer and current transaction of a transactional ID
     Describe(describe::Arguments),
     /// Abort a producer's transaction and fence the producer, or abort hanging transactions
+    #[command(alias = "force-terminate")]
     Abort(abort::Arguments),
     /// Commit hanging transactions for which the coordinator recorded a commit
     Commit(commit::Arguments),

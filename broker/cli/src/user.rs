@@ -17,10 +17,13 @@ pub struct Arguments {
 #[derive(clap::Subcommand)]
 enum Command {
     /// List users and their SCRAM mechanisms
+    #[command(visible_alias = "ls")]
     List(list::Arguments),
     /// Add a user, or change a user's password
+    #[command(visible_alias = "create", alias = "update")]
     Add(add::Arguments),
     /// Remove users
+    #[command(visible_aliases = ["rm", "delete"])]
     Remove(remove::Arguments),
 }
 

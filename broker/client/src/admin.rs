@@ -20,10 +20,14 @@ pub use topics::{EARLIEST, IfMissing, Isolation, LATEST, Offsets, Partition, Top
 pub mod acls;
 pub mod cluster;
 mod configs;
+pub mod features;
 pub mod groups;
 mod log_dirs;
+mod membership;
+pub mod partitions;
 pub mod quotas;
 pub mod reassignments;
+mod tokens;
 mod topics;
 pub mod transactions;
 mod users;

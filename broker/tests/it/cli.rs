@@ -462,7 +462,7 @@ fn groups_are_reset_shown_and_deleted() {
     let lags: Vec<_> = group["partitions"].as_array().unwrap().iter().map(|it| &it["lag"]).collect();
     assert_eq!(lags, [0, 2]);
     let shown = broker.stdout_of(&["group", "describe", "billing"], "");
-    assert!(shown.contains("lag\t2\n") && shown.contains("orders [1]\t1\t3\t2\t-\n"), "{shown}");
+    assert!(shown.contains("lag\t2\n") && shown.contains("orders [1]\t1\t3\t2\t-\t"), "{shown}");
 
     assert_eq!(broker.stdout_of(&["group", "delete", "billing"], ""), "billing deleted\n");
     fails(&broker.run(&["group", "delete", "billing"], b""), 1, "GROUP_ID_NOT_FOUND");

@@ -472,7 +472,9 @@ fn a_failed_directory_takes_only_its_own_partitions_offline() {
     }
     let log = disks.0.output();
     assert_eq!(log.lines().filter(|line| line.contains("ERROR")).count(), 1, "{log}");
-    let described = run(&disks, &["topic", "describe", "new"], "");
+    let described = disks.0.run(&["topic", "describe", "new"], b"");
+    assert!(described.code == 1 && described.err.contains("LEADER_NOT_AVAILABLE"), "{described:?}");
+    let described = described.out;
     let leaderless = described.lines().filter(|line| line.ends_with("\tnone\t1\t1\tnone\t?\t?"));
     assert_eq!(leaderless.count(), 2, "{described}");
     (0..4).for_each(|_| _ = run(&disks, &["produce", "new", "--timeout", "5"], "x\n"));

@@ -43,7 +43,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             ..AccessControlEntryRecord::default()
         };
         match outcome {
-            Ok(()) => output.line(&format!("added {}", format_acl(&acl)))?,
+            Ok(()) => output.message(&format!("added {}", format_acl(&acl)))?,
             Err(error) => failures.push(error),
         }
     }

@@ -25,7 +25,7 @@ pub(super) struct Bindings {
     deny_host: Vec<String>,
     /// Operation: read, write, create, delete, alter, describe ...; defaults to all operations
     #[arg(long, value_parser = operation, conflicts_with_all = ["producer", "consumer"])]
-    operation: Vec<Operation>,
+    pub(super) operation: Vec<Operation>,
     /// Allow the operations that a producer needs on --topic and --transactional-id
     #[arg(long, requires_all = ["topic", "allow_principal"], conflicts_with = "deny_principal")]
     producer: bool,

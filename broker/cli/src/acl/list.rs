@@ -6,7 +6,7 @@ use super::resources::Resources;
 use super::{enum_names, principal};
 use crate::brokers::Brokers;
 use crate::failure::Failure;
-use crate::output::{JSON_VERSION, Output, Table};
+use crate::output::{JSON_VERSION, Output, Table, remark};
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
@@ -59,6 +59,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut rows: Vec<Row<'_>> = rows.collect();
     rows.sort();
     rows.dedup();
+    if rows.is_empty() && !(arguments.principal.is_empty() && arguments.resources.all().is_empty()) {
+        remark("no ACL matches; --resource-pattern-type match includes prefixed and wildcard ACLs");
+    }
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, acls: rows })?;

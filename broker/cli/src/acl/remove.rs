@@ -1,12 +1,13 @@
 //! `millstream acl remove`.
 
+use cluster::access::{Operation, ResourceType};
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
 
 use super::bindings::Bindings;
 use super::format_acl;
 use crate::brokers::Brokers;
-use crate::failure::Failure;
+use crate::failure::{Failure, report_all};
 use crate::output::Output;
 
 #[derive(clap::Args)]
@@ -15,7 +16,7 @@ use crate::output::Output;
   millstream acl remove --topic orders
   millstream acl remove --topic orders --resource-pattern-type match
 
-Without a principal, all ACLs of the specified resources are removed.")]
+Without a principal, all ACLs of the specified resources are removed, or those for --operation.")]
 pub(crate) struct Arguments {
     #[command(flatten)]
     rules: Bindings,
@@ -25,27 +26,49 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let rules = &arguments.rules;
-    let filters = if rules.has_principal() {
+    let filters: Vec<DeleteAclsFilter> = if rules.has_principal() {
         rules.all()?.into_iter().map(exact_filter).collect()
     } else if rules.resources.all().is_empty() {
         return Err(Failure::usage("no resource or principal was specified, which would remove every ACL")
             .hint("specify the resources, for example with --topic '*'"));
     } else {
-        rules.resources.filters()
+        rules
+            .resources
+            .filters()
+            .iter()
+            .flat_map(|filter| with_operations(filter, &rules.operation))
+            .collect()
     };
     let mut client = arguments.brokers.connect()?;
-    let deleted = client.retry(|client| client.delete_acls(filters.clone()))?;
-    let mut output = Output::stdout();
-    for acl in &deleted {
-        output.line(&format!("removed {}", format_acl(acl)))?;
+    let results = client.retry(|client| client.delete_acls(filters.clone()))?;
+    let (mut output, mut failures) = (Output::stdout(), Vec::new());
+    for (filter, deletions) in filters.iter().zip(results) {
+        if deletions.is_empty() {
+            failures.push(no_such_acl(filter));
+        }
+        for deletion in deletions {
+            match deletion {
+                Ok(acl) => output.message(&format!("removed {}", format_acl(&acl)))?,
+                Err(error) => failures.push(error.into()),
+            }
+        }
     }
     output.flush()?;
-    if deleted.is_empty() {
-        return Err(
-            Failure::failed("there is no such ACL").hint("list the existing ACLs with `millstream acl list`")
-        );
-    }
-    Ok(())
+    report_all(failures)
+}
+
+fn with_operations(filter: &DeleteAclsFilter, operations: &[Operation]) -> Vec<DeleteAclsFilter> {
+    let narrowed = |operation: &Operation| DeleteAclsFilter { operation: operation.code(), ..filter.clone() };
+    if operations.is_empty() { vec![filter.clone()] } else { operations.iter().map(narrowed).collect() }
+}
+
+fn no_such_acl(filter: &DeleteAclsFilter) -> Failure {
+    let principal = filter.principal_filter.as_deref().unwrap_or("any principal");
+    let operation = Operation::from_code(filter.operation).map_or("any operation", Operation::name);
+    let kind = ResourceType::from_code(filter.resource_type_filter).map_or("UNKNOWN", ResourceType::name);
+    let name = filter.resource_name_filter.as_deref().unwrap_or_default();
+    Failure::failed(format!("there is no such ACL: {principal}, {operation}, {kind}:{name}"))
+        .hint("list the existing ACLs with `millstream acl list`")
 }
 
 fn exact_filter(acl: AclCreation) -> DeleteAclsFilter {

@@ -5,12 +5,13 @@ use cluster::access::{Acls, Authorizer, Operation, Principal, RequestIdentity, R
 use core::net::IpAddr;
 use protocol::ids::Uuid;
 use protocol::messages::AccessControlEntryRecord;
+use serde::Serialize;
 
 use super::resources::Resources;
 use super::{format_acl, operation};
 use crate::brokers::Brokers;
-use crate::failure::Failure;
-use crate::output::Output;
+use crate::failure::{Failure, report_all};
+use crate::output::{JSON_VERSION, Output};
 
 #[derive(clap::Args)]
 #[command(
@@ -33,6 +34,24 @@ pub(crate) struct Arguments {
     resources: Resources,
     #[command(flatten)]
     brokers: Brokers,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Serialize)]
+struct Listing<'a> {
+    version: u32,
+    decisions: Vec<Row<'a>>,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    resource_type: &'static str,
+    resource_name: &'a str,
+    allowed: bool,
+    /// The deciding ACL. Null if none applies.
+    acl: Option<String>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -47,22 +66,27 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let acls: Acls = (1..).zip(acls).map(numbered).collect();
     let caller = RequestIdentity { principal: &arguments.principal, address: arguments.host };
     let mut output = Output::stdout();
-    let mut denied = Vec::new();
+    let (mut decisions, mut denied) = (Vec::new(), Vec::new());
     for (kind, name) in resources {
         let resource = Resource { kind, name };
         let decision = Authorizer::default().decide(&acls, caller, arguments.operation, resource);
         let access =
             format!("{} {} on {}:{name}", arguments.principal, arguments.operation.name(), kind.name());
-        let reason = match decision {
+        let acl = match decision {
             Rule::Allowed { by } | Rule::Denied { by } => acls.get(by).map(format_acl),
             _ => None,
         };
-        let reason = reason.unwrap_or_else(|| "no ACL allows it".to_owned());
-        match decision.allows() {
-            true => output.line(&format!("allowed: {access}: {reason}"))?,
-            false => denied.push(format!("denied: {access}: {reason}")),
+        let (allowed, reason) = (decision.allows(), acl.as_deref().unwrap_or("no ACL allows it"));
+        if !allowed {
+            denied.push(Failure::failed(format!("denied: {access}: {reason}")));
+        } else if !arguments.json {
+            output.message(&format!("allowed: {access}: {reason}"))?;
         }
+        decisions.push(Row { resource_type: kind.name(), resource_name: name, allowed, acl });
+    }
+    if arguments.json {
+        output.json(&Listing { version: JSON_VERSION, decisions })?;
     }
     output.flush()?;
-    if denied.is_empty() { Ok(()) } else { Err(Failure::failed(denied.join("\n"))) }
+    report_all(denied)
 }

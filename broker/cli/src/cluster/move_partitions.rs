@@ -10,6 +10,7 @@ use super::{cancel, format_size, throttle};
 use crate::brokers::Brokers;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::selection::PartitionSelection;
 
 #[derive(clap::Args)]
 #[command(
@@ -23,8 +24,8 @@ use crate::output::Output;
 )]
 pub(crate) struct Arguments {
     /// The partitions to move: all partitions of a topic, or the listed ones
-    #[arg(value_name = "TOPIC[:PARTITION,...]", required_unless_present = "cancel", value_parser = selection)]
-    selections: Vec<Selection>,
+    #[arg(value_name = "TOPIC[:PARTITION,...]", required_unless_present = "cancel")]
+    selections: Vec<PartitionSelection>,
     #[command(flatten)]
     brokers: Brokers,
     /// IDs of the target brokers
@@ -46,13 +47,6 @@ pub(crate) struct Arguments {
     cancel: bool,
     #[command(flatten)]
     plan_output: PlanOutput,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Selection {
-    topic: String,
-    /// Empty means all partitions.
-    partitions: Vec<i32>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -86,9 +80,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     steps::execute(&mut client, &survey, &planned, execution)
 }
 
-fn selected_partitions(survey: &Survey, selections: &[Selection]) -> Result<Vec<TopicPartition>, Failure> {
+fn selected_partitions(
+    survey: &Survey,
+    selections: &[PartitionSelection],
+) -> Result<Vec<TopicPartition>, Failure> {
     let mut selected_partitions = Vec::new();
-    for Selection { topic, partitions } in selections {
+    for PartitionSelection { topic, partitions } in selections {
         let mut all = survey
             .partitions
             .range((topic.clone(), 0)..=(topic.clone(), i32::MAX))
@@ -108,33 +105,4 @@ fn selected_partitions(survey: &Survey, selections: &[Selection]) -> Result<Vec<
     selected_partitions.sort();
     selected_partitions.dedup();
     Ok(selected_partitions)
-}
-
-fn selection(text: &str) -> Result<Selection, String> {
-    let (topic, partitions) = text.split_once(':').map_or((text, None), |(topic, rest)| (topic, Some(rest)));
-    let partitions: Result<Vec<i32>, _> =
-        partitions.iter().flat_map(|it| it.split(',')).map(str::parse).collect();
-    match partitions {
-        Ok(partitions) if !topic.is_empty() => Ok(Selection { topic: topic.to_owned(), partitions }),
-        _ => Err("expected TOPIC or TOPIC:PARTITION,..., such as orders:0,3".to_owned()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn selection_is_a_topic_or_some_of_its_partitions() {
-        let is = |text, topic: &str, partitions: &[i32]| {
-            let expected = Selection { topic: topic.to_owned(), partitions: partitions.to_vec() };
-            assert_eq!(selection(text), Ok(expected));
-        };
-        is("orders", "orders", &[]);
-        is("orders:3", "orders", &[3]);
-        is("orders:0,3", "orders", &[0, 3]);
-        for bad in ["", ":1", "orders:", "orders:x", "orders:1,"] {
-            assert!(selection(bad).is_err(), "{bad}");
-        }
-    }
 }

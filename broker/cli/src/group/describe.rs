@@ -3,22 +3,35 @@
 use std::collections::BTreeMap;
 
 use client::admin::groups::{CommittedOffsets, Group};
-use client::admin::{Client, IfMissing, Isolation, LATEST};
+use client::admin::{Client, IfMissing};
+use client::error::ClientError;
 use serde::Serialize;
 
-use super::{format_partition, no_such_group};
+use super::lag::{records_behind, seconds_behind};
+use super::{GroupNames, OFFSETS_TOPIC, format_partition, no_such_group};
 use crate::brokers::Brokers;
-use crate::failure::Failure;
-use crate::output::{JSON_VERSION, Output, Table};
+use crate::failure::{Failure, report_all};
+use crate::log_offsets::{available_ranges, missing_coordinators};
+use crate::output::{JSON_VERSION, Output, Table, cell, remark};
+use crate::time::now_ms;
 
 #[derive(clap::Args)]
-#[command(after_help = "Examples:
+#[command(group(clap::ArgGroup::new("groups").args(["names", "group", "all"]).multiple(true).required(true)))]
+#[command(
+    after_help = "LAG SECONDS is the age of the oldest record that the group has not consumed; reading it \
+    requires READ on the topic. `?` marks a value that is unknown.
+
+Examples:
   millstream group describe billing
-  millstream group describe billing --json | jq '[.groups[0].partitions[].lag] | add'")]
+  millstream group describe --all
+  millstream group describe billing --json | jq '.groups[0].lag'"
+)]
 pub(crate) struct Arguments {
-    /// The groups to describe
-    #[arg(required = true, value_name = "GROUP")]
-    names: Vec<String>,
+    #[command(flatten)]
+    groups: GroupNames,
+    /// Describe all groups
+    #[arg(long, alias = "all-groups", conflicts_with_all = ["names", "group"])]
+    all: bool,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
@@ -40,19 +53,25 @@ struct Description {
     state: String,
     assignor: String,
     coordinator: i32,
+    /// The sum over all partitions. Null if the lag of a partition that may have records is unknown.
+    lag: Option<i64>,
     partitions: Vec<Partition>,
     members: Vec<Member>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Partition {
     topic: String,
     index: i32,
     /// Null if no offset was committed.
     committed: Option<i64>,
-    /// The partition's end offset. Null if it could not be queried.
+    /// The partition's start offset. Null if it could not be queried.
+    start: Option<i64>,
     end: Option<i64>,
+    /// Null if it is unknown.
     lag: Option<i64>,
+    /// The age of the oldest unconsumed record. Null if it is unknown.
+    lag_seconds: Option<i64>,
     /// The member that the partition is assigned to.
     member: Option<String>,
 }
@@ -69,56 +88,98 @@ struct Member {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
+    let (mut names, mut errors) = (arguments.groups.get(), Vec::new());
+    if arguments.all {
+        names = client.retry(Client::groups)?.into_iter().map(|group| group.name).collect();
+        errors = missing_coordinators(&mut client, OFFSETS_TOPIC, "groups")?;
+    }
     let mut groups = Vec::new();
-    for name in &arguments.names {
-        let group = client.retry(|client| client.group(name))?.ok_or_else(|| no_such_group(name))?;
-        let committed = client.retry(|client| client.committed(name))?;
-        groups.push(description(&mut client, name, group, &committed));
+    for name in &names {
+        let group = match client.retry(|client| client.group(name))? {
+            Some(group) => group,
+            None if arguments.all => {
+                remark(&format!("group {name} was just deleted, or is not a consumer group"));
+                continue;
+            }
+            None => return Err(no_such_group(name)),
+        };
+        let mut partitions = partitions(&group, &client.retry(|client| client.committed(name))?);
+        for of_topic in partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
+            measure(&mut client, of_topic, &mut errors);
+        }
+        groups.push(description(name, group, partitions));
     }
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, groups })?;
-        return output.flush();
-    }
-    for (count, group) in groups.iter().enumerate() {
-        if count > 0 {
-            output.line("")?;
+    } else {
+        for (count, group) in groups.iter().enumerate() {
+            if count > 0 {
+                output.line("")?;
+            }
+            print(&mut output, group)?;
         }
-        print(&mut output, group)?;
     }
-    output.flush()
+    output.flush()?;
+    report_all(errors)
 }
 
-fn description(client: &mut Client, name: &str, group: Group, committed: &CommittedOffsets) -> Description {
-    let mut owners: BTreeMap<(&str, i32), &str> = BTreeMap::new();
+/// Returns the partitions that are assigned or have a committed offset, sorted, and without their lag.
+fn partitions(group: &Group, committed: &CommittedOffsets) -> Vec<Partition> {
+    let mut found: BTreeMap<(&str, i32), Partition> = BTreeMap::new();
     for member in &group.members {
         for (topic, indexes) in member.partitions.iter().flatten() {
-            owners.extend(indexes.iter().map(|index| ((topic.as_str(), *index), member.id.as_str())));
+            for index in indexes {
+                found.entry((topic, *index)).or_default().member = Some(member.id.clone());
+            }
         }
     }
-    let mut shown: BTreeMap<&str, BTreeMap<i32, Option<i64>>> = BTreeMap::new();
-    for (topic, index) in owners.keys() {
-        shown.entry(topic).or_default().insert(*index, None);
-    }
     for (topic, offsets) in committed {
-        let of_topic = shown.entry(topic).or_default();
-        of_topic.extend(offsets.iter().map(|(index, offset)| (*index, (*offset >= 0).then_some(*offset))));
+        for (index, offset) in offsets {
+            found.entry((topic, *index)).or_default().committed = (*offset >= 0).then_some(*offset);
+        }
     }
-    let mut partitions = Vec::new();
-    for (topic, of_topic) in shown {
-        let end_offsets = end_offsets(client, topic, &of_topic);
-        partitions.extend(of_topic.into_iter().map(|(index, committed)| {
-            let end = end_offsets.get(&index).copied();
-            Partition {
-                topic: topic.to_owned(),
-                index,
-                committed,
-                end,
-                lag: committed.zip(end).map(|(committed, end)| (end - committed).max(0)),
-                member: owners.get(&(topic, index)).map(|owner| (*owner).to_owned()),
+    found.into_iter().map(|((topic, index), it)| Partition { topic: topic.to_owned(), index, ..it }).collect()
+}
+
+/// Fills in the offsets and the lag of one topic's partitions.
+fn measure(client: &mut Client, partitions: &mut [Partition], errors: &mut Vec<ClientError>) {
+    let topic = match client.topic(&partitions[0].topic, IfMissing::Fail) {
+        Ok(topic) => topic,
+        Err(error) => return errors.push(error),
+    };
+    let indexes: Vec<i32> = partitions.iter().map(|partition| partition.index).collect();
+    let ranges = available_ranges(client, &topic, &indexes, errors);
+    let mut is_readable = true;
+    for it in partitions {
+        let Some(log) = ranges.get(&it.index) else { continue };
+        (it.start, it.end) = (Some(log.start), Some(log.end));
+        let Some(committed) = it.committed else { continue };
+        it.lag = records_behind(committed, log);
+        if it.lag.is_none() {
+            let partition = format_partition(&it.topic, it.index);
+            remark(&format!("the lag of {partition} is unknown: its committed offset is beyond its end"));
+        } else if is_readable {
+            match seconds_behind(client, &topic, it.index, committed.max(log.start)..log.end, now_ms()) {
+                Ok(seconds) => it.lag_seconds = seconds,
+                // Not a failure, because describing a group does not require permission to read records.
+                Err(error) => {
+                    remark(&format!("the lag in seconds of topic {} is unknown: {error}", it.topic));
+                    is_readable = false;
+                }
             }
-        }));
+        }
     }
+}
+
+fn total_lag(partitions: &[Partition]) -> Option<i64> {
+    // Consumers commit no offset for an empty partition.
+    let is_empty = |it: &Partition| it.committed.is_none() && it.end.is_some() && it.start == it.end;
+    let sum = partitions.iter().map(|it| if is_empty(it) { Some(0) } else { it.lag }).sum::<Option<i64>>();
+    sum.filter(|_| !partitions.is_empty())
+}
+
+fn description(name: &str, group: Group, partitions: Vec<Partition>) -> Description {
     let members = group.members.iter().map(|member| Member {
         id: member.id.clone(),
         instance: member.instance.clone(),
@@ -128,31 +189,27 @@ fn description(client: &mut Client, name: &str, group: Group, committed: &Commit
     });
     let members = members.collect();
     let Group { kind, state, assignor, coordinator, .. } = group;
-    Description { name: name.to_owned(), kind, state, assignor, coordinator, partitions, members }
+    let lag = total_lag(&partitions);
+    Description { name: name.to_owned(), kind, state, assignor, coordinator, lag, partitions, members }
 }
 
-/// Returns the current end offsets of the partitions whose leaders respond.
-fn end_offsets(
-    client: &mut Client,
-    topic: &str,
-    of_topic: &BTreeMap<i32, Option<i64>>,
-) -> BTreeMap<i32, i64> {
-    let Ok(topic) = client.topic(topic, IfMissing::Fail) else { return BTreeMap::new() };
-    let requested: Vec<(i32, i64)> = of_topic.keys().map(|index| (*index, LATEST)).collect();
-    let found = client.offsets(&topic, &requested, Isolation::ReadUncommitted);
-    found.into_iter().filter_map(|(index, offset)| Some((index, offset.ok()?))).collect()
+fn format_total_lag(group: &Description) -> String {
+    let known: i64 = group.partitions.iter().filter_map(|partition| partition.lag).sum();
+    match group.lag {
+        None if known > 0 => format!("at least {known}"),
+        lag => cell(lag, if group.partitions.is_empty() { "-" } else { "?" }),
+    }
 }
 
 fn print(output: &mut Output<'_>, group: &Description) -> Result<(), Failure> {
     let mut facts = Table::new(&["GROUP", &group.name]);
-    let lag: i64 = group.partitions.iter().filter_map(|partition| partition.lag).sum();
     for (fact, value) in [
         ("type", group.kind.to_owned()),
         ("state", group.state.clone()),
         ("assignor", group.assignor.clone()),
         ("coordinator", group.coordinator.to_string()),
         ("members", group.members.len().to_string()),
-        ("lag", lag.to_string()),
+        ("lag", format_total_lag(group)),
     ] {
         facts.row(vec![fact.to_owned(), value]);
     }
@@ -161,15 +218,16 @@ fn print(output: &mut Output<'_>, group: &Description) -> Result<(), Failure> {
     if group.partitions.is_empty() {
         output.line("The group has no committed offsets and no assigned partitions.")?;
     } else {
-        let mut table = Table::new(&["PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
-        let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
+        let mut table = Table::new(&["PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "LAG SECONDS"]);
         for it in &group.partitions {
+            let no_lag = if it.committed.is_some() { "?" } else { "-" };
             table.row(vec![
                 format_partition(&it.topic, it.index),
-                number(it.committed),
-                number(it.end),
-                number(it.lag),
-                it.member.clone().unwrap_or_else(|| "-".to_owned()),
+                cell(it.committed, "-"),
+                cell(it.end, "?"),
+                cell(it.lag, no_lag),
+                cell(it.member.as_ref(), "-"),
+                cell(it.lag_seconds, no_lag),
             ]);
         }
         output.table(&table)?;
@@ -182,10 +240,10 @@ fn print(output: &mut Output<'_>, group: &Description) -> Result<(), Failure> {
     for member in &group.members {
         table.row(vec![
             member.id.clone(),
-            member.instance.clone().unwrap_or_else(|| "-".to_owned()),
+            cell(member.instance.as_ref(), "-"),
             member.client_id.clone(),
             member.host.clone(),
-            member.partitions.map_or_else(|| "-".to_owned(), |count| count.to_string()),
+            cell(member.partitions, "-"),
         ]);
     }
     output.table(&table)

@@ -3,8 +3,10 @@
 use client::admin::Client;
 use serde::Serialize;
 
+use super::OFFSETS_TOPIC;
 use crate::brokers::Brokers;
-use crate::failure::Failure;
+use crate::failure::{Failure, report_all};
+use crate::log_offsets::missing_coordinators;
 use crate::output::{JSON_VERSION, Output, Table};
 
 #[derive(clap::Args)]
@@ -15,9 +17,13 @@ use crate::output::{JSON_VERSION, Output, Table};
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// List only groups in this state: stable, empty, preparingrebalance, assigning ...
-    #[arg(long)]
-    state: Option<String>,
+    /// List only groups in these states
+    #[arg(long, alias = "states", value_delimiter = ',', ignore_case = true, value_parser = STATES)]
+    state: Vec<String>,
+    /// List only groups of these types
+    #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
+    #[arg(ignore_case = true, value_parser = TYPES)]
+    kind: Vec<String>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -39,14 +45,29 @@ struct Row<'a> {
     coordinator: i32,
 }
 
+const STATES: [&str; 9] = [
+    "Stable",
+    "Empty",
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Assigning",
+    "Reconciling",
+    "NotReady",
+    "Dead",
+    "Unknown",
+];
+const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let groups = client.retry(Client::groups)?;
-    let is_wanted =
-        |state: &str| arguments.state.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(state));
+    let missing = missing_coordinators(&mut client, OFFSETS_TOPIC, "groups")?;
+    let is_wanted = |wanted: &[String], value: &str| {
+        wanted.is_empty() || wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
+    };
     let rows: Vec<Row<'_>> = groups
         .iter()
-        .filter(|group| is_wanted(&group.state))
+        .filter(|group| is_wanted(&arguments.state, &group.state) && is_wanted(&arguments.kind, &group.kind))
         .map(|group| Row {
             name: &group.name,
             kind: &group.kind,
@@ -58,8 +79,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, groups: rows })?;
-        return output.flush();
+    } else {
+        output.table(&table(&rows))?;
     }
+    output.flush()?;
+    report_all(missing)
+}
+
+fn table(rows: &[Row<'_>]) -> Table {
     let mut table = Table::new(&["GROUP", "TYPE", "PROTOCOL", "STATE", "COORDINATOR"]);
     for row in rows {
         let cells = [row.name, row.kind, row.protocol_type, row.state];
@@ -67,6 +94,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         cells.push(row.coordinator.to_string());
         table.row(cells);
     }
-    output.table(&table)?;
-    output.flush()
+    table
 }

@@ -3,42 +3,52 @@
 use std::collections::BTreeMap;
 
 use client::admin::groups::CommittedOffsets;
-use client::admin::{Client, EARLIEST, IfMissing, Isolation, LATEST, Topic};
+use client::admin::{Client, IfMissing, Topic};
+use client::error::ClientError;
+use protocol::error_code::ErrorCode;
 use serde::Serialize;
 
-use super::format_partition;
-use crate::bounds::{Bound, Bounds};
+use super::position::{Position, Target};
+use super::{GroupName, format_partition, no_such_group, nothing_committed};
 use crate::brokers::Brokers;
-use crate::failure::Failure;
-use crate::output::{JSON_VERSION, Output, Table};
+use crate::failure::{Failure, report_all};
+use crate::log_offsets::{offsets_since, ranges};
+use crate::output::{JSON_VERSION, Output, Table, cell, count, remark};
+use crate::selection::{PartitionSelection, partitions_of};
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
   millstream group reset-offsets billing --topic orders --to beginning
-  millstream group reset-offsets billing --topic orders --to s@1767225600000 --execute
+  millstream group reset-offsets billing --topic orders --to '2 hours ago' --execute
   millstream group reset-offsets billing --shift -100 --execute
-  millstream group reset-offsets billing --topic orders --partitions 0,3 --to 4711 --execute")]
+  millstream group reset-offsets billing --topic orders:0,3 --to 4711 --execute
+  millstream group reset-offsets billing --to-current --export > billing.csv
+  millstream group reset-offsets billing --from-file billing.csv --execute")]
 pub(crate) struct Arguments {
-    /// The consumer group
-    group: String,
+    #[command(flatten)]
+    group: GroupName,
     /// Reset this topic; may be repeated; defaults to all topics with committed offsets
-    #[arg(long = "topic", value_name = "TOPIC")]
-    topics: Vec<String>,
+    #[arg(short, long = "topic", alias = "topics", value_name = "TOPIC[:PARTITION,...]")]
+    topics: Vec<PartitionSelection>,
+    /// Reset all topics with committed offsets, which is the default
+    #[arg(long, conflicts_with = "topics")]
+    all_topics: bool,
     /// Reset only these partitions
-    #[arg(short, long, value_delimiter = ',')]
+    #[arg(short, long, value_delimiter = ',', alias = "partition")]
     partitions: Vec<i32>,
-    /// The new position: beginning, end, OFFSET, -N (N before the end) or s@MS (the first record at or after
-    /// a timestamp)
-    #[arg(long, value_name = "WHERE", allow_hyphen_values = true, required_unless_present = "shift")]
-    to: Option<String>,
-    /// Move the committed offsets forward by N, or backward if N is negative
-    #[arg(long, value_name = "N", allow_hyphen_values = true, conflicts_with = "to")]
-    shift: Option<i64>,
-    /// Commit the new offsets; without this flag they are only shown
-    #[arg(long)]
+    #[command(flatten)]
+    target: Target,
+    /// Commit the new offsets
+    #[arg(long, alias = "yes")]
     execute: bool,
+    /// Only show the new offsets, which is the default
+    #[arg(long, conflicts_with = "execute")]
+    dry_run: bool,
     #[command(flatten)]
     brokers: Brokers,
+    /// Print lines of TOPIC,PARTITION,OFFSET for --from-file
+    #[arg(long, conflicts_with = "json")]
+    export: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -49,6 +59,7 @@ struct Listing<'a> {
     version: u32,
     group: &'a str,
     executed: bool,
+    /// Omits the partitions that failed.
     partitions: Vec<Row<'a>>,
 }
 
@@ -61,86 +72,130 @@ struct Row<'a> {
     after: i64,
 }
 
+/// The offsets of one topic, by partition.
+type TopicOffsets = BTreeMap<i32, i64>;
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let bounds = match &arguments.to {
-        Some(text) => Some(bounds(text).map_err(|why| Failure::usage(format!("--to {text}: {why}")))?),
-        None => None,
-    };
+    let group = arguments.group.get();
+    let position = arguments
+        .target
+        .position(group, |other| required_offsets(&mut arguments.brokers.connect()?, other))?;
     let mut client = arguments.brokers.connect()?;
-    let before = client.retry(|client| client.committed(&arguments.group))?;
-    let names =
-        if arguments.topics.is_empty() { before.keys().cloned().collect() } else { arguments.topics.clone() };
-    let no_offsets = BTreeMap::new();
-    let mut after = CommittedOffsets::new();
-    for name in names {
-        let topic = client.topic(&name, IfMissing::Fail)?;
-        let committed = before.get(&name).unwrap_or(&no_offsets);
-        let partitions = selected_partitions(arguments, &topic, committed)?;
-        let offsets = match bounds {
-            Some(bounds) => {
-                let found = bounds.resolve(&mut client, &topic, &partitions, Isolation::ReadUncommitted)?;
-                found.into_iter().map(|(index, range)| (index, range.next)).collect()
-            }
-            None => shifted(&mut client, &topic, &partitions, committed, arguments.shift.unwrap_or(0))?,
-        };
-        after.insert(name, offsets);
+    let is_from_committed = arguments.topics.is_empty() && !matches!(position, Position::Listed(_));
+    let before = match is_from_committed {
+        true => required_offsets(&mut client, group)?,
+        false => client.retry(|client| client.committed(group))?,
+    };
+    let mut after = plan(&mut client, arguments, &position, &before)?;
+    match client.retry(|client| client.group(group))? {
+        None if before.is_empty() => {
+            remark(&format!("there is no group {group} yet; committing these offsets creates it"));
+        }
+        Some(it) if !it.members.is_empty() && !arguments.execute && !arguments.export => {
+            remark(&format!("group {group} has members; stop them before resetting its offsets"));
+        }
+        _ => {}
     }
-    if arguments.execute {
-        client.retry(|client| client.commit(&arguments.group, &after))?;
-    }
-    print(arguments, &before, &after)
+    let errors = if arguments.execute { commit(&mut client, group, &mut after)? } else { Vec::new() };
+    print(arguments, &before, &after)?;
+    report_all(errors)
 }
 
-fn bounds(text: &str) -> Result<Bounds, String> {
-    match Bound::parse(text)? {
-        bound @ Bound::Start(_) => Bounds::of(&[bound], false),
-        Bound::Until(_) => Err("expected beginning, end, OFFSET, -N or s@MS".to_owned()),
+/// Returns a group's committed offsets, and fails if it has none.
+fn required_offsets(client: &mut Client, group: &str) -> Result<CommittedOffsets, Failure> {
+    let committed = client.retry(|client| client.committed(group))?;
+    if !committed.is_empty() {
+        return Ok(committed);
     }
+    Err(match client.retry(|client| client.group(group))? {
+        Some(_) => Failure::failed(format!("group {group} has no committed offsets"))
+            .hint("name the topics with --topic, and the position with --to"),
+        None => no_such_group(group),
+    })
 }
 
-/// Returns the partitions to reset: those given with `--partitions`, else all partitions of an explicitly
-/// named topic, else those with a committed offset.
-fn selected_partitions(
+/// Returns the new offsets: of the named partitions, else of all partitions of a named topic, else of the
+/// partitions that have an offset.
+fn plan(
+    client: &mut Client,
     arguments: &Arguments,
-    topic: &Topic,
-    committed: &BTreeMap<i32, i64>,
-) -> Result<Vec<i32>, Failure> {
-    let all = topic.partitions.iter().map(|partition| partition.index);
-    if !arguments.partitions.is_empty() {
-        let missing = arguments.partitions.iter().find(|index| topic.partition(**index).is_none());
-        return match missing {
-            Some(index) => Err(Failure::failed(format!("topic {} has no partition {index}", topic.name))),
-            None => Ok(arguments.partitions.clone()),
-        };
+    position: &Position,
+    before: &CommittedOffsets,
+) -> Result<CommittedOffsets, Failure> {
+    let source = if let Position::Listed(listed) = position { listed } else { before };
+    let needs_source = matches!(position, Position::Shift(_) | Position::Listed(_));
+    let selected = match arguments.topics.is_empty() {
+        true => source.keys().map(|name| (name.clone(), arguments.partitions.clone())).collect(),
+        false => PartitionSelection::by_topic(&arguments.topics, &arguments.partitions),
+    };
+    let missing = |what: &str| match position {
+        Position::Listed(_) => Failure::failed(format!("there is no offset to copy for {what}")),
+        _ => nothing_committed(arguments.group.get(), what),
+    };
+    let mut after = CommittedOffsets::new();
+    for (name, mut named) in selected {
+        let topic = client.topic(&name, IfMissing::Fail)?;
+        let source = source.get(&name).cloned().unwrap_or_default();
+        if named.is_empty() && (needs_source || arguments.topics.is_empty()) {
+            named = source.keys().copied().collect();
+        }
+        let indexes = partitions_of(&topic, &named)?;
+        if let Some(index) = indexes.iter().find(|index| needs_source && !source.contains_key(*index)) {
+            return Err(missing(&format_partition(&name, *index)));
+        }
+        after.insert(name, resolve(client, &topic, &indexes, position, &source)?);
     }
-    let is_named = !arguments.topics.is_empty() && arguments.shift.is_none();
-    Ok(all.filter(|index| is_named || committed.contains_key(index)).collect())
+    Ok(after)
 }
 
-/// Returns the committed offsets plus `shift`, clamped to the log's range.
-fn shifted(
+/// Returns the position's offsets, clamped to the logs' ranges.
+fn resolve(
     client: &mut Client,
     topic: &Topic,
-    partitions: &[i32],
-    committed: &BTreeMap<i32, i64>,
-    shift: i64,
-) -> Result<BTreeMap<i32, i64>, Failure> {
-    let mut end = |which: i64| {
-        let requested: Vec<(i32, i64)> = partitions.iter().map(|index| (*index, which)).collect();
-        client.offsets(topic, &requested, Isolation::ReadUncommitted)
-    };
-    let (mut earliest, mut latest) = (end(EARLIEST), end(LATEST));
-    let mut offsets = BTreeMap::new();
-    for index in partitions {
-        let Some(offset) = committed.get(index) else {
-            let text = format!("nothing is committed for {}", format_partition(&topic.name, *index));
-            return Err(Failure::failed(text));
+    indexes: &[i32],
+    position: &Position,
+    source: &TopicOffsets,
+) -> Result<TopicOffsets, ClientError> {
+    let ranges = ranges(client, topic, indexes)?;
+    let mut offsets = TopicOffsets::new();
+    for (index, log) in &ranges {
+        let current = source.get(index).copied().filter(|offset| *offset >= 0).unwrap_or(log.end);
+        let wanted = match position {
+            Position::Since(time_ms) => return offsets_since(client, topic, &ranges, *time_ms),
+            Position::Beginning => log.start,
+            Position::BeforeEnd(count) => log.end.saturating_sub(*count),
+            Position::At(offset) => *offset,
+            Position::Shift(shift) => current.saturating_add(*shift),
+            Position::Current | Position::Listed(_) => current,
         };
-        let low = earliest.remove(index).expect("the partition was requested")?;
-        let high = latest.remove(index).expect("the partition was requested")?;
-        offsets.insert(*index, offset.saturating_add(shift).clamp(low, high.max(low)));
+        let offset = wanted.clamp(log.start, log.end);
+        if offset != wanted && !matches!(position, Position::BeforeEnd(_)) {
+            let partition = format_partition(&topic.name, *index);
+            remark(&format!("offset {wanted} is outside the log of {partition}; using {offset}"));
+        }
+        offsets.insert(*index, offset);
     }
     Ok(offsets)
+}
+
+/// Commits the offsets. Removes those that were rejected from `offsets`, and returns their errors.
+fn commit(
+    client: &mut Client,
+    group: &str,
+    offsets: &mut CommittedOffsets,
+) -> Result<Vec<ClientError>, Failure> {
+    let results = client.retry(|client| client.commit(group, offsets))?;
+    let is_active = |error: &ClientError| error.code() == Some(ErrorCode::UNKNOWN_MEMBER_ID);
+    if results.values().any(|result| result.as_ref().is_err_and(is_active)) {
+        let described = client.group(group).ok().flatten();
+        let members = described.map_or("members".to_owned(), |it| count(it.members.len() as u64, "member"));
+        let hint = "stop its consumers; `millstream group remove-members` removes stopped ones immediately";
+        return Err(Failure::failed(format!("group {group} has {members}; no offset was reset")).hint(hint));
+    }
+    for (topic, of_topic) in offsets {
+        of_topic.retain(|index, _| results.get(&(topic.clone(), *index)).is_some_and(Result::is_ok));
+    }
+    Ok(results.into_values().filter_map(Result::err).collect())
 }
 
 fn print(arguments: &Arguments, before: &CommittedOffsets, after: &CommittedOffsets) -> Result<(), Failure> {
@@ -157,14 +212,17 @@ fn print(arguments: &Arguments, before: &CommittedOffsets, after: &CommittedOffs
         .collect();
     let mut output = Output::stdout();
     if arguments.json {
-        let (group, executed) = (arguments.group.as_str(), arguments.execute);
+        let (group, executed) = (arguments.group.get(), arguments.execute);
         output.json(&Listing { version: JSON_VERSION, group, executed, partitions: rows })?;
+        return output.flush();
+    }
+    if arguments.export {
+        rows.iter().try_for_each(|row| output.line(&format!("{},{},{}", row.topic, row.index, row.after)))?;
         return output.flush();
     }
     let mut table = Table::new(&["PARTITION", "BEFORE", "AFTER"]);
     for row in rows {
-        let before = row.before.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
-        table.row(vec![format_partition(row.topic, row.index), before, row.after.to_string()]);
+        table.row(vec![format_partition(row.topic, row.index), cell(row.before, "-"), row.after.to_string()]);
     }
     output.table(&table)?;
     if !arguments.execute {

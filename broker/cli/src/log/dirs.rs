@@ -1,14 +1,15 @@
 //! `millstream log dirs`: shows the contents of each data directory of the running brokers.
 
-use client::admin::Client;
+use client::admin::IfMissing;
 use indicatif::HumanBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
-use crate::failure::Failure;
+use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output, Table};
+use crate::selection::running_brokers;
 
 #[derive(clap::Args)]
 #[command(
@@ -23,8 +24,11 @@ pub struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
     /// Count only this topic; may be repeated
-    #[arg(long = "topic", value_name = "TOPIC")]
+    #[arg(short, long = "topic", alias = "topic-list", value_name = "TOPIC", value_delimiter = ',')]
     topics: Vec<String>,
+    /// Query only this broker; defaults to all running brokers
+    #[arg(long, value_name = "ID")]
+    broker: Option<i32>,
     /// Print JSON, including each partition's size
     #[arg(long)]
     json: bool,
@@ -63,34 +67,49 @@ struct Partition {
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let mut directories = Vec::new();
-    for (broker, results) in client.retry(Client::log_dirs)? {
-        directories.extend(results.into_iter().map(|found| directory(broker, found, &arguments.topics)));
+    for name in &arguments.topics {
+        client.topic(name, IfMissing::Fail)?;
+    }
+    let (mut directories, mut errors) = (Vec::new(), Vec::new());
+    for broker in running_brokers(&mut client, arguments.broker)? {
+        match client.retry(|client| client.log_dirs_of(broker, None)) {
+            Ok(found) => {
+                directories.extend(found.into_iter().map(|it| directory(broker, it, &arguments.topics)))
+            }
+            Err(error) => errors.push(error),
+        }
     }
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, directories })?;
-        return output.flush();
+    } else {
+        output.table(&table(directories))?;
     }
+    output.flush()?;
+    report_all(errors)
+}
+
+fn table(directories: Vec<Directory>) -> Table {
     let mut table =
         Table::new(&["BROKER", "DIRECTORY", "PARTITIONS", "ARRIVING", "SIZE", "FREE", "DISK", "STATE"]);
     let size = |bytes: i64| HumanBytes(u64::try_from(bytes).unwrap_or(0)).to_string();
     let or_unknown = |bytes: Option<i64>| bytes.map_or_else(|| "?".to_owned(), size);
     for dir in directories {
         let arriving = dir.partitions.iter().filter(|partition| partition.is_future).count();
+        // An offline directory lists no partitions, whatever it holds.
+        let if_online = |cell: String| if dir.error.is_none() { cell } else { "?".to_owned() };
         table.row(vec![
             dir.broker.to_string(),
             dir.path,
-            (dir.partitions.len() - arriving).to_string(),
-            arriving.to_string(),
-            size(dir.bytes),
+            if_online((dir.partitions.len() - arriving).to_string()),
+            if_online(arriving.to_string()),
+            if_online(size(dir.bytes)),
             or_unknown(dir.usable_bytes),
             or_unknown(dir.total_bytes),
             dir.error.unwrap_or_else(|| "online".to_owned()),
         ]);
     }
-    output.table(&table)?;
-    output.flush()
+    table
 }
 
 fn directory(broker: i32, found: DescribeLogDirsResult, topics: &[String]) -> Directory {

@@ -7,6 +7,7 @@ use client::admin::IfMissing;
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
 use crate::output::Output;
+use crate::selection::partitions_of;
 
 #[derive(clap::Args)]
 #[command(
@@ -23,6 +24,9 @@ pub struct Arguments {
     /// The target data directory, as the absolute path that `millstream log dirs` shows
     #[arg(long, value_name = "DIR")]
     to: String,
+    /// The broker whose replicas to move; defaults to each partition's leader
+    #[arg(long, value_name = "ID")]
+    broker: Option<i32>,
 }
 
 fn partition(text: &str) -> Result<(String, i32), String> {
@@ -36,13 +40,23 @@ fn partition(text: &str) -> Result<(String, i32), String> {
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let mut nodes: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
-    for (topic, index) in &arguments.partitions {
-        let leader = client.topic(topic, IfMissing::Fail)?.leader(*index)?;
-        nodes.entry(leader).or_default().entry(topic.clone()).or_default().push(*index);
+    for (name, index) in &arguments.partitions {
+        let topic = client.topic(name, IfMissing::Fail)?;
+        partitions_of(&topic, &[*index])?;
+        let node = match arguments.broker {
+            Some(id) if topic.partition(*index).is_some_and(|it| it.replicas.contains(&id)) => id,
+            Some(id) => return Err(Failure::failed(format!("broker {id} has no replica of {name}-{index}"))),
+            None => topic.leader(*index)?,
+        };
+        nodes.entry(node).or_default().entry(name.clone()).or_default().push(*index);
     }
     let (mut failures, mut output) = (Vec::new(), Output::stdout());
     for (node, topics) in nodes {
-        for (partition, result) in client.move_logs(node, &arguments.to, topics)? {
+        let results = client.move_logs(node, &arguments.to, topics).unwrap_or_else(|error| {
+            failures.push(error);
+            Vec::new()
+        });
+        for (partition, result) in results {
             match result {
                 Ok(()) => output.line(&format!("{partition} goes to {}", arguments.to))?,
                 Err(error) => failures.push(error),

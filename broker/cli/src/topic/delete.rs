@@ -1,61 +1,60 @@
 //! `millstream topic delete`. Prompts for confirmation, because deletion cannot be undone.
 
-use std::io::{self, IsTerminal, Write};
-
-use client::admin::Target;
+use client::admin::{Client, IfMissing, Target};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
+use super::topic_required;
 use crate::brokers::Brokers;
+use crate::consent::Consent;
 use crate::failure::{Failure, report_all};
 use crate::output::Output;
+use crate::selection::TopicSelection;
 
 #[derive(clap::Args)]
+#[command(group(topic_required()))]
 #[command(after_help = "Examples:
   millstream topic delete orders
-  millstream topic delete orders old-orders --yes")]
+  millstream topic delete orders old-orders --yes
+  millstream topic delete --regex 'test-.*' --dry-run")]
 pub(crate) struct Arguments {
-    /// The topics to delete
-    #[arg(required = true, value_name = "TOPIC")]
-    names: Vec<String>,
+    #[command(flatten)]
+    selection: TopicSelection,
     #[command(flatten)]
     brokers: Brokers,
-    /// Do not prompt for confirmation
-    #[arg(short, long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// Succeed if a topic does not exist
     #[arg(long)]
     if_exists: bool,
 }
 
+/// Each topic's name, and whether it was deleted.
+type Deletions = Vec<(String, Result<(), ClientError>)>;
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    if !arguments.yes {
-        confirm(&arguments.names)?;
-    }
-    let mut client = arguments.brokers.connect()?;
-    let by_name = |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
-    let request = DeleteTopicsRequest {
-        topics: arguments.names.iter().map(by_name).collect(),
-        timeout_ms: client.timeout().as_millis().try_into().unwrap_or(i32::MAX),
-        ..Default::default()
-    };
-    let response: DeleteTopicsResponse =
-        client.retry(|client| client.request(Target::Any, &request, i16::MAX))?;
     let mut output = Output::stdout();
+    let names = selected_names(arguments)?;
+    let word = match names.as_slice() {
+        [] => return output.line("no topic matches").and_then(|()| output.flush()),
+        [name] => name.as_str(),
+        _ => "delete",
+    };
+    let is_confirmed = arguments.consent.confirm(&format!("deleting {}", names.join(", ")), word)?;
+    let mut client = arguments.brokers.connect()?;
+    let (deletions, done) = match is_confirmed {
+        true => (delete(&mut client, &names)?, "deleted"),
+        false => (look_up(&mut client, &names), "would be deleted"),
+    };
     let mut failures = Vec::new();
-    for result in &response.responses {
-        let name = result.name.as_deref().unwrap_or("?");
-        let is_unknown = ErrorCode(result.error_code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-        if is_unknown && arguments.if_exists {
-            output.line(&format!("{name} does not exist"))?;
-            continue;
-        }
-        let what = || format!("cannot delete topic {name}");
-        match ClientError::check(result.error_code, result.error_message.as_deref(), what) {
-            Ok(()) => output.line(&format!("{name} deleted"))?,
-            Err(_) if is_unknown => failures.push(ClientError::NoSuchTopic(name.to_owned())),
+    for (name, result) in deletions {
+        match result {
+            Ok(()) => output.message(&format!("{name} {done}"))?,
+            Err(ClientError::NoSuchTopic(_)) if arguments.if_exists => {
+                output.message(&format!("{name} does not exist"))?;
+            }
             Err(error) => failures.push(error),
         }
     }
@@ -63,22 +62,39 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     report_all(failures)
 }
 
-fn confirm(names: &[String]) -> Result<(), Failure> {
-    let listed = names.join(", ");
-    if !io::stdin().is_terminal() {
-        let text = format!(
-            "deleting {listed} cannot be undone, and there is no terminal to prompt for confirmation"
-        );
-        return Err(Failure::usage(text).hint("add --yes to confirm"));
+fn selected_names(arguments: &Arguments) -> Result<Vec<String>, Failure> {
+    let selection = &arguments.selection;
+    if !selection.is_regex() {
+        return Ok(selection.names());
     }
-    let (word, noun) = (if names.len() == 1 { names[0].as_str() } else { "delete" }, "and all records in it");
-    let prompted = write!(io::stderr(), "This deletes {listed} {noun}. Type `{word}` to continue: ");
-    prompted.and_then(|()| io::stderr().flush()).map_err(|error| Failure::from_output_error(&error))?;
-    let mut typed = String::new();
-    let read = io::stdin().read_line(&mut typed);
-    match read {
-        Ok(_) if typed.trim() == word => Ok(()),
-        Ok(_) => Err(Failure::failed("nothing was deleted")),
-        Err(error) => Err(Failure::failed(format!("cannot read the confirmation: {error}"))),
+    let mut client = arguments.brokers.connect()?;
+    if arguments.if_exists {
+        return selection.matches(&mut client);
     }
+    Ok(selection.resolve(&mut client, false)?.into_iter().map(|topic| topic.name).collect())
+}
+
+fn delete(client: &mut Client, names: &[String]) -> Result<Deletions, ClientError> {
+    let by_name = |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
+    let request = DeleteTopicsRequest {
+        topics: names.iter().map(by_name).collect(),
+        timeout_ms: client.timeout_ms(),
+        ..Default::default()
+    };
+    let response: DeleteTopicsResponse =
+        client.retry(|client| client.request(Target::Any, &request, i16::MAX))?;
+    let deletions = response.responses.into_iter().map(|it| {
+        let name = it.name.unwrap_or_default();
+        let what = || format!("cannot delete topic {name}");
+        let result = match ErrorCode(it.error_code) {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Err(ClientError::NoSuchTopic(name.clone())),
+            _ => ClientError::check(it.error_code, it.error_message.as_deref(), what),
+        };
+        (name, result)
+    });
+    Ok(deletions.collect())
+}
+
+fn look_up(client: &mut Client, names: &[String]) -> Deletions {
+    names.iter().map(|name| (name.clone(), client.topic(name, IfMissing::Fail).map(drop))).collect()
 }

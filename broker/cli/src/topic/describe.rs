@@ -1,30 +1,57 @@
 //! `millstream topic describe`.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use client::admin::{Client, EARLIEST, IfMissing, Isolation, LATEST, Resource, ResourceKind, Setting, Topic};
+use client::admin::{self, Client, Resource, ResourceKind, Setting, Topic};
 use client::error::ClientError;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
-use crate::failure::Failure;
-use crate::output::{JSON_VERSION, Output, Table};
+use crate::failure::{Failure, report_all};
+use crate::log_offsets::available_ranges;
+use crate::output::{JSON_VERSION, Output, Table, cell, remark};
+use crate::selection::TopicSelection;
 
 #[derive(clap::Args)]
-#[command(after_help = "Examples:
+#[command(
+    after_help = "Without a topic, all topics are described. An offset that cannot be queried is shown as \
+    `?`, and the command then fails with the reason.
+
+Examples:
   millstream topic describe orders
+  millstream topic describe --under-replicated
   millstream topic describe orders --json | jq '.topics[0].partitions[] | {index, end}'
 
-`millstream config get topic orders --all` shows every setting; `millstream config set topic orders` changes them.")]
+`millstream config get topic orders --all` shows every setting; `millstream config set topic orders` changes them."
+)]
 pub(crate) struct Arguments {
-    /// The topics to describe
-    #[arg(required = true, value_name = "TOPIC")]
-    names: Vec<String>,
+    #[command(flatten)]
+    selection: TopicSelection,
+    #[command(flatten)]
+    filter: Filter,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+/// Selects the partitions that meet any of the given conditions.
+#[derive(clap::Args, Default, PartialEq, Eq)]
+struct Filter {
+    /// Only partitions with replicas that are not in sync
+    #[arg(long, alias = "under-replicated-partitions")]
+    under_replicated: bool,
+    /// Only partitions without a leader
+    #[arg(long, alias = "unavailable-partitions")]
+    unavailable: bool,
+    /// Only partitions with fewer in-sync replicas than min.insync.replicas
+    #[arg(long, alias = "under-min-isr-partitions")]
+    under_min_isr: bool,
+    /// Only partitions with exactly min.insync.replicas in-sync replicas
+    #[arg(long, alias = "at-min-isr-partitions")]
+    at_min_isr: bool,
 }
 
 #[derive(Serialize)]
@@ -39,6 +66,8 @@ struct Description {
     id: String,
     internal: bool,
     replication_factor: usize,
+    partition_count: usize,
+    /// The partitions that pass the filters.
     partitions: Vec<Partition>,
     /// The non-default settings. Null if the broker does not support DescribeConfigs.
     configs: Option<Vec<Config>>,
@@ -61,39 +90,63 @@ struct Partition {
 struct Config {
     name: String,
     value: Option<String>,
+    #[serde(skip)]
+    shown: String,
     source: &'static str,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let mut topics = Vec::new();
-    for name in &arguments.names {
-        let topic = client.topic(name, IfMissing::Fail)?;
-        let configs = configs(&mut client, name)?;
-        let start = list_offsets(&mut client, &topic, EARLIEST);
-        let end = list_offsets(&mut client, &topic, LATEST);
-        topics.push(description(&topic, &start, &end, configs));
+    let is_filtered = arguments.filter != Filter::default();
+    let (mut topics, mut errors) = (Vec::new(), Vec::new());
+    for topic in arguments.selection.resolve(&mut client, is_filtered)? {
+        let indexes =
+            if is_filtered { arguments.filter.apply(&mut client, &topic)? } else { topic.indexes() };
+        if indexes.is_empty() {
+            continue;
+        }
+        let configs = configs(&mut client, &topic.name)?;
+        let ranges = available_ranges(&mut client, &topic, &indexes, &mut errors);
+        topics.push(description(&topic, &indexes, &ranges, configs));
     }
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, topics })?;
-        return output.flush();
-    }
-    for (count, topic) in topics.iter().enumerate() {
-        if count > 0 {
-            output.line("")?;
+    } else if topics.is_empty() {
+        remark(if is_filtered { "no partition matches" } else { "there are no topics" });
+    } else {
+        for (count, topic) in topics.iter().enumerate() {
+            if count > 0 {
+                output.line("")?;
+            }
+            print(&mut output, topic)?;
         }
-        print(&mut output, topic)?;
     }
-    output.flush()
+    output.flush()?;
+    report_all(errors)
 }
 
-/// Returns the start or end offset of each partition whose leader responds.
-fn list_offsets(client: &mut Client, topic: &Topic, timestamp: i64) -> BTreeMap<i32, i64> {
-    let requested: Vec<(i32, i64)> =
-        topic.partitions.iter().map(|partition| (partition.index, timestamp)).collect();
-    let found = client.offsets(topic, &requested, Isolation::ReadUncommitted);
-    found.into_iter().filter_map(|(index, offset)| Some((index, offset.ok()?))).collect()
+impl Filter {
+    fn apply(&self, client: &mut Client, topic: &Topic) -> Result<Vec<i32>, Failure> {
+        let min_isr = if self.under_min_isr || self.at_min_isr { min_isr(client, &topic.name)? } else { 0 };
+        Ok(topic.partitions.iter().filter(|it| self.matches(it, min_isr)).map(|it| it.index).collect())
+    }
+
+    fn matches(&self, partition: &admin::Partition, min_isr: usize) -> bool {
+        // The last member stays in the ISR of a partition without a leader.
+        let in_sync = if partition.leader.is_some() { partition.isr.len() } else { 0 };
+        (self.under_replicated && in_sync < partition.replicas.len())
+            || (self.unavailable && partition.leader.is_none())
+            || (self.under_min_isr && in_sync < min_isr)
+            || (self.at_min_isr && in_sync == min_isr)
+    }
+}
+
+fn min_isr(client: &mut Client, name: &str) -> Result<usize, Failure> {
+    let resource = Resource { kind: ResourceKind::Topic, name: name.to_owned() };
+    let settings = client.describe_configs(&resource, &["min.insync.replicas".to_owned()])?;
+    let value = settings.first().and_then(|setting| setting.value.as_deref()?.trim().parse().ok());
+    value.ok_or_else(|| Failure::failed(format!("the broker did not report min.insync.replicas of {name}")))
 }
 
 /// Returns the topic's non-default settings.
@@ -106,33 +159,35 @@ fn configs(client: &mut Client, name: &str) -> Result<Option<Vec<Config>>, Clien
     };
     let set = settings.into_iter().filter(|setting| !setting.is_default());
     let config = |setting: Setting| {
-        let source = setting.source_name();
-        Config { name: setting.name, value: setting.value, source }
+        let (source, shown) = (setting.source_name(), setting.shown_value().to_owned());
+        Config { name: setting.name, value: setting.value, shown, source }
     };
     Ok(Some(set.map(config).collect()))
 }
 
 fn description(
     topic: &Topic,
-    start: &BTreeMap<i32, i64>,
-    end: &BTreeMap<i32, i64>,
+    indexes: &[i32],
+    ranges: &BTreeMap<i32, Range<i64>>,
     configs: Option<Vec<Config>>,
 ) -> Description {
-    let partitions = topic.partitions.iter().map(|partition| Partition {
+    let shown = topic.partitions.iter().filter(|partition| indexes.binary_search(&partition.index).is_ok());
+    let partitions = shown.map(|partition| Partition {
         index: partition.index,
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
         replicas: partition.replicas.clone(),
         isr: partition.isr.clone(),
         offline: partition.offline.clone(),
-        start: start.get(&partition.index).copied(),
-        end: end.get(&partition.index).copied(),
+        start: ranges.get(&partition.index).map(|range| range.start),
+        end: ranges.get(&partition.index).map(|range| range.end),
     });
     Description {
         name: topic.name.clone(),
         id: topic.id.to_string(),
         internal: topic.is_internal,
-        replication_factor: topic.partitions.first().map_or(0, |partition| partition.replicas.len()),
+        replication_factor: topic.replication_factor(),
+        partition_count: topic.partitions.len(),
         partitions: partitions.collect(),
         configs,
     }
@@ -141,7 +196,7 @@ fn description(
 fn print(output: &mut Output<'_>, topic: &Description) -> Result<(), Failure> {
     let mut facts = Table::new(&["TOPIC", &topic.name]);
     facts.row(vec!["id".to_owned(), topic.id.clone()]);
-    facts.row(vec!["partitions".to_owned(), topic.partitions.len().to_string()]);
+    facts.row(vec!["partitions".to_owned(), topic.partition_count.to_string()]);
     facts.row(vec!["replicas".to_owned(), topic.replication_factor.to_string()]);
     output.table(&facts)?;
     output.line("")?;
@@ -149,12 +204,12 @@ fn print(output: &mut Output<'_>, topic: &Description) -> Result<(), Failure> {
     for partition in &topic.partitions {
         table.row(vec![
             partition.index.to_string(),
-            partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+            cell(partition.leader, "none"),
             partition.leader_epoch.to_string(),
             ids(&partition.replicas),
             ids(&partition.isr),
-            offset(partition.start),
-            offset(partition.end),
+            cell(partition.start, "?"),
+            cell(partition.end, "?"),
         ]);
     }
     output.table(&table)?;
@@ -167,8 +222,7 @@ fn print(output: &mut Output<'_>, topic: &Description) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["CONFIG", "VALUE", "SET BY"]);
     for config in configs {
-        let value = config.value.as_deref().unwrap_or("(hidden)").to_owned();
-        table.row(vec![config.name.clone(), value, config.source.to_owned()]);
+        table.row(vec![config.name.clone(), config.shown.clone(), config.source.to_owned()]);
     }
     output.table(&table)
 }
@@ -180,6 +234,31 @@ fn ids(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn offset(offset: Option<i64>) -> String {
-    offset.map_or_else(|| "?".to_owned(), |offset| offset.to_string())
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_select_partitions_by_their_isr() {
+        let partition = |leader, isr: &[i32]| admin::Partition {
+            index: 0,
+            leader,
+            leader_epoch: 0,
+            replicas: vec![1, 2, 3],
+            isr: isr.to_vec(),
+            offline: Vec::new(),
+        };
+        let partitions = [
+            partition(Some(1), &[1, 2, 3]),
+            partition(Some(1), &[1, 2]),
+            partition(Some(1), &[1]),
+            partition(None, &[1, 2]),
+        ];
+        let check = |filter: Filter| partitions.each_ref().map(|it| filter.matches(it, 2));
+        let none = Filter::default;
+        assert_eq!(check(Filter { under_replicated: true, ..none() }), [false, true, true, true]);
+        assert_eq!(check(Filter { unavailable: true, ..none() }), [false, false, false, true]);
+        assert_eq!(check(Filter { under_min_isr: true, ..none() }), [false, false, true, true]);
+        assert_eq!(check(Filter { at_min_isr: true, ..none() }), [false, true, false, false]);
+    }
 }

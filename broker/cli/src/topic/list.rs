@@ -1,21 +1,25 @@
 //! `millstream topic list`.
 
-use client::admin::{Client, Topic};
+use client::admin::Topic;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
+use crate::selection::TopicSelection;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
   millstream topic list
+  millstream topic list --regex 'shop-.*'
   millstream topic list --json | jq -r '.topics[].name'")]
 pub(crate) struct Arguments {
     #[command(flatten)]
+    selection: TopicSelection,
+    #[command(flatten)]
     brokers: Brokers,
     /// Include internal topics
-    #[arg(long)]
+    #[arg(short, long)]
     internal: bool,
     /// Print JSON
     #[arg(long)]
@@ -39,9 +43,8 @@ struct Row<'a> {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let topics = client.retry(Client::topics)?;
-    let shown = topics.iter().filter(|topic| arguments.internal || !topic.is_internal);
-    let rows: Vec<Row<'_>> = shown.map(row).collect();
+    let topics = arguments.selection.resolve(&mut client, arguments.internal)?;
+    let rows: Vec<Row<'_>> = topics.iter().map(row).collect();
     let mut output = Output::stdout();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, topics: rows })?;
@@ -61,7 +64,7 @@ fn row(topic: &Topic) -> Row<'_> {
         name: &topic.name,
         id: topic.id.to_string(),
         partitions: topic.partitions.len(),
-        replication_factor: topic.partitions.first().map_or(0, |partition| partition.replicas.len()),
+        replication_factor: topic.replication_factor(),
         internal: topic.is_internal,
     }
 }

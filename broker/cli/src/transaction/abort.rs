@@ -5,6 +5,7 @@ use super::no_such_id;
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
 use crate::output::Output;
+use crate::selection::distinct;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
@@ -12,8 +13,12 @@ use crate::output::Output;
   millstream transaction abort --hanging --topic orders")]
 pub(crate) struct Arguments {
     /// The transactional IDs whose producers are fenced
-    #[arg(required_unless_present = "hanging", conflicts_with = "hanging", value_name = "ID")]
+    #[arg(required_unless_present_any = ["hanging", "transactional_id"])]
+    #[arg(conflicts_with = "hanging", value_name = "ID")]
     ids: Vec<String>,
+    /// A transactional ID, as in Kafka's scripts; may be repeated
+    #[arg(long, value_name = "ID", conflicts_with = "hanging")]
+    transactional_id: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
     #[command(flatten)]
@@ -25,15 +30,23 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    for id in &arguments.ids {
+    let ids = distinct(arguments.ids.iter().chain(&arguments.transactional_id));
+    let mut states = Vec::new();
+    for id in &ids {
         // Check that the ID exists, because InitProducerId would create it.
-        client.retry(|client| client.transaction(id))?.ok_or_else(|| no_such_id(id))?;
+        let found = client.retry(|client| client.transaction(id))?.ok_or_else(|| no_such_id(id))?;
+        states.push(found.transaction_state);
     }
     let mut output = Output::stdout();
     let mut failures = Vec::new();
-    for id in &arguments.ids {
+    for (id, state) in ids.iter().zip(states) {
+        let outcome = match state.as_str() {
+            "Ongoing" | "PrepareAbort" | "PrepareEpochFence" => "aborted",
+            "PrepareCommit" => "was already committing, so nothing was aborted; its producer is fenced",
+            _ => "had no open transaction, so nothing was aborted; its producer is fenced",
+        };
         match client.retry(|client| client.fence_producer(id)) {
-            Ok(()) => output.line(&format!("{id} aborted"))?,
+            Ok(()) => output.message(&format!("{id} {outcome}"))?,
             Err(error) => failures.push(error),
         }
     }

@@ -15,8 +15,11 @@ use crate::output::{JSON_VERSION, Output, Table};
   millstream transaction describe billing-1 --json | jq '.transactions[0].partitions'")]
 pub(crate) struct Arguments {
     /// The transactional IDs to describe
-    #[arg(required = true, value_name = "ID")]
+    #[arg(required_unless_present = "transactional_id", value_name = "ID")]
     ids: Vec<String>,
+    /// A transactional ID, as in Kafka's scripts; may be repeated
+    #[arg(long, value_name = "ID")]
+    transactional_id: Vec<String>,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
@@ -51,7 +54,7 @@ struct Partition {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let mut transactions = Vec::new();
-    for id in &arguments.ids {
+    for id in arguments.ids.iter().chain(&arguments.transactional_id) {
         let found = client.retry(|client| client.transaction(id))?;
         transactions.push(description(found.ok_or_else(|| no_such_id(id))?));
     }
@@ -93,7 +96,7 @@ fn print(output: &mut Output<'_>, it: &Description) -> Result<(), Failure> {
         ("state", it.state.clone()),
         ("producer", it.producer_id.to_string()),
         ("epoch", it.producer_epoch.to_string()),
-        ("timeout", format!("{} s", it.timeout_ms / 1_000)),
+        ("timeout", format!("{} s", f64::from(it.timeout_ms) / 1_000.0)),
         ("open for", it.open_ms.map_or_else(|| "-".to_owned(), |ms| format!("{} s", ms / 1_000))),
     ] {
         facts.row(vec![fact.to_owned(), value]);

@@ -2,15 +2,17 @@
 //! never end on their own, and they block `read_committed` consumers.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use client::admin::transactions::{OpenTransaction, now_ms};
 use client::admin::{Client, IfMissing};
 use client::error::ClientError;
+use cluster::units::parse_duration;
 
 use super::history::History;
 use super::outcomes::Outcomes;
-use crate::failure::Failure;
-use crate::output::Output;
+use crate::failure::{Failure, report_all};
+use crate::output::{Output, remark};
 
 #[derive(clap::Args)]
 pub(super) struct Hanging {
@@ -21,21 +23,28 @@ pub(super) struct Hanging {
     #[arg(long, value_name = "TOPIC", requires = "hanging")]
     topic: Vec<String>,
     /// Minimum time since the producer's last write; use at least the brokers' transaction.max.timeout.ms
-    #[arg(long, value_name = "SECONDS", requires = "hanging", default_value_t = 900)]
-    silent_for: u32,
+    #[arg(long, value_name = "DURATION", requires = "hanging", default_value = "15m")]
+    #[arg(value_parser = |text: &str| parse_duration(text, Duration::from_secs(1)))]
+    silent_for: Duration,
 }
 
 impl Hanging {
-    pub(super) fn find(&self, client: &mut Client) -> Result<Vec<OpenTransaction>, ClientError> {
+    /// Adds an error to `skipped` for each partition that cannot be searched because it has no leader.
+    pub(super) fn find(
+        &self,
+        client: &mut Client,
+        skipped: &mut Vec<ClientError>,
+    ) -> Result<Vec<OpenTransaction>, ClientError> {
         let topics = match &*self.topic {
             [] => client.retry(Client::topics)?,
             names => {
                 names.iter().map(|name| client.topic(name, IfMissing::Fail)).collect::<Result<_, _>>()?
             }
         };
-        let last_write_cutoff_ms = now_ms() - i64::from(self.silent_for) * 1_000;
+        let last_write_cutoff_ms = now_ms() - self.silent_for.as_millis() as i64;
         let mut found = Vec::new();
         for topic in &topics {
+            skipped.extend(topic.by_leader(&topic.indexes()).1);
             let open = client.retry(|client| client.open_transactions(topic))?;
             found.extend(open.into_iter().filter(|it| it.last_write_ms <= last_write_cutoff_ms));
         }
@@ -70,9 +79,14 @@ impl Hanging {
     /// Commits or aborts the hanging transactions for which that matches the coordinator's log, or all of
     /// them with `force`.
     pub(super) fn end(&self, client: &mut Client, is_commit: bool, force: bool) -> Result<(), Failure> {
-        let found = self.find(client)?;
+        let mut skipped = Vec::new();
+        let found = self.find(client, &mut skipped)?;
+        if found.is_empty() {
+            remark("no hanging transaction was found, so nothing was changed");
+        }
         let history = if force || found.is_empty() { None } else { Some(History::read(client, &found)?) };
-        let (mut output, mut failures) = (Output::stdout(), Vec::new());
+        let mut output = Output::stdout();
+        let mut failures: Vec<Failure> = skipped.into_iter().map(Failure::from).collect();
         for open in &found {
             let recorded = history.as_ref().map(|history| history.of(open));
             if let Some(objection) = recorded.and_then(|recorded| objection(open, recorded, is_commit)) {
@@ -86,11 +100,7 @@ impl Hanging {
             }
         }
         output.flush()?;
-        let Some(last) = failures.pop() else { return Ok(()) };
-        for failure in failures {
-            failure.report();
-        }
-        Err(last)
+        report_all(failures)
     }
 }
 

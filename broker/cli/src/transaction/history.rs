@@ -16,6 +16,7 @@ use crate::failure::Failure;
 
 /// The most bytes that a batch of `__transaction_state` may decompress to, as in the coordinator.
 const BATCH_BYTES_MAX: usize = 64 << 20;
+const FETCH_BYTES_MAX: i32 = 4 << 20;
 
 /// Transaction states in log order, by producer ID.
 type Entries = BTreeMap<i64, Vec<Transaction>>;
@@ -54,7 +55,7 @@ impl History {
 /// Returns the producer epoch of the transaction's first batch. If the batch was deleted, returns 0, which
 /// excludes no transaction.
 fn first_epoch(client: &mut Client, open: &OpenTransaction) -> Result<i16, ClientError> {
-    let bytes = match client.batches_from(open.leader, (&open.topic, open.index), open.start_offset) {
+    let bytes = match client.batches_from(open.leader, (&open.topic, open.index), open.start_offset, 1) {
         Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => return Ok(0),
         fetched => fetched?.0,
     };
@@ -105,7 +106,8 @@ fn read_partition(
     let mut end = None;
     let mut decompressor = Decompressor::new();
     while end.is_none_or(|end| offset < end) {
-        let (bytes, high_watermark) = client.batches_from(leader, (&topic.name, index), offset)?;
+        let (bytes, high_watermark) =
+            client.batches_from(leader, (&topic.name, index), offset, FETCH_BYTES_MAX)?;
         let (before, end) = (offset, *end.get_or_insert(high_watermark));
         let corrupt = |message: String| ClientError::Rejected {
             what: format!("{} [{index}] at offset {before}", topic.name),

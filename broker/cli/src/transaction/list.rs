@@ -1,11 +1,13 @@
 //! `millstream transaction list`.
 
 use client::admin::transactions::{OpenTransaction, TransactionListing};
+use cluster::transactions::TRANSACTIONS_TOPIC;
 use serde::Serialize;
 
 use super::hanging::Hanging;
 use crate::brokers::Brokers;
-use crate::failure::Failure;
+use crate::failure::{Failure, report_all};
+use crate::log_offsets::missing_coordinators;
 use crate::output::{JSON_VERSION, Output, Table};
 
 #[derive(clap::Args)]
@@ -17,9 +19,8 @@ use crate::output::{JSON_VERSION, Output, Table};
 pub(crate) struct Arguments {
     #[command(flatten)]
     brokers: Brokers,
-    /// List only IDs in this state: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit,
-    /// CompleteAbort
-    #[arg(long, conflicts_with = "hanging")]
+    /// List only IDs in this state
+    #[arg(long, conflicts_with = "hanging", ignore_case = true, value_parser = STATES)]
     state: Option<String>,
     #[command(flatten)]
     hanging: Hanging,
@@ -58,17 +59,34 @@ struct HangingRow {
     last_timestamp_ms: i64,
 }
 
+const STATES: [&str; 8] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "CompleteCommit",
+    "CompleteAbort",
+    "PrepareEpochFence",
+    "Dead",
+];
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let mut output = Output::stdout();
+    let (mut output, mut skipped) = (Output::stdout(), Vec::new());
     if arguments.hanging.hanging {
-        let found = arguments.hanging.find(&mut client)?;
+        let found = arguments.hanging.find(&mut client, &mut skipped)?;
         show_hanging(&mut output, found, arguments.json)?;
     } else {
-        let ids = client.retry(|client| client.transactional_ids(arguments.state.as_deref()))?;
+        // Brokers compare the state case-sensitively.
+        let is_wanted =
+            |state: &&str| arguments.state.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(state));
+        let state = STATES.into_iter().find(is_wanted);
+        let ids = client.retry(|client| client.transactional_ids(state))?;
+        skipped = missing_coordinators(&mut client, TRANSACTIONS_TOPIC, "transactional IDs")?;
         show(&mut output, ids, arguments.json)?;
     }
-    output.flush()
+    output.flush()?;
+    report_all(skipped)
 }
 
 fn show(output: &mut Output<'_>, ids: Vec<TransactionListing>, is_json: bool) -> Result<(), Failure> {

@@ -12,7 +12,7 @@ use security::sasl::scram::ITERATIONS_MIN;
 use super::Mechanism;
 use crate::brokers::Brokers;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{print_message, remark};
 
 #[derive(clap::Args)]
 #[command(
@@ -52,13 +52,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let iterations = NonZeroU32::new(arguments.iterations).expect("clap enforces a minimum of 4096");
     let mut client = arguments.brokers.connect()?;
     let mechanisms = arguments.mechanism.map_or_else(|| Mechanism::ALL.to_vec(), |it| vec![it]);
-    for mechanism in mechanisms {
-        client
-            .retry(|client| client.set_password(&arguments.name, mechanism.hash(), password, iterations))?;
+    let name = &arguments.name;
+    for (count, mechanism) in mechanisms.iter().enumerate() {
+        let set = client.retry(|client| client.set_password(name, mechanism.hash(), password, iterations));
+        if set.is_err() && count > 0 {
+            remark(&format!("the password of {name} was set only for {}", mechanisms[0].name()));
+        }
+        set?;
     }
-    let mut output = Output::stdout();
-    output.line(&format!("{} can now authenticate", arguments.name))?;
-    output.flush()
+    print_message(&format!("{name} can now authenticate"))
 }
 
 fn prompt_password(user: &str) -> Result<String, Failure> {

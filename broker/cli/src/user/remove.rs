@@ -6,7 +6,7 @@ use client::error::ClientError;
 use super::Mechanism;
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::output::Output;
+use crate::output::{Output, remark};
 
 #[derive(clap::Args)]
 #[command(after_help = "Existing connections of the user stay open.
@@ -31,7 +31,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for name in &arguments.names {
         match remove(&mut client, name, arguments.mechanism) {
-            Ok(()) => output.line(&format!("{name} removed"))?,
+            Ok(true) => output.message(&format!("{name} removed"))?,
+            Ok(false) => {
+                output.message(&format!("{name} removed for this mechanism, but still has another"))?
+            }
             Err(error) => failures.push(error),
         }
     }
@@ -39,12 +42,26 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     report_all(failures)
 }
 
-fn remove(client: &mut Client, name: &str, mechanism: Option<Mechanism>) -> Result<(), ClientError> {
-    let codes = match mechanism {
-        Some(mechanism) => vec![mechanism.hash().code()],
-        None => {
-            client.retry(|client| client.user(name))?.credential_infos.iter().map(|it| it.mechanism).collect()
+/// Returns whether the user has no credential left.
+fn remove(client: &mut Client, name: &str, mechanism: Option<Mechanism>) -> Result<bool, ClientError> {
+    let Some(mechanism) = mechanism else { return remove_all(client, name).map(|()| true) };
+    let code = mechanism.hash().code();
+    // Describing users needs its own permission, so a failure only leaves the message less specific.
+    let has_other =
+        client.user(name).is_ok_and(|user| user.credential_infos.iter().any(|it| it.mechanism != code));
+    client.retry(|client| client.remove_password(name, code))?;
+    Ok(!has_other)
+}
+
+fn remove_all(client: &mut Client, name: &str) -> Result<(), ClientError> {
+    let credentials = client.retry(|client| client.user(name))?.credential_infos;
+    for (count, credential) in credentials.iter().enumerate() {
+        let removed = client.retry(|client| client.remove_password(name, credential.mechanism));
+        if removed.is_err() && count > 0 {
+            let left = Mechanism::of_code(credential.mechanism).map_or("another mechanism", Mechanism::name);
+            remark(&format!("one credential of {name} was removed, but the one for {left} is left"));
         }
-    };
-    codes.into_iter().try_for_each(|code| client.retry(|client| client.remove_password(name, code)))
+        removed?;
+    }
+    Ok(())
 }

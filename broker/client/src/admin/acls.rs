@@ -3,6 +3,7 @@
 use cluster::access::ANY;
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
+use protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use protocol::messages::{
     AccessControlEntryRecord, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
     DescribeAclsRequest, DescribeAclsResponse,
@@ -13,6 +14,9 @@ use crate::error::ClientError;
 
 /// The highest version of the ACL APIs that this code was written for.
 const VERSION: i16 = 3;
+
+/// A deleted ACL, or why it was not deleted.
+pub type Deletion = Result<AccessControlEntryRecord, ClientError>;
 
 /// Returns a filter that matches every ACL.
 pub fn any_acl() -> DeleteAclsFilter {
@@ -73,28 +77,32 @@ impl Client {
         Ok(creations.iter().zip(&response.results).map(outcome).collect())
     }
 
-    /// Returns the deleted ACLs.
-    pub fn delete_acls(
-        &mut self,
-        filters: Vec<DeleteAclsFilter>,
-    ) -> Result<Vec<AccessControlEntryRecord>, ClientError> {
+    /// Returns, for each filter, the outcome for each ACL that matched it, or the error of the filter.
+    pub fn delete_acls(&mut self, filters: Vec<DeleteAclsFilter>) -> Result<Vec<Vec<Deletion>>, ClientError> {
         let response: DeleteAclsResponse =
             self.request(Target::Any, &DeleteAclsRequest { filters }, VERSION)?;
-        let mut deleted = Vec::new();
-        for result in response.filter_results {
-            let what = || "cannot delete ACLs".to_owned();
-            ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
-            deleted.extend(result.matching_acls.into_iter().map(|acl| AccessControlEntryRecord {
-                resource_type: acl.resource_type,
-                resource_name: acl.resource_name,
-                pattern_type: acl.pattern_type,
-                principal: acl.principal,
-                host: acl.host,
-                operation: acl.operation,
-                permission_type: acl.permission_type,
-                ..AccessControlEntryRecord::default()
-            }));
-        }
-        Ok(deleted)
+        Ok(response.filter_results.into_iter().map(deletions).collect())
     }
+}
+
+fn deletions(result: DeleteAclsFilterResult) -> Vec<Deletion> {
+    let what = || "cannot delete ACLs".to_owned();
+    if let Err(error) = ClientError::check(result.error_code, result.error_message.as_deref(), what) {
+        return vec![Err(error)];
+    }
+    let deletions = result.matching_acls.into_iter().map(|acl| {
+        let what = || format!("cannot delete the ACL of {} on {}", acl.principal, acl.resource_name);
+        ClientError::check(acl.error_code, acl.error_message.as_deref(), what)?;
+        Ok(AccessControlEntryRecord {
+            resource_type: acl.resource_type,
+            resource_name: acl.resource_name,
+            pattern_type: acl.pattern_type,
+            principal: acl.principal,
+            host: acl.host,
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+            ..AccessControlEntryRecord::default()
+        })
+    });
+    deletions.collect()
 }

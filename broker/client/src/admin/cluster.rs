@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use protocol::ids::Uuid;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_quorum_request::{self, TopicData};
-use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use protocol::messages::describe_quorum_response::{self, PartitionData, ReplicaState};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse,
@@ -31,6 +32,7 @@ pub struct Node {
 pub struct Quorum {
     pub leader: i32,
     pub epoch: i32,
+    pub high_watermark: i64,
     pub voters: Vec<QuorumReplica>,
     pub observers: Vec<QuorumReplica>,
 }
@@ -38,6 +40,12 @@ pub struct Quorum {
 #[derive(Debug)]
 pub struct QuorumReplica {
     pub id: i32,
+    /// Zero in a quorum whose voters are fixed by configuration.
+    pub directory_id: Uuid,
+    /// `None` if the leader does not know it.
+    pub log_end_offset: Option<i64>,
+    /// The listeners of a voter, as `NAME://HOST:PORT`.
+    pub endpoints: Vec<String>,
     /// The number of records that this replica is behind the leader.
     pub lag: i64,
     /// The time since this replica last fetched from the leader. `None` if it never did or the time is
@@ -93,7 +101,7 @@ impl Client {
         let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let partition = partition.unwrap_or_default();
         ClientError::check(partition.error_code, partition.error_message.as_deref(), what)?;
-        Ok(Quorum::of(&partition))
+        Ok(Quorum::of(&partition, &response.nodes))
     }
 
     /// Returns the log end offset of each partition that `node` hosts, as leader or follower.
@@ -159,11 +167,18 @@ impl Client {
 }
 
 impl Quorum {
-    fn of(log: &PartitionData) -> Self {
+    fn of(log: &PartitionData, nodes: &[describe_quorum_response::Node]) -> Self {
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id);
         let (end, now_ms) = leader.map_or((0, -1), |it| (it.log_end_offset, it.last_fetch_timestamp));
+        let endpoints = |id: i32| -> Vec<String> {
+            let listeners = nodes.iter().filter(|node| node.node_id == id).flat_map(|node| &node.listeners);
+            listeners.map(|it| format!("{}://{}", it.name, address_of(&it.host, it.port.into()))).collect()
+        };
         let replica = |it: &ReplicaState| QuorumReplica {
             id: it.replica_id,
+            directory_id: it.replica_directory_id,
+            log_end_offset: (it.log_end_offset >= 0).then_some(it.log_end_offset),
+            endpoints: endpoints(it.replica_id),
             lag: (end - it.log_end_offset.max(0)).max(0),
             since_last_fetch_ms: (it.last_fetch_timestamp >= 0 && now_ms >= 0)
                 .then(|| (now_ms - it.last_fetch_timestamp).max(0)),
@@ -171,6 +186,7 @@ impl Quorum {
         Self {
             leader: log.leader_id,
             epoch: log.leader_epoch,
+            high_watermark: log.high_watermark,
             voters: log.current_voters.iter().map(replica).collect(),
             observers: log.observers.iter().map(replica).collect(),
         }

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
+use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::*;
 use protocol::primitives::Reader;
 
+use super::partitions::PartitionResults;
 use super::{Client, Target};
 use crate::error::ClientError;
 
@@ -193,7 +196,11 @@ impl Client {
     }
 
     /// Commits offsets as a non-member. The group must be empty.
-    pub fn commit(&mut self, group: &str, offsets: &CommittedOffsets) -> Result<(), ClientError> {
+    pub fn commit(
+        &mut self,
+        group: &str,
+        offsets: &CommittedOffsets,
+    ) -> Result<PartitionResults, ClientError> {
         let coordinator = self.coordinator(group)?;
         let partition = |(index, offset): (&i32, &i64)| OffsetCommitRequestPartition {
             partition_index: *index,
@@ -214,14 +221,62 @@ impl Client {
         };
         let response: OffsetCommitResponse =
             self.request(Target::Node(coordinator), &request, COMMIT_BY_NAME_MAX)?;
+        let mut results = PartitionResults::new();
         for topic in &response.topics {
-            for partition in &topic.partitions {
-                let what =
-                    || format!("offset of group {group} for {} [{}]", topic.name, partition.partition_index);
-                ClientError::check(partition.error_code, None, what)?;
+            for it in &topic.partitions {
+                let index = it.partition_index;
+                let what = || format!("offset of group {group} for {} [{index}]", topic.name);
+                let result = ClientError::check(it.error_code, None, what);
+                // Errors of the coordinator apply to the whole request, which the caller retries.
+                if result.as_ref().is_err_and(is_coordinator_error) {
+                    return result.map(|()| results);
+                }
+                results.insert((topic.name.clone(), index), result);
             }
         }
-        Ok(())
+        Ok(results)
+    }
+
+    /// Deletes committed offsets. The group must not be subscribed to their topics.
+    pub fn delete_offsets(
+        &mut self,
+        group: &str,
+        offsets: &CommittedOffsets,
+    ) -> Result<PartitionResults, ClientError> {
+        let coordinator = self.coordinator(group)?;
+        let partition = |index: &i32| OffsetDeleteRequestPartition { partition_index: *index };
+        let topics = offsets.iter().map(|(name, partitions)| OffsetDeleteRequestTopic {
+            name: name.clone(),
+            partitions: partitions.keys().map(partition).collect(),
+        });
+        let request = OffsetDeleteRequest { group_id: group.to_owned(), topics: topics.collect() };
+        let response: OffsetDeleteResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        ClientError::check(response.error_code, None, || format!("cannot delete offsets of group {group}"))?;
+        let mut results = PartitionResults::new();
+        for topic in &response.topics {
+            for it in &topic.partitions {
+                let index = it.partition_index;
+                let what = || format!("cannot delete the offset of {} [{index}]", topic.name);
+                results.insert((topic.name.clone(), index), ClientError::check(it.error_code, None, what));
+            }
+        }
+        Ok(results)
+    }
+
+    /// Removes a member without waiting for its session to expire. The group then rebalances.
+    pub fn remove_member(&mut self, group: &str, member: &Member) -> Result<(), ClientError> {
+        let coordinator = self.coordinator(group)?;
+        let identity = MemberIdentity {
+            member_id: member.id.clone(),
+            group_instance_id: member.instance.clone(),
+            reason: Some("removed by an operator".to_owned()),
+        };
+        let request =
+            LeaveGroupRequest { group_id: group.to_owned(), members: vec![identity], ..Default::default() };
+        let response: LeaveGroupResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
+        let what = || format!("cannot remove member {} from group {group}", member.id);
+        ClientError::check(response.error_code, None, what)?;
+        response.members.iter().try_for_each(|it| ClientError::check(it.error_code, None, what))
     }
 
     /// Deletes an empty group and its offsets.
@@ -232,6 +287,10 @@ impl Client {
         let what = || format!("cannot delete group {group}");
         response.results.iter().try_for_each(|result| ClientError::check(result.error_code, None, what))
     }
+}
+
+fn is_coordinator_error(error: &ClientError) -> bool {
+    error.is_retriable() && error.code() != Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
 /// Decodes a member's assignment. Returns `None` if it is not in the consumer protocol's format.

@@ -17,18 +17,6 @@ use crate::error::ClientError;
 type MoveResult = (String, Result<(), ClientError>);
 
 impl Client {
-    /// Describes the log directories of every broker, with all partitions.
-    pub fn log_dirs(&mut self) -> Result<Vec<(i32, Vec<DescribeLogDirsResult>)>, ClientError> {
-        // Refresh the list of brokers.
-        self.topics()?;
-        let nodes: Vec<i32> = self.brokers.keys().copied().collect();
-        let mut described = Vec::new();
-        for node in nodes {
-            described.push((node, self.log_dirs_of(node, None)?));
-        }
-        Ok(described)
-    }
-
     /// Describes the log directories of one broker, with all partitions or only the given ones.
     pub fn log_dirs_of(
         &mut self,

@@ -104,8 +104,4 @@ impl Client {
         }
         Ok(failed)
     }
-
-    fn timeout_ms(&self) -> i32 {
-        self.timeout().as_millis().try_into().unwrap_or(i32::MAX)
-    }
 }

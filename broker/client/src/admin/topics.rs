@@ -132,6 +132,11 @@ impl Client {
         self.request_metadata(Some(Vec::new()), IfMissing::Fail).map(|_| ())
     }
 
+    /// Returns the IDs of the brokers in the latest Metadata response.
+    pub fn broker_ids(&self) -> Vec<i32> {
+        self.brokers.keys().copied().collect()
+    }
+
     fn metadata(
         &mut self,
         topic: Option<&str>,
@@ -204,7 +209,7 @@ impl Client {
             replica_id: -1,
             isolation_level: isolation.level(),
             topics: vec![ListOffsetsTopic { name: topic.name.clone(), partitions }],
-            timeout_ms: self.timeout().as_millis().try_into().unwrap_or(i32::MAX),
+            timeout_ms: self.timeout_ms(),
         };
         let response: ListOffsetsResponse = self.request(Target::Node(leader), &request, i16::MAX)?;
         let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);

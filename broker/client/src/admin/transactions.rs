@@ -6,7 +6,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use cluster::transactions::TRANSACTIONS_TOPIC;
 use protocol::error_code::ErrorCode;
-use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -48,7 +47,6 @@ impl OpenTransaction {
 const TRANSACTION_KEY_TYPE: i8 = 1;
 /// The last Fetch version that identifies topics by name.
 const FETCH_BY_NAME: i16 = 12;
-const FETCH_BYTES_MAX: i32 = 4 << 20;
 
 /// The transaction timeout sent when fencing a producer. The value is arbitrary, because no transaction is
 /// started.
@@ -136,17 +134,19 @@ impl Client {
     }
 
     /// Fetches batches from `fetch_offset` on, including uncommitted ones. Also returns the high watermark.
+    /// The first batch is returned even if it exceeds `max_bytes`.
     pub fn batches_from(
         &mut self,
         leader: i32,
         (topic, index): (&str, i32),
         fetch_offset: i64,
+        max_bytes: i32,
     ) -> Result<(Bytes, i64), ClientError> {
-        let partition_max_bytes = FETCH_BYTES_MAX;
+        let partition_max_bytes = max_bytes;
         let partition =
             FetchPartition { partition: index, fetch_offset, partition_max_bytes, ..Default::default() };
         let request = FetchRequest {
-            max_bytes: FETCH_BYTES_MAX,
+            max_bytes,
             session_epoch: -1,
             topics: vec![FetchTopic {
                 topic: topic.to_owned(),
@@ -193,34 +193,20 @@ impl Client {
 
     /// Returns the open transactions in those partitions of a topic that have a leader.
     pub fn open_transactions(&mut self, topic: &Topic) -> Result<Vec<OpenTransaction>, ClientError> {
-        let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for partition in &topic.partitions {
-            if let Some(leader) = partition.leader {
-                by_leader.entry(leader).or_default().push(partition.index);
-            }
-        }
         let mut open = Vec::new();
-        for (leader, partition_indexes) in by_leader {
-            let topics = vec![TopicRequest { name: topic.name.clone(), partition_indexes }];
-            let response: DescribeProducersResponse =
-                self.request(Target::Node(leader), &DescribeProducersRequest { topics }, i16::MAX)?;
-            for partition in response.topics.into_iter().flat_map(|topic| topic.partitions) {
-                let index = partition.partition_index;
-                let what = || format!("producers of {} [{index}]", topic.name);
-                ClientError::check(partition.error_code, partition.error_message.as_deref(), what)?;
-                let producers =
-                    partition.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
-                open.extend(producers.map(|it| OpenTransaction {
-                    topic: topic.name.clone(),
-                    index,
-                    leader,
-                    producer_id: it.producer_id,
-                    producer_epoch: i16::try_from(it.producer_epoch).unwrap_or(i16::MAX),
-                    coordinator_epoch: it.coordinator_epoch,
-                    start_offset: it.current_txn_start_offset,
-                    last_write_ms: it.last_timestamp,
-                }));
-            }
+        for (leader, indexes) in topic.by_leader(&topic.indexes()).0 {
+            let mut producers = self.producers(leader, &topic.name, indexes)?;
+            producers.retain(|(_, it)| it.current_txn_start_offset >= 0);
+            open.extend(producers.into_iter().map(|(index, it)| OpenTransaction {
+                topic: topic.name.clone(),
+                index,
+                leader,
+                producer_id: it.producer_id,
+                producer_epoch: i16::try_from(it.producer_epoch).unwrap_or(i16::MAX),
+                coordinator_epoch: it.coordinator_epoch,
+                start_offset: it.current_txn_start_offset,
+                last_write_ms: it.last_timestamp,
+            }));
         }
         Ok(open)
     }

@@ -6,7 +6,7 @@ use super::record::MetadataRecord;
 use protocol::messages::FeatureLevelRecord;
 
 /// A feature's name, supported range and initial level. The initial level is that of Kafka 4.3, so that this
-/// release can also take over the data. `kafka-features.sh upgrade` raises it.
+/// release can also take over the data. `millstream cluster features upgrade` raises it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
     pub name: &'static str,
