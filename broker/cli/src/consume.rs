@@ -180,8 +180,10 @@ fn output_format(arguments: &Arguments) -> Result<OutputFormat, String> {
     Ok(OutputFormat::Text { template, shows_null: arguments.null })
 }
 
+/// Also reads `10m` as `10m ago`, as `docker logs --since` and `kubectl logs --since` do.
 fn time(text: &str) -> Result<i64, String> {
     parse_time(text, now_ms())
+        .or_else(|error| parse_time(&format!("{text} ago"), now_ms()).map_err(|_| error))
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

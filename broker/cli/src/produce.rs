@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
+use std::sync::Once;
 use std::time::Duration;
 
 use cluster::units::parse_bytes;
@@ -12,6 +13,7 @@ use self::line_format::LineFormat;
 use self::receipt::Position;
 use self::sender::{Sender, Settings};
 use crate::brokers::Brokers;
+use crate::envelope::ProducerRecord;
 use crate::escapes::unescape;
 use crate::failure::Failure;
 use crate::interrupt::CHECK_INTERVAL;
@@ -204,6 +206,7 @@ fn send_lines(
             let record = format.record(line);
             let failure = |why: String| Failure::failed(format!("{}: {why}", input.location()));
             let record = record.map_err(failure)?;
+            warn_of_seconds(&record, input);
             let partition = sender.partition_of(&record).map_err(|why| match format.partition {
                 Some(_) => Failure::failed(why),
                 None => failure(why).hint(
@@ -214,6 +217,17 @@ fn send_lines(
             sender.push(&record, partition, *next)?;
         }
         next.line += 1;
+    }
+}
+
+/// A timestamp in seconds is valid, but dates the record to 1970, so that retention soon deletes it.
+fn warn_of_seconds(record: &ProducerRecord, input: &Input) {
+    static WARNING: Once = Once::new();
+    if !record.is_copy && matches!(record.timestamp, Some(1_000_000_000..10_000_000_000)) {
+        WARNING.call_once(|| {
+            let why = "ts is in milliseconds, so this record is dated January 1970; multiply seconds by 1000";
+            let _ = writeln!(io::stderr(), "millstream: warning: {}: {why}", input.location());
+        });
     }
 }
 

@@ -132,6 +132,7 @@ fn topics_partitions_and_times_are_selected(broker: &Server) {
     let days = days.map(|(payload, ts)| format!(r#"{{"payload":"{payload}","ts":{ts}}}"#)).join("\n");
     broker.stdout_of(&["produce", "days", "--json"], &format!("{days}\n{{\"payload\":\"now\"}}"));
     assert_eq!(consume(&["days", "--since", "2026-01-02T12:00:00Z"]), "second\nnow\n");
+    assert_eq!(consume(&["days", "--since", "10m"]), "now\n");
     assert_eq!(consume(&["days", "--until", "2026-01-02 13:00 +01:00"]), "first\n");
     assert_eq!(consume(&["days", "-o", "s@1767355200", "-o", "e@10m ago"]), "second\n");
     assert_eq!(consume(&["days", "--since", "-10m", "--isolation-level", "read_uncommitted"]), "now\n");

@@ -25,6 +25,8 @@ fn produce_spreads_records_and_accounts_for_every_line() {
     }
     assert!(!broker.stdout_of(&["topic", "list"], "").contains("unwanted"));
 
+    fails(&broker.run(&["produce", "old", "--json"], br#"{"ts":1798279200}"#), 0, "dated January 1970");
+
     let spelled = ["produce", "--topic", "spelled", "--file", "-", "-H", "a:b", "--batch-bytes", "16KiB"];
     let properties = ["--property", "parse.key=true", "--property", "key.separator=,"];
     broker.stdout_of(&[&spelled[..], &properties].concat(), "k,v\n");
