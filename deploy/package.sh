@@ -38,8 +38,8 @@ find_tools() {
 write_licenses() {
   if has python3 && has cargo && python3 "$here/licenses.py"; then return; fi
   skip "the texts of third-party licenses, which redistribution requires: they need python3 and cargo"
-  cargo tree --locked --package=broker --edges=normal --prefix=none --no-dedupe --format='{p}: {l}' 2> /dev/null |
-    sed '/ (\//d' | sort -u || echo 'Cargo.lock in the source lists the third-party crates.'
+  cargo tree --locked --package=broker --edges=normal --prefix=none --no-dedupe --format='{p}: {l}' \
+    2> /dev/null | sed '/ (\//d' | sort -u || echo 'Cargo.lock in the source lists the third-party crates.'
 }
 
 # lay_out BINARY DIR    Creates the tree that is installed under /usr or /usr/local.
@@ -80,7 +80,8 @@ debian_package() {
 tarball_and_image() {
   local name=millstream-$version-$machine-linux notes
   lay_out "$1" "$out/$name"
-  tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
+  tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
+    -czf "$out/$name.tar.gz" "$name"
   # The container image is built from the same tree.
   rm -rf "$out/image" && mv "$out/$name" "$out/image"
   notes=$("$here/container/context.sh" "$out/image")
@@ -103,7 +104,9 @@ trap 'rm -f "$licenses"' EXIT
 write_licenses > "$licenses"
 
 built=() binary=${MILLSTREAM_BIN:-${CARGO_TARGET_DIR:-target}/dist/millstream}
-build() { [ -n "${MILLSTREAM_BIN:-}" ] || cargo rustc --profile dist --locked -p broker --bin millstream -- "$@"; }
+build() {
+  [ -n "${MILLSTREAM_BIN:-}" ] || cargo rustc --profile dist --locked -p broker --bin millstream -- "$@"
+}
 # Order: both builds write the same file. The static one uses glibc, because the reactor does not build for
 # musl.
 build ${builds_static:+-C target-feature=+crt-static}

@@ -24,7 +24,8 @@ certificates() {
   local mozilla=(/usr/share/ca-certificates/mozilla/*.crt) bundle
   # Mozilla's are preferred, because this machine's bundle may hold private CAs.
   if [ -f "${mozilla[0]}" ]; then sed '' "${mozilla[@]}" > ca-certificates.crt && return; fi
-  for bundle in /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/{ca-bundle,cert}.pem; do
+  for bundle in /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt \
+    /etc/ssl/{ca-bundle,cert}.pem; do
     [ -s "$bundle" ] || continue
     install -m644 "$bundle" ca-certificates.crt
     echo "skipped Mozilla's CA certificates: the image has $bundle instead, with any private CAs in it"

@@ -98,7 +98,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           # HTTP is served once the broker accepts clients. Crash recovery gets an hour before the pod is
-          # restarted. A probe that restarts the pod must not use /readyz, which fails while replicas catch up.
+          # restarted. /readyz would also restart it while its replicas catch up.
           startupProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 2

@@ -32,7 +32,13 @@ inside() { podman exec -i kafka sh -ec "$1"; }
 is() { [ "$2" = "$1" ] || { echo "expected \`$1\`, but got \`$2\`"; return 1; }; }
 produces() { echo hello | "$MILLSTREAM_BIN" produce greetings --bootstrap "localhost:${1:-9092}"; }
 consumes() { is hello "$("$MILLSTREAM_BIN" consume greetings -e --bootstrap "localhost:${1:-9092}")"; }
-finally_remove() { "$@"; local status=$?; podman rm --force --time 0 --ignore kafka init > /dev/null; return $status; }
+
+finally_remove() {
+  "$@"
+  local status=$?
+  podman rm --force --time 0 --ignore kafka init > /dev/null
+  return $status
+}
 
 needs_no_variables() {
   start && produces && consumes && "$MILLSTREAM_BIN" cluster status --json | grep '"address":"localhost:9092"'
@@ -42,10 +48,12 @@ needs_no_variables() {
 init_container_creates_topics() {
   local create="$bin/kafka-topics.sh --bootstrap-server kafka:29092 --create --if-not-exists --topic orders"
   podman "${run[@]}" -d --name init millstream /bin/bash -ec "
-    $create --partitions 3 --replication-factor 1 --config cleanup.policy=compact,delete --config retention.ms=5000
+    $create --partitions 3 --replication-factor 1 \
+      --config cleanup.policy=compact,delete --config retention.ms=5000
     $create
     $bin/kafka-topics.sh --bootstrap-server=kafka:29092 --list" &&
-    start "${combined[@]}" && is 0 "$(podman wait init)" && is $'Created topic orders.\norders' "$(podman logs init 2>&1)" &&
+    start "${combined[@]}" && is 0 "$(podman wait init)" &&
+    is $'Created topic orders.\norders' "$(podman logs init 2>&1)" &&
     "$MILLSTREAM_BIN" topic describe orders --json | grep '"index":2.*"compact,delete".*"5000"'
 }
 
@@ -68,7 +76,10 @@ console_tools_work() {
 }
 
 # fails STATUS MESSAGE COMMAND
-fails() { is "$1" "$(inside "$3 2> /tmp/error || { status=\$?; grep -q -e '$2' /tmp/error && echo \$status; }" < /dev/null)"; }
+fails() {
+  inside "$3" < /dev/null 2> "$scratch/error"
+  is "$1" $? && grep -e "$2" "$scratch/error"
+}
 
 failures_are_reported() {
   local topics="$bin/kafka-topics.sh --bootstrap-server :9092"
@@ -78,11 +89,14 @@ failures_are_reported() {
     fails 2 pattern "$topics --delete --topic 'order.*'" &&
     fails 2 'millstream acl' "$bin/kafka-acls.sh --list" &&
     fails 2 'only .nc -z' 'nc -l 9099' &&
-    ! inside 'nc -z localhost 9099' < /dev/null && ! inside "timeout 1 $bin/kafka-topics.sh --bootstrap-server :9099 --list" < /dev/null
+    ! inside 'nc -z localhost 9099' < /dev/null &&
+    ! inside "timeout 1 $bin/kafka-topics.sh --bootstrap-server :9099 --list" < /dev/null
 }
 
 # keeps_data OPTION ...    The second container has a new anonymous volume.
-keeps_data() { start "$@" && produces && ! podman logs kafka 2>&1 | grep 'not stored' && start "$@" && consumes; }
+keeps_data() {
+  start "$@" && produces && ! podman logs kafka 2>&1 | grep 'not stored' && start "$@" && consumes
+}
 
 recovers() {
   keeps_data -v three:/var/lib/millstream && podman kill kafka &&
@@ -94,7 +108,8 @@ reads_secrets() {
   mkdir -p "$secrets" && echo secret > "$secrets/credentials" &&
     openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost \
       -keyout "$secrets/key" -out "$secrets/crt" &&
-    openssl pkcs12 -export -inkey "$secrets/key" -in "$secrets/crt" -passout pass:secret -out "$secrets/store.p12" &&
+    openssl pkcs12 -export -inkey "$secrets/key" -in "$secrets/crt" -passout pass:secret \
+      -out "$secrets/store.p12" &&
     chmod -R a+rX "$secrets" &&
     start -v "$secrets:/etc/kafka/secrets" -e KAFKA_ADVERTISED_LISTENERS=SSL://localhost:9093 \
       -e KAFKA_SSL_KEYSTORE_FILENAME=store.p12 --env=KAFKA_SSL_{KEY,KEYSTORE}_CREDENTIALS=credentials \
@@ -110,7 +125,8 @@ testcontainer() {
     KAFKA_INTER_BROKER_LISTENER_NAME=BROKER KAFKA_PROCESS_ROLES=broker,controller KAFKA_NODE_ID=1
     KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9094
     KAFKA_OFFSETS_TOPIC_{REPLICATION_FACTOR,NUM_PARTITIONS}=1 KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0
-    KAFKA_TRANSACTION_STATE_LOG_{REPLICATION_FACTOR,MIN_ISR}=1 KAFKA_LOG_FLUSH_INTERVAL_MESSAGES=9223372036854775807
+    KAFKA_TRANSACTION_STATE_LOG_{REPLICATION_FACTOR,MIN_ISR}=1
+    KAFKA_LOG_FLUSH_INTERVAL_MESSAGES=9223372036854775807
   )
   printf '#!/bin/bash\n%s\n' "$3" > "$scratch/starter" && chmod 755 "$scratch/starter" &&
     podman "${run[@]}" -d --name kafka "${variables[@]/#/--env=}" "${@:4}" &&
@@ -129,12 +145,14 @@ java_module() {
 # The module's attempts to edit Confluent's scripts fail, which does not stop it.
 go_module() {
   local script=/usr/sbin/testcontainers_start.sh scripts=/etc/confluent/docker
+  local listeners=PLAINTEXT://0.0.0.0:9093,BROKER://0.0.0.0:9092,CONTROLLER://0.0.0.0:9094
   testcontainer $script 9093 "source $scripts/bash-config
     export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9093,BROKER://kafka:9092
-    sed -i /ZOOKEEPER/d $scripts/configure; echo 'kafka-storage format' >> $scripts/configure; echo > $scripts/ensure
+    sed -i /ZOOKEEPER/d $scripts/configure; echo 'kafka-storage format' >> $scripts/configure
+    echo > $scripts/ensure
     $scripts/configure
     $scripts/launch" -e KAFKA_BROKER_ID=1 \
-    --env=KAFKA_{LISTENERS,REST_BOOTSTRAP_SERVERS}=PLAINTEXT://0.0.0.0:9093,BROKER://0.0.0.0:9092,CONTROLLER://0.0.0.0:9094 \
+    --env=KAFKA_{LISTENERS,REST_BOOTSTRAP_SERVERS}=$listeners \
     --entrypoint sh millstream -c "while [ ! -f $script ]; do sleep 0.1; done; bash $script"
 }
 
@@ -143,9 +161,10 @@ check "an init container creates topics on a broker in combined mode" init_conta
 check "the usual health checks pass" health_checks_pass
 check "the console producer and consumer work" console_tools_work
 check "the stand-ins fail, or refuse what they do not translate" finally_remove failures_are_reported
-check "data stays on a volume at /var/lib/kafka/data" finally_remove keeps_data "${combined[@]}" -v one:/var/lib/kafka/data
-check "data stays on a volume at KAFKA_LOG_DIRS, also as Kafka's user" finally_remove keeps_data "${combined[@]}" \
-  -v two:/tmp/kraft-combined-logs -e KAFKA_LOG_DIRS=/tmp/kraft-combined-logs --user appuser
+check "data stays on a volume at /var/lib/kafka/data" finally_remove keeps_data "${combined[@]}" \
+  -v one:/var/lib/kafka/data
+check "data stays on a volume at KAFKA_LOG_DIRS, also as Kafka's user" finally_remove keeps_data \
+  "${combined[@]}" -v two:/tmp/kraft-combined-logs -e KAFKA_LOG_DIRS=/tmp/kraft-combined-logs --user appuser
 check "data stays on the image's own volume, and is recovered after a kill" finally_remove recovers
 check "keys are read from /etc/kafka/secrets" finally_remove reads_secrets
 check "it starts as Testcontainers for Java starts it" finally_remove java_module

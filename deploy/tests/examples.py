@@ -22,6 +22,7 @@ import time
 import pages
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+PAGES = ("README.md", "docs/**/*.md", "deploy/**/*.md")
 BINARY = os.path.abspath(os.environ["MILLSTREAM_BIN"])
 BENCH = os.environ.get("BENCH_BIN")
 USER_NAMESPACE = ["--map-root-user"] if os.geteuid() else []
@@ -55,7 +56,10 @@ cat {state}/log
 KAFKA_SCRIPTS = {"kafka-delegation-tokens.sh": "org.apache.kafka.tools.DelegationTokenCommand"}
 
 CLUSTER = """MILLSTREAM_BIN={binary} {root}/deploy/cluster.sh {state}/cluster > {state}/cluster.log 2>&1 &
-until grep -qs '^Try:' {state}/cluster.log; do kill -0 $! || {{ cat {state}/cluster.log; break; }}; sleep 0.1; done
+until grep -qs '^Try:' {state}/cluster.log; do
+  kill -0 $! || {{ cat {state}/cluster.log; break; }}
+  sleep 0.1
+done
 kill -0 $!
 export MILLSTREAM_BOOTSTRAP=127.0.0.1:19092
 export CLUSTER_ID=$(sed -n 's/^cluster.id=//p' {state}/cluster/100/meta.properties)
@@ -158,7 +162,8 @@ def has_examples(page):
 def run_isolated(path, page):
     environment = dict(os.environ)
     if page.needs_cluster or any(name in step.text for step in page.steps for name in KAFKA_SCRIPTS):
-        jars = subprocess.run([ROOT / "broker/tests/interop/kafka.sh", "jars"], capture_output=True, text=True)
+        kafka = ROOT / "broker/tests/interop/kafka.sh"
+        jars = subprocess.run([kafka, "jars"], capture_output=True, text=True)
         assert jars.returncode == 0, f"Apache Kafka's jars are missing: {jars.stderr[-300:]}"
         environment["KAFKA_LIB"] = jars.stdout.strip()
     with tempfile.TemporaryDirectory(prefix="example-") as scratch:
@@ -210,15 +215,16 @@ def check_wrong_pages():
 
 def main(arguments):
     if arguments[:1] == ["--isolated"]:
+        path, scratch = map(pathlib.Path, arguments[1:])
         try:
-            return run_page(pages.parse(pathlib.Path(arguments[1]).read_text(), ROOT), pathlib.Path(arguments[2]))
+            return run_page(pages.parse(path.read_text(), ROOT), scratch)
         except AssertionError as error:
             return str(error)
     probe = subprocess.run([*ISOLATE, "true"], capture_output=True, text=True)
     if probe.returncode:
         return print(f"skip examples: namespaces are not allowed here: {probe.stderr.strip()}")
     paths = [pathlib.Path(it).resolve() for it in arguments]
-    paths = paths or [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md")), *sorted(ROOT.glob("deploy/**/*.md"))]
+    paths = paths or [path for pattern in PAGES for path in sorted(ROOT.glob(pattern))]
     # The slow pages start first.
     paths.sort(key=lambda path: "\n<!-- cluster" not in path.read_text())
     has_failed = False

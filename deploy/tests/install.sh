@@ -15,8 +15,8 @@ export CARGO_TARGET_DIR=${INSTALL_TARGET_DIR:-$root/target}
 installs() {
   local line
   line=$(readme_line "cargo install .* --$1 ") || return
-  (cd "$root" && CARGO_INSTALL_ROOT=$scratch/$1 bash -c "${line/--profile dist/--profile ${INSTALL_PROFILE:-dist}}") &&
-    serves_records "$scratch/$1/bin/millstream"
+  line=${line/--profile dist/--profile ${INSTALL_PROFILE:-dist}}
+  (cd "$root" && CARGO_INSTALL_ROOT=$scratch/$1 bash -c "$line") && serves_records "$scratch/$1/bin/millstream"
 }
 
 # The path is last, so that the binary left in the target directory is the checkout's.

@@ -8,9 +8,8 @@ client=packaging scratch=$1
 # A Linux with only basic tools. Its cargo records its calls, and builds by copying the binary under test.
 bare=$scratch/bare
 mkdir -p "$bare/bin" "$bare/target/dist"
-for name in bash cc chmod cp date dirname env gzip install ldd ln mkdir mktemp mv readlink rm sed sort tar uname; do
-  ln -s "$(type -P "$name")" "$bare/bin/"
-done
+tools=(bash cc chmod cp date dirname env gzip install ldd ln mkdir mktemp mv readlink rm sed sort tar uname)
+for name in "${tools[@]}"; do ln -s "$(type -P "$name")" "$bare/bin/"; done
 cat > "$bare/bin/cargo" << CARGO
 #!/bin/bash
 [ "\$1" != tree ] || { echo 'bytes v1.0.0: MIT'; exit; }
@@ -22,7 +21,8 @@ chmod +x "$bare/bin/cargo"
 # package [PREFIX ...]
 package() {
   : > "$bare/builds"
-  "$@" env -i "PATH=$bare/bin" "CARGO_TARGET_DIR=$bare/target" "$root/deploy/package.sh" "$bare/out" > "$bare/report" 2>&1
+  "$@" env -i "PATH=$bare/bin" "CARGO_TARGET_DIR=$bare/target" "$root/deploy/package.sh" "$bare/out" \
+    > "$bare/report" 2>&1
   local status=$?
   cat "$bare/report"
   return $status
@@ -31,24 +31,33 @@ package() {
 reports() { local part; for part in "$@"; do grep -q "^skipped $part" "$bare/report" || return; done; }
 
 builds_what_it_can() {
-  package && reports 'the Debian package' 'the texts of third-party licenses' stripping "in the image's shell.* grep" &&
-    [ "$(wc -l < "$bare/builds")" = 1 ] && grep -q MIT "$bare/out/image/share/doc/millstream/third-party-licenses"
+  package && reports 'the Debian package' 'the texts of third-party licenses' stripping &&
+    reports "in the image's shell.* grep" && [ "$(wc -l < "$bare/builds")" = 1 ] &&
+    grep -q MIT "$bare/out/image/share/doc/millstream/third-party-licenses"
 }
 
 # The README's line, with other directories.
 tarball_serves() {
   local line
   line=$(readme_line 'sudo tar') && line=${line#sudo } && line=${line/target\/package/$bare/out} &&
-    mkdir "$scratch/local" && bash -c "${line/\/usr\/local/$scratch/local}" && serves_records "$scratch/local/bin/millstream"
+    mkdir "$scratch/local" && bash -c "${line/\/usr\/local/$scratch/local}" &&
+    serves_records "$scratch/local/bin/millstream"
 }
 
-deb_serves() { dpkg -x "$scratch"/package/millstream_*.deb "$scratch/deb" && serves_records "$scratch/deb/usr/bin/millstream"; }
+deb_serves() {
+  dpkg -x "$scratch"/package/millstream_*.deb "$scratch/deb" &&
+    serves_records "$scratch/deb/usr/bin/millstream"
+}
 
-without_mozilla() { unshare --map-root-user --mount sh -c 'mount -t tmpfs none /usr/share/ca-certificates &&
-  mount -t tmpfs none /etc/ssl/certs && echo bundle > /etc/ssl/certs/ca-certificates.crt && exec "$@"' - "$@"; }
+without_mozilla() {
+  unshare --map-root-user --mount sh -c 'mount -t tmpfs none /usr/share/ca-certificates &&
+    mount -t tmpfs none /etc/ssl/certs && echo bundle > /etc/ssl/certs/ca-certificates.crt &&
+    exec "$@"' - "$@"
+}
 
 uses_the_bundle() {
-  package without_mozilla && reports "Mozilla's CA" && [ "$(cat "$bare/out/image/ca-certificates.crt")" = bundle ]
+  package without_mozilla && reports "Mozilla's CA" &&
+    [ "$(cat "$bare/out/image/ca-certificates.crt")" = bundle ]
 }
 
 links_dynamically() {
@@ -56,9 +65,11 @@ links_dynamically() {
     package && reports 'static linking' && ! grep crt-static "$bare/builds"
 }
 
-fails_before_building() { rm "$bare/bin/tar" && ! package && grep -q 'install tar' "$bare/report" && [ ! -s "$bare/builds" ]; }
+fails_before_building() {
+  rm "$bare/bin/tar" && ! package && grep -q 'install tar' "$bare/report" && [ ! -s "$bare/builds" ]
+}
 
-check "without git, python3, debhelper and strip, one binary is built and the rest is listed" builds_what_it_can
+check "without git, python3, debhelper and strip, it builds once and lists the rest" builds_what_it_can
 check "that tarball serves records outside the checkout" tarball_serves
 check "the Debian package's binary serves records outside the checkout" deb_serves
 if without_mozilla true 2> /dev/null; then
