@@ -3,8 +3,10 @@
 groups:
   - name: millstream
     rules:
+      # A target counts as a broker if it was one within the last day, in any job. The job of prometheus.yml
+      # also covers brokers that have been down for longer, or were never up.
       - alert: MillstreamDown
-        expr: up{job="millstream"} == 0
+        expr: up == 0 and on (job, instance) (last_over_time(millstream_ready[1d]) or up{job="millstream"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -12,11 +14,47 @@ groups:
 
       # /metrics waits five seconds for an unresponsive core, and then omits it.
       - alert: MillstreamCoreStuck
-        expr: scrape_duration_seconds{job="millstream"} >= 5
+        expr: scrape_duration_seconds >= 5 and on (job, instance) last_over_time(millstream_connections[1h])
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: a core does not respond, and its partitions are not served"
+
+      - alert: MillstreamNotReady
+        expr: max by (instance) (millstream_ready) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not been ready for 30 minutes"
+
+      - alert: MillstreamBrokerFenced
+        expr: max by (instance) (millstream_broker_fenced) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is fenced, and leads no partitions"
+
+      - alert: MillstreamDiskLow
+        expr: |
+          min by (instance, dir) (
+            (millstream_log_dir_free_bytes - millstream_log_dir_reserve_bytes) / millstream_log_dir_size_bytes
+          ) < 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk of {{ $labels.dir }} has {{ $value | humanizePercentage }} left"
+
+      # Only above 60 % usage, because a new topic grows steadily until its retention sets in.
+      - alert: MillstreamDiskFillingUp
+        expr: |
+          min by (instance, dir) (
+            predict_linear(millstream_log_dir_free_bytes[1h], 4 * 3600) < millstream_log_dir_reserve_bytes
+              and millstream_log_dir_free_bytes < 0.4 * millstream_log_dir_size_bytes
+          )
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk of {{ $labels.dir }} will be full within four hours"
 
       - alert: MillstreamDiskFull
         expr: max by (instance) (millstream_disk_full) > 0
@@ -24,6 +62,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: a disk is full, and produce requests are rejected"
+
+      - alert: MillstreamDiskOffline
+        expr: max by (instance, dir) (millstream_log_dir_offline) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the data directory {{ $labels.dir }} is offline"
 
       - alert: MillstreamPartitionsOffline
         expr: sum by (instance) (millstream_offline_partitions) > 0
@@ -54,6 +99,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} replicas cannot fetch from their leaders"
 
+      - alert: MillstreamReplicasOffline
+        expr: sum by (instance) (millstream_offline_replicas) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} replicas are offline"
+
+      # The restart of a follower shrinks the ISR only once.
+      - alert: MillstreamIsrFlapping
+        expr: sum by (instance) (rate(millstream_isr_shrinks_total[10m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: followers keep dropping out of the ISR"
+
       # Half a second is a hundred times the latency of a healthy disk.
       - alert: MillstreamDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(millstream_flush_seconds_bucket[5m]))) > 0.5
@@ -61,6 +121,33 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the p99 latency of durable writes is {{ $value | humanizeDuration }}"
+
+      - alert: MillstreamFsyncSlow
+        expr: histogram_quantile(0.99, sum by (instance, le) (rate(millstream_fsync_seconds_bucket[5m]))) > 0.25
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the p99 latency of fsync is {{ $value | humanizeDuration }}"
+
+      - alert: MillstreamTopicGrowsFast
+        expr: |
+          sum by (instance, topic) (delta(millstream_topic_log_bytes[1h]))
+            > on (instance) group_left () 0.1 * max by (instance) (millstream_log_dir_size_bytes)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $labels.topic }} grew by more than a tenth of a disk in an hour"
+
+      # Other errors, such as NOT_LEADER_OR_FOLLOWER and REBALANCE_IN_PROGRESS, are part of normal operation.
+      - alert: MillstreamRequestErrors
+        expr: |
+          sum by (instance, request, error) (rate(millstream_request_errors_total{
+            error=~"UNKNOWN_SERVER_ERROR|KAFKA_STORAGE_ERROR|REQUEST_TIMED_OUT|NOT_ENOUGH_REPLICAS.*|CORRUPT_MESSAGE|MESSAGE_TOO_LARGE"
+          }[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $labels.request }} requests keep failing with {{ $labels.error }}"
 
       - alert: MillstreamGroupStopped
         expr: |
@@ -82,12 +169,43 @@ groups:
         annotations:
           summary: "{{ $labels.group }} reads {{ $labels.topic }} more slowly than it is written"
 
+      - alert: MillstreamGroupDelayed
+        expr: max by (group, topic) (millstream_group_lag_seconds) > 1800
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}"
+
       - alert: MillstreamGroupsUnavailable
         expr: sum by (instance) (millstream_group_partitions_loading) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: groups wait for {{ $value }} partitions of __consumer_offsets to load"
+
+      # Five minutes more than the default of transaction.max.timeout.ms. Raise it if you raise that setting.
+      - alert: MillstreamTransactionHanging
+        expr: max by (instance) (millstream_transaction_open_seconds_max) > 1200
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a transaction has blocked read_committed consumers for {{ $value | humanizeDuration }}"
+
+      - alert: MillstreamTransactionsStuck
+        expr: |
+          sum by (instance) (millstream_transactions_ending) > 0
+            and sum by (instance) (rate(millstream_transaction_markers_retried_total[5m])) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} transactions cannot write their markers"
+
+      - alert: MillstreamTransactionsUnavailable
+        expr: sum by (instance) (millstream_transaction_partitions_loading) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: transactions wait for {{ $value }} partitions of __transaction_state to load"
 
       - alert: MillstreamCompactionFailed
         expr: sum by (instance) (millstream_cleaner_failed_logs) > 0
@@ -108,3 +226,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses connections above a connection limit"
+
+      # Not in the first hours after a start, while the caches fill up.
+      - alert: MillstreamMemoryGrowing
+        expr: |
+          max by (instance) (
+            min_over_time(process_resident_memory_bytes[1h]) > 2 * max_over_time(process_resident_memory_bytes[1h] offset 3h)
+              and process_resident_memory_bytes > 1024 ^ 3
+              and time() - process_start_time_seconds > 6 * 3600
+              and on (job, instance) millstream_ready
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: memory use has doubled to {{ $value | humanize1024 }}B in three hours"
+
+      - alert: MillstreamFileDescriptorsLow
+        expr: max by (instance) (process_open_fds / process_max_fds and on (job, instance) millstream_ready) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"

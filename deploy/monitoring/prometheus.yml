@@ -1,4 +1,4 @@
-# List your brokers in `targets`. The alerts and dashboards depend on this job name.
+# List your brokers in `targets`. The alerts and dashboards work with any job name.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,13 +1,18 @@
-# Tests for `promtool test rules`. Broker a is healthy, and broker b triggers every alert.
+# Tests for `promtool test rules`. Broker a is healthy, and broker b triggers every alert. Their job
+# has a generic name, and also scrapes the program `other`, which must trigger none.
 rule_files: [../monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
-      - {series: 'up{job="millstream", instance="a"}', values: 1x480}
-      - {series: 'up{job="millstream", instance="b"}', values: 1x59 0x420}
-      - {series: 'scrape_duration_seconds{job="millstream", instance="a"}', values: 0.01x480}
-      - {series: 'scrape_duration_seconds{job="millstream", instance="b"}', values: 0.01x59 5.01x420}
+      - {series: 'up{job="pods", instance="a"}', values: 1x480}
+      - {series: 'up{job="pods", instance="b"}', values: 1x59 0x420}
+      - {series: 'scrape_duration_seconds{job="pods", instance="a"}', values: 0.01x480}
+      - {series: 'scrape_duration_seconds{job="pods", instance="b"}', values: 0.01x59 5.01x420}
+      - {series: 'up{job="pods", instance="other"}', values: 0x480}
+      - {series: 'scrape_duration_seconds{job="pods", instance="other"}', values: 9x480}
+      - {series: 'millstream_connections{job="pods", instance="a", core="0"}', values: 3x480}
+      - {series: 'millstream_connections{job="pods", instance="b", core="0"}', values: 3x59 stale}
       - {series: 'millstream_disk_full{instance="a", core="0"}', values: 0x480}
       - {series: 'millstream_disk_full{instance="b", core="0"}', values: 0x480}
       - {series: 'millstream_disk_full{instance="b", core="1"}', values: 0x59 1x420}
@@ -45,25 +50,109 @@ tests:
       - {series: 'millstream_cleaner_dirty_percent_max{instance="b", core="0"}', values: 95x480}
       - {series: 'millstream_connections_refused_total{instance="a", core="0"}', values: 9x480}
       - {series: 'millstream_connections_refused_total{instance="b", core="0"}', values: 9x59 10+5x420}
+      - {series: 'millstream_ready{job="pods", instance="a"}', values: 0x20 1x460}
+      - {series: 'millstream_ready{job="pods", instance="b"}', values: 1x59 0x420}
+      - {series: 'millstream_broker_fenced{instance="a", core="0"}', values: 0x59 1x2 0x418}
+      - {series: 'millstream_broker_fenced{instance="b", core="0"}', values: 0x59 1x420}
+      # Three disks: one is half empty, one is steady but nearly full, and one fills up after an hour.
+      - {series: 'millstream_log_dir_free_bytes{instance="a", dir="/d"}', values: 500x480}
+      - {series: 'millstream_log_dir_reserve_bytes{instance="a", dir="/d"}', values: 20x480}
+      - {series: 'millstream_log_dir_size_bytes{instance="a", dir="/d"}', values: 1000x480}
+      - {series: 'millstream_log_dir_free_bytes{instance="b", dir="/low"}', values: 500x59 120x420}
+      - {series: 'millstream_log_dir_reserve_bytes{instance="b", dir="/low"}', values: 20x480}
+      - {series: 'millstream_log_dir_size_bytes{instance="b", dir="/low"}', values: 1000x480}
+      - {series: 'millstream_log_dir_free_bytes{instance="b", dir="/fills"}', values: 900x59 900-2x420}
+      - {series: 'millstream_log_dir_reserve_bytes{instance="b", dir="/fills"}', values: 20x480}
+      - {series: 'millstream_log_dir_size_bytes{instance="b", dir="/fills"}', values: 1000x480}
+      - {series: 'millstream_log_dir_offline{instance="a", dir="/d"}', values: 0x480}
+      - {series: 'millstream_log_dir_offline{instance="b", dir="/lost"}', values: 0x59 1x420}
+      - {series: 'millstream_offline_replicas{instance="a", core="0"}', values: 0x480}
+      - {series: 'millstream_offline_replicas{instance="b", core="0"}', values: 0x59 2x420}
+      - {series: 'millstream_isr_shrinks_total{instance="a", core="0"}', values: 0x59 40x420}
+      - {series: 'millstream_isr_shrinks_total{instance="b", core="0"}', values: 0x59 1+1x420}
+      - {series: 'millstream_fsync_seconds_bucket{instance="a", core="0", le="0.25"}', values: 0+100x480}
+      - {series: 'millstream_fsync_seconds_bucket{instance="a", core="0", le="0.5"}', values: 0+100x480}
+      - {series: 'millstream_fsync_seconds_bucket{instance="a", core="0", le="+Inf"}', values: 0+100x480}
+      - {series: 'millstream_fsync_seconds_bucket{instance="b", core="0", le="0.25"}', values: 0x480}
+      - {series: 'millstream_fsync_seconds_bucket{instance="b", core="0", le="0.5"}', values: 0+100x480}
+      - {series: 'millstream_fsync_seconds_bucket{instance="b", core="0", le="+Inf"}', values: 0+100x480}
+      - {series: 'millstream_topic_log_bytes{instance="a", topic="steady"}', values: 400x480}
+      - {series: 'millstream_topic_log_bytes{instance="b", topic="flood"}', values: 0x59 0+2x420}
+      - {series: 'millstream_request_errors_total{instance="a", core="0", request="Fetch", error="NOT_LEADER_OR_FOLLOWER"}', values: 0+9x480}
+      - {series: 'millstream_request_errors_total{instance="a", core="0", request="Produce", error="REQUEST_TIMED_OUT"}', values: 1x59 30x420}
+      - {series: 'millstream_request_errors_total{instance="b", core="0", request="Produce", error="KAFKA_STORAGE_ERROR"}', values: 1x59 2+5x420}
+      - {series: 'millstream_group_lag_seconds{instance="a", group="busy", topic="t", partition="0"}', values: 20x480}
+      - {series: 'millstream_group_lag_seconds{instance="b", group="gone", topic="t", partition="0"}', values: 0+60x480}
+      - {series: 'millstream_group_lag_seconds{instance="b", group="gone", topic="t", partition="1"}', values: 0+30x480}
+      - {series: 'millstream_transaction_open_seconds_max{instance="a", core="0"}', values: 0+60x15 0x464}
+      - {series: 'millstream_transaction_open_seconds_max{instance="b", core="0"}', values: 0+60x480}
+      - {series: 'millstream_transactions_ending{instance="a", core="0"}', values: 4x480}
+      - {series: 'millstream_transaction_markers_retried_total{instance="a", core="0"}', values: 0x59 3x420}
+      - {series: 'millstream_transactions_ending{instance="b", core="0"}', values: 0x59 2x420}
+      - {series: 'millstream_transaction_markers_retried_total{instance="b", core="0"}', values: 0x59 1+9x420}
+      - {series: 'millstream_transaction_partitions_loading{instance="a", core="0"}', values: 5x2 0x478}
+      - {series: 'millstream_transaction_partitions_loading{instance="b", core="0"}', values: 5x480}
+      - {series: 'process_resident_memory_bytes{job="pods", instance="a"}', values: 2147483648x480}
+      - {series: 'process_start_time_seconds{job="pods", instance="a"}', values: 0x480}
+      - {series: 'process_resident_memory_bytes{job="pods", instance="b"}', values: 1073741824x299 3221225472x180}
+      - {series: 'process_start_time_seconds{job="pods", instance="b"}', values: 0x480}
+      - {series: 'process_resident_memory_bytes{job="pods", instance="other"}', values: 1073741824x299 3221225472x180}
+      - {series: 'process_start_time_seconds{job="pods", instance="other"}', values: 0x480}
+      - {series: 'process_open_fds{job="pods", instance="a"}', values: 100x480}
+      - {series: 'process_max_fds{job="pods", instance="a"}', values: 1000x480}
+      - {series: 'process_open_fds{job="pods", instance="b"}', values: 100x59 900x420}
+      - {series: 'process_max_fds{job="pods", instance="b"}', values: 1000x480}
+      - {series: 'process_open_fds{job="pods", instance="other"}', values: 990x480}
+      - {series: 'process_max_fds{job="pods", instance="other"}', values: 1000x480}
     alert_rule_test:
       - {alertname: MillstreamDown, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamDown
         eval_time: 62m
         exp_alerts:
-          - exp_labels: {job: millstream, instance: b, severity: critical}
+          - exp_labels: {job: pods, instance: b, severity: critical}
             exp_annotations: {summary: b does not respond}
       - {alertname: MillstreamCoreStuck, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamCoreStuck
         eval_time: 62m
         exp_alerts:
-          - exp_labels: {job: millstream, instance: b, severity: critical}
+          - exp_labels: {job: pods, instance: b, severity: critical}
             exp_annotations: {summary: "b: a core does not respond, and its partitions are not served"}
+      - {alertname: MillstreamNotReady, eval_time: 89m, exp_alerts: []}
+      - alertname: MillstreamNotReady
+        eval_time: 91m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b has not been ready for 30 minutes"}
+      - {alertname: MillstreamBrokerFenced, eval_time: 62m, exp_alerts: []}
+      - alertname: MillstreamBrokerFenced
+        eval_time: 66m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: critical}
+            exp_annotations: {summary: "b is fenced, and leads no partitions"}
+      - {alertname: MillstreamDiskLow, eval_time: 65m, exp_alerts: []}
+      - alertname: MillstreamDiskLow
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {instance: b, dir: /low, severity: warning}
+            exp_annotations: {summary: "b: the disk of /low has 10% left"}
+      - {alertname: MillstreamDiskFillingUp, eval_time: 5h, exp_alerts: []}
+      - alertname: MillstreamDiskFillingUp
+        eval_time: 6h
+        exp_alerts:
+          - exp_labels: {instance: b, dir: /fills, severity: critical}
+            exp_annotations: {summary: "b: the disk of /fills will be full within four hours"}
       - {alertname: MillstreamDiskFull, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamDiskFull
         eval_time: 62m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
             exp_annotations: {summary: "b: a disk is full, and produce requests are rejected"}
+      - {alertname: MillstreamDiskOffline, eval_time: 59m, exp_alerts: []}
+      - alertname: MillstreamDiskOffline
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {instance: b, dir: /lost, severity: critical}
+            exp_annotations: {summary: "b: the data directory /lost is offline"}
       - {alertname: MillstreamPartitionsOffline, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamPartitionsOffline
         eval_time: 62m
@@ -88,12 +177,42 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
             exp_annotations: {summary: "b: 3 replicas cannot fetch from their leaders"}
+      - {alertname: MillstreamReplicasOffline, eval_time: 62m, exp_alerts: []}
+      - alertname: MillstreamReplicasOffline
+        eval_time: 67m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: 2 replicas are offline"}
+      - {alertname: MillstreamIsrFlapping, eval_time: 65m, exp_alerts: []}
+      - alertname: MillstreamIsrFlapping
+        eval_time: 95m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: followers keep dropping out of the ISR"}
       - {alertname: MillstreamDiskSlow, eval_time: 8m, exp_alerts: []}
       - alertname: MillstreamDiskSlow
         eval_time: 20m
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
             exp_annotations: {summary: "b: the p99 latency of durable writes is 995ms"}
+      - {alertname: MillstreamFsyncSlow, eval_time: 25m, exp_alerts: []}
+      - alertname: MillstreamFsyncSlow
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: the p99 latency of fsync is 497.5ms"}
+      - {alertname: MillstreamTopicGrowsFast, eval_time: 100m, exp_alerts: []}
+      - alertname: MillstreamTopicGrowsFast
+        eval_time: 3h
+        exp_alerts:
+          - exp_labels: {instance: b, topic: flood, severity: warning}
+            exp_annotations: {summary: "b: flood grew by more than a tenth of a disk in an hour"}
+      - {alertname: MillstreamRequestErrors, eval_time: 63m, exp_alerts: []}
+      - alertname: MillstreamRequestErrors
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, request: Produce, error: KAFKA_STORAGE_ERROR, severity: warning}
+            exp_annotations: {summary: "b: Produce requests keep failing with KAFKA_STORAGE_ERROR"}
       - {alertname: MillstreamGroupStopped, eval_time: 14m, exp_alerts: []}
       - alertname: MillstreamGroupStopped
         eval_time: 7h
@@ -106,12 +225,36 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, group: slow, topic: t, severity: warning}
             exp_annotations: {summary: slow reads t more slowly than it is written}
+      - {alertname: MillstreamGroupDelayed, eval_time: 45m, exp_alerts: []}
+      - alertname: MillstreamGroupDelayed
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {group: gone, topic: t, severity: warning}
+            exp_annotations: {summary: "gone is 1h 0m 0s behind on t"}
       - {alertname: MillstreamGroupsUnavailable, eval_time: 4m, exp_alerts: []}
       - alertname: MillstreamGroupsUnavailable
         eval_time: 6m
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
             exp_annotations: {summary: "b: groups wait for 5 partitions of __consumer_offsets to load"}
+      - {alertname: MillstreamTransactionHanging, eval_time: 20m, exp_alerts: []}
+      - alertname: MillstreamTransactionHanging
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: critical}
+            exp_annotations: {summary: "b: a transaction has blocked read_committed consumers for 25m 0s"}
+      - {alertname: MillstreamTransactionsStuck, eval_time: 63m, exp_alerts: []}
+      - alertname: MillstreamTransactionsStuck
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: critical}
+            exp_annotations: {summary: "b: 2 transactions cannot write their markers"}
+      - {alertname: MillstreamTransactionsUnavailable, eval_time: 4m, exp_alerts: []}
+      - alertname: MillstreamTransactionsUnavailable
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: critical}
+            exp_annotations: {summary: "b: transactions wait for 5 partitions of __transaction_state to load"}
       - {alertname: MillstreamCompactionFailed, eval_time: 59m, exp_alerts: []}
       - alertname: MillstreamCompactionFailed
         eval_time: 60m
@@ -130,3 +273,29 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, severity: warning}
             exp_annotations: {summary: b refuses connections above a connection limit}
+      - {alertname: MillstreamMemoryGrowing, eval_time: 6h, exp_alerts: []}
+      - alertname: MillstreamMemoryGrowing
+        eval_time: 7h
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: memory use has doubled to 3GiB in three hours"}
+      - {alertname: MillstreamFileDescriptorsLow, eval_time: 65m, exp_alerts: []}
+      - alertname: MillstreamFileDescriptorsLow
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b uses 90% of its file descriptors"}
+  # A broker that has stopped exporting metrics, and one of the job in prometheus.yml that never did.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="pods", instance="stopped"}', values: 1x9 0x120}
+      - {series: 'millstream_ready{job="pods", instance="stopped"}', values: 1x9 stale}
+      - {series: 'up{job="millstream", instance="never"}', values: 0x130}
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: "MillstreamDown"
+        exp_alerts:
+          - exp_labels: {job: pods, instance: stopped, severity: critical}
+            exp_annotations: {summary: stopped does not respond}
+          - exp_labels: {job: millstream, instance: never, severity: critical}
+            exp_annotations: {summary: never does not respond}

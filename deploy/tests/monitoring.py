@@ -6,6 +6,7 @@
 import json
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -20,7 +21,7 @@ MONITORING = pathlib.Path(__file__).parent.parent / "monitoring"
 TOOLS = pathlib.Path(sys.argv[1])
 DASHBOARDS = {path.stem: json.loads(path.read_text()) for path in sorted((MONITORING / "dashboards").glob("*.json"))}
 # The interval is long enough for rates at one scrape a second.
-VARIABLES = {"$__rate_interval": "10s", "$instance": ".*", "$group": ".*"}
+VARIABLES = {"$__rate_interval": "10s", "$instance": ".*", "$group": ".*", "$topic": ".*"}
 WARM_UP_S = 15
 
 
@@ -40,12 +41,13 @@ def alerts_fire():
 
 
 def runbooks_are_complete():
-    """Each alert has its runbook and its test."""
+    """Each alert has a runbook, a test in which it fires and one in which it does not."""
     alerts = re.findall(r"^ *- alert: (\w+)", (MONITORING / "alerts.yaml").read_text(), re.M)
     runbooks = re.findall(r"^## (\w+)", (MONITORING / "runbooks.md").read_text(), re.M)
     assert alerts and alerts == runbooks, (alerts, runbooks)
-    tested = re.findall(r"alertname: (\w+)\n", (pathlib.Path(__file__).parent / "alerts.yaml").read_text())
-    assert alerts == tested, (alerts, tested)
+    tests = (pathlib.Path(__file__).parent / "alerts.yaml").read_text()
+    firing, quiet = re.findall(r"- alertname: (\w+)\n", tests), re.findall(r"alertname: (\w+),.* exp_alerts: \[\]", tests)
+    assert alerts == firing == quiet, (alerts, firing, quiet)
 
 
 def panels_have_places():
@@ -62,14 +64,16 @@ def panels_have_places():
 
 
 class Prometheus:
-    """Scrapes a broker every second, with the shipped configuration."""
+    """Scrapes a broker and itself every second, in one job with a generic name, as in Kubernetes."""
 
     def __init__(self, broker):
         directory = pathlib.Path(tempfile.mkdtemp(prefix="prometheus-"))
-        text = (MONITORING / "prometheus.yml").read_text().replace("15s", "1s").replace("broker:9644", broker.http.removeprefix("http://"))
+        address = f"127.0.0.1:{free_port()}"
+        targets = f'{broker.http.removeprefix("http://")}", "{address}'
+        text = (MONITORING / "prometheus.yml").read_text().replace("15s", "1s").replace("broker:9644", targets)
+        text = text.replace("job_name: millstream", "job_name: pods")
         (directory / "prometheus.yml").write_text(text)
         (directory / "alerts.yaml").write_text((MONITORING / "alerts.yaml").read_text())
-        address = f"127.0.0.1:{free_port()}"
         self.url = f"http://{address}/api/v1"
         arguments = [f"--config.file={directory}/prometheus.yml", f"--storage.tsdb.path={directory}/data", f"--web.listen-address={address}", "--log.level=warn"]
         self.log = directory / "log"
@@ -105,6 +109,8 @@ def queries_find_something():
     with Broker("--shards", "2") as broker:
         broker.run("topic", "create", "orders", "--partitions", "4")
         broker.run("topic", "create", "users", "--partitions", "4", "--config", "cleanup.policy=compact")
+        # The broker responds with TOPIC_ALREADY_EXISTS, so that there is an error to count.
+        broker.run("topic", "create", "orders", "--if-not-exists")
         done = threading.Event()
         loading = threading.Thread(target=load, args=(broker, done))
         prometheus = Prometheus(broker)
@@ -114,6 +120,7 @@ def queries_find_something():
             time.sleep(WARM_UP_S)
             missing = [f"{name}: {query}" for name, query in queries() if not prometheus.values(query)]
             assert not missing, f"{len(missing)} find nothing: {missing}"
+            check_values(broker, prometheus)
             rules = [rule for group in prometheus.api("rules")["groups"] for rule in group["rules"]]
             assert all(rule["health"] == "ok" for rule in rules), rules
             assert not [rule["name"] for rule in rules if rule["state"] == "firing"], rules
@@ -122,6 +129,21 @@ def queries_find_something():
             loading.join()
             prometheus.process.terminate()
             prometheus.process.wait()
+
+
+def check_values(broker, prometheus):
+    """Checks panels whose true values are known: they must count neither each core nor other programs."""
+    panels = {panel["title"]: panel for dashboard in DASHBOARDS.values() for panel in dashboard["panels"]}
+    shown = lambda title: prometheus.values(filled(panels[title]["targets"][0]["expr"]))
+    assert shown("Brokers up") == [1], shown("Brokers up")
+    assert shown("Disk full") == shown("Partitions offline") == [0]
+    status = pathlib.Path(f"/proc/{broker.process.pid}/status").read_text()
+    resident = int(re.search(r"VmRSS:\s*(\d+) kB", status)[1]) * 1024
+    [memory] = shown("Resident memory")
+    assert 0.5 < memory / resident < 2, (memory, resident)
+    disk = shutil.disk_usage(broker.directory)
+    [free] = shown("Free space")
+    assert abs(free - disk.free) < 0.05 * disk.total, (free, disk)
 
 
 def queries():
@@ -137,7 +159,7 @@ def queries():
                 metric, label = re.fullmatch(r"label_values\((\w+), (\w+)\)", variable["query"]["query"]).groups()
                 yield f"{name}, ${variable['name']}", f'{metric}{{{label}!=""}}'
     alerts = (MONITORING / "alerts.yaml").read_text()
-    for metric in sorted(set(re.findall(r"\b(millstream_\w+|up|scrape_\w+)\b(?=[\[{)])", alerts))):
+    for metric in sorted(set(re.findall(r"\b(?:millstream|process|scrape)_\w+", alerts))):
         yield "alerts", metric
 
 
