@@ -37,6 +37,7 @@ mod resource_limits;
 mod responses;
 mod restart;
 mod startup;
+mod status_outputs;
 mod stored_data;
 mod support;
 mod systemd;
