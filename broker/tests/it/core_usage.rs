@@ -74,7 +74,7 @@ fn check(reactor: &str) {
     assert!(table.contains(&format!("\n1\t{0}\t{0}\t", cpus[1])), "{table}");
 }
 
-/// Starts `millstream cores` and suspends it after its first sample, so that the load that follows lies
+/// Starts `millstream cores` and suspends it after its first sample, so that the load that follows falls
 /// entirely within its measurement.
 fn suspended_between_samples(pid: u32) -> Child {
     let mut interval = Duration::from_millis(300);
