@@ -96,7 +96,7 @@ nothing, so it works next to a running Millstream or Kafka broker. Run it as the
 | CPUs | A core is pinned to a CPU that the process may not use; `reactor = "ring"` without io_uring | Two cores have one CPU; `cpu` without pinning; more cores than CPUs |
 | Memory | | The cores' caches and buffers exceed 90 % of the memory or of the cgroup's limit |
 | Addresses | A listener's address is not one of this machine | A port is in use, which a start needs to be free |
-| Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted | One of several has failed |
+| Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted | One of several has failed; less free space than `reserve_bytes` |
 
 It connects to no controller or identity provider, and does not read the metadata log: [`check-data-dir`](migration.md) does.
 

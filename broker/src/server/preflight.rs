@@ -6,8 +6,10 @@ mod addresses;
 mod cores;
 
 use std::fs::File;
+use std::path::Path;
 use std::time::Duration;
 
+use indicatif::HumanBytes;
 use reactor::{Environment, Plan};
 use security::jaas::JaasFile;
 use security::java_options::JavaOptions;
@@ -16,6 +18,7 @@ use security::web;
 
 use super::ServerError;
 use super::data_dirs::{Access, Survey};
+use super::dir_access::split_existing;
 use super::keys::{self, AllKeys};
 use crate::config::Config;
 
@@ -52,6 +55,9 @@ pub(crate) fn check(config: &mut Config, findings: &mut Findings) -> Result<Envi
     // A start reports these when it reaches them.
     findings.warnings.extend(host.warnings());
     findings.warnings.extend(dirs.offline);
+    findings
+        .warnings
+        .extend(config.log_dirs.iter().filter_map(|dir| space_warning(dir, config.reserve_bytes)));
     if dirs.in_use.is_empty() {
         findings.warnings.extend(addresses::in_use(config));
     }
@@ -72,6 +78,16 @@ fn run(config: &mut Config, access: Access, findings: &mut Findings) -> Result<P
         keys::check_http(config)?;
     }
     Ok(Preflight { keys, host, dirs })
+}
+
+fn space_warning(dir: &Path, reserve_bytes: u64) -> Option<String> {
+    // Some filesystems report no size.
+    let disk = rustix::fs::statvfs(split_existing(dir).0).ok().filter(|disk| disk.f_blocks > 0)?;
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    (free < reserve_bytes).then(|| {
+        let (dir, free, reserve) = (dir.display(), HumanBytes(free), HumanBytes(reserve_bytes));
+        format!("{dir} would reject writes: its disk has {free} free, and `reserve_bytes` is {reserve}")
+    })
 }
 
 /// Opens the files that are named but without which the broker starts.

@@ -114,12 +114,19 @@ fn check_and_start_give_the_same_warnings_and_the_check_works_next_to_the_broker
 }
 
 #[test]
-fn port_in_use_is_a_warning() {
+fn port_in_use_and_lack_of_free_space_are_warnings() {
     let (directory, other) = (TestDir::new("check-port"), TcpListener::bind("127.0.0.1:0").unwrap());
-    let file = write(&directory, &format!("http_listen = '{}'", other.local_addr().unwrap()));
+    let file = write(
+        &directory,
+        &format!("http_listen = '{}'\nreserve_bytes = '900P'", other.local_addr().unwrap()),
+    );
     let (checked, report) = check(&file, &[]);
-    let is_reported = lines(&report, "warnings").iter().any(|it| it.contains("Address already in use"));
-    assert!(checked.code == 0 && is_reported, "{report}");
+    for expected in ["Address already in use", "`reserve_bytes` is 900.00 PiB"] {
+        assert!(
+            checked.code == 0 && lines(&report, "warnings").iter().any(|it| it.contains(expected)),
+            "{report}"
+        );
+    }
 }
 
 #[test]
