@@ -52,9 +52,6 @@ done
 cat {state}/log
 """
 
-# The scripts of Apache Kafka that examples use, and their main classes.
-KAFKA_SCRIPTS = {"kafka-delegation-tokens.sh": "org.apache.kafka.tools.DelegationTokenCommand"}
-
 CLUSTER = """MILLSTREAM_BIN={binary} {root}/deploy/cluster.sh {state}/cluster > {state}/cluster.log 2>&1 &
 until grep -qs '^Try:' {state}/cluster.log; do
   kill -0 $! || {{ cat {state}/cluster.log; break; }}
@@ -77,8 +74,6 @@ class Shell:
         self.paths = {"binary": shlex.quote(BINARY), "state": self.state, "root": shlex.quote(str(ROOT))}
         (self.state / "pid").touch()
         scripts = {"millstream": MILLSTREAM, "stop-broker": STOP_BROKER}
-        for name, main_class in KAFKA_SCRIPTS.items():
-            scripts[name] = f'#!/bin/sh\nexec {{root}}/broker/tests/interop/kafka.sh tool {main_class} "$@"\n'
         for name, script in scripts.items():
             (self.state / "bin" / name).write_text(script.format(**self.paths))
             (self.state / "bin" / name).chmod(0o755)
@@ -161,7 +156,7 @@ def has_examples(page):
 
 def run_isolated(path, page):
     environment = dict(os.environ)
-    if page.needs_cluster or any(name in step.text for step in page.steps for name in KAFKA_SCRIPTS):
+    if page.needs_cluster:
         kafka = ROOT / "broker/tests/interop/kafka.sh"
         jars = subprocess.run([kafka, "jars"], capture_output=True, text=True)
         assert jars.returncode == 0, f"Apache Kafka's jars are missing: {jars.stderr[-300:]}"
