@@ -23,6 +23,10 @@ pub trait Message: Clone + Debug + Default + PartialEq {
     /// marks it `ignorable`.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
 
+    /// Visits every error code that a response has in `version`, including those that are 0: the top-level
+    /// one, and one per resource or partition. Other messages have none.
+    fn for_each_error_code(&self, _version: i16, _visit: impl FnMut(i16)) {}
+
     /// Kafka: trailing bytes after the message are ignored.
     fn from_bytes(bytes: &[u8], version: i16) -> Result<Self, DecodeError> {
         Self::decode(&mut Reader::new(bytes), version)

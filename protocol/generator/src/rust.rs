@@ -2,6 +2,7 @@
 
 mod decode;
 mod encode;
+mod errors;
 mod structs;
 
 use std::fmt::Write;
@@ -50,6 +51,7 @@ fn message_impl(out: &mut String, message: &Message, s: &Struct) -> Result<(), S
     decode::print(out, message, s, "fn decode");
     out.push('\n');
     encode::print(out, message, s, "fn encode")?;
+    errors::print(out, message, s);
     out.push_str("}\n");
     Ok(())
 }

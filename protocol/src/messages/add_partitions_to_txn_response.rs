@@ -54,6 +54,28 @@ impl Message for AddPartitionsToTxnResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        if version >= 4 {
+            visit(self.error_code);
+        }
+        if version >= 4 {
+            for it in &self.results_by_transaction {
+                for it in &it.topic_results {
+                    for it in &it.results_by_partition {
+                        visit(it.partition_error_code);
+                    }
+                }
+            }
+        }
+        if version <= 3 {
+            for it in &self.results_by_topic_v3_and_below {
+                for it in &it.results_by_partition {
+                    visit(it.partition_error_code);
+                }
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -100,6 +100,10 @@ impl Message for ApiVersionsResponse {
         }
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -34,6 +34,15 @@ impl Message for DeleteAclsResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.filter_results {
+            visit(it.error_code);
+            for it in &it.matching_acls {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -37,6 +37,12 @@ impl Message for DescribeGroupsResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.groups {
+            visit(it.error_code);
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

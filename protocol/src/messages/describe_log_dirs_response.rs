@@ -40,6 +40,15 @@ impl Message for DescribeLogDirsResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        if version >= 3 {
+            visit(self.error_code);
+        }
+        for it in &self.results {
+            visit(it.error_code);
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -58,6 +58,15 @@ impl Message for DescribeQuorumResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+        for it in &self.topics {
+            for it in &it.partitions {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -32,6 +32,17 @@ impl Message for DescribeShareGroupOffsetsResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.groups {
+            for it in &it.topics {
+                for it in &it.partitions {
+                    visit(it.error_code);
+                }
+            }
+            visit(it.error_code);
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -36,6 +36,15 @@ impl Message for DescribeTopicPartitionsResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.topics {
+            visit(it.error_code);
+            for it in &it.partitions {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -32,6 +32,12 @@ impl Message for DescribeTransactionsResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.transaction_states {
+            visit(it.error_code);
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -49,6 +49,13 @@ impl Message for DescribeUserScramCredentialsResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+        for it in &self.results {
+            visit(it.error_code);
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

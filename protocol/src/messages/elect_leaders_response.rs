@@ -42,6 +42,17 @@ impl Message for ElectLeadersResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        if version >= 1 {
+            visit(self.error_code);
+        }
+        for it in &self.replica_election_results {
+            for it in &it.partition_result {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

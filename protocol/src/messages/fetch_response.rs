@@ -67,6 +67,17 @@ impl Message for FetchResponse {
         }
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        if version >= 7 {
+            visit(self.error_code);
+        }
+        for it in &self.responses {
+            for it in &it.partitions {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -94,6 +94,17 @@ impl Message for FindCoordinatorResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        if version <= 3 {
+            visit(self.error_code);
+        }
+        if version >= 4 {
+            for it in &self.coordinators {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -45,6 +45,15 @@ impl Message for LeaveGroupResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+        if version >= 3 {
+            for it in &self.members {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

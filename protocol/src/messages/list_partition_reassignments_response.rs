@@ -49,6 +49,10 @@ impl Message for ListPartitionReassignmentsResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

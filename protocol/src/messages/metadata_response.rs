@@ -81,6 +81,18 @@ impl Message for MetadataResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.topics {
+            visit(it.error_code);
+            for it in &it.partitions {
+                visit(it.error_code);
+            }
+        }
+        if version >= 13 {
+            visit(self.error_code);
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -57,6 +57,29 @@ impl Message for OffsetFetchResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        if version <= 7 {
+            for it in &self.topics {
+                for it in &it.partitions {
+                    visit(it.error_code);
+                }
+            }
+        }
+        if (2..=7).contains(&version) {
+            visit(self.error_code);
+        }
+        if version >= 8 {
+            for it in &self.groups {
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

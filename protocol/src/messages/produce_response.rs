@@ -53,6 +53,14 @@ impl Message for ProduceResponse {
         }
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.responses {
+            for it in &it.partition_responses {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

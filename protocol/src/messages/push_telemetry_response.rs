@@ -31,4 +31,8 @@ impl Message for PushTelemetryResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+    }
 }

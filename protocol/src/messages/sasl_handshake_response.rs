@@ -30,4 +30,8 @@ impl Message for SaslHandshakeResponse {
         for it in &self.mechanisms { w.string(it, false)?; }
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+    }
 }

@@ -34,6 +34,14 @@ impl Message for TxnOffsetCommitResponse {
         if flexible { w.no_tags(); }
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.topics {
+            for it in &it.partitions {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

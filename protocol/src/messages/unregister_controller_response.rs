@@ -44,4 +44,8 @@ impl Message for UnregisterControllerResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+    }
 }

@@ -52,6 +52,15 @@ impl Message for UpdateFeaturesResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, version: i16, mut visit: impl FnMut(i16)) {
+        visit(self.error_code);
+        if version <= 1 {
+            for it in &self.results {
+                visit(it.error_code);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

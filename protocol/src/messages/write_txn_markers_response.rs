@@ -29,6 +29,16 @@ impl Message for WriteTxnMarkersResponse {
         w.no_tags();
         Ok(())
     }
+
+    fn for_each_error_code(&self, _version: i16, mut visit: impl FnMut(i16)) {
+        for it in &self.markers {
+            for it in &it.topics {
+                for it in &it.partitions {
+                    visit(it.error_code);
+                }
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
