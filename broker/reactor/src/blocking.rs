@@ -12,6 +12,7 @@ use storage::disk::{Class, Disk, Entry, File, LocalFuture, Mode, Space, Sync};
 
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps};
+use crate::fsyncs;
 use crate::plan::DataDir;
 
 pub(crate) struct BlockingDisk {
@@ -79,8 +80,8 @@ impl Disk for BlockingDisk {
     }
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
-        let path = path.to_owned();
-        self.on_dir(move |ops| ops.sync_dir(&path))
+        let (ops, path) = (self.ops.clone(), path.to_owned());
+        Box::pin(fsyncs::timed(self.ctx.blocking(move || ops.sync_dir(&path))))
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -109,6 +110,15 @@ impl BlockingFile {
         let file = self.file.clone();
         Box::pin(self.ctx.blocking(move || work(&file)))
     }
+
+    /// Like [`Self::on_file`], for work that ends with an fsync.
+    fn sync_with(
+        &self,
+        work: impl FnOnce(&fs::File) -> io::Result<()> + Send + 'static,
+    ) -> LocalFuture<'_, io::Result<()>> {
+        let file = self.file.clone();
+        Box::pin(fsyncs::timed(self.ctx.blocking(move || work(&file))))
+    }
 }
 
 impl File for BlockingFile {
@@ -124,11 +134,12 @@ impl File for BlockingFile {
         sync: Sync,
         _class: Class,
     ) -> LocalFuture<'_, io::Result<()>> {
-        self.on_file(move |file| dir_ops::write_at(file, position, &data, sync))
+        let write = move |file: &fs::File| dir_ops::write_at(file, position, &data, sync);
+        if sync == Sync::Durable { self.sync_with(write) } else { self.on_file(write) }
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
-        self.on_file(fs::File::sync_data)
+        self.sync_with(fs::File::sync_data)
     }
 
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {

@@ -12,6 +12,7 @@ mod clock;
 mod compat;
 mod core_context;
 mod dir_ops;
+pub mod fsyncs;
 pub mod host;
 mod limits;
 pub mod log_limit;

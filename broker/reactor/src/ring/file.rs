@@ -16,6 +16,7 @@ use super::transfer::Transfer;
 use crate::blocking::BlockingDisk;
 use crate::core_context::CoreContext;
 use crate::dir_ops::{self, Span};
+use crate::fsyncs;
 
 pub(super) struct RingDisk {
     ctx: Rc<CoreContext>,
@@ -213,24 +214,25 @@ impl File for RingFile {
             true => Transfer::fsync(open),
             false => Transfer::write(open, position, data.clone(), sync, class),
         };
-        Box::pin(async move {
+        let writing = async move {
             match self.run(transfer).await {
                 Err(error) if is_worker_unavailable(&error) => {
                     self.on_file(move |file| dir_ops::write_at(file, position, &data, sync)).await
                 }
                 written => written.map(drop),
             }
-        })
+        };
+        if sync == Sync::Durable { Box::pin(fsyncs::timed(writing)) } else { Box::pin(writing) }
     }
 
     fn sync(&self) -> LocalFuture<'_, io::Result<()>> {
         let transfer = Transfer::fsync(self.open.clone());
-        Box::pin(async move {
+        Box::pin(fsyncs::timed(async move {
             match self.run(transfer).await {
                 Err(error) if is_worker_unavailable(&error) => self.on_file(fs::File::sync_data).await,
                 synced => synced.map(drop),
             }
-        })
+        }))
     }
 
     fn allocate(&self, position: u64, bytes: u64) -> LocalFuture<'_, io::Result<()>> {
