@@ -1,10 +1,10 @@
 //! The control thread, which serves HTTP (metrics and health checks) and feeds systemd's watchdog outside the
 //! cores. It queries each core through its mailbox, so a stuck core makes the broker unhealthy.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -20,24 +20,35 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 use crate::config::{Config, HttpListener};
-use crate::metrics::Snapshot;
+use crate::metrics::topics::TopicSeries;
 use crate::promise::spawn_task;
-use crate::shard::{current_shard, gauges};
+use crate::replication::readiness::explain;
+use crate::shard::{Shard, current_shard, gauges};
 use security::tls::key::TlsKey;
 
 mod accept_header;
 mod auth;
 mod connection_limit;
 mod https;
-mod prometheus;
+mod process;
+pub(crate) mod prometheus;
+pub(crate) mod scrape;
 pub(crate) mod systemd;
 
 use auth::Peer;
 use connection_limit::LimitedListener;
 use https::HttpsListener;
+use scrape::Scrape;
 
 /// A core that does not respond within this time is considered stuck.
 const CORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What `/metrics` needs, and keeps from one scrape to the next.
+#[derive(Clone)]
+struct Scraper {
+    handle: Handle,
+    topics: Arc<Mutex<TopicSeries>>,
+}
 
 /// The running control thread.
 pub(crate) struct ControlThread {
@@ -76,13 +87,19 @@ pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<ControlThread
         .transpose();
     let key = key.map_err(|error| io::Error::other(format!("cannot serve HTTP: {error}")))?;
     let requires_auth = config.http_login;
+    let topics = Arc::new(Mutex::new(TopicSeries::new(config.topic_metrics_max)));
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new().name("control".to_owned()).spawn(move || {
         if let Some(watchdog_timeout) = watchdog_timeout {
             runtime.spawn(systemd::feed_watchdog(handle.clone(), watchdog_timeout));
         }
         if let Some(listener) = listener {
-            runtime.spawn(serve(LimitedListener::new(listener), key, requires_auth, handle));
+            runtime.spawn(serve(
+                LimitedListener::new(listener),
+                key,
+                requires_auth,
+                Scraper { handle, topics },
+            ));
         }
         // Do not wait for HTTP requests in flight: the cores have stopped, and any client could hold a
         // request open.
@@ -98,12 +115,13 @@ async fn listen(http: &HttpListener) -> io::Result<TcpListener> {
     bound.await.map_err(|error| io::Error::new(error.kind(), format!("cannot serve HTTP on {http}: {error}")))
 }
 
-async fn serve(listener: LimitedListener, key: Option<TlsKey>, requires_auth: bool, handle: Handle) {
+async fn serve(listener: LimitedListener, key: Option<TlsKey>, requires_auth: bool, scraper: Scraper) {
+    let handle = scraper.handle.clone();
     let metrics = if requires_auth { get(authenticated_metrics) } else { get(metrics) };
     let routes = Router::new()
-        .route("/metrics", metrics)
-        .route("/livez", get(health))
-        .route("/readyz", get(health))
+        .route("/metrics", metrics.with_state(scraper))
+        .route("/livez", get(liveness))
+        .route("/readyz", get(readiness))
         .with_state(handle.clone())
         .into_make_service_with_connect_info::<Peer>();
     let served = match key {
@@ -119,20 +137,18 @@ async fn serve(listener: LimitedListener, key: Option<TlsKey>, requires_auth: bo
 }
 
 async fn authenticated_metrics(
-    State(handle): State<Handle>,
+    State(scraper): State<Scraper>,
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
 ) -> Response {
-    match auth::check(&handle, &headers, peer).await {
-        Ok(()) => metrics(State(handle), headers).await.into_response(),
+    match auth::check(&scraper.handle, &headers, peer).await {
+        Ok(()) => metrics(State(scraper), headers).await.into_response(),
         Err(rejection) => rejection,
     }
 }
 
-async fn metrics(State(handle): State<Handle>, headers: HeaderMap) -> impl IntoResponse {
-    let cores = collect_snapshots(&handle).await;
-    let end_offsets = end_offsets(&handle, &cores).await;
-    let text = prometheus::encode(&cores, &end_offsets);
+async fn metrics(State(scraper): State<Scraper>, headers: HeaderMap) -> impl IntoResponse {
+    let text = prometheus::encode(&collect(&scraper).await);
     let accept: Vec<_> = headers.get_all(header::ACCEPT).iter().filter_map(|it| it.to_str().ok()).collect();
     let accept = accept.join(",");
     // Browsers accept HTML, and would download an unknown media type instead of displaying it.
@@ -146,10 +162,25 @@ async fn metrics(State(handle): State<Handle>, headers: HeaderMap) -> impl IntoR
     ([(header::CONTENT_TYPE, content_type)], text)
 }
 
-async fn health(State(handle): State<Handle>) -> (StatusCode, String) {
-    match unresponsive_core(&handle).await {
+async fn liveness(State(handle): State<Handle>) -> (StatusCode, String) {
+    health_response(unresponsive_core(&handle).await.map(describe_stuck))
+}
+
+async fn readiness(State(handle): State<Handle>) -> (StatusCode, String) {
+    let check = || current_shard().replication.readiness.check();
+    let cores = query_cores(&handle, 0..handle.cores(), check).await;
+    let reasons: Vec<_> = cores.iter().flatten().filter_map(|core| core.clone().err()).collect();
+    health_response(explain(&reasons).or_else(|| cores.iter().position(Option::is_none).map(describe_stuck)))
+}
+
+fn describe_stuck(core: usize) -> String {
+    format!("core {core} does not respond")
+}
+
+fn health_response(problem: Option<String>) -> (StatusCode, String) {
+    match problem {
         None => (StatusCode::OK, "ok\n".to_owned()),
-        Some(core) => (StatusCode::SERVICE_UNAVAILABLE, format!("core {core} does not respond\n")),
+        Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem + "\n"),
     }
 }
 
@@ -158,42 +189,18 @@ async fn unresponsive_core(handle: &Handle) -> Option<usize> {
     query_cores(handle, 0..handle.cores(), || ()).await.iter().position(Option::is_none)
 }
 
-/// Collects each core's metrics; `None` for a core that does not respond in time.
-async fn collect_snapshots(handle: &Handle) -> Vec<Option<Snapshot>> {
-    query_cores(handle, 0..handle.cores(), || gauges::collect_metrics(&current_shard())).await
-}
-
-/// Collects the end offsets of the partitions for which groups have committed offsets.
-async fn end_offsets(handle: &Handle, cores: &[Option<Snapshot>]) -> prometheus::EndOffsets {
-    let committed = cores.iter().flatten().flat_map(|core| &core.groups.committed);
-    let wanted: BTreeSet<_> = committed.map(|it| (it.topic.clone(), it.partition)).collect();
-    if wanted.is_empty() {
-        return prometheus::EndOffsets::new();
-    }
-    let wanted: Arc<[_]> = wanted.into_iter().collect();
+async fn collect(Scraper { handle, topics }: &Scraper) -> Scrape {
+    let cores = await_cores(handle, 0..handle.cores(), gauges::collect_metrics).await;
+    let mut scrape = Scrape::new(cores, &mut topics.lock().expect("the lock is not poisoned"));
+    let positions = scrape.positions();
     // Skip cores that already timed out, or the scrape itself would time out.
-    let responsive = (0..handle.cores()).filter(|core| cores[*core].is_some());
-    let partitions = wanted.clone();
-    let found =
-        query_cores(handle, responsive, move || current_shard().coordinators.local_end_offsets(&partitions))
-            .await;
-    let by_partition = |(topic, index, end)| ((topic, index), end);
-    let mut end_offsets: prometheus::EndOffsets =
-        found.into_iter().flatten().flatten().map(by_partition).collect();
-    let missing: Vec<_> = wanted.iter().filter(|it| !end_offsets.contains_key(*it)).cloned().collect();
-    if let Some(core) = cores.iter().position(Option::is_some).filter(|_| !missing.is_empty()) {
-        let (sender, receiver) = oneshot::channel();
-        let query_leaders = move || {
-            drop(spawn_task(async move {
-                drop(sender.send(current_shard().coordinators.clone().remote_end_offsets(missing).await))
-            }))
-        };
-        handle.send(core, Box::new(query_leaders));
-        if let Ok(Ok(found)) = tokio::time::timeout(CORE_TIMEOUT, receiver).await {
-            end_offsets.extend(found.into_iter().map(by_partition));
-        }
-    }
-    end_offsets
+    let responsive: Vec<usize> = scrape.responsive_cores().map(|(core, _)| core).collect();
+    let measure = move |shard: Rc<Shard>| async move { shard.coordinators.lag.measure(&positions).await };
+    scrape
+        .lags
+        .extend(await_cores(handle, responsive.into_iter(), measure).await.into_iter().flatten().flatten());
+    scrape.process = process::read();
+    scrape
 }
 
 /// Runs `query` on each of `cores` and returns the results; `None` for a core that does not respond in time.
@@ -202,11 +209,31 @@ async fn query_cores<T: Send + 'static>(
     cores: impl Iterator<Item = usize>,
     query: impl Fn() -> T + Clone + Send + 'static,
 ) -> Vec<Option<T>> {
+    gather(handle, cores, move |sender: oneshot::Sender<T>| drop(sender.send(query()))).await
+}
+
+/// Like [`query_cores`], for a query that waits.
+async fn await_cores<T: Send + 'static, F: Future<Output = T> + 'static>(
+    handle: &Handle,
+    cores: impl Iterator<Item = usize>,
+    query: impl FnOnce(Rc<Shard>) -> F + Clone + Send + 'static,
+) -> Vec<Option<T>> {
+    let start = move |sender: oneshot::Sender<T>| {
+        drop(spawn_task(async move { drop(sender.send(query(current_shard()).await)) }));
+    };
+    gather(handle, cores, start).await
+}
+
+async fn gather<T: Send + 'static>(
+    handle: &Handle,
+    cores: impl Iterator<Item = usize>,
+    job: impl FnOnce(oneshot::Sender<T>) + Clone + Send + 'static,
+) -> Vec<Option<T>> {
     let mut pending = Vec::new();
     for core in cores {
         let (sender, receiver) = oneshot::channel();
-        let query = query.clone();
-        handle.send(core, Box::new(move || drop(sender.send(query()))));
+        let job = job.clone();
+        handle.send(core, Box::new(move || job(sender)));
         pending.push(tokio::time::timeout(CORE_TIMEOUT, receiver));
     }
     let mut results = Vec::new();

@@ -226,7 +226,7 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
         return sasl_authenticate::handle_raw_token(shard, caller, frame);
     }
     let raw_frame = shard.context.is_cluster_member().then(|| frame.clone());
-    let request = match parse(frame) {
+    let request = match parse(frame, &shard.context.metrics) {
         Ok(request) => request,
         Err(reply) => return reply,
     };

@@ -35,8 +35,8 @@ pub(crate) enum Lane {
     Markers,
     /// Transaction markers for partitions on which a marker has timed out.
     SlowMarkers,
-    /// ListOffsets requests for the lag of consumer groups.
-    EndOffsets,
+    /// Requests that measure the lag of consumer groups.
+    Lag,
 }
 
 /// The connections of one lane to one broker. Each carries one request at a time, and a request may wait for

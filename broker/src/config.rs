@@ -85,6 +85,7 @@ pub(crate) struct Config {
     pub(crate) durability: Durability,
     /// The free space to keep on each data directory's filesystem.
     pub(crate) reserve_bytes: u64,
+    pub(crate) topic_metrics_max: usize,
     pub(crate) shutdown_timeout_ms: u64,
     pub(crate) socket_request_max_bytes: usize,
     pub(crate) socket_listen_backlog: i32,
@@ -368,6 +369,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         pinning: pinning(&values),
         durability: durability(&values),
         reserve_bytes: values.size("reserve_bytes") as u64,
+        topic_metrics_max: values.int("topic_metrics_max").unsigned_abs() as usize,
         shutdown_timeout_ms: values.size("shutdown_timeout_ms") as u64,
         socket_request_max_bytes: values.size("socket.request.max.bytes"),
         socket_listen_backlog: values.int("socket.listen.backlog.size"),

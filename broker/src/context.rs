@@ -38,6 +38,8 @@ pub(crate) struct CoreContext {
 impl CoreContext {
     pub(crate) fn new(config: Arc<Config>, cluster_id: &str, metrics: Rc<Metrics>) -> Self {
         let (core, cores) = (host().core(), host().cores());
+        let observer = metrics.clone();
+        reactor::fsyncs::observe(move |duration_ns| observer.record_fsync(duration_ns));
         Self {
             core,
             cores,

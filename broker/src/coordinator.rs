@@ -24,18 +24,21 @@ use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
 use crate::context::CoreContext;
+use crate::metrics::coordinators::UnloadedTallies;
 use crate::partition::partitions::Partitions;
 use crate::placement::PartitionId;
 use reactor::log_limit::LogLimit;
 
 pub(crate) mod command;
 mod groups;
+pub(crate) mod lag;
 pub(crate) mod producer_ids;
 mod runtime;
 pub(crate) mod transactions;
 mod txn_watches;
 
 use command::{Command, CommandResult};
+use lag::LagTracker;
 use producer_ids::ProducerIds;
 use runtime::{CommandBuilder, Coordinator, CoordinatorResult};
 use transactions::MarkerHealth;
@@ -51,6 +54,7 @@ pub(crate) struct Coordinators {
     pub(crate) groups: CoordinatorSet<Groups>,
     pub(crate) transactions: CoordinatorSet<Transactions>,
     pub(crate) txn_watches: TxnEndWatches,
+    pub(crate) lag: LagTracker,
     marker_health: MarkerHealth,
     /// Partitions of `__transaction_state` on other brokers whose last response was slow, because they wait
     /// for their replicas.
@@ -64,6 +68,9 @@ pub(crate) trait Coordinated: Machine<Reply: Send + 'static> + 'static {
 
     /// This core's coordinators of this kind.
     fn of(coordinators: &Coordinators) -> &CoordinatorSet<Self>;
+
+    /// Keeps what the state machine has counted, before it is dropped.
+    fn save_tally(&self, unloaded: &UnloadedTallies);
 
     /// How long a response may wait for replication. With `None` it waits until the write is replicated or
     /// leadership is lost.
@@ -135,6 +142,7 @@ impl Coordinators {
             groups: CoordinatorSet::new(context.config.groups.clone()),
             transactions: CoordinatorSet::new(context.config.transactions),
             txn_watches: TxnEndWatches::default(),
+            lag: LagTracker::new(context.clone(), partitions.clone(), brokers.clone()),
             marker_health: MarkerHealth::default(),
             slow_txn_coordinators: RefCell::default(),
             context,
@@ -220,8 +228,9 @@ impl Coordinators {
         let partition = self.partitions.get(id).ok().filter(|partition| partition.check_leader().is_ok())?;
         let (settings, replication_timeout) =
             (coordinators.settings.clone(), M::replication_timeout(&self.context.config));
-        let coordinator =
-            Coordinator::new(partition, settings, replication_timeout, self.context.image.clone());
+        let (metrics, image) = (self.context.metrics.clone(), self.context.image.clone());
+        let on_unload = Rc::new(move |machine: &M| machine.save_tally(&metrics.coordinators.unloaded));
+        let coordinator = Coordinator::new(partition, settings, replication_timeout, image, on_unload);
         coordinators.running.borrow_mut().insert(id, coordinator.clone());
         M::on_created(self, id, &coordinator);
         Some(coordinator)

@@ -16,6 +16,7 @@ mod checkpoints;
 pub(crate) mod commit_logs;
 mod disk_space;
 mod log_cleaner;
+mod log_sizes;
 mod retention;
 pub(crate) mod unsynced;
 
@@ -36,6 +37,7 @@ pub(crate) struct Maintenance {
     checkpoint_count: Cell<u64>,
     /// Serializes writes of the checkpoint files; see `lock_checkpoints`.
     checkpoint_lock: Mutex<()>,
+    log_sizes: Cell<log_sizes::LogSizes>,
 }
 
 impl Maintenance {
@@ -50,6 +52,7 @@ impl Maintenance {
             checkpointed_ns: Cell::new(host().now_ns()),
             checkpoint_count: Cell::new(0),
             checkpoint_lock: Mutex::default(),
+            log_sizes: Cell::default(),
             context,
             partitions,
             controller,

@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use protocol::api_key::ApiKey;
+use protocol::error_code::ErrorCode;
 use storage::log::Flushed;
 
 pub(crate) mod auth;
@@ -15,23 +16,23 @@ pub(crate) mod groups;
 pub(crate) mod histogram;
 pub(crate) mod membership;
 pub(crate) mod metric;
+pub(crate) mod process;
 pub(crate) mod quotas;
 #[cfg(test)]
 mod reference;
 pub(crate) mod registry;
 pub(crate) mod replication;
 pub(crate) mod state;
+pub(crate) mod topics;
 
 use auth::AuthMetrics;
-use clients::ClientMetrics;
 use coordinators::CoordinatorMetrics;
-use groups::GroupMetrics;
-use histogram::Histogram;
+use histogram::{BATCHES, BYTES, Histogram, LATENCY};
 use membership::MembershipMetrics;
-use metric::{Core, Source};
-use quotas::QuotaMetrics;
+use metric::{Core, Number, Source};
 use replication::ReplicationMetrics;
 use state::CoreState;
+use topics::TopicTable;
 
 /// The key under which requests with an unknown API key are counted.
 const UNKNOWN_API: i16 = -1;
@@ -58,6 +59,8 @@ pub(crate) struct ApiMetrics {
     pub(crate) response_bytes: u64,
     /// Time from reading a complete request until its response is written.
     pub(crate) latency_ns: Histogram,
+    /// Errors in responses, by the name of their code.
+    pub(crate) errors: BTreeMap<&'static str, u64>,
 }
 
 /// One core's metrics.
@@ -89,12 +92,14 @@ pub(crate) struct Metrics {
     pub(crate) received_bytes: Counter,
     pub(crate) sent_bytes: Counter,
     pub(crate) audit_lines_dropped: Counter,
+    pub(crate) topics: TopicTable,
     pub(crate) coordinators: CoordinatorMetrics,
     pub(crate) auth: AuthMetrics,
     pub(crate) membership: MembershipMetrics,
     pub(crate) replication: ReplicationMetrics,
     /// Time from appending a batch until it is durable.
     durable_ns: RefCell<Histogram>,
+    fsync_ns: RefCell<Histogram>,
     flushes: RefCell<FlushMetrics>,
 }
 
@@ -129,20 +134,32 @@ impl Metrics {
         api.requests += 1;
         api.request_bytes += u64::from(timing.request_bytes);
         api.response_bytes += response_bytes as u64;
-        api.latency_ns.record(now_ns.saturating_sub(timing.started_ns));
+        api.latency_ns.record(&LATENCY, now_ns.saturating_sub(timing.started_ns));
+    }
+
+    /// Counts an error code in a response, unless it is NONE.
+    pub(crate) fn count_error(&self, api: ApiKey, error: ErrorCode) {
+        if error.is_err() {
+            let mut apis = self.apis.borrow_mut();
+            *apis.entry(api as i16).or_default().errors.entry(error.name()).or_default() += 1;
+        }
     }
 
     pub(crate) fn record_durable_latency(&self, duration_ns: u64) {
-        self.durable_ns.borrow_mut().record(duration_ns);
+        self.durable_ns.borrow_mut().record(&LATENCY, duration_ns);
+    }
+
+    pub(crate) fn record_fsync(&self, duration_ns: u64) {
+        self.fsync_ns.borrow_mut().record(&LATENCY, duration_ns);
     }
 
     /// Records a durable write to a log. A failed write has no batches and is not counted.
     pub(crate) fn flushed(&self, flushed: Flushed, duration_ns: u64) {
         if flushed.batches > 0 {
             let mut flushes = self.flushes.borrow_mut();
-            flushes.batches.record(flushed.batches.into());
-            flushes.bytes.record(flushed.bytes);
-            flushes.duration_ns.record(duration_ns);
+            flushes.batches.record(&BATCHES, flushed.batches.into());
+            flushes.bytes.record(&BYTES, flushed.bytes);
+            flushes.duration_ns.record(&LATENCY, duration_ns);
         }
     }
 
@@ -150,7 +167,8 @@ impl Metrics {
     pub(crate) fn snapshot(&self, state: CoreState) -> Snapshot {
         let core = Core { metrics: self, state: &state };
         let values = registry::all().filter_map(|metric| match metric.source {
-            Source::Core(read) => Some((metric.name, read(&core))),
+            Source::Core(read) => Some((metric.name, Number::Integer(read(&core)))),
+            Source::CoreIfKnown(read) => Some((metric.name, read(&core)?)),
             _ => None,
         });
         let values = values.collect();
@@ -159,9 +177,8 @@ impl Metrics {
             apis: self.apis.borrow().clone(),
             durable_ns: self.durable_ns.borrow().clone(),
             flushes: self.flushes.borrow().clone(),
-            groups: state.groups,
-            clients: state.clients,
-            quotas: state.quotas,
+            fsync_ns: self.fsync_ns.borrow().clone(),
+            state,
         }
     }
 }
@@ -169,12 +186,11 @@ impl Metrics {
 /// A point-in-time copy of one core's metrics.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
-    /// The value of every [`Source::Core`] metric, by name.
-    pub(crate) values: BTreeMap<&'static str, u64>,
+    /// The known values of the metrics that have one series per core, by name.
+    pub(crate) values: BTreeMap<&'static str, Number>,
     pub(crate) apis: BTreeMap<i16, ApiMetrics>,
     pub(crate) durable_ns: Histogram,
     pub(crate) flushes: FlushMetrics,
-    pub(crate) groups: GroupMetrics,
-    pub(crate) clients: ClientMetrics,
-    pub(crate) quotas: QuotaMetrics,
+    pub(crate) fsync_ns: Histogram,
+    pub(crate) state: CoreState,
 }

@@ -17,6 +17,7 @@ use storage::log::{DiscardedRange, Log, LogConfig, LogIdentity, Removal};
 use storage::{Error, catalogue, partition_dir, retention};
 
 pub(crate) mod append;
+pub(crate) mod batch_headers;
 pub(crate) mod decision;
 pub(crate) mod dir_move;
 mod flush;
@@ -37,6 +38,7 @@ pub(crate) mod transactions;
 pub(crate) mod truncation;
 mod waiters;
 
+use crate::metrics::topics::TopicCounters;
 use crate::promise::{Promise, promise};
 use decision::Decision;
 use dir_move::MoveState;
@@ -88,6 +90,8 @@ pub(crate) struct Partition {
     state: RefCell<State>,
     queued_appends: RefCell<VecDeque<append::QueuedAppend>>,
     pending_markers: transactions::PendingMarkers,
+    blocking_transaction: transactions::BlockingTransaction,
+    topic_counters: Rc<TopicCounters>,
     subscribers: subscribers::Subscribers,
     flush_started_ns: Cell<u64>,
     sweeping: Cell<bool>,
@@ -104,6 +108,8 @@ impl Partition {
         Self {
             topic: Rc::from(dir.topic.as_str()),
             index: dir.partition,
+            blocking_transaction: transactions::BlockingTransaction::of(known.as_ref()),
+            topic_counters: log_dir.metrics.topics.find_or_add(dir.topic_id),
             leader_epoch: Cell::new(leader_epoch),
             is_leader: Cell::new(true),
             is_truncating: Cell::new(false),
@@ -137,9 +143,20 @@ impl Partition {
     /// The offset up to which consumers can read, if it is known without opening the log.
     pub(crate) fn known_end_offset(&self) -> Option<i64> {
         match &*self.state.borrow() {
-            State::Open(log) => Some(self.high_watermark(log)),
-            State::Closed(known) => Some(known.as_ref().map_or(0, |known| known.recovery.offset)),
+            // A new leader's high watermark may be below what consumers have already read.
+            State::Open(log) => self.is_high_watermark_current(log).then(|| self.high_watermark(log)),
+            State::Closed(Some(known)) => known.is_clean.then_some(known.recovery.offset),
+            State::Closed(None) => self.log_dir().is_catalogue_complete.get().then_some(0),
             State::Opening(_) | State::Offline(_) => None,
+        }
+    }
+
+    /// Whether the log could not be opened, or has been fenced.
+    pub(crate) fn has_failed(&self) -> bool {
+        match &*self.state.borrow() {
+            State::Open(log) => log.fenced().is_some(),
+            State::Offline(_) => true,
+            State::Closed(_) | State::Opening(_) => false,
         }
     }
 

@@ -24,7 +24,9 @@ mod isr;
 mod log_dir_failures;
 mod moves;
 mod new_replicas;
+pub(crate) mod readiness;
 mod repair;
+mod replica_counts;
 mod replica_fetcher;
 mod roles;
 pub(crate) mod throttles;
@@ -32,6 +34,7 @@ pub(crate) mod throttles;
 use assignments::DirectoryAssignments;
 use moves::LogMoves;
 use new_replicas::NewReplicas;
+use readiness::Readiness;
 use replica_fetcher::ReplicaFetchers;
 use throttles::Throttles;
 
@@ -44,6 +47,7 @@ pub(crate) struct Replication {
     maintenance: Rc<Maintenance>,
     brokers: Rc<BrokerConnections>,
     pub(crate) throttles: Rc<Throttles>,
+    pub(crate) readiness: Readiness,
     /// Replication has started: followers are fetching, and it is known which partitions this core leads.
     is_started: Cell<bool>,
     replica_fetchers: ReplicaFetchers,
@@ -64,6 +68,7 @@ impl Replication {
     ) -> Rc<Self> {
         let replication = Rc::new(Self {
             throttles: Rc::new(Throttles::new(context.clone())),
+            readiness: Readiness::new(context.clone()),
             is_started: Cell::new(false),
             replica_fetchers: ReplicaFetchers::default(),
             assignments: DirectoryAssignments::default(),

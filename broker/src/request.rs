@@ -1,5 +1,6 @@
 //! What the API handlers share: the request header, the reply, and the limits on a request's size.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use storage::disk::LocalFuture;
 
 use crate::config::Config;
 use crate::connections::Caller;
+use crate::metrics::Metrics;
 
 pub(crate) mod group;
 pub(crate) mod offset_commit;
@@ -26,6 +28,8 @@ pub(crate) struct Header {
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
+    /// Where the errors of the response are counted.
+    pub(crate) metrics: Rc<Metrics>,
 }
 
 /// A request: undecoded (`Bytes`) or decoded.
@@ -110,18 +114,25 @@ impl Header {
         }
     }
 
-    /// Encodes `message` as the response. Closes the connection if it cannot be encoded in the request's
-    /// version.
+    /// Encodes `message` as the response, and counts its errors. Closes the connection if it cannot be
+    /// encoded in the request's version.
     pub(crate) fn reply<M: Message>(&self, message: &M) -> Reply {
         self.reply_in(message, self.version)
     }
 
     /// Like [`Header::reply`], but encodes the body in `version` instead of the request's version.
     pub(crate) fn reply_in<M: Message>(&self, message: &M, version: i16) -> Reply {
+        message.for_each_error_code(version, |code| self.count_error(ErrorCode(code)));
         self.reply_with(|writer| message.encode(writer, version))
     }
 
-    /// Like [`Header::reply`], with the body encoded by `write_body`.
+    /// Counts an error code of the response, unless it is NONE. Only for responses that are not passed to
+    /// [`Header::reply`].
+    pub(crate) fn count_error(&self, error: ErrorCode) {
+        self.metrics.count_error(self.key, error);
+    }
+
+    /// Like [`Header::reply`], with the body encoded by `write_body`. The caller counts the errors.
     pub(crate) fn reply_with(
         &self,
         write_body: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
@@ -133,7 +144,8 @@ impl Header {
         encoded.map_or_else(|error| self.encoding_failed(&error), Reply::Now)
     }
 
-    /// Replies with an already encoded body, which may be shared with other responses.
+    /// Replies with an already encoded body, which may be shared with other responses. The caller counts the
+    /// errors.
     pub(crate) fn reply_shared(&self, body: Result<Bytes, EncodeError>) -> Reply {
         let body = match body {
             Ok(body) => body,
@@ -157,7 +169,7 @@ impl Header {
 
 /// Parses the request header. An unsupported version closes the connection, except for ApiVersions, which
 /// responds with an error.
-pub(crate) fn parse(frame: Bytes) -> Result<Request<Bytes>, Reply> {
+pub(crate) fn parse(frame: Bytes, metrics: &Rc<Metrics>) -> Result<Request<Bytes>, Reply> {
     let mut reader = Reader::new(&frame);
     let undecodable = |error| Reply::Close(CloseReason::Undecodable(error));
     let key = reader.i16().map_err(undecodable)?;
@@ -173,7 +185,7 @@ pub(crate) fn parse(frame: Bytes) -> Result<Request<Bytes>, Reply> {
         reader.skip_tags().map_err(undecodable)?;
     }
     let start = frame.len() - reader.remaining();
-    let header = Header { key, version, correlation_id };
+    let header = Header { key, version, correlation_id, metrics: metrics.clone() };
     let client_id = client_id.map_or_else(Bytes::new, |id| frame.slice_ref(id));
     Ok(Request { header, client_id, body: frame.slice(start..) })
 }

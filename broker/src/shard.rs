@@ -125,6 +125,7 @@ impl Shard {
 
     /// Starts the shutdown: no new connections are accepted, and requests in flight complete. Idempotent.
     pub(crate) fn start_closing(&self) {
+        self.replication.readiness.start_shutdown();
         self.context.closing.set_with(|| {
             self.fetch.wake_all();
             self.coordinators.groups.close_all();

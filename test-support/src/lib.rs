@@ -4,6 +4,7 @@
 pub mod allocations;
 pub mod archive;
 pub mod isolation;
+pub mod metrics_page;
 pub mod test_dir;
 #[cfg(feature = "wire")]
 pub mod wire;

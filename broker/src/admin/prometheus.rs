@@ -2,31 +2,27 @@
 //! uneven load is visible; the scraper computes sums.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
+use std::fmt::Write;
 
 use protocol::api_key::ApiKey;
 
+use super::scrape::Scrape;
 use crate::metrics::clients::Series;
 use crate::metrics::exposition::escape_label_value;
-use crate::metrics::histogram::Histogram;
-use crate::metrics::metric::{Buckets, Kind, Metric, Number, PREFIX, Source};
+use crate::metrics::groups::CommittedOffset;
+use crate::metrics::histogram::{Buckets, Histogram};
+use crate::metrics::metric::Number::{self, Float, Integer, Signed};
+use crate::metrics::metric::{Kind, Metric, Source};
 use crate::metrics::{Snapshot, registry};
 
-/// End offsets by topic name and partition index.
-pub(crate) type EndOffsets = BTreeMap<(Box<str>, i32), i64>;
-
-/// Encodes the snapshots, which are indexed by core; `None` stands for a core that did not respond.
-pub(crate) fn encode(cores: &[Option<Snapshot>], end_offsets: &EndOffsets) -> String {
+pub(crate) fn encode(scrape: &Scrape) -> String {
     let mut out = String::new();
     for metric in registry::all() {
-        let name = format!("{PREFIX}{}", metric.name);
+        let name = metric.family();
         write_family_header(&mut out, &name, metric.kind, metric.help);
-        let mut family = FamilyWriter { out: &mut out, name, metric };
-        for (core, snapshot) in responsive_cores(cores) {
-            family.write_core(&core.to_string(), snapshot, end_offsets);
-        }
+        FamilyWriter { out: &mut out, name, metric }.write(scrape);
     }
-    write_client_metrics(&mut out, cores);
+    write_client_metrics(&mut out, scrape);
     out.push_str("# EOF\n");
     out
 }
@@ -52,10 +48,6 @@ pub(crate) fn to_prometheus_text(text: &str) -> String {
     out
 }
 
-fn responsive_cores(cores: &[Option<Snapshot>]) -> impl Iterator<Item = (usize, &Snapshot)> {
-    cores.iter().enumerate().filter_map(|(core, snapshot)| snapshot.as_ref().map(|snapshot| (core, snapshot)))
-}
-
 /// Writes the metadata lines of a metric family. A name that ends in a unit also gets a `UNIT` line.
 fn write_family_header(out: &mut String, name: &str, kind: Kind, help: &str) {
     let _ = writeln!(out, "# TYPE {name} {}", kind.name());
@@ -73,58 +65,91 @@ struct FamilyWriter<'a> {
 }
 
 impl FamilyWriter<'_> {
-    fn write_core(&mut self, core: &str, snapshot: &Snapshot, end_offsets: &EndOffsets) {
-        let request = |key: &i16| ApiKey::from_i16(*key).map_or("unknown", ApiKey::name);
+    fn write(&mut self, scrape: &Scrape) {
         match self.metric.source {
-            Source::Core(_) => self.write_sample(&[core], snapshot.values[self.metric.name]),
-            Source::CoreHistogram(buckets, read) => self.write_histogram(&[core], buckets, read(snapshot)),
-            Source::Api(read) => {
-                for (key, api) in &snapshot.apis {
-                    self.write_sample(&[core, request(key)], read(api));
-                }
-            }
-            Source::ApiHistogram(buckets, read) => {
-                for (key, api) in &snapshot.apis {
-                    self.write_histogram(&[core, request(key)], buckets, read(api));
-                }
-            }
-            Source::GroupState => {
-                for (&(group_type, state), count) in &snapshot.groups.groups {
-                    self.write_sample(&[core, group_type, state], count);
-                }
-            }
-            Source::Quota(read) => {
-                for ((quota, holder), throttled) in &snapshot.quotas.throttled {
-                    let labels = [core, quota.name(), &*holder.user, &*holder.client_id];
-                    match read(throttled) {
-                        Number::Integer(value) => self.write_sample(&labels, value),
-                        Number::Float(value) => self.write_sample(&labels, format_float(value)),
-                    }
-                }
-            }
             Source::Offset(read) => {
-                for it in &snapshot.groups.committed {
-                    let end_offset = end_offsets.get(&(it.topic.clone(), it.partition)).copied();
-                    if let Some(value) = read(it, end_offset) {
-                        self.write_sample(&[&*it.group, &*it.topic, &it.partition.to_string()], value);
-                    }
+                let committed = scrape.responsive_cores().flat_map(|(_, core)| &core.state.groups.committed);
+                for it @ CommittedOffset { group, position } in committed {
+                    let value = read(it, scrape.lags.get(position).copied());
+                    self.write_sample(&[&**group, &*position.topic, &position.partition.to_string()], value);
                 }
             }
+            Source::Topic(read) => {
+                for (topic, usage) in &scrape.topics {
+                    self.write_sample(&[&**topic], read(usage).map(Integer));
+                }
+            }
+            // Every core has all directories.
+            Source::LogDir(read) => {
+                for log_dir in scrape.responsive_cores().take(1).flat_map(|(_, core)| &core.state.log_dirs) {
+                    self.write_sample(&[&log_dir.path], read(log_dir).map(Integer));
+                }
+            }
+            Source::Readiness => {
+                let is_ready =
+                    scrape.cores.iter().all(|core| core.as_ref().is_some_and(|it| it.state.is_ready));
+                self.write_sample(&[], Some(Integer(is_ready.into())));
+            }
+            Source::Process(read) => self.write_sample(&[], read(&scrape.process)),
+            _ => scrape.responsive_cores().for_each(|(core, it)| self.write_core(&core.to_string(), it)),
         }
     }
 
-    fn write_sample(&mut self, label_values: &[&str], value: impl Display) {
+    fn write_core(&mut self, core: &str, snapshot: &Snapshot) {
+        let name = |key: &i16| ApiKey::from_i16(*key).map_or("unknown", ApiKey::name);
+        let apis = snapshot.apis.iter().map(|(key, api)| (name(key), api));
+        match self.metric.source {
+            Source::CoreHistogram(buckets, read) => self.write_histogram(&[core], buckets, read(snapshot)),
+            Source::Api(read) => {
+                apis.for_each(|(request, api)| self.write_sample(&[core, request], Some(Integer(read(api)))));
+            }
+            Source::ApiHistogram(buckets, read) => {
+                apis.for_each(|(request, api)| self.write_histogram(&[core, request], buckets, read(api)));
+            }
+            Source::ApiErrors => {
+                for (request, api) in apis {
+                    for (&error, &count) in &api.errors {
+                        self.write_sample(&[core, request, error], Some(Integer(count)));
+                    }
+                }
+            }
+            Source::GroupState => {
+                for (&(group_type, state), &count) in &snapshot.state.groups.groups {
+                    self.write_sample(&[core, group_type, state], Some(Integer(count as u64)));
+                }
+            }
+            Source::Quota(read) => {
+                for ((quota, holder), throttled) in &snapshot.state.quotas.throttled {
+                    let labels = [core, quota.name(), &*holder.user, &*holder.client_id];
+                    self.write_sample(&labels, Some(read(throttled)));
+                }
+            }
+            _ => self.write_sample(&[core], snapshot.values.get(self.metric.name).copied()),
+        }
+    }
+
+    /// Writes nothing if the value is unknown.
+    fn write_sample(&mut self, label_values: &[&str], value: Option<Number>) {
+        let Some(value) = value else { return };
         let labels = self.format_labels(label_values);
-        let _ = writeln!(self.out, "{}{}{{{labels}}} {value}", self.name, self.metric.kind.suffix());
+        let _ = write!(self.out, "{}{}", self.name, self.metric.kind.suffix());
+        if !labels.is_empty() {
+            let _ = write!(self.out, "{{{labels}}}");
+        }
+        let _ = match value {
+            Integer(value) => writeln!(self.out, " {value}"),
+            Signed(value) => writeln!(self.out, " {value}"),
+            Float(value) => writeln!(self.out, " {}", format_float(value)),
+        };
     }
 
     fn write_histogram(&mut self, label_values: &[&str], buckets: &Buckets, histogram: &Histogram) {
         let labels = self.format_labels(label_values);
         let Self { out, name, .. } = self;
         let scaled = |value: u64| format_float(value as f64 / buckets.scale);
-        for &bound in buckets.bounds {
+        for (bound, count) in histogram.cumulative(buckets) {
             let le = scaled(bound);
-            let _ = writeln!(out, "{name}_bucket{{{labels},le=\"{le}\"}} {}", histogram.at_most(bound));
+            let _ = writeln!(out, "{name}_bucket{{{labels},le=\"{le}\"}} {count}");
         }
         let _ = writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {}", histogram.count());
         let _ = writeln!(out, "{name}_count{{{labels}}} {}", histogram.count());
@@ -141,9 +166,9 @@ impl FamilyWriter<'_> {
 }
 
 /// Writes the metrics that clients have pushed (KIP-714), under the clients' own metric names.
-fn write_client_metrics(out: &mut String, cores: &[Option<Snapshot>]) {
+fn write_client_metrics(out: &mut String, scrape: &Scrape) {
     let mut families = BTreeMap::<&str, Vec<&Series>>::new();
-    let pushed = responsive_cores(cores).flat_map(|(_, snapshot)| &snapshot.clients.pushed);
+    let pushed = scrape.responsive_cores().flat_map(|(_, snapshot)| &snapshot.state.clients.pushed);
     for series in pushed.flat_map(|series| series.iter()) {
         families.entry(&series.name).or_default().push(series);
     }

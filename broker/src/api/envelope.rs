@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
+use protocol::frame::decode_response_head;
 use protocol::messages as m;
 use protocol::messages::Message;
 use protocol::primitives::{DecodeError, Reader};
@@ -17,7 +18,7 @@ use protocol::primitives::{DecodeError, Reader};
 use crate::connections::Caller;
 use crate::metadata::client::forward::FORWARD_TIMEOUT_MAX;
 use crate::request::response::Response;
-use crate::request::{CloseReason, Reply, Request};
+use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
 
 /// The first version of DeleteTopics that has TOPIC_DELETION_DISABLED.
@@ -46,6 +47,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     Reply::Later(Box::pin(async move {
         match response.await {
             Ok(response) => {
+                count_errors(&forwarded.request.header, &response);
                 let length = i32::try_from(response.len()).expect("a response under 2 GiB");
                 let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), response];
                 Reply::Now(Response { parts })
@@ -55,6 +57,47 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
             Err(error) => forwarded.fail(error),
         }
     }))
+}
+
+/// Counts the errors in the controller's response, which starts with its header.
+fn count_errors(header: &Header, response: &[u8]) {
+    let mut reader = Reader::new(response);
+    if let Some(count) = error_counter(header.key)
+        && decode_response_head(&mut reader, header.key, header.version).is_ok()
+    {
+        count(header, &mut reader);
+    }
+}
+
+/// Returns the function that decodes the response of a forwarded API and counts its errors.
+fn error_counter(key: ApiKey) -> Option<fn(&Header, &mut Reader<'_>)> {
+    fn count<A: Message>(header: &Header, body: &mut Reader<'_>) {
+        if let Ok(response) = A::decode(body, header.version) {
+            response.for_each_error_code(header.version, |code| header.count_error(ErrorCode(code)));
+        }
+    }
+    Some(match key {
+        ApiKey::CreateTopics => count::<m::CreateTopicsResponse>,
+        ApiKey::DeleteTopics => count::<m::DeleteTopicsResponse>,
+        ApiKey::CreatePartitions => count::<m::CreatePartitionsResponse>,
+        ApiKey::ElectLeaders => count::<m::ElectLeadersResponse>,
+        ApiKey::AlterPartitionReassignments => count::<m::AlterPartitionReassignmentsResponse>,
+        ApiKey::ListPartitionReassignments => count::<m::ListPartitionReassignmentsResponse>,
+        ApiKey::AlterClientQuotas => count::<m::AlterClientQuotasResponse>,
+        ApiKey::AlterUserScramCredentials => count::<m::AlterUserScramCredentialsResponse>,
+        ApiKey::CreateAcls => count::<m::CreateAclsResponse>,
+        ApiKey::DeleteAcls => count::<m::DeleteAclsResponse>,
+        ApiKey::CreateDelegationToken => count::<m::CreateDelegationTokenResponse>,
+        ApiKey::RenewDelegationToken => count::<m::RenewDelegationTokenResponse>,
+        ApiKey::ExpireDelegationToken => count::<m::ExpireDelegationTokenResponse>,
+        ApiKey::UpdateFeatures => count::<m::UpdateFeaturesResponse>,
+        ApiKey::UnregisterBroker => count::<m::UnregisterBrokerResponse>,
+        ApiKey::UnregisterController => count::<m::UnregisterControllerResponse>,
+        ApiKey::DescribeQuorum => count::<m::DescribeQuorumResponse>,
+        ApiKey::AddRaftVoter => count::<m::AddRaftVoterResponse>,
+        ApiKey::RemoveRaftVoter => count::<m::RemoveRaftVoterResponse>,
+        _ => return None,
+    })
 }
 
 struct Forwarded {
@@ -223,7 +266,6 @@ fn delete_acls(request: m::DeleteAclsRequest, error_code: i16) -> m::DeleteAclsR
 mod tests {
     use super::*;
     use crate::metadata::client::forward::is_forwarded;
-    use crate::request::Header;
 
     /// An empty request, for the APIs whose error response depends on the request.
     fn empty_body(key: ApiKey, version: i16) -> Bytes {
@@ -246,8 +288,9 @@ mod tests {
     #[test]
     fn every_forwarded_api_has_an_error_response_in_every_version() {
         for key in ApiKey::all().filter(|key| is_forwarded(*key)) {
+            assert!(error_counter(key).is_some(), "{}", key.name());
             for version in key.versions().0..=key.versions().1 {
-                let header = Header { key, version, correlation_id: 1 };
+                let header = Header { key, version, correlation_id: 1, metrics: Rc::default() };
                 let request = Request { header, client_id: Bytes::new(), body: empty_body(key, version) };
                 let reply = Forwarded { request, budget: 1 << 20 }.fail(ErrorCode::REQUEST_TIMED_OUT);
                 assert!(matches!(reply, Reply::Now(_)), "{} {version}", key.name());

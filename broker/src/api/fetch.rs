@@ -17,6 +17,7 @@ use reactor::host;
 
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
+use crate::coordinator::lag::DEBUGGING_REPLICA_ID;
 use crate::fetch::fetcher::{FetchLimits, Fetcher, RoutingContext};
 use crate::fetch::partitions::{CachedPartitions, FetchMode, PartitionKey, Rejection, Route, TopicRef};
 use crate::fetch::sessions::{FINAL_EPOCH, INITIAL_EPOCH, NewSession};
@@ -128,6 +129,9 @@ impl Fetch<'_> {
                 FetchKind::Opening if partitions.is_oversized() => {}
                 FetchKind::Opening => session_id = self.open_session(partitions).await,
                 FetchKind::Incremental => partitions.select_incremental(),
+            }
+            if !self.is_follower() && self.request.replica_id != DEBUGGING_REPLICA_ID {
+                response::count_traffic(shard, partitions);
             }
             // Omit leader endpoints for followers, and for clients that see cores as nodes; those must send
             // Metadata.

@@ -36,7 +36,7 @@ use crate::coordinator::Coordinated;
 use crate::placement::PartitionId;
 use crate::request::{Header, Reply, Request};
 use crate::shard::Shard;
-use crate::shard::metadata_cache::MetadataCacheKey;
+use crate::shard::metadata_cache::{CachedResponse, MetadataCacheKey};
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<MetadataRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
@@ -88,10 +88,17 @@ fn encode_all_topics(
         includes_topic_operations: operations.of_topics,
         includes_cluster_operations: operations.of_cluster,
     };
-    shard.metadata_cache.cached_response(image.offset, cache_key, || {
+    let cached = shard.metadata_cache.cached_response(image.offset, cache_key, || {
         let topics = image.topics.iter().map(|topic| describe_topic(image, caller, topic)).collect();
-        response(shard, caller, image, topics, operations, header.version).to_bytes(header.version)
-    })
+        let response = response(shard, caller, image, topics, operations, header.version);
+        let mut errors = Vec::new();
+        response.for_each_error_code(header.version, |code| {
+            errors.extend((code != 0).then_some(ErrorCode(code)))
+        });
+        response.to_bytes(header.version).map(|body| CachedResponse { body, errors: errors.into() })
+    })?;
+    cached.errors.iter().for_each(|error| header.count_error(*error));
+    Ok(cached.body)
 }
 
 /// Which authorized operations the request wants included.

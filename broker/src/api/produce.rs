@@ -99,10 +99,13 @@ fn build_reply(
     body: &[u8],
     outcomes: &[ProduceOutcome],
 ) -> Reply {
+    let is_failure = |error| error != ErrorCode::NONE && error != ErrorCode::REQUEST_TIMED_OUT;
+    if acks == 0 && !outcomes.iter().any(|outcome| is_failure(outcome.error)) {
+        return Reply::Nothing;
+    }
+    outcomes.iter().for_each(|outcome| header.count_error(outcome.error));
     if acks == 0 {
-        let is_failure = |error| error != ErrorCode::NONE && error != ErrorCode::REQUEST_TIMED_OUT;
-        let failed = outcomes.iter().any(|outcome| is_failure(outcome.error));
-        return if failed { Reply::Close(CloseReason::ProduceFailed) } else { Reply::Nothing };
+        return Reply::Close(CloseReason::ProduceFailed);
     }
     header.reply_with(|writer| write_response(shard, listener, header, body, outcomes, writer))
 }

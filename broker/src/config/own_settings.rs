@@ -44,6 +44,8 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
         "How long a shutdown may take before the remaining work is abandoned."),
     node("http_listen", String, Null, Any, Medium, Honoured,
         "Address of the HTTP metrics and health endpoints, as host:port; disabled if not set."),
+    node("topic_metrics_max", Int, Text("1000"), AtLeast(0), Low, Honoured,
+        "Most topics that have metrics of their own; further ones are summed under the topic `(other)`."),
     node("super.users", String, Text(""), Any, High, Honoured,
         "Principals that may do everything regardless of ACLs, as `User:alice;User:bob`. Kafka's \
          authorizer has the same setting."),

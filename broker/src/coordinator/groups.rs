@@ -11,10 +11,9 @@ use reactor::host;
 use super::{Coordinated, CoordinatorSet, Coordinators};
 use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
+use crate::metrics::coordinators::UnloadedTallies;
 use crate::metrics::groups::GroupMetrics;
 use crate::placement::PartitionId;
-
-mod end_offsets;
 
 const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
@@ -25,6 +24,12 @@ impl Coordinated for Groups {
 
     fn of(coordinators: &Coordinators) -> &CoordinatorSet<Self> {
         &coordinators.groups
+    }
+
+    fn save_tally(&self, unloaded: &UnloadedTallies) {
+        let tally = self.counts().tally;
+        unloaded.rebalances.add(tally.classic_rebalances + tally.consumer_rebalances);
+        unloaded.offsets_expired.add(tally.offsets_expired);
     }
 
     fn replication_timeout(config: &Config) -> Option<Duration> {
@@ -64,7 +69,9 @@ impl Coordinators {
     }
 
     pub(crate) fn group_metrics(&self) -> GroupMetrics {
-        let mut metrics = GroupMetrics::default();
+        let unloaded = &self.context.metrics.coordinators.unloaded;
+        let (rebalances, offsets_expired) = (unloaded.rebalances.get(), unloaded.offsets_expired.get());
+        let mut metrics = GroupMetrics { rebalances, offsets_expired, ..GroupMetrics::default() };
         for coordinator in self.groups.all() {
             let stats = coordinator.stats();
             metrics.parked += stats.parked;

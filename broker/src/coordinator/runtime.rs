@@ -36,7 +36,7 @@ mod ready;
 
 use member_clock::MemberClock;
 use paused::Paused;
-use ready::{Ready, WriteError};
+use ready::{Ready, UnloadHook, WriteError};
 
 /// Builds a request's command from the ticket assigned to the request.
 pub(crate) type CommandBuilder<M> = Box<dyn FnOnce(Ticket) -> <M as Machine>::Command + Send>;
@@ -72,6 +72,7 @@ pub(crate) struct Coordinator<M: Machine> {
     /// How long a response may wait for replication.
     replication_timeout: Option<Duration>,
     image: Rc<RefCell<Image>>,
+    on_unload: UnloadHook<M>,
     state: RefCell<State<M>>,
     next_ticket: Cell<u64>,
     /// Requests that a later command will complete, such as a JoinGroup that waits for the other members.
@@ -104,12 +105,14 @@ impl<M: Machine + 'static> Coordinator<M> {
         settings: Arc<M::Settings>,
         replication_timeout: Option<Duration>,
         image: Rc<RefCell<Image>>,
+        on_unload: UnloadHook<M>,
     ) -> Rc<Self> {
         let coordinator = Rc::new(Self {
             partition,
             settings,
             replication_timeout,
             image,
+            on_unload,
             state: RefCell::new(State::Loading(Vec::new())),
             next_ticket: Cell::default(),
             parked: RefCell::default(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster::groups::Groups;
 use cluster::machine::ProducerEpoch;
-use cluster::transactions::{AddPartitions, Counts, EndTxn, InitProducerId, Transactions};
+use cluster::transactions::{AddPartitions, Counts, EndTxn, InitProducerId, Tally, Transactions};
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
 use reactor::host;
@@ -19,6 +19,7 @@ use super::{Coordinated, CoordinatorSet, Coordinators};
 use crate::config::Config;
 use crate::config::groups::OFFSETS_TOPIC;
 use crate::config::transactions::TRANSACTIONS_TOPIC;
+use crate::metrics::coordinators::UnloadedTallies;
 use crate::metrics::state::TransactionMetrics;
 use crate::partition::transactions::Marker;
 use crate::placement::PartitionId;
@@ -43,6 +44,13 @@ impl Coordinated for Transactions {
 
     fn replication_timeout(_config: &Config) -> Option<Duration> {
         Some(REPLICATION_TIMEOUT)
+    }
+
+    fn save_tally(&self, unloaded: &UnloadedTallies) {
+        let tally = self.counts().tally;
+        unloaded.committed.add(tally.committed);
+        unloaded.aborted.add(tally.aborted);
+        unloaded.timed_out.add(tally.timed_out);
     }
 
     fn on_created(coordinators: &Rc<Coordinators>, _id: PartitionId, coordinator: &Rc<Coordinator<Self>>) {
@@ -92,7 +100,10 @@ impl Coordinators {
     }
 
     pub(crate) fn transaction_metrics(&self) -> TransactionMetrics {
-        let (mut counts, mut loading) = (Counts::default(), 0);
+        let UnloadedTallies { committed, aborted, timed_out, .. } =
+            &self.context.metrics.coordinators.unloaded;
+        let tally = Tally { committed: committed.get(), aborted: aborted.get(), timed_out: timed_out.get() };
+        let (mut counts, mut loading) = (Counts { tally, ..Counts::default() }, 0);
         for coordinator in self.transactions.all() {
             let stats = coordinator.stats();
             loading += u64::from(stats.is_loading);

@@ -336,6 +336,12 @@ impl CachedPartitions {
         self.changed().filter_map(|entry| Some((entry.read?.id, entry.result.bytes)))
     }
 
+    /// The partitions for which the current fetch has found records.
+    pub(crate) fn with_records(&self) -> impl Iterator<Item = (PartitionId, &FetchedData)> {
+        let found = self.changed().filter(|entry| entry.result.bytes > 0);
+        found.filter_map(|entry| Some((entry.read?.id, &entry.result)))
+    }
+
     fn changed(&self) -> impl Iterator<Item = &CachedPartition> {
         self.changed.iter().map(|slot| &self.entries[*slot as usize])
     }

@@ -28,9 +28,23 @@ pub(crate) struct GroupMetrics {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     pub(crate) group: Box<str>,
+    pub(crate) position: Position,
+}
+
+/// The offset of the next record that a consumer reads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Position {
     pub(crate) topic: Box<str>,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
+}
+
+/// How far a position is behind the end of its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lag {
+    pub(crate) records: u64,
+    /// The age of the record at the position; 0 if there is none, and `None` if it is unknown.
+    pub(crate) age_ms: Option<u64>,
 }
 
 impl GroupMetrics {
@@ -47,9 +61,7 @@ impl GroupMetrics {
         let remaining = EXPORTED_MAX - self.committed.len();
         self.committed.extend(groups.committed().take(remaining).map(|it| CommittedOffset {
             group: it.group.into(),
-            topic: it.topic.into(),
-            partition: it.partition,
-            offset: it.offset,
+            position: Position { topic: it.topic.into(), partition: it.partition, offset: it.offset },
         }));
     }
 }

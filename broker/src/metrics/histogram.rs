@@ -1,62 +1,64 @@
-//! A log-linear histogram with four buckets per power of two. It is accurate to 25 % and takes 2 KiB.
+//! A histogram that counts in exactly the buckets that are exported.
 
-const STEPS: usize = 4;
-const BUCKETS: usize = 64 * STEPS;
+/// The buckets of a histogram.
+pub(crate) struct Buckets {
+    /// Inclusive upper bounds, in the recorded unit.
+    pub(crate) bounds: &'static [u64],
+    /// Recorded units per exported unit, such as nanoseconds per second.
+    pub(crate) scale: f64,
+}
 
-/// Counts values per bucket. Allocates when the first value is recorded.
+/// 50 µs to 5 s, recorded in nanoseconds.
+#[rustfmt::skip]
+pub(super) const LATENCY: Buckets = Buckets {
+    bounds: &[
+        50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 20_000_000,
+        50_000_000, 100_000_000, 500_000_000, 1_000_000_000, 5_000_000_000,
+    ],
+    scale: 1e9,
+};
+pub(super) const BATCHES: Buckets =
+    Buckets { bounds: &[1, 3, 7, 15, 31, 63, 127, 255, 511, 1023], scale: 1.0 };
+/// A 4 KiB write counts under 8191, an 8 KiB write under 16383.
+#[rustfmt::skip]
+pub(super) const BYTES: Buckets = Buckets {
+    bounds: &[
+        8191, 16_383, 32_767, 65_535, 131_071, 262_143, 524_287, 1_048_575, 2_097_151, 4_194_303, 8_388_607,
+    ],
+    scale: 1.0,
+};
+
+/// The buckets of the longest list of bounds, and one for larger values.
+const BUCKETS_MAX: usize = LATENCY.bounds.len() + 1;
+
+/// Counts values per bucket. It must always be used with the same [`Buckets`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Histogram {
-    counts: Vec<u64>,
-    count: u64,
+    counts: [u64; BUCKETS_MAX],
     sum: u64,
 }
 
 impl Histogram {
-    pub(crate) fn record(&mut self, value: u64) {
-        if self.counts.is_empty() {
-            self.counts = vec![0; BUCKETS];
-        }
-        self.counts[bucket(value)] += 1;
-        self.count += 1;
+    pub(super) fn record(&mut self, buckets: &Buckets, value: u64) {
+        self.counts[buckets.bounds.partition_point(|bound| *bound < value)] += 1;
         self.sum = self.sum.saturating_add(value);
     }
 
     pub(crate) fn count(&self) -> u64 {
-        self.count
+        self.counts.iter().sum()
     }
 
     pub(crate) fn sum(&self) -> u64 {
         self.sum
     }
 
-    /// The number of values in buckets whose upper bound is at most `bound`.
-    pub(crate) fn at_most(&self, bound: u64) -> u64 {
-        self.counts
-            .iter()
-            .enumerate()
-            .take_while(|(at, _)| upper_bound(*at) <= bound)
-            .map(|(_, count)| count)
-            .sum()
+    /// Each bound with the number of values that are at most that bound.
+    pub(crate) fn cumulative(&self, buckets: &Buckets) -> impl Iterator<Item = (u64, u64)> {
+        buckets.bounds.iter().zip(self.counts).scan(0, |total, (bound, count)| {
+            *total += count;
+            Some((*bound, *total))
+        })
     }
-}
-
-fn bucket(value: u64) -> usize {
-    if value < STEPS as u64 {
-        return value as usize;
-    }
-    let power = value.ilog2() as usize;
-    let step = (value >> (power - 2)) as usize - STEPS;
-    (power - 1) * STEPS + step
-}
-
-/// The highest value that falls into a bucket.
-fn upper_bound(bucket: usize) -> u64 {
-    if bucket < STEPS {
-        return bucket as u64;
-    }
-    let (power, step) = (bucket / STEPS + 1, (bucket % STEPS) as u128);
-    let next = (STEPS as u128 + step + 1) << (power - 2);
-    u64::try_from(next - 1).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -64,21 +66,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_falls_into_the_bucket_that_ends_at_or_above_it() {
-        for value in (0..10_000).chain([1 << 20, (1 << 33) + 12345, u64::MAX]) {
-            let at = bucket(value);
-            assert!(upper_bound(at) >= value, "{value}");
-            assert!(at == 0 || upper_bound(at - 1) < value, "{value}");
+    fn each_bucket_counts_exactly_the_values_up_to_its_bound() {
+        for buckets in [&LATENCY, &BATCHES, &BYTES] {
+            let around = buckets.bounds.iter().flat_map(|bound| [bound - 1, *bound, bound + 1]);
+            let values: Vec<u64> = around.chain([0, 1 << 40]).collect();
+            let mut histogram = Histogram::default();
+            values.iter().for_each(|value| histogram.record(buckets, *value));
+            let at_most = |bound: &u64| (*bound, values.iter().filter(|it| *it <= bound).count() as u64);
+            let expected: Vec<_> = buckets.bounds.iter().map(at_most).collect();
+            assert_eq!(histogram.cumulative(buckets).collect::<Vec<_>>(), expected);
+            assert_eq!((histogram.count(), histogram.sum()), (values.len() as u64, values.iter().sum()));
         }
-    }
-
-    #[test]
-    fn counts_and_sums_are_kept() {
-        let mut values = Histogram::default();
-        (0..100).for_each(|value| values.record(value));
-        values.record(1_000_000);
-        assert_eq!((values.count(), values.sum()), (101, 4950 + 1_000_000));
-        assert_eq!(values.at_most(999), 100);
-        assert_eq!(values.at_most(u64::MAX), 101);
     }
 }

@@ -1,9 +1,11 @@
 //! What a row of the [registry](super::registry) consists of.
 
-use super::groups::CommittedOffset;
-use super::histogram::Histogram;
+use super::groups::{CommittedOffset, Lag};
+use super::histogram::{Buckets, Histogram};
+use super::process::ProcessMetrics;
 use super::quotas::Throttled;
-use super::state::CoreState;
+use super::state::{CoreState, LogDirMetrics};
+use super::topics::TopicUsage;
 use super::{ApiMetrics, Metrics, Snapshot};
 
 /// The prefix of the broker's own metric names. Clients may not push metrics that start with it.
@@ -17,6 +19,14 @@ pub(crate) struct Metric {
     pub(crate) source: Source,
     /// Shown on `/metrics` and in `docs/metrics.md`.
     pub(crate) help: &'static str,
+}
+
+impl Metric {
+    /// The name of the family. The metrics of the process have standard names, without [`PREFIX`].
+    pub(crate) fn family(&self) -> String {
+        let prefix = if matches!(self.source, Source::Process(_)) { "" } else { PREFIX };
+        format!("{prefix}{}", self.name)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,30 +51,43 @@ impl Kind {
     }
 }
 
-/// Which series a metric has, and how the value of each is read.
+/// Which series a metric has, and how the value of each is read. A series whose value is `None` is unknown,
+/// and is not exported.
 pub(crate) enum Source {
     /// One number per core. It is read on that core, because [`Metrics`] cannot be shared between threads.
     Core(fn(&Core<'_>) -> u64),
+    CoreIfKnown(fn(&Core<'_>) -> Option<Number>),
     CoreHistogram(&'static Buckets, fn(&Snapshot) -> &Histogram),
     Api(fn(&ApiMetrics) -> u64),
     ApiHistogram(&'static Buckets, fn(&ApiMetrics) -> &Histogram),
+    /// The number of errors of each API and error code.
+    ApiErrors,
     /// The number of groups of each type and state.
     GroupState,
     Quota(fn(&Throttled) -> Number),
-    /// One series per committed offset, unless the function returns `None`. Its second argument is the
-    /// partition's end offset, if known. There is no `core` label, because a group and its partitions are on
+    /// One series per committed offset. There is no `core` label, because a group and its partitions are on
     /// different cores.
-    Offset(fn(&CommittedOffset, Option<i64>) -> Option<i64>),
+    Offset(fn(&CommittedOffset, Option<Lag>) -> Option<Number>),
+    /// Summed over the cores, to keep the number of series small.
+    Topic(fn(&TopicUsage) -> Option<u64>),
+    LogDir(fn(&LogDirMetrics) -> Option<u64>),
+    /// Whether all cores respond and are ready.
+    Readiness,
+    Process(fn(&ProcessMetrics) -> Option<Number>),
 }
 
 impl Source {
     pub(crate) fn labels(&self) -> &'static [&'static str] {
         match self {
-            Self::Core(_) | Self::CoreHistogram(..) => &["core"],
+            Self::Core(_) | Self::CoreIfKnown(_) | Self::CoreHistogram(..) => &["core"],
             Self::Api(_) | Self::ApiHistogram(..) => &["core", "request"],
+            Self::ApiErrors => &["core", "request", "error"],
             Self::GroupState => &["core", "type", "state"],
             Self::Quota(_) => &["core", "quota", "user", "client_id"],
             Self::Offset(_) => &["group", "topic", "partition"],
+            Self::Topic(_) => &["topic"],
+            Self::LogDir(_) => &["dir"],
+            Self::Readiness | Self::Process(_) => &[],
         }
     }
 }
@@ -78,13 +101,6 @@ pub(crate) struct Core<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Number {
     Integer(u64),
+    Signed(i64),
     Float(f64),
-}
-
-/// The exported buckets of a histogram.
-pub(crate) struct Buckets {
-    /// Upper bounds, in the recorded unit.
-    pub(crate) bounds: &'static [u64],
-    /// Recorded units per exported unit, such as nanoseconds per second.
-    pub(crate) scale: f64,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use super::exposition;
-use super::metric::{Kind, PREFIX, Source};
+use super::metric::{Kind, Source};
 use super::registry::{self, SECTIONS};
 
 const INTRODUCTION: &str = "# Metrics
@@ -17,7 +17,10 @@ push (KIP-714) follow under their own names.
 
 Most metrics have one series per core, so that uneven load is visible. Sum over the label `core` to get the
 broker's total, or take the maximum for a percentage or a 0/1 flag. A core that does not respond within five
-seconds is missing from that scrape.
+seconds is missing from that scrape, and so are all metrics by topic. A value that is unknown is absent, never 0.
+
+The first `topic_metrics_max` topics have series of their own, and further ones are summed under
+`topic=\"(other)\"`. A deleted topic's series disappear, and the next new topic takes its place.
 
 [Monitoring](monitoring.md) covers alerts, health checks and client metrics.
 ";
@@ -27,9 +30,10 @@ fn document() -> String {
     for (heading, metrics) in SECTIONS {
         let _ = write!(out, "\n## {heading}\n\n| Name | Type | Labels | Description |\n|--|--|--|--|\n");
         for metric in *metrics {
-            let name = format!("{PREFIX}{}{}", metric.name, metric.kind.suffix());
-            let labels = metric.source.labels().join("`, `");
-            let _ = writeln!(out, "| `{name}` | {} | `{labels}` | {} |", metric.kind.name(), metric.help);
+            let name = metric.family() + metric.kind.suffix();
+            let labels: Vec<_> = metric.source.labels().iter().map(|label| format!("`{label}`")).collect();
+            let labels = labels.join(", ");
+            let _ = writeln!(out, "| `{name}` | {} | {labels} | {} |", metric.kind.name(), metric.help);
         }
     }
     out
@@ -51,4 +55,28 @@ fn rows_are_unique_and_need_no_escaping() {
         let has_buckets = matches!(metric.source, Source::CoreHistogram(..) | Source::ApiHistogram(..));
         assert_eq!(metric.kind == Kind::Histogram, has_buckets, "{name}");
     }
+}
+
+/// The tests that compare metrics with a load whose true values they know.
+const TESTS: &[&str] = &[
+    include_str!("../../tests/it/metrics.rs"),
+    include_str!("../../tests/it/metrics/machine.rs"),
+    include_str!("../../tests/it/metrics/security.rs"),
+    include_str!("../../simulator/src/three_brokers/tests/metrics.rs"),
+    include_str!("../../simulator/src/three_brokers/tests/metrics/coordinators.rs"),
+    include_str!("../../simulator/src/three_brokers/tests/metrics/logs.rs"),
+    include_str!("../admin/prometheus/tests/load.rs"),
+];
+
+/// A test selects samples with a string that starts with their name, without the prefix.
+#[test]
+fn every_metric_is_compared_with_its_true_value() {
+    let is_tested = |name: &str, kind: Kind| {
+        let suffix = if kind == Kind::Histogram { "_sum" } else { kind.suffix() };
+        let selectors = [format!("\"{name}{suffix}\""), format!("\"{name}{suffix} ")];
+        TESTS.iter().any(|text| selectors.iter().any(|selector| text.contains(selector)))
+    };
+    let untested: Vec<_> =
+        registry::all().filter(|it| !is_tested(it.name, it.kind)).map(|it| it.name).collect();
+    assert!(untested.is_empty(), "check {untested:?} against a known load in one of the files of TESTS");
 }

@@ -3,16 +3,22 @@
 //! To add a metric, add a row here and the value that it reads: a field of [`Metrics`](super::Metrics) if it
 //! is counted as the core works, or of [`CoreState`](super::state::CoreState) if it is computed on a scrape.
 
-use super::metric::Number::{Float, Integer};
-use super::metric::Source::{self, Api, ApiHistogram, Core, CoreHistogram, GroupState, Offset, Quota};
-use super::metric::{Buckets, Kind, Metric};
+use super::histogram::{BATCHES, BYTES, LATENCY};
+use super::metric::Number::{Float, Integer, Signed};
+use super::metric::Source::{
+    self, Api, ApiErrors, ApiHistogram, Core, CoreHistogram, CoreIfKnown, GroupState, LogDir, Offset,
+    Process, Quota, Readiness, Topic,
+};
+use super::metric::{Kind, Metric, PREFIX};
 
 /// The metrics under their headings in `docs/metrics.md`.
 pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Requests", REQUESTS),
+    ("Topics", TOPICS),
     ("Connections and security", CONNECTIONS),
     ("Quotas", QUOTAS),
     ("Storage", STORAGE),
+    ("Data directories", LOG_DIRS),
     ("Retention and compaction", CLEANUP),
     ("Replication", REPLICATION),
     ("Cluster membership", MEMBERSHIP),
@@ -20,10 +26,17 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Transactions", TRANSACTIONS),
     ("Group and transaction coordinators", COORDINATORS),
     ("Client telemetry", TELEMETRY),
+    ("Process", PROCESS),
 ];
 
 pub(crate) fn all() -> impl Iterator<Item = &'static Metric> {
     SECTIONS.iter().flat_map(|(_, metrics)| *metrics)
+}
+
+/// Whether a metric that a client pushes under this name could be mistaken for one of the broker's.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    let family = name.trim_end_matches(Kind::Counter.suffix());
+    name.starts_with(PREFIX) || PROCESS.iter().any(|metric| metric.name == family)
 }
 
 const fn counter(name: &'static str, source: Source, help: &'static str) -> Metric {
@@ -38,44 +51,28 @@ const fn histogram(name: &'static str, source: Source, help: &'static str) -> Me
     Metric { name, kind: Kind::Histogram, source, help }
 }
 
-/// 50 µs to 5 s, recorded in nanoseconds.
-#[rustfmt::skip]
-const LATENCY: Buckets = Buckets {
-    bounds: &[
-        50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 20_000_000,
-        50_000_000, 100_000_000, 500_000_000, 1_000_000_000, 5_000_000_000,
-    ],
-    scale: 1e9,
-};
-/// These bounds coincide with the histogram's own bucket edges, so the cumulative counts are exact.
-const BATCHES: Buckets = Buckets { bounds: &[1, 3, 7, 15, 31, 63, 127, 255, 511, 1023], scale: 1.0 };
-/// Also on bucket edges: a 4 KiB write counts under 8191, an 8 KiB write under 16383.
-#[rustfmt::skip]
-const BYTES: Buckets = Buckets {
-    bounds: &[
-        8191, 16_383, 32_767, 65_535, 131_071, 262_143, 524_287, 1_048_575, 2_097_151, 4_194_303, 8_388_607,
-    ],
-    scale: 1.0,
-};
-
 #[rustfmt::skip]
 const REQUESTS: &[Metric] = &[
     counter("requests", Api(|api| api.requests),
-        "Requests completed. Requests with an unknown API key are counted as `unknown`."),
+        "Requests completed, with or without a response. Requests with an unknown API key are counted as \
+         `unknown`."),
+    counter("request_errors", ApiErrors,
+        "Error codes in responses, one per failed request, resource or partition (Apache Kafka's \
+         `ErrorsPerSec`, without `NONE`)."),
     counter("request_bytes", Api(|api| api.request_bytes),
-        "Bytes of requests."),
+        "Bytes of requests, without their length prefix."),
     counter("response_bytes", Api(|api| api.response_bytes),
-        "Bytes of responses."),
+        "Bytes of responses, with their length prefix."),
     histogram("request_latency_seconds", ApiHistogram(&LATENCY, |api| &api.latency_ns),
         "Time from reading a complete request until its response is written."),
     counter("produced_batches", Core(|it| it.metrics.produced_batches.get()),
-        "Record batches appended for producers."),
+        "Record batches appended for producers. Rejected batches and duplicates are not counted."),
     counter("produced_records", Core(|it| it.metrics.produced_records.get()),
         "Records appended for producers."),
     counter("produced_bytes", Core(|it| it.metrics.produced_bytes.get()),
         "Bytes appended for producers."),
     counter("fetched_bytes", Core(|it| it.metrics.fetched_bytes.get()),
-        "Record bytes returned in Fetch responses."),
+        "Record bytes returned in Fetch responses, to consumers and to followers."),
     gauge("fetches_waiting", Core(|it| it.state.fetches_waiting as u64),
         "Fetches that wait for records, each counted once per core that it reads from."),
     counter("fetch_partition_visits", Core(|it| it.metrics.fetch_partition_visits.get()),
@@ -85,6 +82,20 @@ const REQUESTS: &[Metric] = &[
         "Units of request work sent to another core."),
     gauge("mailbox_jobs", Core(|it| it.state.load.mailbox as u64),
         "Jobs sent to this core that have not run yet."),
+];
+
+#[rustfmt::skip]
+const TOPICS: &[Metric] = &[
+    counter("topic_produced_bytes", Topic(|it| Some(it.traffic.produced_bytes)),
+        "Bytes appended for producers, as stored (Apache Kafka's `BytesInPerSec`)."),
+    counter("topic_produced_records", Topic(|it| Some(it.traffic.produced_records)),
+        "Records appended for producers (Apache Kafka's `MessagesInPerSec`)."),
+    counter("topic_fetched_bytes", Topic(|it| Some(it.traffic.fetched_bytes)),
+        "Record bytes returned to consumers (Apache Kafka's `BytesOutPerSec`). Replication is not counted."),
+    counter("topic_fetched_records", Topic(|it| Some(it.traffic.fetched_records)),
+        "Records in the batches returned to consumers, without transaction markers."),
+    gauge("topic_log_bytes", Topic(|it| it.log_bytes),
+        "Size of this broker's replicas of the topic; see `millstream_log_bytes`."),
 ];
 
 #[rustfmt::skip]
@@ -123,6 +134,8 @@ const QUOTAS: &[Metric] = &[
 const STORAGE: &[Metric] = &[
     histogram("durable_seconds", CoreHistogram(&LATENCY, |it| &it.durable_ns),
         "Time from appending a batch to a log until it is on stable storage."),
+    histogram("fsync_seconds", CoreHistogram(&LATENCY, |it| &it.fsync_ns),
+        "Duration of each fsync and synchronous write in a data directory, including its time in a queue."),
     histogram("flush_seconds", CoreHistogram(&LATENCY, |it| &it.flushes.duration_ns),
         "Duration of a flush: the write that puts one log's pending batches on stable storage."),
     histogram("flush_batches", CoreHistogram(&BATCHES, |it| &it.flushes.batches),
@@ -143,12 +156,27 @@ const STORAGE: &[Metric] = &[
          the helper threads, which serve all cores."),
     gauge("disk_transfers_waiting", Core(|it| it.state.load.transfers_waiting as u64),
         "File reads and writes that are queued and not started yet."),
-    gauge("disk_full", Core(|it| it.state.is_disk_full.into()),
+    gauge("disk_full", Core(|it| it.state.log_dirs.iter().any(|dir| dir.is_full).into()),
         "1 while appends are rejected because a disk is full."),
     gauge("open_logs", Core(|it| it.state.open_logs as u64),
         "Partition logs that are open."),
-    gauge("log_bytes", Core(|it| it.state.log_bytes),
-        "Size of the open partition logs."),
+    gauge("log_bytes", CoreIfKnown(|it| it.state.log_bytes.map(Integer)),
+        "Size of the record batches in all partition logs, open or not, without indexes and preallocated \
+         space. After a crash it is absent until the logs are recovered, which the first scrape starts."),
+];
+
+#[rustfmt::skip]
+const LOG_DIRS: &[Metric] = &[
+    gauge("log_dir_size_bytes", LogDir(|it| Some(it.space?.total_bytes)),
+        "Size of the directory's filesystem. Absent if the directory is offline or the size is unknown."),
+    gauge("log_dir_free_bytes", LogDir(|it| Some(it.space?.free_bytes)),
+        "Space that is available on the directory's filesystem. Absent if the size is."),
+    gauge("log_dir_reserve_bytes", LogDir(|it| Some(it.reserve_bytes)),
+        "Free space below which appends are rejected: the setting `reserve_bytes`."),
+    gauge("log_dir_full", LogDir(|it| Some(it.is_full.into())),
+        "1 while appends are rejected because the free space is below the reserve."),
+    gauge("log_dir_offline", LogDir(|it| Some(it.is_offline.into())),
+        "1 if the directory has failed. Its partitions are offline until the next start."),
 ];
 
 #[rustfmt::skip]
@@ -162,7 +190,7 @@ const CLEANUP: &[Metric] = &[
     counter("cleaner_read_bytes", Core(|it| it.metrics.cleaner_read_bytes.get()),
         "Bytes read by compaction."),
     counter("cleaner_written_bytes", Core(|it| it.metrics.cleaner_written_bytes.get()),
-        "Bytes written by compaction."),
+        "Bytes written by compaction, in full blocks."),
     counter("cleaner_removed_bytes", Core(|it| it.metrics.cleaner_removed_bytes.get()),
         "Bytes by which compaction shrank logs."),
     gauge("cleaner_dirty_percent_max", Core(|it| (it.state.cleaner.dirty_ratio_max * 100.0) as u64),
@@ -182,10 +210,20 @@ const REPLICATION: &[Metric] = &[
     gauge("followed_partitions", Core(|it| it.state.replicas.followers as u64),
         "Partitions for which this broker is a follower."),
     gauge("under_replicated_partitions", Core(|it| it.state.replicas.under_replicated as u64),
-        "Partitions led by this broker that have replicas outside the ISR."),
+        "Partitions led by this broker that have replicas outside the ISR, other than those that a \
+         reassignment is adding."),
     gauge("under_min_isr_partitions", Core(|it| it.state.replicas.under_min_isr as u64),
         "Partitions led by this broker whose ISR is smaller than `min.insync.replicas`, so that `acks=all` \
          is rejected."),
+    gauge("at_min_isr_partitions", Core(|it| it.state.replicas.at_min_isr as u64),
+        "Under-replicated partitions whose ISR is exactly `min.insync.replicas`, so that the next loss \
+         stops `acks=all`."),
+    gauge("reassigning_partitions", Core(|it| it.state.replicas.reassigning as u64),
+        "Partitions led by this broker that are being reassigned."),
+    gauge("out_of_sync_replicas", Core(|it| it.state.replicas.out_of_sync as u64),
+        "Replicas on this broker that are outside the ISR, other than those that a reassignment is adding."),
+    gauge("offline_replicas", Core(|it| it.state.replicas.offline as u64),
+        "Replicas on this broker whose log or data directory has failed or is missing."),
     counter("isr_shrinks", Core(|it| it.metrics.replication.isr_shrinks.get()),
         "ISR shrinks of partitions that this broker leads."),
     counter("isr_expansions", Core(|it| it.metrics.replication.isr_expansions.get()),
@@ -204,6 +242,8 @@ const REPLICATION: &[Metric] = &[
 
 #[rustfmt::skip]
 const MEMBERSHIP: &[Metric] = &[
+    gauge("ready", Readiness,
+        "1 while `/readyz` responds with 200."),
     gauge("broker_fenced", Core(|it| it.metrics.membership.is_fenced.get().into()),
         "1 while the controller has fenced this broker."),
     counter("broker_fencings", Core(|it| it.metrics.membership.fencings.get()),
@@ -242,11 +282,14 @@ const GROUPS: &[Metric] = &[
         "Committed offsets that the coordinators hold."),
     counter("group_offsets_expired", Core(|it| it.state.groups.offsets_expired),
         "Committed offsets that expired after their retention time."),
-    gauge("group_committed_offset", Offset(|it, _| Some(it.offset)),
+    gauge("group_committed_offset", Offset(|it, _| Some(Signed(it.position.offset))),
         "A group's committed offset for a partition. At most 10,000 are exported per core."),
-    gauge("group_lag", Offset(|it, end| Some(end?.saturating_sub(it.offset).max(0))),
+    gauge("group_lag", Offset(|_, lag| Some(Integer(lag?.records))),
         "Consumer lag: the partition's end offset minus the group's committed offset. Absent while the end \
          offset is unknown."),
+    gauge("group_lag_seconds", Offset(|_, lag| Some(Float(lag?.age_ms? as f64 / 1000.0))),
+        "Age of the first record that the group has not consumed, by the record's timestamp; 0 if there is \
+         none. Absent while it is unknown."),
 ];
 
 #[rustfmt::skip]
@@ -258,6 +301,11 @@ const TRANSACTIONS: &[Metric] = &[
     gauge("transactions_ending", Core(|it| it.state.transactions.counts.ending as u64),
         "Committed or aborted transactions whose markers are being written. If it stays above 0, a \
          partition cannot be written to."),
+    gauge("transaction_open_seconds_max",
+        CoreIfKnown(|it| Some(Float(it.state.transaction_open_ns_max as f64 / 1e9))),
+        "The longest time for which an open transaction has kept the last stable offset of a partition led \
+         here from advancing, at most since this broker started. Beyond `transaction.max.timeout.ms`, the \
+         transaction hangs."),
     counter("transactions_committed", Core(|it| it.state.transactions.counts.tally.committed),
         "Committed transactions."),
     counter("transactions_aborted", Core(|it| it.state.transactions.counts.tally.aborted),
@@ -287,4 +335,20 @@ const TELEMETRY: &[Metric] = &[
     counter("client_series_left_out", Core(|it| it.state.clients.dropped),
         "Data points pushed by clients that are not exported, because they exceed a limit or have an \
          unsupported type, such as histogram."),
+];
+
+#[rustfmt::skip]
+const PROCESS: &[Metric] = &[
+    counter("process_cpu_seconds", Process(|it| it.cpu_seconds.map(Float)),
+        "User and system CPU time of all threads."),
+    gauge("process_resident_memory_bytes", Process(|it| it.resident_bytes.map(Integer)),
+        "Resident set size."),
+    gauge("process_virtual_memory_bytes", Process(|it| it.virtual_bytes.map(Integer)),
+        "Size of the virtual address space."),
+    gauge("process_open_fds", Process(|it| it.open_fds.map(Integer)),
+        "Open file descriptors."),
+    gauge("process_max_fds", Process(|it| it.max_fds.map(Integer)),
+        "The limit of open file descriptors."),
+    gauge("process_start_time_seconds", Process(|it| it.start_time_seconds.map(Float)),
+        "When the process started, in seconds since the Unix epoch."),
 ];

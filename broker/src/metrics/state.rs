@@ -2,10 +2,12 @@
 
 use cluster::transactions;
 use reactor::Load;
+use storage::disk::Space;
 
 use super::clients::ClientMetrics;
 use super::groups::GroupMetrics;
 use super::quotas::QuotaMetrics;
+use super::topics::{TopicIdentity, TopicUsage};
 
 /// One core's state at the time of a scrape. The [registry](super::registry) explains each value.
 #[derive(Debug, Default)]
@@ -15,8 +17,13 @@ pub(crate) struct CoreState {
     pub(crate) fetches_waiting: usize,
     pub(crate) offline_partitions: usize,
     pub(crate) open_logs: usize,
-    pub(crate) log_bytes: u64,
-    pub(crate) is_disk_full: bool,
+    /// The topics that have a replica on this core, or have had traffic on it.
+    pub(crate) topics: Vec<(TopicIdentity, TopicUsage)>,
+    /// `None` while the size of a log is unknown.
+    pub(crate) log_bytes: Option<u64>,
+    pub(crate) log_dirs: Vec<LogDirMetrics>,
+    pub(crate) is_ready: bool,
+    pub(crate) transaction_open_ns_max: u64,
     pub(crate) replicas: ReplicaCounts,
     pub(crate) commit_logs: CommitLogMetrics,
     pub(crate) cleaner: CleanerMetrics,
@@ -33,6 +40,21 @@ pub(crate) struct ReplicaCounts {
     pub(crate) followers: usize,
     pub(crate) under_replicated: usize,
     pub(crate) under_min_isr: usize,
+    pub(crate) at_min_isr: usize,
+    pub(crate) reassigning: usize,
+    pub(crate) out_of_sync: usize,
+    pub(crate) offline: usize,
+}
+
+/// The state of a data directory.
+#[derive(Clone, Debug)]
+pub(crate) struct LogDirMetrics {
+    pub(crate) path: String,
+    /// `None` if the directory is offline, or its filesystem reports no size.
+    pub(crate) space: Option<Space>,
+    pub(crate) reserve_bytes: u64,
+    pub(crate) is_offline: bool,
+    pub(crate) is_full: bool,
 }
 
 /// Sums over a core's commit logs, of which there is one per log directory.

@@ -44,7 +44,8 @@ pub(crate) struct ConnectionTask {
 impl ConnectionTask {
     pub(crate) fn new(shard: Rc<Shard>, connection: Rc<Connection>, number: u64) -> Self {
         shard.auth.require_authentication(&connection.caller);
-        Self { shard, connection, number, replies: ResponseQueue::default(), is_sending: Cell::new(false) }
+        let replies = ResponseQueue::new(shard.context.metrics.clone());
+        Self { shard, connection, number, replies, is_sending: Cell::new(false) }
     }
 
     /// Serves the connection from the first byte to the last response, then calls `on_end`: either the

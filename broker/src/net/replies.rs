@@ -3,11 +3,13 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use reactor::host;
 use storage::disk::LocalFuture;
 
-use crate::metrics::RequestTiming;
+use crate::metrics::{Metrics, RequestTiming};
 use crate::request::response::Response;
 use crate::request::{CloseReason, Reply};
 use crate::vec_pool::VecPool;
@@ -39,8 +41,9 @@ struct Queued {
 
 /// The queue between a connection's reader and writer. The writer is polled after every poll of the reader,
 /// so the reader does not wake it.
-#[derive(Default)]
 pub(crate) struct ResponseQueue {
+    /// Counts the requests that end without a response. The writer counts the others.
+    metrics: Rc<Metrics>,
     queue: RefCell<VecDeque<Queued>>,
     /// Bytes of requests that await their response, plus bytes of ready responses.
     held_bytes: Cell<usize>,
@@ -86,6 +89,11 @@ impl Batch {
 }
 
 impl ResponseQueue {
+    pub(crate) fn new(metrics: Rc<Metrics>) -> Self {
+        let (queue, held_bytes, ended, reader) = Default::default();
+        Self { metrics, queue, held_bytes, ended, reader }
+    }
+
     /// Whether the connection must stop handling requests until responses are written.
     pub(crate) fn is_full(&self) -> bool {
         self.queue.borrow().len() >= PIPELINE_MAX || self.held_bytes.get() >= QUEUED_BYTES_MAX
@@ -108,7 +116,10 @@ impl ResponseQueue {
     pub(crate) fn push(&self, reply: Reply, request_bytes: usize, timing: RequestTiming) -> bool {
         let closes = matches!(reply, Reply::Close(_) | Reply::Last(_));
         let (entry, held_bytes) = match reply {
-            Reply::Nothing => return true,
+            Reply::Nothing => {
+                self.count_without_response(&timing);
+                return true;
+            }
             Reply::Now(response) => {
                 let bytes = response.bytes();
                 (Entry::Ready(response), bytes)
@@ -182,6 +193,10 @@ impl ResponseQueue {
                         response
                     }
                     Poll::Ready(Reply::Close(reason)) if batch.is_none() => {
+                        // That request has had its last response.
+                        if reason != CloseReason::AuthenticationFailed {
+                            self.count_without_response(&timing);
+                        }
                         return Poll::Ready(WriteAction::Done(Some(reason)));
                     }
                     Poll::Ready(Reply::Close(reason)) => {
@@ -190,6 +205,7 @@ impl ResponseQueue {
                         break;
                     }
                     Poll::Ready(Reply::Nothing) => {
+                        self.count_without_response(&timing);
                         self.release(held_bytes);
                         continue;
                     }
@@ -213,6 +229,10 @@ impl ResponseQueue {
             QUEUES.with(|spares| spares.put(std::mem::take(&mut *queue).into()));
         }
         Poll::Pending
+    }
+
+    fn count_without_response(&self, timing: &RequestTiming) {
+        self.metrics.request_completed(timing, 0, host().now_ns());
     }
 
     /// Releases the memory accounted to a batch that has been written.

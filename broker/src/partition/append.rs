@@ -136,7 +136,9 @@ impl Future for AppendFuture {
 impl Flushing {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Stage> {
         let durable = ready!(Pin::new(&mut self.durable).poll(context));
-        self.log_dir.metrics.record_durable_latency(host().now_ns() - self.started_ns);
+        if durable.is_ok() && !self.appended.duplicate {
+            self.log_dir.metrics.record_durable_latency(host().now_ns() - self.started_ns);
+        }
         Poll::Ready(match (durable, self.replicated.take()) {
             (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended),
             (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
@@ -273,11 +275,20 @@ impl Partition {
         };
         let appended = log.append(batch, stamp, now_ms).map_err(|error| rejected(&error, log))?;
         if !appended.duplicate {
-            let count = BatchView::parse(batch).map_or(0, |batch| batch.count().unsigned_abs());
-            self.log_dir().metrics.produced_records.add(count.into());
+            self.count_produced(batch);
             self.flush(log);
         }
         Ok(appended)
+    }
+
+    fn count_produced(&self, batch: &[u8]) {
+        let records = BatchView::parse(batch).map_or(0, |batch| batch.count().unsigned_abs().into());
+        let log_dir = self.log_dir.borrow();
+        log_dir.metrics.produced_batches.add(1);
+        log_dir.metrics.produced_records.add(records);
+        log_dir.metrics.produced_bytes.add(batch.len() as u64);
+        self.topic_counters.produced_records.add(records);
+        self.topic_counters.produced_bytes.add(batch.len() as u64);
     }
 
     /// Appends a batch that this broker created. The caller waits on the log for durability.

@@ -22,6 +22,7 @@ use crate::context::CoreContext;
 use crate::placement::PartitionId;
 
 pub(crate) mod stored_replicas;
+pub(crate) mod usage;
 
 /// The fixed hash seed makes iteration order deterministic; it is safe because only the controller chooses
 /// topic ids.

@@ -1,6 +1,6 @@
 //! A producer's transaction state in one partition, and writing transaction markers.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::rc::Rc;
@@ -13,6 +13,7 @@ use protocol::error_code::ErrorCode;
 use protocol::records::batch::BatchHeader;
 use protocol::records::control;
 use storage::Error;
+use storage::catalogue::Entry;
 use storage::disk::LocalFuture;
 use storage::log::Log;
 
@@ -58,10 +59,38 @@ struct AppendedMarker {
     end_offset: i64,
 }
 
+/// The first offset of the transaction at which `read_committed` consumers stop, and since when they do.
+#[derive(Default)]
+pub(super) struct BlockingTransaction(Cell<Option<(i64, u64)>>);
+
+impl BlockingTransaction {
+    /// A transaction that was open before this broker started counts from the start.
+    pub(super) fn of(entry: Option<&Entry>) -> Self {
+        Self(Cell::new(entry.and_then(first_open_offset).map(|offset| (offset, 0))))
+    }
+
+    pub(super) fn observe(&self, first_offset: Option<i64>, now_ns: u64) {
+        if self.0.get().map(|(offset, _)| offset) != first_offset {
+            self.0.set(first_offset.map(|offset| (offset, now_ns)));
+        }
+    }
+}
+
+/// The first offset of the oldest transaction that is open in a closed log.
+pub(super) fn first_open_offset(entry: &Entry) -> Option<i64> {
+    entry.producers.iter().filter_map(|producer| producer.transaction_start).min()
+}
+
 /// Resolves when the entire ISR has a marker; `None` at the deadline.
 pub(crate) type Replication = LocalFuture<'static, Option<Result<(), Error>>>;
 
 impl Partition {
+    /// How long an open transaction has kept the last stable offset where it is; 0 if none is open.
+    pub(super) fn blocked_for_ns(&self, log: &Log, now_ns: u64) -> u64 {
+        self.blocking_transaction.observe(log.producers().first_unstable_offset(), now_ns);
+        self.blocking_transaction.0.get().map_or(0, |(_, since_ns)| now_ns - since_ns)
+    }
+
     /// Whether the producer has an open transaction here, so that its next batch needs no verification by the
     /// coordinator. False while the log is closed.
     pub(crate) fn has_transaction_of(&self, producer: ProducerEpoch) -> bool {

@@ -101,8 +101,6 @@ fn append(
         Ok(partition) => partition,
         Err(error) => return AppendFuture::rejected(ProduceOutcome::rejected(error)),
     };
-    service.context.metrics.produced_batches.add(1);
-    service.context.metrics.produced_bytes.add(records.len() as u64);
     let produced = ProducedRecords { records, version: params.version, acks_all: params.acks_all };
     match transactional_batch(&produced, params) {
         Some(batch) => service.append_in_transaction(id, partition, batch),

@@ -8,7 +8,6 @@ use reactor::host;
 use storage::disk::Class;
 
 use super::Replication;
-use crate::metrics::state::ReplicaCounts;
 use crate::partition::Partition;
 use crate::placement::PartitionId;
 use crate::promise::{Promised, promise};
@@ -18,6 +17,7 @@ impl Replication {
     /// follower.
     pub(crate) fn start_replication(self: &Rc<Self>) {
         self.is_started.set(true);
+        self.readiness.await_replicas(self.context.own_replicas());
         for id in self.context.own_replicas() {
             self.update_replica_role(id);
         }
@@ -115,33 +115,6 @@ impl Replication {
         partition
     }
 
-    /// Counts this core's replicas.
-    pub(crate) fn count_replicas(&self) -> ReplicaCounts {
-        let mut counts = ReplicaCounts::default();
-        let (image, node_id) = (self.context.image.borrow(), self.context.config.node_id);
-        for topic in image.topics.iter() {
-            for it in topic.partitions() {
-                let id = PartitionId { topic: topic.id, index: it.index };
-                if self.context.owner(id) != self.context.core {
-                    continue;
-                }
-                if it.leader != node_id {
-                    counts.followers += usize::from(it.leader != NO_LEADER && it.replicas.contains(&node_id));
-                    continue;
-                }
-                counts.leaders += 1;
-                if it.isr.len() < it.replicas.len() {
-                    counts.under_replicated += 1;
-                    let isr_min =
-                        self.partitions.settings_of(&image, topic.id, &topic.name).config.min_insync_replicas;
-                    let isr_min = usize::try_from(isr_min).unwrap_or(1).min(it.replicas.len());
-                    counts.under_min_isr += usize::from(it.isr.len() < isr_min);
-                }
-            }
-        }
-        counts
-    }
-
     /// Detaches all partitions, opened or not, of a topic that is about to be removed, so that no request
     /// reaches them.
     pub(crate) fn detach_topic(self: &Rc<Self>, topic: Uuid) -> Vec<Rc<Partition>> {
@@ -153,6 +126,7 @@ impl Replication {
         let owned = ids.filter(|id| self.context.owner(*id) == self.context.core);
         let detached = owned.filter_map(|id| self.detach_partition(id)).collect();
         self.partitions.forget_topic_settings(topic);
+        self.context.metrics.topics.remove(topic);
         detached
     }
 

@@ -222,6 +222,7 @@ async fn delete_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
 /// Starts this core's shutdown. A cluster member first hands its leaderships over, so that clients move to
 /// other brokers; then core 0 stops all cores.
 pub(super) fn start_closing(shard: &Rc<Shard>) {
+    shard.replication.readiness.start_shutdown();
     let Some(lifecycle) = shard.controller.lifecycle() else {
         // Before registration there is nothing to hand over.
         if shard.context.is_single_node() || shard.context.core == 0 {

@@ -18,9 +18,15 @@ use storage::format::{META_PROPERTIES, PARTITION_METADATA};
 
 use super::keys::AllKeys;
 use super::{BoundListener, ServerError, Startup, data_dirs, membership, run_core};
+use crate::admin::prometheus;
+use crate::admin::scrape::Scrape;
 use crate::config::{CommandLine, Config, Sources};
 use crate::mailbox::{self, Components};
+use crate::metrics::groups::Position;
+use crate::metrics::topics::TopicSeries;
 use crate::partition::log_dir::DirLocation;
+use crate::replication::readiness::explain;
+use crate::shard::gauges::collect_metrics;
 use crate::shard::{Shard, current_shard};
 
 /// One run of a simulated broker.
@@ -78,15 +84,39 @@ pub fn begin_closing() {
     membership::start_closing(&current_shard());
 }
 
-/// Queries a partition's end offset from its leader, as `/metrics` does for consumer lag. Runs on a core.
+/// Returns the text of `/metrics`, without the metrics of the process. Runs on a core.
+pub async fn metrics() -> String {
+    let context = current_shard().context.clone();
+    let collect = |shard: &Rc<Shard>| -> LocalFuture<'static, _> { Box::pin(collect_metrics(shard.clone())) };
+    let cores = context.mailbox.on_every_core(collect).await.into_iter().map(Some).collect();
+    let mut scrape = Scrape::new(cores, &mut TopicSeries::new(context.config.topic_metrics_max));
+    let positions = scrape.positions();
+    let measure = move |shard: &Rc<Shard>| -> LocalFuture<'static, _> {
+        let (shard, positions) = (shard.clone(), positions.clone());
+        Box::pin(async move { shard.coordinators.lag.measure(&positions).await })
+    };
+    scrape.lags.extend(context.mailbox.on_every_core(measure).await.into_iter().flatten());
+    prometheus::encode(&scrape)
+}
+
+/// Returns the reason that `/readyz` gives; `None` if the broker is ready. Runs on a core.
+pub async fn why_not_ready() -> Option<String> {
+    let check = |shard: &Rc<Shard>| -> LocalFuture<'static, _> {
+        Box::pin(std::future::ready(shard.replication.readiness.check().err()))
+    };
+    let reasons = current_shard().context.mailbox.on_every_core(check).await;
+    explain(&reasons.into_iter().flatten().collect::<Vec<_>>())
+}
+
+/// Queries a partition's end offset as `/metrics` does for consumer lag. Runs on a core.
 pub async fn end_at_leader(topic: &str, partition: i32) -> Option<i64> {
-    current_shard()
-        .coordinators
-        .clone()
-        .remote_end_offsets(vec![(topic.into(), partition)])
-        .await
-        .pop()
-        .map(|(.., end_offset)| end_offset)
+    let position = Position { topic: topic.into(), partition, offset: 0 };
+    let measure = move |shard: &Rc<Shard>| -> LocalFuture<'static, _> {
+        let (shard, positions) = (shard.clone(), [position.clone()]);
+        Box::pin(async move { shard.coordinators.lag.measure(&positions).await })
+    };
+    let (_, lag) = current_shard().context.mailbox.on_every_core(measure).await.concat().pop()?;
+    lag.records.try_into().ok()
 }
 
 /// The partitions that fetches have visited, and the subscriptions that exist, over all cores. Runs on a

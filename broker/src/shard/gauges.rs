@@ -7,30 +7,46 @@ use storage::commit_log::CommitLog;
 
 use super::Shard;
 use crate::metrics::Snapshot;
-use crate::metrics::state::{CommitLogMetrics, CoreState};
+use crate::metrics::state::{CommitLogMetrics, CoreState, LogDirMetrics};
 use crate::partition::log_dir::LogDir;
 
 /// Returns a core's metrics, including the gauges that are computed on demand.
-pub(crate) fn collect_metrics(shard: &Shard) -> Snapshot {
-    let open =
-        shard.partitions.created().values().filter_map(|partition| partition.log()).collect::<Vec<_>>();
-    let clients = shard.telemetry.client_metrics();
+pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
+    let are_sizes_known = shard.maintenance.find_log_sizes().await;
+    let logs = shard.partitions.log_totals();
+    let sizes = are_sizes_known.then_some(&logs);
+    let log_dir = |it: &Rc<LogDir>| log_dir_metrics(it, shard.context.config.reserve_bytes);
     shard.context.metrics.snapshot(CoreState {
         load: host().load(),
         connections: shard.connections.len(),
         fetches_waiting: shard.fetch.waiting(),
         offline_partitions: shard.context.offline_partitions(),
-        open_logs: open.len(),
-        log_bytes: open.iter().map(|log| log.size_bytes()).sum(),
-        is_disk_full: shard.partitions.log_dirs.iter().any(|log_dir| log_dir.is_full.get()),
+        open_logs: logs.open_logs,
+        topics: shard.partitions.topic_usage(sizes),
+        log_bytes: sizes.map(|logs| logs.bytes()),
+        log_dirs: shard.partitions.log_dirs.iter().map(log_dir).collect(),
+        is_ready: shard.replication.readiness.check().is_ok(),
+        transaction_open_ns_max: logs.transaction_open_ns_max,
         replicas: shard.replication.count_replicas(),
         commit_logs: commit_log_metrics(&shard.partitions.log_dirs),
         cleaner: shard.maintenance.log_cleaner.metrics(),
         transactions: shard.coordinators.transaction_metrics(),
         groups: shard.coordinators.group_metrics(),
-        clients,
+        clients: shard.telemetry.client_metrics(),
         quotas: shard.quotas.metrics(),
     })
+}
+
+fn log_dir_metrics(log_dir: &LogDir, reserve_bytes: u64) -> LogDirMetrics {
+    let is_offline = log_dir.is_offline.get();
+    let space = if is_offline { None } else { log_dir.disk.space().ok() };
+    LogDirMetrics {
+        path: log_dir.location.path.display().to_string(),
+        space: space.filter(|space| space.total_bytes > 0),
+        reserve_bytes,
+        is_offline,
+        is_full: log_dir.is_full.get(),
+    }
 }
 
 fn commit_log_metrics(log_dirs: &[Rc<LogDir>]) -> CommitLogMetrics {

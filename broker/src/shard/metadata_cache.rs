@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol::error_code::ErrorCode;
 
 /// The request properties that a cached response depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +17,13 @@ pub(crate) struct MetadataCacheKey {
     pub(crate) includes_cluster_operations: bool,
 }
 
+/// An encoded response, with the errors to count each time that it is sent.
+#[derive(Clone)]
+pub(crate) struct CachedResponse {
+    pub(crate) body: Bytes,
+    pub(crate) errors: Arc<[ErrorCode]>,
+}
+
 /// This core's cached responses, valid for one offset of the metadata log.
 #[derive(Default)]
 pub(crate) struct MetadataResponseCache(RefCell<CachedResponses>);
@@ -23,7 +31,7 @@ pub(crate) struct MetadataResponseCache(RefCell<CachedResponses>);
 #[derive(Default)]
 struct CachedResponses {
     offset: i64,
-    responses: VecDeque<(MetadataCacheKey, Bytes)>,
+    responses: VecDeque<(MetadataCacheKey, CachedResponse)>,
 }
 
 /// A small limit suffices, because few kinds of clients request all topics.
@@ -35,8 +43,8 @@ impl MetadataResponseCache {
         &self,
         offset: i64,
         key: MetadataCacheKey,
-        build: impl FnOnce() -> Result<Bytes, E>,
-    ) -> Result<Bytes, E> {
+        build: impl FnOnce() -> Result<CachedResponse, E>,
+    ) -> Result<CachedResponse, E> {
         let mut cached = self.0.borrow_mut();
         if cached.offset != offset {
             *cached = CachedResponses { offset, responses: VecDeque::new() };
@@ -71,9 +79,9 @@ mod tests {
             includes_cluster_operations: false,
         };
         let get = |offset, version, text: &'static str| {
-            cache
-                .cached_response(offset, key(version), || Ok::<_, ()>(Bytes::from_static(text.as_bytes())))
-                .unwrap()
+            let response =
+                CachedResponse { body: Bytes::from_static(text.as_bytes()), errors: Arc::default() };
+            cache.cached_response(offset, key(version), || Ok::<_, ()>(response)).unwrap().body
         };
         assert_eq!(get(7, 12, "first"), "first");
         assert_eq!(get(7, 12, "second"), "first");

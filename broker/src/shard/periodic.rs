@@ -51,7 +51,10 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
         start_on_core_zero(shard);
     }
     if context.is_cluster_member() {
-        every(shard, ISR_SHRINK_INTERVAL, async |it| it.replication.shrink_isrs());
+        every(shard, ISR_SHRINK_INTERVAL, async |it| {
+            it.replication.shrink_isrs();
+            _ = it.replication.readiness.check();
+        });
         every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.check_full_disks());
         if context.core == 0 {
             let interval = context.config.replication.checkpoint_interval;

@@ -10,7 +10,7 @@ use protocol::primitives::{DecodeError, Reader};
 
 use crate::metrics::clients::Series;
 use crate::metrics::exposition::{escape_label_value, name};
-use crate::metrics::metric::PREFIX;
+use crate::metrics::registry::is_reserved;
 
 /// The decoded result of one push.
 #[derive(Debug, Default)]
@@ -187,7 +187,7 @@ impl<'a> Decoder<'a> {
 
 fn is_exportable(metric_name: &str, value: f64) -> bool {
     let is_a_total = !metric_name.ends_with(TOTAL) || value >= 0.0;
-    !metric_name.is_empty() && !metric_name.starts_with(PREFIX) && is_a_total
+    !metric_name.is_empty() && !is_reserved(metric_name) && is_a_total
 }
 
 /// Reads a message's `KeyValue` fields, stopping at one more than `LABELS_MAX`.

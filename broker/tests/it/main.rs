@@ -29,6 +29,7 @@ mod kill_nine;
 mod log_cleaning;
 mod log_dir_moves;
 mod metadata;
+mod metrics;
 mod operators;
 mod produce;
 mod quotas;

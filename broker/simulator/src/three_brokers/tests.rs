@@ -6,6 +6,7 @@ mod disks;
 mod fetches;
 mod followers;
 mod last_replica;
+mod metrics;
 mod overlap;
 
 use std::time::Duration;

@@ -1,13 +1,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::quota::{Holder, QuotaType};
+use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
+use storage::disk::Space;
 use storage::log::Flushed;
 
 use super::*;
 use crate::metrics::Metrics;
-use crate::metrics::groups::CommittedOffset;
+use crate::metrics::groups::{Lag, Position};
 use crate::metrics::quotas::Throttled;
-use crate::metrics::state::CoreState;
+use crate::metrics::state::{CoreState, LogDirMetrics};
+use crate::metrics::topics::{TopicSeries, TopicUsage, Traffic};
+
+mod load;
 
 /// A parsed metric family with its samples: name suffix, labels and value.
 #[derive(Debug, Default)]
@@ -81,11 +87,14 @@ fn sample(line: &str) -> (String, BTreeMap<String, String>, f64) {
             .all(|(at, byte)| byte.is_ascii_alphabetic() || byte == b'_' || (at > 0 && byte.is_ascii_digit()))
             && !name.is_empty()
     };
-    let (name, rest) = line.split_once('{').unwrap_or_else(|| panic!("{line}"));
-    let (inside, value) = rest.split_once("} ").unwrap_or_else(|| panic!("{line}"));
+    let (series, value) = line.rsplit_once(' ').unwrap_or_else(|| panic!("{line}"));
+    let (name, inside) = match series.split_once('{') {
+        Some((name, rest)) => (name, Some(rest.strip_suffix('}').unwrap_or_else(|| panic!("{line}")))),
+        None => (series, None),
+    };
     assert!(is_name(name), "{line}");
     let mut labels = BTreeMap::new();
-    for label in inside.split(',') {
+    for label in inside.iter().flat_map(|inside| inside.split(',')) {
         let (key, quoted) = label.split_once('=').unwrap_or_else(|| panic!("{line}"));
         let text = quoted.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap();
         let unescaped = text.replace(r"\\", "").replace(r#"\""#, "").replace(r"\n", "");
@@ -139,21 +148,38 @@ fn busy_snapshot() -> Snapshot {
     metrics.flushed(Flushed { batches: 1, bytes: 4096 }, 400_000);
     metrics.flushed(Flushed::default(), 1);
     metrics.received_bytes.add(77);
-    metrics.snapshot(CoreState { log_bytes: 5, ..CoreState::default() })
+    metrics.count_error(ApiKey::Fetch, ErrorCode::OFFSET_OUT_OF_RANGE);
+    let (path, space) = ("/a \"b\"".to_owned(), Some(Space { total_bytes: 9, free_bytes: 8 }));
+    let log_dirs = vec![LogDirMetrics { path, space, reserve_bytes: 1, is_offline: false, is_full: false }];
+    let topics =
+        vec![(("t".into(), Uuid::ZERO), TopicUsage { traffic: Traffic::default(), log_bytes: Some(5) })];
+    metrics.snapshot(CoreState { log_bytes: Some(5), log_dirs, topics, ..CoreState::default() })
+}
+
+fn scrape_of(cores: Vec<Option<Snapshot>>) -> Scrape {
+    Scrape::new(cores, &mut TopicSeries::new(10))
+}
+
+/// A scrape with a value for every metric, in which core 1 does not respond.
+fn complete_scrape() -> Scrape {
+    let mut with_groups = busy_snapshot();
+    with_groups.state.groups.groups.insert(("consumer", "Stable"), 3);
+    let position = |partition| Position { topic: "t".into(), partition, offset: 7 };
+    let committed = |partition| CommittedOffset { group: "a \"g\"".into(), position: position(partition) };
+    with_groups.state.groups.committed = vec![committed(0), committed(1)];
+    let holder = Holder { user: "alice".into(), client_id: "".into() };
+    let waited = Throttled { times: 3, time_ms: 1500 };
+    with_groups.state.quotas.add(QuotaType::Produce, Some(&holder), waited);
+    let scrape = scrape_of(vec![Some(busy_snapshot()), None, Some(with_groups)]);
+    assert!(scrape.topics.is_empty(), "a sum without one of the cores is not exported");
+    let process = crate::admin::process::read();
+    let lags = [(position(0), Lag { records: 3, age_ms: Some(1500) })].into();
+    Scrape { topics: scrape_of(vec![Some(busy_snapshot())]).topics, lags, process, ..scrape }
 }
 
 #[test]
 fn output_conforms_to_open_metrics() {
-    let mut with_groups = busy_snapshot();
-    with_groups.groups.groups.insert(("consumer", "Stable"), 3);
-    let committed =
-        |partition| CommittedOffset { group: "a \"g\"".into(), topic: "t".into(), partition, offset: 7 };
-    with_groups.groups.committed = vec![committed(0), committed(1)];
-    let holder = Holder { user: "alice".into(), client_id: "".into() };
-    let waited = Throttled { times: 3, time_ms: 1500 };
-    with_groups.quotas.add(QuotaType::Produce, Some(&holder), waited);
-    let ends = EndOffsets::from([(("t".into(), 0), 10)]);
-    let families = parse(&encode(&[Some(busy_snapshot()), None, Some(with_groups)], &ends));
+    let families = parse(&encode(&complete_scrape()));
     assert!(families.values().all(|family| family.help && !family.samples.is_empty()), "{families:?}");
     let of = |name: &str, suffix: &str, labels: &[(&str, &str)]| {
         let wanted: BTreeMap<_, _> =
@@ -195,12 +221,12 @@ fn pushed_metrics_conform_whatever_their_names() {
         value,
     };
     let mut snapshot = busy_snapshot();
-    snapshot.clients.pushed = vec![
+    snapshot.state.clients.pushed = vec![
         [series("sent_total", 1, 1e300), series("odd_total", 1, 1.0), series("rate", 1, 0.5)].into(),
         [series("sent_total", 2, 2.0), series("odd", 2, f64::INFINITY), series("odd_total_total", 2, 1.0)]
             .into(),
     ];
-    let text = encode(&[Some(snapshot)], &EndOffsets::new());
+    let text = encode(&scrape_of(vec![Some(snapshot)]));
     let families = parse(&text);
     let kind = |name: &str| (families[name].kind.as_str(), families[name].samples.len());
     assert_eq!((kind("sent"), kind("rate")), (("counter", 2), ("gauge", 1)));
@@ -211,7 +237,7 @@ fn pushed_metrics_conform_whatever_their_names() {
 
 #[test]
 fn output_is_terminated_when_no_core_responds() {
-    assert_eq!(encode(&[None], &EndOffsets::new()).lines().last(), Some("# EOF"));
+    assert_eq!(encode(&scrape_of(vec![None])).lines().last(), Some("# EOF"));
 }
 
 #[test]

@@ -1,16 +1,20 @@
 //! Writes Fetch responses.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use protocol::fetch::{EpochEndOffset, FetchPartitionResponse, FetchRequestView};
+use protocol::ids::Uuid;
 use protocol::leader_hint::NodeEndpoint;
 use protocol::primitives::EncodeError;
 
 use crate::connections::Caller;
 use crate::fetch::partitions::CachedPartitions;
+use crate::metrics::topics::TopicCounters;
+use crate::partition::batch_headers::count_records;
 use crate::partition::read::FetchedData;
 use crate::request::response::Response;
 use crate::request::{Header, Reply};
@@ -24,6 +28,7 @@ pub(super) fn empty(
     session_id: i32,
     throttle_time_ms: i32,
 ) -> Reply {
+    header.count_error(error);
     let mut writer = shard.fetch.writer.borrow_mut();
     let mut parts = Vec::new();
     let written = writer
@@ -36,6 +41,7 @@ pub(super) fn empty(
 /// requested partition.
 pub(super) fn invalid_request(shard: &Shard, header: &Header, request: &FetchRequestView<'_>) -> Reply {
     let error = ErrorCode::UNKNOWN_SERVER_ERROR;
+    header.count_error(error);
     let mut writer = shard.fetch.writer.borrow_mut();
     let mut write = || {
         let topic_count = if header.version < 13 { request.topics().count() } else { 0 };
@@ -44,6 +50,7 @@ pub(super) fn invalid_request(shard: &Shard, header: &Header, request: &FetchReq
         for topic in request.topics().take(topic_count) {
             writer.topic(topic.key, topic.partitions.clone().count())?;
             for partition in topic.partitions {
+                header.count_error(error);
                 writer.partition(&FetchPartitionResponse::error(partition.index, error), Vec::new())?;
             }
         }
@@ -70,6 +77,25 @@ pub(super) fn partitions(
     }
 }
 
+/// Counts the records of a consumer's response by topic. The owning cores cannot, because not all that they
+/// read is sent.
+pub(super) fn count_traffic(shard: &Shard, members: &CachedPartitions) {
+    let topics = &shard.context.metrics.topics;
+    let mut current: Option<(Uuid, Option<Rc<TopicCounters>>)> = None;
+    for (id, fetched) in members.with_records() {
+        // A topic's partitions are adjacent, so each topic is looked up once.
+        current.take_if(|(topic, _)| *topic != id.topic);
+        let (_, counters) = current.get_or_insert_with(|| {
+            let add = || shard.context.topic_name(id.topic).map(|_| topics.find_or_add(id.topic));
+            (id.topic, topics.find(id.topic).or_else(add))
+        });
+        if let Some(counters) = counters {
+            counters.fetched_bytes.add(fetched.bytes as u64);
+            counters.fetched_records.add(count_records(&fetched.parts));
+        }
+    }
+}
+
 fn write(
     shard: &Shard,
     caller: Option<&Caller>,
@@ -87,6 +113,7 @@ fn write(
             if at == first {
                 writer.topic(key.topic.key(), count)?;
             }
+            header.count_error(fetched.error);
             let known_leader = is_leadership_error(fetched.error)
                 .then(|| shard.context.current_leader(key.topic.key(), key.partition));
             let leader = known_leader.flatten().filter(|_| header.version >= LEADERS_FROM);

@@ -98,7 +98,7 @@ impl<M: Machine + 'static> Coordinator<M> {
         if let Some(warning) = machine.warning() {
             tracing::warn!(partition = %self.partition.dir(), "{warning}");
         }
-        let mut ready = Ready::new(machine, log);
+        let mut ready = Ready::new(machine, log, self.on_unload.clone());
         ready.write(&self.partition, &records, None, now.wall)?;
         Ok(ready)
     }

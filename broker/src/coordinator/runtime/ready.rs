@@ -13,12 +13,22 @@ use storage::log::{AppendError, Log};
 use crate::partition::Partition;
 use crate::partition::transactions::Marker;
 
+/// Called with a state machine just before it is dropped.
+pub(super) type UnloadHook<M> = Rc<dyn Fn(&M)>;
+
 pub(super) struct Ready<M> {
+    on_unload: UnloadHook<M>,
     pub(super) machine: M,
     pub(super) log: Rc<Log>,
     /// The end offset of the last write made while the partition had no other replica. Such writes need only
     /// one fsync, so the state machine does not track them and every response waits for them.
     untracked_end: i64,
+}
+
+impl<M> Drop for Ready<M> {
+    fn drop(&mut self) {
+        (self.on_unload)(&self.machine);
+    }
 }
 
 /// Why decided records could not be written to the log.
@@ -36,8 +46,8 @@ pub(super) enum WriteError {
 }
 
 impl<M: Machine> Ready<M> {
-    pub(super) fn new(machine: M, log: Rc<Log>) -> Self {
-        Self { machine, log, untracked_end: 0 }
+    pub(super) fn new(machine: M, log: Rc<Log>, on_unload: UnloadHook<M>) -> Self {
+        Self { on_unload, machine, log, untracked_end: 0 }
     }
 
     /// Returns the high watermark at which it is safe to respond to a command that writes no records.

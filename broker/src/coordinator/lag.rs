@@ -1,0 +1,235 @@
+//! Measures the lag of consumer groups for a scrape of the metrics. Each core measures the positions in the
+//! partitions that it would own: in its replica if that is current, and otherwise by querying the leader.
+//!
+//! The age of a position takes a read of one batch. A scrape has a budget for those reads, and a position
+//! that has not moved since the last scrape needs none. What is unknown in time is omitted.
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use futures_util::stream::{self, StreamExt};
+use protocol::records::compression::Decompressor;
+use protocol::records::legacy::entries;
+use reactor::host;
+use reactor::timeout::with_deadline;
+use storage::log::ReadOutcome;
+
+use crate::broker_connections::BrokerConnections;
+use crate::context::CoreContext;
+use crate::metrics::groups::{Lag, Position};
+use crate::partition::Partition;
+use crate::partition::partitions::Partitions;
+use crate::placement::PartitionId;
+use crate::promise::spawn_task;
+
+mod leader;
+
+pub(crate) use leader::DEBUGGING_REPLICA_ID;
+
+/// How long a scrape waits for end offsets, and then for timestamps.
+const END_TIMEOUT: Duration = Duration::from_secs(2);
+const TIMESTAMP_TIMEOUT: Duration = Duration::from_secs(1);
+const CONCURRENT_READS_MAX: usize = 8;
+/// What a core may read for one scrape. A read that is not served from memory costs at least
+/// `READ_BYTES_MIN`.
+const BUDGET_BYTES: usize = 32 << 20;
+const READ_BYTES_MIN: usize = 64 << 10;
+/// The most batches without records, such as transaction markers, that are skipped for one position.
+const SKIPPED_BATCHES_MAX: usize = 8;
+/// The search for a record gives up after this many decompressed bytes of its batch.
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
+
+pub(crate) struct LagTracker {
+    context: Rc<CoreContext>,
+    partitions: Rc<Partitions>,
+    brokers: Rc<BrokerConnections>,
+    /// The positions that lagged at the last scrape.
+    previous: RefCell<BTreeMap<(PartitionId, i64), NextRecord>>,
+}
+
+/// The first record at or after a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NextRecord {
+    Unknown,
+    /// Negative if the record has no timestamp.
+    Timestamp(i64),
+    /// There is no record below this offset.
+    NoneBefore(i64),
+}
+
+/// A position behind the end of its partition.
+struct Lagging {
+    id: PartitionId,
+    offset: i64,
+    end_offset: i64,
+}
+
+impl LagTracker {
+    pub(super) fn new(
+        context: Rc<CoreContext>,
+        partitions: Rc<Partitions>,
+        brokers: Rc<BrokerConnections>,
+    ) -> Self {
+        Self { context, partitions, brokers, previous: RefCell::default() }
+    }
+
+    /// Returns the lags of those positions that are this core's to measure and whose end offset is known.
+    pub(crate) async fn measure(&self, positions: &[Position]) -> Vec<(Position, Lag)> {
+        // Kafka: a negative committed offset means that there is none.
+        let own = positions.iter().filter(|it| it.offset >= 0).filter_map(|it| {
+            let id = self.context.partition_id(&it.topic, it.partition).ok()?;
+            (self.context.owner(id) == self.context.core).then_some((it, id))
+        });
+        let own: Vec<_> = own.collect();
+        let ends = self.end_offsets(own.iter().map(|(_, id)| *id).collect()).await;
+        let known: Vec<_> = own.into_iter().filter_map(|(it, id)| Some((it, id, *ends.get(&id)?))).collect();
+        let lagging = known.iter().filter(|(it, _, end_offset)| it.offset < *end_offset);
+        let lagging = lagging.map(|&(it, id, end_offset)| Lagging { id, offset: it.offset, end_offset });
+        let next_records = self.next_records(lagging.collect()).await;
+        let now_ms = host().wall_ms();
+        let lag = |(it, id, end_offset): (&Position, PartitionId, i64)| {
+            let age_ms = match next_records.get(&(id, it.offset)) {
+                None | Some(NextRecord::NoneBefore(_)) => Some(0),
+                Some(&NextRecord::Timestamp(timestamp @ 0..)) => {
+                    Some((now_ms - timestamp).max(0).unsigned_abs())
+                }
+                Some(_) => None,
+            };
+            (it.clone(), Lag { records: (end_offset - it.offset).max(0).unsigned_abs(), age_ms })
+        };
+        let lags = known.into_iter().map(lag).collect();
+        self.previous.replace(next_records);
+        lags
+    }
+
+    async fn end_offsets(&self, ids: BTreeSet<PartitionId>) -> BTreeMap<PartitionId, i64> {
+        let deadline_ns = host().now_ns() + END_TIMEOUT.as_nanos() as u64;
+        let (mut local, mut by_leader) = (Vec::new(), BTreeMap::<i32, Vec<PartitionId>>::new());
+        for id in ids {
+            if let Some(partition) = self.current_replica(id) {
+                local.push((id, partition));
+            } else if let Some(leader) = self.context.remote_leader(id) {
+                by_leader.entry(leader).or_default().push(id);
+            }
+        }
+        let local = stream::iter(local).map(async |(id, partition)| {
+            if partition.known_end_offset().is_none() && host().now_ns() < deadline_ns {
+                with_deadline(deadline_ns, partition.opened()).await?.ok()?;
+            }
+            Some((id, partition.known_end_offset()?))
+        });
+        let remote = by_leader.into_iter().map(|(leader, ids)| {
+            let querying = leader::end_offsets(self.context.clone(), self.brokers.clone(), leader, ids);
+            with_deadline(deadline_ns, spawn_task(querying))
+        });
+        let local = local.buffer_unordered(CONCURRENT_READS_MAX).collect::<Vec<_>>();
+        let (local, remote) = join(local, join_all(remote)).await;
+        local.into_iter().flatten().chain(remote.into_iter().flatten().flatten()).collect()
+    }
+
+    /// This core's replica, if it leads or is in sync.
+    fn current_replica(&self, id: PartitionId) -> Option<Rc<Partition>> {
+        let partition = self.partitions.get(id).ok()?;
+        let is_in_sync = || {
+            self.context.partition_state(id).is_some_and(|it| it.isr.contains(&self.context.config.node_id))
+        };
+        (partition.check_leader().is_ok() || (partition.has_caught_up() && is_in_sync())).then_some(partition)
+    }
+
+    async fn next_records(&self, lagging: Vec<Lagging>) -> BTreeMap<(PartitionId, i64), NextRecord> {
+        let (mut found, mut wanted) = (BTreeMap::new(), Vec::new());
+        for it in lagging {
+            let previous = self.previous.borrow().get(&(it.id, it.offset)).copied();
+            let known = previous.filter(|next| match next {
+                NextRecord::Unknown => false,
+                NextRecord::Timestamp(_) => true,
+                NextRecord::NoneBefore(offset) => *offset >= it.end_offset,
+            });
+            found.insert((it.id, it.offset), known.unwrap_or(NextRecord::Unknown));
+            if known.is_none() {
+                wanted.push((previous.is_some(), it));
+            }
+        }
+        // If the budget does not suffice, serve consumers that stand still, and then those furthest behind.
+        wanted.sort_by_key(|(stands_still, it)| Reverse((*stands_still, it.end_offset - it.offset)));
+        let deadline_ns = host().now_ns() + TIMESTAMP_TIMEOUT.as_nanos() as u64;
+        let budget = Cell::new(BUDGET_BYTES);
+        let reading = stream::iter(wanted).map(async |(_, it)| {
+            if budget.get() == 0 || host().now_ns() >= deadline_ns {
+                return None;
+            }
+            let next = with_deadline(deadline_ns, self.next_record(&it, &budget)).await??;
+            Some(((it.id, it.offset), next))
+        });
+        let read: Vec<_> = reading.buffer_unordered(CONCURRENT_READS_MAX).collect().await;
+        found.extend(read.into_iter().flatten());
+        found
+    }
+
+    async fn next_record(&self, lagging: &Lagging, budget: &Cell<usize>) -> Option<NextRecord> {
+        let mut offset = lagging.offset;
+        for _ in 0..=SKIPPED_BATCHES_MAX {
+            let (from, batch) = self.read_batch(lagging.id, offset, budget).await?;
+            if from >= lagging.end_offset {
+                return Some(NextRecord::NoneBefore(from));
+            }
+            host().breathe().await;
+            match first_record_in(&batch, from)? {
+                NextRecord::NoneBefore(next_offset) if next_offset < lagging.end_offset => {
+                    offset = next_offset
+                }
+                next => return Some(next),
+            }
+        }
+        None
+    }
+
+    /// Reads the batch at `offset`, or at the log start offset if that is higher. Also returns that offset.
+    async fn read_batch(&self, id: PartitionId, offset: i64, budget: &Cell<usize>) -> Option<(i64, Bytes)> {
+        let charge = |bytes: usize| budget.set(budget.get().saturating_sub(bytes));
+        let (from, batch) = if let Some(partition) = self.current_replica(id) {
+            let log = partition.opened().await.ok()?;
+            let from = offset.max(log.start_offset());
+            let slices = match log.read(from, 1, i64::MAX, true) {
+                ReadOutcome::Now(slices) => slices,
+                ReadOutcome::Later(reading) => {
+                    charge(READ_BYTES_MIN);
+                    spawn_task(reading).await
+                }
+            };
+            (from, slices.ok()?.parts.concat().into())
+        } else {
+            charge(READ_BYTES_MIN);
+            spawn_task(leader::batch(self.context.clone(), self.brokers.clone(), id, offset)).await?
+        };
+        charge(batch.len());
+        Some((from, batch))
+    }
+}
+
+/// Finds the first record at or after `offset` in the first batch of `bytes`.
+fn first_record_in(bytes: &[u8], offset: i64) -> Option<NextRecord> {
+    let entry = entries(bytes).next()?.ok()?;
+    let batch = entry.batch();
+    let none = NextRecord::NoneBefore(batch.next_offset());
+    // A consumer's position often stays just before a transaction marker, which it never receives.
+    if batch.is_control() {
+        return Some(none);
+    }
+    // The newest timestamp is the best estimate for a record that cannot be reached.
+    let newest = NextRecord::Timestamp(batch.max_timestamp());
+    let mut decompressor = Decompressor::new();
+    let Ok(records) = batch.outlines(&mut decompressor, DECOMPRESSED_BYTES_MAX) else { return Some(newest) };
+    for record in records {
+        let Ok(record) = record else { return Some(newest) };
+        if batch.offset_of(&record) >= offset {
+            return Some(NextRecord::Timestamp(batch.timestamp_of(&record)));
+        }
+    }
+    Some(none)
+}

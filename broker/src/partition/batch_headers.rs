@@ -1,0 +1,72 @@
+//! Counts the records of a fetch result from the headers of its batches.
+
+use bytes::Bytes;
+use protocol::records::batch::{HEADER_BYTES, MAGIC, declared_len};
+
+const MAGIC_AT: usize = 16;
+/// The low byte of the attributes.
+const FLAGS_AT: usize = 22;
+const CONTROL_FLAG: u8 = 0x20;
+
+/// The number of records in consecutive batches, without control records. A part may end anywhere, even
+/// inside a header. A message in a format before version 2 counts as one record.
+pub(crate) fn count_records(parts: &[Bytes]) -> u64 {
+    // The next batch starts `at` bytes after the start of the current part.
+    let (mut records, mut at) = (0, 0);
+    for (index, part) in parts.iter().enumerate() {
+        while at < part.len() {
+            let header = part[at..].first_chunk().copied();
+            let header = header.unwrap_or_else(|| split_header(&parts[index..], at));
+            let Some(bytes) = declared_len(&header) else { return records };
+            records += records_of(&header);
+            at += bytes;
+        }
+        at -= part.len();
+    }
+    records
+}
+
+fn split_header(parts: &[Bytes], at: usize) -> [u8; HEADER_BYTES] {
+    let mut header = [0; HEADER_BYTES];
+    let bytes = parts[0][at..].iter().chain(parts[1..].iter().flat_map(|part| part.iter()));
+    header.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
+    header
+}
+
+fn records_of(header: &[u8; HEADER_BYTES]) -> u64 {
+    let [.., a, b, c, d] = *header;
+    if header[MAGIC_AT].cast_signed() < MAGIC {
+        1
+    } else if header[FLAGS_AT] & CONTROL_FLAG != 0 {
+        0
+    } else {
+        u32::from_be_bytes([a, b, c, d]).into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::records::batch::BatchHeader;
+    use protocol::records::builder::BatchBuilder;
+    use protocol::records::control;
+
+    use super::*;
+
+    #[test]
+    fn records_are_counted_wherever_the_parts_end() {
+        let batch = |records: usize| {
+            let mut batch = BatchBuilder::new(BatchHeader::default());
+            for _ in 0..records {
+                batch.append(0, None, Some(b"value"), &[]).unwrap();
+            }
+            batch.build().unwrap()
+        };
+        let producer = BatchHeader { producer_id: 7, producer_epoch: 0, ..BatchHeader::default() };
+        let marker = control::end_transaction(producer, 0, true, 0);
+        let all = [&batch(3)[..], &marker[..], &batch(300)[..], &batch(1)[..]].concat();
+        for step in [1, 10, 60, 61, 62, 200, all.len()] {
+            let parts: Vec<_> = all.chunks(step).map(Bytes::copy_from_slice).collect();
+            assert_eq!(count_records(&parts), 304, "parts of {step} bytes");
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Sums up this core's logs for the metrics, from the open logs and the catalogue entries of the others.
+
+use std::collections::HashMap;
+
+use foldhash::fast::FixedState;
+use protocol::ids::Uuid;
+use reactor::host;
+
+use super::Partitions;
+use crate::metrics::topics::{TopicIdentity, TopicUsage, Traffic};
+use crate::partition::transactions::first_open_offset;
+use crate::placement::PartitionId;
+
+/// What one pass over a core's logs finds.
+#[derive(Default)]
+pub(crate) struct LogTotals {
+    pub(crate) open_logs: usize,
+    pub(crate) transaction_open_ns_max: u64,
+    bytes_by_topic: HashMap<Uuid, u64, FixedState>,
+}
+
+impl LogTotals {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes_by_topic.values().sum()
+    }
+
+    fn add(&mut self, topic: Uuid, bytes: u64, blocked_for_ns: u64) {
+        *self.bytes_by_topic.entry(topic).or_default() += bytes;
+        self.transaction_open_ns_max = self.transaction_open_ns_max.max(blocked_for_ns);
+    }
+}
+
+impl Partitions {
+    /// Opens no log, so after a crash the result may be outdated.
+    pub(crate) fn log_totals(&self) -> LogTotals {
+        let (mut totals, created, now_ns) = (LogTotals::default(), self.created(), host().now_ns());
+        for (id, partition) in created.iter().filter(|(_, it)| !it.log_dir().is_offline.get()) {
+            let Some(log) = partition.log() else { continue };
+            let blocked_for_ns =
+                partition.check_leader().map_or(0, |()| partition.blocked_for_ns(&log, now_ns));
+            totals.open_logs += 1;
+            totals.add(id.topic, log.size_bytes(), blocked_for_ns);
+        }
+        let is_leader =
+            |id| self.context.partition_state(id).is_some_and(|it| it.leader == self.context.config.node_id);
+        for log_dir in self.log_dirs.iter().filter(|log_dir| !log_dir.is_offline.get()) {
+            for entry in log_dir.entries.borrow().values() {
+                let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+                if created.get(&id).is_none_or(|partition| partition.log().is_none()) {
+                    let bytes = entry.segments.iter().map(|segment| u64::from(segment.bytes)).sum();
+                    let is_blocked = first_open_offset(entry).is_some() && is_leader(id);
+                    totals.add(id.topic, bytes, if is_blocked { now_ns } else { 0 });
+                }
+            }
+        }
+        totals
+    }
+
+    /// The topics that have a replica on this core or have had traffic on it. Their sizes are unknown
+    /// without `totals`.
+    pub(crate) fn topic_usage(&self, totals: Option<&LogTotals>) -> Vec<(TopicIdentity, TopicUsage)> {
+        let (context, mut usage) = (&self.context, Vec::new());
+        for topic in context.image.borrow().topics.iter() {
+            let traffic = context.metrics.topics.traffic(topic.id);
+            let has_replica = topic.partitions().iter().any(|it| {
+                it.replicas.contains(&context.config.node_id)
+                    && context.owner(PartitionId { topic: topic.id, index: it.index }) == context.core
+            });
+            if has_replica || traffic != Traffic::default() {
+                let log_bytes = totals.map(|it| it.bytes_by_topic.get(&topic.id).copied().unwrap_or(0));
+                usage.push(((topic.name.clone(), topic.id), TopicUsage { traffic, log_bytes }));
+            }
+        }
+        usage
+    }
+}
