@@ -39,7 +39,7 @@ impl Tree {
         for entry in fs::read_dir(directory).expect("the tree can be listed") {
             let path = entry.expect("the tree can be listed").path();
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let is_build_output = name == "target" && !directory.ends_with("src");
+            let is_build_output = name == "target" && (directory == root || !directory.ends_with("src"));
             if is_build_output || matches!(name, ".git" | "node_modules" | "millstream-data" | "__pycache__")
             {
                 continue;
