@@ -93,13 +93,9 @@ const REDUNDANT: &[&str] = &[
 const UNSUPPORTED: &[&str] = &[
     "enable.sasl.oauthbearer.unsecure.jwt",
     "https.ca.",
-    "sasl.client.callback.handler.class",
-    "sasl.login.callback.handler.class",
-    "sasl.login.class",
     "sasl.oauthbearer.assertion.",
     "sasl.oauthbearer.config",
     "sasl.oauthbearer.extensions",
-    "sasl.oauthbearer.jwt.retriever.class",
     "sasl.oauthbearer.metadata.authentication.type",
     "ssl.crl.location",
     "ssl.curves.list",
@@ -144,7 +140,8 @@ pub(super) fn dialect_of(name: &str) -> Dialect {
 pub(super) fn is_redundant(name: &str, value: &str) -> bool {
     let value = value.trim();
     let is_default = ["", "false", "none"].contains(&value) || value.starts_with("org.apache.kafka.");
-    REDUNDANT.contains(&name) || is_unsupported(name) && is_default
+    let is_sasl_class = is_for_sasl(name) && name.ends_with(".class");
+    REDUNDANT.contains(&name) || (is_unsupported(name) || is_sasl_class) && is_default
 }
 
 pub(super) fn is_unsupported(name: &str) -> bool {

@@ -251,10 +251,12 @@ impl ClientProperties {
     }
 }
 
-/// Parses `name=value` lines without escapes or continuation, as kcat does. `None` if it is a Java file.
+/// Parses `name=value` lines as kcat does: no continuation, and only `\:` and `\=` are escapes. `None` if it
+/// is a Java file.
 fn librdkafka_entries(text: &str) -> Option<Vec<Entry>> {
-    let lines = (1..).zip(text.lines().map(str::trim_start));
+    let lines = (1..).zip(text.lines().map(str::trim));
     let entry = |(number, line): (usize, &str)| {
+        let line = line.replace("\\:", ":").replace("\\=", "=");
         let (name, value) = line.split_once('=')?;
         Some((number, name.trim_end().to_owned(), value.trim_start().to_owned()))
     };
@@ -301,7 +303,7 @@ fn split_addresses(list: &str) -> Result<Vec<(Option<String>, String)>, String> 
         let host = if address.starts_with(':') && !address.starts_with("::") { "localhost" } else { "" };
         (scheme.map(str::to_uppercase), format!("{host}{}", address.trim_end_matches('/')))
     };
-    let addresses: Vec<_> = list.split([',', ' ']).filter(|it| !it.is_empty()).map(split).collect();
+    let addresses: Vec<_> = list.split(',').flat_map(str::split_whitespace).map(split).collect();
     if addresses.is_empty() {
         return Err("there is no bootstrap address; specify one with --bootstrap HOST:PORT".to_owned());
     }

@@ -15,8 +15,8 @@ fn resolved(file: &str, flags: &[&str]) -> String {
 
 #[test]
 fn each_file_is_read_by_the_rules_of_its_client() {
-    let librdkafka = "# kcat\r\nmetadata.broker.list=a:1\r\nsecurity.protocol=sasl_ssl\r\n\
-                      sasl.password=a\\u\\tb\\\r\nsasl.mechanisms=PLAIN\r\nsasl.username=DOMAIN\\tom\r\n\
+    let librdkafka = "# kcat\r\nmetadata.broker.list=a\\:1\r\nsecurity.protocol=sasl_ssl\r\n\
+                      sasl.password=a\\u\\tb\\ \r\nsasl.mechanisms=PLAIN\r\nsasl.username=DOMAIN\\tom\r\n\
                       session.timeout.ms=45000\r\n";
     assert_eq!(
         resolved(librdkafka, &[]),
@@ -38,6 +38,7 @@ fn the_protocol_is_never_weaker_than_a_scheme() {
         ("", "PLAINTEXT://a:1/, b", "bootstrap.servers=a:1,b|security.protocol=PLAINTEXT"),
         ("", "PLAINTEXT://:1,::1", "bootstrap.servers=localhost:1,::1|security.protocol=PLAINTEXT"),
         ("", "a:1,ssl://b:2", "bootstrap.servers=a:1,b:2|security.protocol=SSL"),
+        ("", "a:1\\nssl://b:2,\\tc", "bootstrap.servers=a:1,b:2,c|security.protocol=SSL"),
         ("", "SASL_SSL://a:1", "security.protocol=SASL_SSL"),
         ("", "SASL_PLAINTEXT://a:1", "security.protocol=SASL_PLAINTEXT"),
         ("SASL_SSL", "PLAINTEXT://a:1", "security.protocol=SASL_SSL"),
@@ -74,8 +75,9 @@ fn settings_without_effect_are_named_and_unsupported_security_is_rejected() {
         ("security.protocol=SSL\nssl.crl.location=x", &[][..], "error: `ssl.crl.location` is not supported"),
         ("ssl.crl.location=x", &[], "`security.protocol` is PLAINTEXT, which does not use ssl.crl.location"),
         ("security.protocol=SSL\nsasl.username=x", &[], "is SSL, which does not use sasl.username"),
-        (&format!("{handler}=io.strimzi.Handler"), &["user=u"], &format!("error: `{handler}` is not")),
+        (&format!("{handler}=io.strimzi.Handler"), &["user=u"], &format!("are ignored: {handler}")),
         (&format!("{handler}=org.apache.kafka.Handler"), &["user=u"], "protocol=SASL_PLAINTEXT"),
+        ("ssl.engine.factory.class=a.B", &["tls.enabled=true"], "error: `ssl.engine.factory.class` is not"),
         ("config.providers=env\nssl.key.password=${env:P}", &[], "error: `ssl.key.password` refers to"),
         ("security.protocl=SSL", &[], "these settings are ignored: security.protocl"),
         ("", &["security.protocl=SSL"], "error: `security.protocl` is not a supported security setting"),
