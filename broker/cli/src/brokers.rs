@@ -2,7 +2,6 @@
 //! profiles.
 
 use std::env;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use client::error::ClientError;
 use client::settings::{ClientProperties, ClientSettings};
 use cluster::units::parse_duration;
 
+use crate::output::remark;
 use crate::profile_store::ProfileStore;
 
 /// Connection options shared by all commands that talk to brokers.
@@ -36,7 +36,8 @@ pub(crate) struct ClientFlags {
     bootstrap: Vec<String>,
     /// The settings file of a Java or librdkafka client. Without this flag, commands use
     /// MILLSTREAM_COMMAND_CONFIG
-    #[arg(long, value_name = "FILE", aliases = ["consumer.config", "producer.config"], help_heading = HEADING)]
+    #[arg(short = 'F', long, value_name = "FILE", help_heading = HEADING)]
+    #[arg(aliases = ["consumer.config", "producer.config"])]
     command_config: Option<PathBuf>,
     /// A client setting, by its name in Java, librdkafka or rpk; may be repeated
     #[arg(short = 'X', long, value_name = "KEY=VALUE", help_heading = HEADING)]
@@ -63,7 +64,7 @@ impl Brokers {
         let mut layers = self.layers()?;
         let connected = layers.connect(self.timeout);
         if let (Err(_), Some(name)) = (&connected, &layers.implicit_profile) {
-            notify(&format!("using the current profile, {name}"));
+            remark(&format!("using the current profile, {name}"));
         }
         connected
     }
@@ -146,7 +147,7 @@ impl Layers {
         let sources =
             if self.sources.is_empty() { "client settings".to_owned() } else { self.sources.join(" and ") };
         for warning in self.properties.resolve().map_err(invalid(&sources))? {
-            notify(&format!("warning: {sources}: {warning}"));
+            remark(&format!("warning: {sources}: {warning}"));
         }
         load(&self.properties).map_err(invalid(&sources))
     }
@@ -160,11 +161,6 @@ fn read_file(path: &Path) -> Result<ClientProperties, String> {
 fn invalid(source: &str) -> impl Fn(String) -> ClientError + use<> {
     let path = source.to_owned();
     move |why| ClientError::Properties { path: path.clone(), why }
-}
-
-fn notify(text: &str) {
-    // A failure to write to standard error cannot be reported anywhere.
-    let _ = writeln!(io::stderr().lock(), "millstream: {text}");
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {

@@ -93,7 +93,16 @@ impl From<ClientError> for Failure {
             ClientError::TimedOut { .. } => {
                 (Self::unreachable(text), "check the broker's log, or increase --timeout".to_owned())
             }
-            ClientError::Mismatch { cause, .. } => (Self::unreachable(text), hint_for_mismatch(&cause)),
+            // These servers were reached. With TLS, a server counts as reached only after the handshake.
+            ClientError::Mismatch { cause: Mismatch::Controller, .. }
+            | ClientError::Mismatch {
+                cause: Mismatch::Http | Mismatch::OtherProtocol,
+                uses_tls: false,
+                ..
+            } => (Self::failed(text), BROKER_LISTENER.to_owned()),
+            ClientError::Mismatch { cause, uses_tls, .. } => {
+                (Self::unreachable(text), hint_for_mismatch(&cause, uses_tls))
+            }
             ClientError::Advertised { node, is_misconfigured, .. } => {
                 let first = if is_misconfigured { "" } else { "if the broker is running, " };
                 let hint = format!(
@@ -120,7 +129,7 @@ impl From<ClientError> for Failure {
     }
 }
 
-fn hint_for_mismatch(cause: &Mismatch) -> String {
+fn hint_for_mismatch(cause: &Mismatch, uses_tls: bool) -> String {
     let hint = match cause {
         Mismatch::Http | Mismatch::OtherProtocol | Mismatch::Controller => BROKER_LISTENER,
         Mismatch::TlsRequired => {
@@ -133,8 +142,8 @@ fn hint_for_mismatch(cause: &Mismatch) -> String {
             "check the certificates on both sides; pass the `ssl.` settings with --command-config FILE or -X \
              KEY=VALUE"
         }
-        Mismatch::SaslRequired { is_encrypted, .. } => {
-            let protocol = if *is_encrypted { "SASL_SSL" } else { "SASL_PLAINTEXT" };
+        Mismatch::SaslRequired { .. } => {
+            let protocol = if uses_tls { "SASL_SSL" } else { "SASL_PLAINTEXT" };
             return format!(
                 "set `security.protocol` to {protocol}, `sasl.mechanism` and the credentials, with \
                  --command-config FILE or -X KEY=VALUE"

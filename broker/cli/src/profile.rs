@@ -32,6 +32,7 @@ enum Command {
         flags: ClientFlags,
     },
     /// List the profiles
+    #[command(visible_alias = "ls")]
     #[command(after_help = "Examples:
   millstream profile list
   millstream profile list --json | jq -r '.profiles[].name'")]

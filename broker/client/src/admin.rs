@@ -167,14 +167,18 @@ impl Client {
                 open.into_iter().chain(&self.bootstrap).chain(self.brokers.values()).cloned().collect()
             }
         };
-        let mut failed = None;
+        let mut errors = Vec::new();
         for address in candidates {
             match self.open(&address) {
                 Ok(()) => return Ok(address),
-                Err(error) => failed = failed.or(Some(error)),
+                Err(error) => errors.push(error),
             }
         }
-        Err(match (failed, target) {
+        if self.reached.is_empty() {
+            // A bootstrap broker that is down must not hide why the others reject the client.
+            errors.sort_by_key(|error| matches!(error, ClientError::Unreachable { .. }));
+        }
+        Err(match (errors.into_iter().next(), target) {
             (Some(error), Target::Node(node)) => self.explain_unreachable_node(node, error),
             (Some(error), Target::Any) => error,
             (None, _) => ClientError::Unreachable {
@@ -186,15 +190,19 @@ impl Client {
 
     fn open(&mut self, address: &str) -> Result<(), ClientError> {
         if !self.connections.contains_key(address) {
-            let is_bootstrap = self.bootstrap.iter().any(|it| it == address);
-            let connect_timeout =
-                if is_bootstrap { self.timeout } else { self.timeout.min(ADVERTISED_CONNECT_TIMEOUT) };
-            let timeout = self.timeout.max(RESPONSE_TIMEOUT_MIN);
-            let connection = BlockingConnection::open(address, connect_timeout, timeout, &self.settings)?;
+            let connection = self.new_connection(address)?;
             self.connections.insert(address.to_owned(), connection);
             self.reached.insert(address.to_owned());
         }
         Ok(())
+    }
+
+    fn new_connection(&self, address: &str) -> Result<BlockingConnection, ClientError> {
+        let is_bootstrap = self.bootstrap.iter().any(|it| it == address);
+        let connect_timeout =
+            if is_bootstrap { self.timeout } else { self.timeout.min(ADVERTISED_CONNECT_TIMEOUT) };
+        let timeout = self.timeout.max(RESPONSE_TIMEOUT_MIN);
+        BlockingConnection::open(address, connect_timeout, timeout, &self.settings)
     }
 
     /// Attributes a failure to the advertised address, unless that address has worked before. A broker that
@@ -210,7 +218,7 @@ impl Client {
         let others: Vec<String> = others.take(OTHER_BROKERS_TRIED).collect();
         let is_misconfigured = !has_any_worked
             && others.iter().all(|address| self.open(address).is_err())
-            && BlockingConnection::open(&bootstrap, self.timeout, self.timeout, &self.settings).is_ok();
+            && self.new_connection(&bootstrap).is_ok();
         ClientError::Advertised { node, bootstrap, source: Box::new(error), is_misconfigured }
     }
 
@@ -274,7 +282,69 @@ fn address_of(host: &str, port: i32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
     use super::*;
+
+    /// The lookup of this name fails without a DNS query.
+    const UNRESOLVABLE: &str = "kafka\0:9092";
+
+    /// Starts a server that responds only to ApiVersions, and returns its address.
+    fn broker() -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        thread::spawn(move || {
+            let mut open = Vec::new();
+            for mut socket in listener.incoming().flatten() {
+                let mut head = [0; 12];
+                socket.read_exact(&mut head).unwrap();
+                let no_apis = [0, 0, 1, 0, 0, 0, 0, 0];
+                socket.write_all(&[&[0, 0, 0, 12][..], &head[8..], &no_apis].concat()).unwrap();
+                open.push(socket);
+            }
+        });
+        address
+    }
+
+    /// A client whose metadata lists `advertised` as brokers 1, 2 and so on.
+    fn client_of(advertised: &[&str]) -> Client {
+        let timeout = Duration::from_secs(30);
+        let mut client = Client::connect(&[broker()], timeout, ClientSettings::default()).unwrap();
+        client.brokers = (1..).zip(advertised.iter().map(|it| (*it).to_owned())).collect();
+        client
+    }
+
+    /// Retries connecting to broker 1, which moves to a working address after the first attempt.
+    fn connect_to_moving_broker(mut client: Client) -> Result<String, ClientError> {
+        let next = broker();
+        client.retry(|client| {
+            let result = client.ensure_connected(Target::Node(1));
+            client.brokers.insert(1, next.clone());
+            result
+        })
+    }
+
+    #[test]
+    fn unresolvable_advertised_names_are_not_retried() {
+        for advertised in [&[UNRESOLVABLE][..], &[UNRESOLVABLE; 3]] {
+            let error = connect_to_moving_broker(client_of(advertised)).unwrap_err();
+            assert!(matches!(error, ClientError::Advertised { node: 1, is_misconfigured: true, .. }));
+            assert!(error.to_string().contains(UNRESOLVABLE), "{error}");
+        }
+    }
+
+    #[test]
+    fn one_unreachable_broker_is_retried_until_the_timeout() {
+        let advertised = [UNRESOLVABLE, UNRESOLVABLE, &broker()];
+        connect_to_moving_broker(client_of(&advertised)).unwrap();
+
+        let mut impatient = client_of(&advertised);
+        impatient.ensure_connected(Target::Node(3)).unwrap();
+        impatient.timeout = BACKOFF_INITIAL / 2;
+        let error = connect_to_moving_broker(impatient).unwrap_err();
+        assert!(matches!(error, ClientError::Advertised { node: 1, is_misconfigured: false, .. }));
+    }
 
     #[test]
     fn addresses_default_to_port_9092() {

@@ -129,9 +129,7 @@ impl BlockingConnection {
             return error;
         }
         match self.offered_mechanisms() {
-            Ok(offered) if !offered.is_empty() => {
-                self.mismatch(Mismatch::SaslRequired { offered, is_encrypted: self.settings.tls.is_some() })
-            }
+            Ok(offered) if !offered.is_empty() => self.mismatch(Mismatch::SaslRequired { offered }),
             _ => error,
         }
     }
@@ -271,7 +269,7 @@ impl BlockingConnection {
     }
 
     fn mismatch(&self, cause: Mismatch) -> ClientError {
-        ClientError::Mismatch { address: self.address.clone(), cause }
+        ClientError::Mismatch { address: self.address.clone(), cause, uses_tls: self.settings.tls.is_some() }
     }
 }
 

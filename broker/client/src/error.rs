@@ -18,7 +18,7 @@ pub enum ClientError {
     #[error("{address}, {api}: {why}")]
     Malformed { address: String, api: &'static str, why: String },
     #[error("cannot use {address} as a broker: {cause}")]
-    Mismatch { address: String, cause: Mismatch },
+    Mismatch { address: String, cause: Mismatch, uses_tls: bool },
     /// A broker cannot be reached at its address in the metadata, which came from `bootstrap`.
     #[error(
         "{bootstrap} responded, but broker {node} is not usable at the address that it advertises \
@@ -55,7 +55,7 @@ pub enum Mismatch {
     #[error("the TLS handshake failed: {0}")]
     Tls(String),
     #[error("the listener requires SASL authentication with {}", .offered.join(" or "))]
-    SaslRequired { offered: Vec<String>, is_encrypted: bool },
+    SaslRequired { offered: Vec<String> },
 }
 
 impl Mismatch {

@@ -121,6 +121,7 @@ fn check_spellings_and_files(broker: &Listeners) {
         "-X brokers={SASL} -X user=alice -X pass=te\\a -X sasl.mechanism=plain",
         "-b {MTLS} -X tls.ca={DIR} -X tls.cert=alice.pem -X tls.key=alice.pem",
         "--consumer.config {DIR}/mtls",
+        "-F {DIR}/mtls",
         "-b {MTLS} --producer.config {DIR}/inline",
         "-b SSL://{MTLS} --command-config {DIR}/mtls -X ssl.truststore.location=server.jks",
     ] {
@@ -136,9 +137,10 @@ fn check_spellings_and_files(broker: &Listeners) {
 
 fn check_errors(broker: &Listeners) {
     for (flags, code, why) in [
-        ("-b {HTTP}", 4, "cannot use {HTTP} as a broker: it is an HTTP port"),
+        ("-b {HTTP}", 1, "cannot use {HTTP} as a broker: it is an HTTP port"),
         ("-b SSL://{HTTP} -X tls.ca=ca.pem", 4, "it is an HTTP port"),
         ("-b {MTLS}", 4, "the listener requires TLS"),
+        ("-b {NOWHERE},{MTLS}", 4, "the listener requires TLS"),
         ("-b SSL://{PLAIN} -X tls.ca=ca.pem", 4, "as a plaintext listener does"),
         ("-b {MTLS} -X tls.ca=stranger.pem", 4, "is not trusted (trust store: stranger.pem)"),
         ("-b {MTLS} -X tls.ca=ca.pem", 4, "requires a client certificate"),
@@ -155,7 +157,7 @@ fn check_errors(broker: &Listeners) {
     let advertised = "broker 1 is not usable at the address that it advertises (`advertised.listeners`): cannot \
                       reach a broker at {NOWHERE}";
     broker.fails("consume orders -e -b {MAPPED}", 4, advertised);
-    broker.fails(&format!("topic list -b {}", controller_listener()), 4, "it is a controller listener");
+    broker.fails(&format!("topic list -b {}", controller_listener()), 1, "it is a controller listener");
 }
 
 /// Serves one connection on which ApiVersions lists only Vote, and returns the address.
@@ -190,7 +192,7 @@ fn check_profiles(broker: &Listeners) {
         json!({"name": name, "current": current, "bootstrap": bootstrap, "security_protocol": protocol})
     };
     let rows = [row("sasl", true, "{SASL}", "SASL_PLAINTEXT"), row("tls", false, "{MTLS}", "SSL")];
-    assert_eq!(json("profile list --json")["profiles"], json!(rows));
+    assert_eq!(json("profile ls --json")["profiles"], json!(rows));
     assert_eq!(json("profile show tls --json")["settings"]["ssl.ca.location"], format!("{KEYS}/ca.pem"));
     assert_eq!(json("profile show --json")["settings"].get("sasl.password"), Some(&Value::Null));
     assert!(broker.succeeds("profile show").out.contains("sasl.password\t[hidden]\nsasl.username\talice"));
@@ -210,6 +212,7 @@ fn check_profiles(broker: &Listeners) {
     broker.succeeds("MILLSTREAM_PROFILE=tls topic list -b {MTLS}");
     broker.succeeds("MILLSTREAM_PROFILE=missing MILLSTREAM_BOOTSTRAP={NOWHERE} topic list --profile tls");
     broker.succeeds("MILLSTREAM_BOOTSTRAP={PLAIN} topic list --command-config {DIR}/address");
+    broker.succeeds("topic list -b {PLAIN} --command-config {DIR}/address");
     broker.fails("topic list -b {PLAIN} --profile missing", 2, "profile missing: there is no such profile");
     broker.fails("topic list --bootstrap=", 2, "the address is empty");
     broker.fails("topic list -X sasl.password=other", 1, "using the current profile, sasl");
