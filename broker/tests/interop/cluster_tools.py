@@ -1,9 +1,10 @@
 """Runs Apache Kafka's tools and `millstream cluster` against three brokers.
 
 cluster.py runs these checks before it creates topics, because no broker can be drained once a partition has
-three replicas. They leave no topic behind.
+three replicas. They leave no topic behind but __consumer_offsets, which the last one creates.
 """
 import contextlib
+import http.client
 import itertools
 import json
 import os
@@ -14,8 +15,8 @@ import subprocess
 import threading
 import time
 
-from confluent_kafka import Producer
-from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
+from confluent_kafka import Consumer, Producer, TopicPartition as CommittedOffset
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 from kafka import KafkaConsumer, TopicPartition
 
 from kill_nine import PARTITIONS, QUIET
@@ -58,6 +59,28 @@ class Operator:
 
     def status(self):
         return json.loads(self.millstream("status", "--json", codes=(0, 1)))
+
+    def listing(self, *arguments, codes=(0,)):
+        return json.loads(self.millstream(*arguments, "--json", codes=codes))
+
+    def plan(self, name, topic, replicas, **more):
+        """Writes a reassignment of the topic's first partitions in Kafka's format."""
+        path = self.cluster.directory / f"{name}.json"
+        path.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": index, "replicas": it, **more} for index, it in enumerate(replicas)]}))
+        return path
+
+    def get(self, node, path):
+        """Returns the status and body of a broker's HTTP page."""
+        with contextlib.closing(http.client.HTTPConnection(self.cluster.http[node], timeout=30)) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def gauges(self, node, *names):
+        """Returns each metric's sum over the broker's cores, or None if it is absent."""
+        page = self.get(node, "/metrics")[1]
+        found = [re.findall(rf"^millstream_{name}(?:{{.*}})? (\d+)$", page, re.MULTILINE) for name in names]
+        return [sum(map(int, values)) if values else None for values in found]
 
     def partitions(self, topic, node=1):
         found = self.admin(node).list_topics(timeout=30).topics.get(topic)
@@ -164,13 +187,70 @@ def cancels_moves(operator):
             eventually(lambda: operator.throttled(topic), "", "throttled replicas")
 
 
+def reassigns_from_json(operator):
+    before, undo, exported = [[1, 2]] * 3, operator.cluster.directory / "undo.json", operator.cluster.directory / "exported.json"
+    with operator.topic("exported", before, records=2) as topic:
+        operator.millstream("balance", "--measure", 0, "--export", exported)
+        targets = {it["partition"]: it["replicas"] for it in json.loads(exported.read_text())["partitions"]}
+        after = [targets.get(index, it) for index, it in enumerate(before)]
+        assert_equal((sorted(it[0] for it in after), sorted(sum(after, []))), ([1, 2, 3], [1, 1, 2, 2, 3, 3]), "planned leaders and replicas")
+        assert_matches(operator.millstream("reassign", "--file", operator.plan("unknown", topic, [[3, 2], [1, 9]]), "--yes", codes=(1,)), "there is no broker 9")
+        assert_equal([it.replicas for it in operator.partitions(topic)], before, "replicas after an export and a refused file")
+        operator.millstream("reassign", "--file", exported, "--rollback", undo, "--yes")
+        operator.await_replicas(topic, after)
+        eventually(lambda: [it.leader for it in operator.partitions(topic)], [it[0] for it in after], "leaders")
+        assert_matches(operator.kafka("reassign.ReassignPartitionsCommand", "--verify", "--preserve-throttles", "--reassignment-json-file", exported), *(f"{topic}-{index} is completed" for index in targets))
+        operator.millstream("reassign", "--file", undo, "--yes")
+        operator.await_replicas(topic, before)
+        # Broker 3 learns of its new replica only after the controller has accepted the reassignment.
+        data = str((operator.cluster.directory / "node-3" / "data").absolute())
+        placed = operator.plan("placed", topic, [[3, 2]], log_dirs=[data, "any"])
+        assert_matches(operator.millstream("reassign", "--file", placed, "--yes"), re.escape(f"{topic}:0 is on 3:{data},2"))
+
+
+def reports_a_stopped_reassignment(operator):
+    with operator.topic("stopped", [[1, 2]] * 2) as topic:
+        operator.fill(topic, [0], 80)
+        plan = operator.plan("stopped", topic, [[1, 3], [2, 1]])
+        with operator.running("reassign", "--file", plan, "--throttle", "1kB/s", "--yes") as mover:
+            eventually(lambda: [(it["partition"], it["adding"], it["removing"]) for it in operator.listing("reassign", "--list")["reassignments"]], [(0, [3], [2])], "reassignments in progress")
+            mover.terminate()
+            assert_matches(mover.communicate(timeout=60)[1], "completed: 1 of 2 partitions", f"in progress: {topic}:0$", f"still set on brokers 1,2,3 and topic {topic};")
+            assert_equal(mover.returncode, 1, "the exit code")
+        eventually(lambda: operator.gauges(1, "reassigning_partitions", "under_replicated_partitions"), [1, 0], "the leader's gauges")
+        verified = operator.listing("reassign", "--file", plan, "--verify", codes=(1,))
+        assert_equal(([it["state"] for it in verified["partitions"]], operator.throttled(topic)), (["in progress", "complete"], "0:3"), "states and throttled replicas")
+        operator.millstream("reassign", "--file", plan, "--cancel", "--yes")
+        operator.await_replicas(topic, [[1, 2], [2, 1]])
+        eventually(lambda: operator.throttled(topic), "", "throttled replicas")
+        # The command stopped before it elected the new first replica.
+        waiting = [{"topic": topic, "index": 1}]
+        assert_equal(operator.listing("elect-leaders", "--all", "--dry-run")["elected"], waiting, "planned elections")
+        assert_equal(operator.partitions(topic)[1].leader, 1, "the leader after a dry run")
+        assert_equal(operator.listing("elect-leaders", "--all")["elected"], waiting, "elections")
+        eventually(lambda: operator.partitions(topic)[1].leader, 2, "the leader")
+
+
+def describes_the_cluster(operator):
+    described = operator.listing("quorum", "describe")
+    assert_equal((described["leader"], {it["id"]: it["role"] for it in described["replicas"]}), (CONTROLLER, {CONTROLLER: "leader", 1: "observer", 2: "observer", 3: "observer"}), "the quorum")
+    assert_equal([it["id"] for it in operator.listing("api-versions")["brokers"]], [1, 2, 3], "brokers")
+
+    def levels():
+        return {it["name"]: it["finalized"] for it in operator.listing("features", "list")["features"]}
+
+    # `features` has disabled streams.version with Kafka's tool.
+    assert_equal((levels()["transaction.version"], levels().get("streams.version") or 0), (2, 0), "feature levels")
+    operator.millstream("features", "upgrade", "--feature", "transaction.version=2", "--dry-run")
+
+
 def balances(operator):
     def shares():
         return [(it["holds"], it["leads"]) for it in operator.status()["brokers"]]
 
     with operator.topic("balanced", [[1, 2]] * PARTITIONS, records=5) as topic:
-        operator.millstream("balance", "--measure", 0, "--throttle", 50_000_000, "--yes")
-        eventually(lambda: [held for held, _ in shares()], [4, 4, 4], "what brokers hold")
+        operator.millstream("balance", "--measure", 0, "--throttle", "50MB/s", "--yes")
+        eventually(shares, [(4, 2)] * 3, "what brokers hold and lead")
         eventually(lambda: json.loads(operator.millstream("balance", "--measure", 0, "--json"))["moves"], [], "a second plan")
         operator.millstream("balance", "--measure", 0, "--without", 1, "--yes")
         eventually(shares, [(0, 0), (6, 3), (6, 3)], "what brokers hold and lead")
@@ -218,19 +298,67 @@ def replaces_a_disk(operator):
 
 def loses_a_broker(operator):
     cluster = operator.cluster
-    with operator.topic("bereft", [[1, 3]], records=1) as topic:
+    with operator.topic("bereft", [[3, 1]], records=1) as topic:
         eventually(lambda: operator.status()["wrong"], [], "problems")
+        assert_matches(operator.millstream("unregister", 3, "--yes", codes=(1,)), "is running")
         cluster.nodes[3].kill()
         try:
             eventually(lambda: [it.isrs for node in (1, 2) for it in operator.partitions(topic, node)], [[1], [1]], "replicas in sync")
             eventually(lambda: operator.status()["wrong"], ["broker 3 is down", "1 partition under-replicated"], "problems")
+            eventually(lambda: operator.gauges(1, "under_replicated_partitions", "at_min_isr_partitions", "under_min_isr_partitions"), [1, 1, 0], "the leader's gauges")
             assert_matches(operator.millstream("status", codes=(1,)), r"^3\s.*fenced", rf"^{topic}:0\sunder-replicated")
             assert_matches(operator.millstream("balance", "--yes", codes=(1,)), "--without 3")
+            assert_matches(operator.millstream("unregister", 3, "--yes", codes=(1,)), "still has")
+            with operator.running("elect-leaders", f"{topic}:0") as election:
+                assert_matches(election.communicate(timeout=60)[1], "PREFERRED_LEADER_NOT_AVAILABLE")
+                assert_equal(election.returncode, 1, "the exit code")
             operator.millstream("balance", "--measure", 0, "--without", 3, "--yes")
             assert_matches(operator.kafka("ClusterTool", "--id", "3", action=["unregister"]), "no longer registered")
             eventually(lambda: [(it["id"], it["holds"]) for it in operator.status()["brokers"]], [(1, 1), (2, 1)], "what brokers hold")
+            # A controlled shutdown fences the broker at once.
+            cluster.start(3)
+            cluster.nodes[3].stop()
+            eventually(lambda: [it["is_fenced"] for it in operator.status()["brokers"]], [False, False, True], "fenced brokers")
+            assert_matches(operator.millstream("unregister", 3, "--yes"), "broker 3 unregistered")
+            eventually(lambda: [it["id"] for it in operator.status()["brokers"]], [1, 2], "registered brokers")
         finally:
             cluster.start(3)
+
+
+def is_ready_once_in_sync(operator):
+    cluster, admin = operator.cluster, operator.admin()
+    with operator.topic("behind", [[1, 2]]) as topic:
+        for kind, name, setting, value in (("broker", "1", "rate", str(CRAWL)), ("topic", topic, "replicas", "*")):
+            resource = ConfigResource(kind, name, incremental_configs=[ConfigEntry(f"leader.replication.throttled.{setting}", value, incremental_operation=AlterConfigOpType.SET)])
+            admin.incremental_alter_configs([resource])[resource].result(30)
+        cluster.nodes[2].stop()
+        try:
+            operator.fill(topic, [0], 80)
+        finally:
+            cluster.start(2)
+        try:
+            eventually(lambda: [it["is_fenced"] for it in operator.status()["brokers"]], [False] * 3, "fenced brokers")
+            assert_equal([operator.get(node, path)[0] for node, path in ((1, "/readyz"), (2, "/livez"), (2, "/readyz"))], [200, 200, 503], "statuses while broker 2 catches up")
+            assert_equal(operator.gauges(2, "out_of_sync_replicas"), [1], "the follower's gauge")
+        finally:
+            assert_matches(operator.millstream("reassign", "--clear-throttles"), f"brokers 1,2,3 and topic {topic}")
+        eventually(lambda: operator.get(2, "/readyz")[0], 200, "the status of /readyz")
+        assert_equal(operator.gauges(2, "out_of_sync_replicas"), [0], "the follower's gauge")
+
+
+def exports_lag(operator):
+    """Whichever broker coordinates the group, it has no replica of two of the partitions."""
+    def lags():
+        pages = "".join(operator.get(node, "/metrics")[1] for node in operator.cluster.kinds)
+        return sorted(re.findall(r'^millstream_group_lag{group="lagging",.*partition="(\d)"} (\d+)$', pages, re.MULTILINE))
+
+    with operator.topic("lagging", [[1], [2], [3]], records=3) as topic:
+        with contextlib.closing(Consumer({"bootstrap.servers": operator.cluster.address, "group.id": "lagging"}, logger=QUIET)) as consumer:
+            offsets = [CommittedOffset(topic, index, index) for index in range(3)]
+            # This waits until the coordinator has loaded, which a commit does not.
+            consumer.committed(offsets, timeout=30)
+            consumer.commit(offsets=offsets, asynchronous=False)
+        eventually(lags, [("0", "3"), ("1", "2"), ("2", "1")], "the lag of each partition")
 
 
 def check(cluster, report):
@@ -239,6 +367,8 @@ def check(cluster, report):
     if os.environ.get("MILLSTREAM_BIN"):
         checks += [("cluster move respects its throttle", moves_throttled), ("cluster balance fills a broker and empties another", balances), ("cluster balance considers traffic", balances_traffic),
                    ("cluster move is canceled by Ctrl-C and by --cancel", cancels_moves), ("cluster status shows a lost broker, and balance replaces it", loses_a_broker),
-                   ("a broker with a new disk replicates its partitions", replaces_a_disk)]
+                   ("cluster reassign executes an exported plan and its rollback", reassigns_from_json), ("cluster reassign reports what a signal left undone", reports_a_stopped_reassignment),
+                   ("cluster quorum, api-versions and features", describes_the_cluster), ("a broker with a new disk replicates its partitions", replaces_a_disk),
+                   ("a restarted broker is ready once it is in sync", is_ready_once_in_sync), ("a group's lag covers partitions on other brokers", exports_lag)]
     for what, function in checks:
         report.check(what, lambda: function(operator))

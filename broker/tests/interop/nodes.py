@@ -103,9 +103,10 @@ class Cluster:
         self.places = {node: net.place(node) for node in [CONTROLLER, *self.kinds]}
         self.addresses = {node: f"{host}:{port}" for node, (host, port, _) in self.places.items()}
         self.address = ",".join(self.addresses[node] for node in self.kinds)
+        self.http = {node: f"{host}:{port + 1}" for node, (host, port, _) in self.places.items()}
         self.format_node(CONTROLLER, "CONTROLLER", ["process.roles=controller"], "--standalone")
         for node in self.kinds:
-            self.format_node(node, "PLAINTEXT", ["process.roles=broker", f"broker.rack=r{node}"])
+            self.format_node(node, "PLAINTEXT", ["process.roles=broker", f"broker.rack=r{node}", f"http_listen={self.http[node]}"])
 
     def format_node(self, node, listener, properties, *quorum):
         place, port = self.directory / f"node-{node}", self.places[node][1]
