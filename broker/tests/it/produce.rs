@@ -13,7 +13,10 @@ use crate::support::server::Server;
 
 #[test]
 fn produce_spreads_records_and_accounts_for_every_line() {
-    let broker = Server::start("produce", &["--shards", "1"]);
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let settings = ["--set", authorizer, "--set", "allow.everyone.if.no.acl.found=true", "--shards", "1"];
+    let broker = Server::start("produce", &settings);
+    a_user_who_may_only_write_is_denied_nothing(&broker);
     keyless_records_are_spread_evenly(&broker);
     a_bad_line_stops_after_the_lines_before_it(&broker);
     a_rejected_record_stops_at_its_line(&broker);
@@ -31,6 +34,19 @@ fn produce_spreads_records_and_accounts_for_every_line() {
     let properties = ["--property", "parse.key=true", "--property", "key.separator=,"];
     broker.stdout_of(&[&spelled[..], &properties].concat(), "k,v\n");
     assert_eq!(broker.stdout_of(&["consume", "spelled", "-e", "-f", "%k %s %h"], ""), "k v a=b");
+}
+
+fn a_user_who_may_only_write_is_denied_nothing(broker: &Server) {
+    create(broker, "inbox", "1", &[]);
+    broker.stdout_of(
+        &["acl", "add", "--allow-principal", "User:ANONYMOUS", "--producer", "--topic", "inbox"],
+        "",
+    );
+    broker.stdout_of(&["produce", "inbox"], &lines(0..3));
+    // The log is written in the background, so a later denial shows that it is complete.
+    fails(&broker.run(&["consume", "inbox", "-e"], b""), 1, "TOPIC_AUTHORIZATION_FAILED");
+    wait_until(Duration::from_secs(20), "the denial", || broker.output().contains("Denied operation = READ"));
+    assert!(!broker.output().contains("DESCRIBE_CONFIGS"), "{}", broker.output());
 }
 
 fn keyless_records_are_spread_evenly(broker: &Server) {

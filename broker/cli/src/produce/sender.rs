@@ -177,6 +177,9 @@ impl Sender {
 
     /// Keeps batches within the topic's limits. A client that may not read them produces without.
     fn read_topic_limits(&mut self) {
+        if !self.client.may_describe_configs(&self.topic.name).unwrap_or(false) {
+            return;
+        }
         let resource = Resource { kind: ResourceKind::Topic, name: self.topic.name.clone() };
         let names = ["max.message.bytes", "cleanup.policy"].map(String::from);
         for setting in self.client.describe_configs(&resource, &names).unwrap_or_default() {

@@ -127,6 +127,19 @@ impl Client {
         Topic::of(found).ok_or_else(unknown)
     }
 
+    /// Whether this client may read a topic's settings. Unlike an attempt, asking logs no denial.
+    pub fn may_describe_configs(&mut self, topic: &str) -> Result<bool, ClientError> {
+        let request = MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]),
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..Default::default()
+        };
+        let response: MetadataResponse = self.request(Target::Any, &request, i16::MAX)?;
+        let bit = 1 << cluster::access::Operation::DescribeConfigs.code();
+        Ok(response.topics.iter().any(|topic| topic.topic_authorized_operations & bit != 0))
+    }
+
     /// Refreshes the list of brokers.
     pub fn refresh_brokers(&mut self) -> Result<(), ClientError> {
         self.request_metadata(Some(Vec::new()), IfMissing::Fail).map(|_| ())
