@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 mod base64;
+mod headers;
 
 /// A consumed record.
 #[derive(Serialize)]
@@ -91,7 +92,7 @@ struct JsonRecord {
     #[serde(default, alias = "value")]
     payload: Value,
     #[serde(default)]
-    headers: Vec<Value>,
+    headers: headers::JsonHeaders,
     #[serde(default, rename = "topic")]
     _topic: Value,
     #[serde(default)]
@@ -110,13 +111,7 @@ impl ProducerRecord {
         }
         let parsed: JsonRecord =
             serde_json::from_slice(line).map_err(|error| describe_parse_error(line, &error))?;
-        let (names, values) = (parsed.headers.iter().step_by(2), parsed.headers.iter().skip(1).step_by(2));
-        if names.len() != values.len() {
-            return Err(
-                "headers: a name without a value; expected [name, value, name, value, ...]".to_owned()
-            );
-        }
-        let headers = names.zip(values).map(|(name, value)| {
+        let headers = parsed.headers.0.iter().map(|(name, value)| {
             let name = name.as_str().ok_or("headers: a name is not a string")?;
             Ok((name.as_bytes().to_vec(), bytes(value, "headers")?))
         });
@@ -141,11 +136,18 @@ fn describe_parse_error(line: &[u8], error: &serde_json::Error) -> String {
     }
     let message = error.to_string();
     let suffix = format!(" at line {} column {}", error.line(), error.column());
-    format!("{} at column {}", message.strip_suffix(&suffix).unwrap_or(&message), error.column())
+    let message = message.strip_suffix(&suffix).unwrap_or(&message);
+    let advice =
+        if message.starts_with("unknown field") { "; to send each line as it is, omit --json" } else { "" };
+    format!("{message} at column {}{advice}", error.column())
 }
 
 fn bytes(value: &Value, field: &str) -> Result<Option<Vec<u8>>, String> {
-    let invalid = || format!("{field}: expected text, null or {{\"base64\": \"...\"}}");
+    let invalid = || {
+        format!(
+            "{field}: expected text, null or {{\"base64\": \"...\"}}; quote other values with jq's `tojson`"
+        )
+    };
     match value {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.clone().into_bytes())),
@@ -218,6 +220,18 @@ mod tests {
     }
 
     #[test]
+    fn headers_of_other_tools_keep_their_order_and_duplicates() {
+        let headers = |json: &str| ProducerRecord::from_json(format!(r#"{{"headers":{json}}}"#).as_bytes());
+        let expected = headers(r#"["b","1","a",null,"b","2"]"#).unwrap();
+        assert_eq!(expected.headers.len(), 3);
+        assert_eq!(headers(r#"{"b":"1","a":null,"b":"2"}"#).unwrap(), expected);
+        let rpk = r#"[{"key":"b","value":"1"},{"key":"a"},{"key":"b","value":"2"}]"#;
+        assert_eq!(headers(rpk).unwrap(), expected);
+        assert_eq!(headers("null"), Ok(ProducerRecord::default()));
+        assert!(headers(r#"[{"key":"a","valeu":"1"}]"#).is_err());
+    }
+
+    #[test]
     fn invalid_input_is_described() {
         let fails = |line: &str, with: &str| {
             let error = ProducerRecord::from_json(line.as_bytes()).unwrap_err();
@@ -225,6 +239,7 @@ mod tests {
         };
         fails(r#"{"paylod":"v"}"#, "paylod");
         fails(r#"{"payload":{"a":1}}"#, "payload: expected text");
+        fails(r#"{"item":7}"#, "omit --json");
         fails(r#"{"key":7}"#, "key: expected text");
         fails(r#"{"key":{"base64":"%"}}"#, "key: not base64");
         fails(r#"{"headers":["a"]}"#, "without a value");

@@ -1,0 +1,60 @@
+//! The forms in which tools write a record's headers as JSON.
+
+use std::fmt;
+
+use serde::de::{Error, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+/// Names and values, from `[name, value, ...]`, `{name: value, ...}` or rpk's `[{"key": .., "value": ..}]`.
+#[derive(Default)]
+pub(super) struct JsonHeaders(pub(super) Vec<(Value, Value)>);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RpkHeader {
+    key: Value,
+    #[serde(default)]
+    value: Value,
+}
+
+// Not derived, because a map would lose the order of the headers and those with a repeated name.
+impl<'de> Deserialize<'de> for JsonHeaders {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for JsonHeaders {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("headers as [name, value, ...] or {name: value, ...}")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = map.next_entry()? {
+            self.0.push((Value::String(name), value));
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
+        while let Some(item) = items.next_element::<Value>()? {
+            if item.is_object() {
+                let header = RpkHeader::deserialize(item);
+                let header = header.map_err(|error| A::Error::custom(format!("headers: {error}")))?;
+                self.0.push((header.key, header.value));
+            } else {
+                let value = items.next_element()?;
+                self.0
+                    .push((item, value.ok_or_else(|| A::Error::custom("headers: a name without a value"))?));
+            }
+        }
+        Ok(self)
+    }
+}
