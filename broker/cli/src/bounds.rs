@@ -94,10 +94,12 @@ impl Bounds {
             return Err("give at most one start position (-o, --since, --from-beginning) and one stop time"
                 .to_owned());
         }
-        if matches!((bounds.start, bounds.until), (Start::Since(since), Some(until)) if since > until) {
-            return Err("the start time is later than the stop time".to_owned());
-        }
         Ok(bounds)
+    }
+
+    /// Whether the start time is later than the stop time.
+    pub(crate) fn is_reversed(&self) -> bool {
+        matches!((self.start, self.until), (Start::Since(since), Some(until)) if since > until)
     }
 
     /// Resolves the bounds to a range for each partition, using the partitions' current offsets.
@@ -226,6 +228,6 @@ mod tests {
             Bounds::of(&given, false)
         };
         assert!(bounds(&["end", "5"]).is_err() && bounds(&["e@1", "e@2"]).is_err());
-        assert!(bounds(&["e@9", "5"]).is_ok() && bounds(&["e@9", "s@10"]).is_err());
+        assert!(bounds(&["e@9", "5"]).is_ok() && bounds(&["e@9", "s@10"]).unwrap().is_reversed());
     }
 }

@@ -69,6 +69,15 @@ impl Brokers {
         connected
     }
 
+    /// Removes a setting that the command applies itself from the `-X` flags, and returns its last value.
+    pub(crate) fn take_flagged(&mut self, name: &str) -> Option<String> {
+        let value_of = |flag: &str| Some(flag.strip_prefix(name)?.strip_prefix('=')?.trim().to_owned());
+        let flags = &mut self.flags.command_property;
+        let value = flags.iter().rev().find_map(|flag| value_of(flag));
+        flags.retain(|flag| value_of(flag).is_none());
+        value
+    }
+
     fn layers(&self) -> Result<Layers, ClientError> {
         // A flag outranks the environment, which may be meant for another cluster.
         let ignores_variables = self.profile.as_ref().is_some_and(|name| !name.is_empty());

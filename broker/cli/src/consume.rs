@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::time::{now_ms, parse_time};
 use consumer::{Consumer, Settings};
 use printer::OutputFormat;
-use reader::Reader;
+use reader::{Reader, print_notice};
 use subscription::Subscription;
 use template::Template;
 
@@ -134,8 +134,13 @@ impl From<IsolationLevel> for Isolation {
 }
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let mut brokers = arguments.brokers.clone();
+    let group = group_name(arguments, &mut brokers);
     let given = given_bounds(arguments);
     let bounds = Bounds::of(&given, arguments.exit_at_end).map_err(Failure::usage)?;
+    if bounds.is_reversed() {
+        print_notice("warning: the start time is later than the stop time");
+    }
     let names = [&arguments.topics[..], &arguments.flagged_topics].concat();
     let subscription = match arguments.regex {
         true => Subscription::new(&[], &[&names[..], &arguments.include].concat(), &arguments.partitions),
@@ -150,16 +155,25 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         has_start_position: given.iter().any(|bound| matches!(bound, Bound::Start(_))),
         is_quiet: arguments.quiet,
     };
-    let group = arguments.group.clone().map(|group| {
+    let group = group.map(|group| {
         GroupSession::new(MemberSettings {
             group,
             session_timeout_ms: arguments.session_timeout.as_millis().try_into().unwrap_or(i32::MAX),
             metadata_interval_ms: arguments.metadata_interval.as_millis() as u64,
         })
     });
-    let mut client = arguments.brokers.connect()?;
+    let mut client = brokers.connect()?;
     let reader = Reader::open(&mut client, subscription, bounds, arguments.isolation.into())?;
     Consumer::new(client, group, settings)?.run(reader)
+}
+
+/// A `group.id` counts only on the command line. One in a file is usually an application's, whose partitions
+/// the command would take away.
+fn group_name(arguments: &Arguments, brokers: &mut Brokers) -> Option<String> {
+    if arguments.group.is_some() || !arguments.partitions.is_empty() {
+        return arguments.group.clone();
+    }
+    brokers.take_flagged("group.id").filter(|name| !name.is_empty())
 }
 
 fn given_bounds(arguments: &Arguments) -> Vec<Bound> {
@@ -182,6 +196,10 @@ fn output_format(arguments: &Arguments) -> Result<OutputFormat, String> {
 
 /// Also reads `10m` as `10m ago`, as `docker logs --since` and `kubectl logs --since` do.
 fn time(text: &str) -> Result<i64, String> {
+    // As milliseconds, these are in the first days of 1970. A duration or a year was meant.
+    if matches!(text.parse::<u32>(), Ok(1..10_000_000)) {
+        return Err(format!("{text} has no unit; write for example {text}s, {text}m or a date"));
+    }
     parse_time(text, now_ms())
         .or_else(|error| parse_time(&format!("{text} ago"), now_ms()).map_err(|_| error))
 }

@@ -44,6 +44,8 @@ fn consume_selects_records_and_shares_them_in_groups() {
         scope.spawn(|| new_topics_and_partitions_are_read_whole(&broker, "member", &["-g", "member"]));
         only_written_records_are_committed(&broker, &mut client());
         topics_partitions_and_times_are_selected(&broker);
+        a_member_without_partitions_prints_a_notice(&broker);
+        a_recreated_topic_is_read_from_its_start(&broker);
     });
 }
 
@@ -93,7 +95,7 @@ fn only_written_records_are_committed(broker: &Server, client: &mut Client) {
     assert!(printed.lines().count() < RECORDS);
     assert_eq!(committed(client, "steps"), printed.lines().count());
 
-    printed += &broker.stdout_of(&[&consume[..], &["-e"]].concat(), "");
+    printed += &broker.stdout_of(&["consume", "shared", "--consumer-property", "group.id=steps", "-e"], "");
     let mut numbers: Vec<usize> = printed.lines().map(number).collect();
     numbers.sort_unstable();
     assert!(numbers.into_iter().eq(0..RECORDS));
@@ -143,6 +145,33 @@ fn topics_partitions_and_times_are_selected(broker: &Server) {
     assert_eq!(["0", "1", "2", "3"].map(|it| partitions.matches(it).count()), [1000, 0, 1000, 0]);
     assert_eq!(consume(&["--regex", "d.ys", "-n", "1", "--property", "print.key=true"]), "null\tfirst\n");
     fails(&broker.run(&["consume", "-e", "--include", "day"], b""), 1, "no topic matches `day`");
+    fails(&broker.run(&["consume", "days", "-e", "--since", "10"], b""), 2, "10 has no unit");
+    assert_eq!(consume(&["days", "-o", "s@1767355200001", "-o", "e@1767355200000"]), "");
+}
+
+fn a_member_without_partitions_prints_a_notice(broker: &Server) {
+    broker.stdout_of(&["produce", "single"], "a\n");
+    // Members are served in the order of their IDs, which start with the client ID.
+    let mut owner = broker.spawn_command(&["consume", "single", "-g", "full", "-X", "client.id=a"]);
+    let mut output = owner.stdout.take().unwrap();
+    output.read_exact(&mut [0; 2]).unwrap();
+    let second = broker.run(&["consume", "single", "-g", "full", "-X", "client.id=b", "-e"], b"");
+    assert_eq!(stop(owner, Signal::TERM), Some(0));
+    fails(&second, 0, "other members of group full have all the partitions");
+}
+
+fn a_recreated_topic_is_read_from_its_start(broker: &Server) {
+    broker.stdout_of(&["topic", "create", "again", "--partitions", "2"], "");
+    broker.stdout_of(&["produce", "again"], "old\n");
+    let mut process = broker.spawn_command(&["consume", "again", "-n", "2"]);
+    process.stdout.as_mut().unwrap().read_exact(&mut [0; 4]).unwrap();
+    kill_process(Pid::from_child(&process), Signal::STOP).unwrap();
+    broker.stdout_of(&["topic", "delete", "again", "--yes"], "");
+    broker.stdout_of(&["produce", "again"], "new\n");
+    kill_process(Pid::from_child(&process), Signal::CONT).unwrap();
+    let output = process.wait_with_output().unwrap();
+    assert_eq!((output.status.code(), &output.stdout[..]), (Some(0), &b"new\n"[..]), "{output:?}");
+    assert!(String::from_utf8(output.stderr).unwrap().contains("topic again was deleted and created again"));
 }
 
 fn number(payload: &str) -> usize {

@@ -4,6 +4,7 @@
 //! heartbeats nor rebalances.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
+use std::cell::Cell;
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
 use std::os::fd::AsFd;
@@ -13,7 +14,7 @@ use std::time::{Duration, Instant};
 use client::admin::Client;
 use client::admin::groups::CommittedOffsets;
 use client::error::ClientError;
-use client::group::{GroupSession, is_fenced};
+use client::group::{Assignment, GroupSession, is_fenced};
 use protocol::error_code::ErrorCode;
 
 use super::printer::{OutputFormat, Printer};
@@ -44,6 +45,8 @@ pub(super) struct Consumer {
 
 /// How long to try to complete a partly written record before giving up its partition.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longer than the three seconds for which a new group waits by default.
+const JOIN_NOTICE_DELAY: Duration = Duration::from_secs(5);
 const REPRINTED: &str = "the group will receive the records since its last commit again";
 
 impl Consumer {
@@ -95,15 +98,29 @@ impl Consumer {
             if printed > 0 {
                 self.active_at = Instant::now();
             }
-            if self.interrupt.is_raised() || self.is_finished(reader)? {
+            if self.interrupt.is_raised() {
+                return Ok(());
+            }
+            if self.is_finished(reader)? {
+                if let Some(notice) = self.describe_no_partitions(reader) {
+                    print_notice(&notice);
+                }
                 return Ok(());
             }
             if shows_wait_notice && printed == 0 {
                 // Shown only on a terminal, where a user might wonder why nothing happens.
-                let _ = writeln!(io::stderr(), "(at the end, waiting for more; Ctrl-C stops)");
+                let state = self.describe_no_partitions(reader);
+                let state = state.as_deref().unwrap_or("at the end, waiting for more");
+                let _ = writeln!(io::stderr(), "({state}; Ctrl-C stops)");
                 shows_wait_notice = false;
             }
         }
+    }
+
+    fn describe_no_partitions(&self, reader: &Reader) -> Option<String> {
+        let has_none = self.printer.written().is_empty() && !reader.topic_names().is_empty();
+        let group = self.group.as_ref().filter(|_| has_none)?;
+        Some(format!("other members of group {} have all the partitions", group.group()))
     }
 
     /// Joins the group, or rejoins it if a rebalance has started.
@@ -122,7 +139,7 @@ impl Consumer {
         }
         self.printer.discard();
         self.printer.track(CommittedOffsets::new());
-        let assignment = match group.join(&mut self.client, &|| self.interrupt.is_raised()) {
+        let assignment = match join(group, &mut self.client, &self.interrupt) {
             Ok(Some(assignment)) => assignment,
             Err(error) if !self.interrupt.is_raised() => return Err(group_failure(error)),
             Ok(None) | Err(_) => return Ok(()),
@@ -189,7 +206,9 @@ impl Consumer {
         if !self.printer.is_empty() {
             return Ok(false);
         }
-        if self.has_count() || self.settings.idle_timeout.is_some_and(|it| self.active_at.elapsed() >= it) {
+        // A partition that cannot be read is not idle.
+        let is_idle = self.settings.idle_timeout.is_some_and(|it| self.active_at.elapsed() >= it);
+        if self.has_count() || (is_idle && !reader.is_retrying()) {
             return Ok(true);
         }
         if reader.has_more() || !self.owns_partitions()? {
@@ -215,6 +234,23 @@ impl Consumer {
         }
         committed.map_err(|error| Failure::from(error).hint(REPRINTED))
     }
+}
+
+/// Waits for an assignment, and prints a notice if that takes long.
+fn join(
+    group: &mut GroupSession,
+    client: &mut Client,
+    interrupt: &Interrupt,
+) -> Result<Option<Assignment>, ClientError> {
+    let (name, started, has_noticed) = (group.group().to_owned(), Instant::now(), Cell::new(false));
+    group.join(client, &|| {
+        if started.elapsed() >= JOIN_NOTICE_DELAY && !has_noticed.replace(true) {
+            print_notice(&format!(
+                "waiting for group {name} to rebalance; a killed member delays this until its session expires"
+            ));
+        }
+        interrupt.is_raised()
+    })
 }
 
 fn group_failure(error: ClientError) -> Failure {

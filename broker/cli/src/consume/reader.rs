@@ -136,6 +136,11 @@ impl Reader {
         !self.bounds.has_stop() || self.ranges().any(Range::is_wanted)
     }
 
+    /// Whether the last round failed for some partition.
+    pub(super) fn is_retrying(&self) -> bool {
+        self.backoff.is_some()
+    }
+
     /// Returns the number of offsets before the stop position, or `None` if there is no stop position.
     pub(super) fn offsets_left(&self) -> Option<u64> {
         let left = |range: &Range| u64::try_from(range.stop? - range.next).ok();
@@ -173,8 +178,10 @@ impl Reader {
         for topic in topics {
             let (initial, mut ranges) = match known.remove(topic.name.as_str()) {
                 Some(old) if old.topic.id == topic.id => (old.initial, old.ranges),
-                // The topic was deleted and created again.
-                Some(old) => (BTreeMap::new(), old.ranges.into_keys().map(|index| (index, whole)).collect()),
+                Some(old) => {
+                    print_notice(&format!("topic {} was deleted and created again", topic.name));
+                    (BTreeMap::new(), restart(old.ranges, &topic, whole))
+                }
                 None => (BTreeMap::new(), BTreeMap::new()),
             };
             if !self.is_assigned {
@@ -376,6 +383,11 @@ impl Fetched {
     }
 }
 
+/// Returns the ranges in a topic that was created again, possibly with fewer partitions.
+fn restart(old: BTreeMap<i32, Range>, topic: &Topic, whole: Range) -> BTreeMap<i32, Range> {
+    old.into_keys().filter(|index| topic.partition(*index).is_some()).map(|index| (index, whole)).collect()
+}
+
 /// Resets an out-of-range position. Retention has deleted the offset, or a new leader never had it.
 fn reset(client: &mut Client, topic: &Topic, index: i32, range: &mut Range) -> Result<(), ClientError> {
     let mut offset_at = |end| {
@@ -392,4 +404,20 @@ fn reset(client: &mut Client, topic: &Topic, index: i32, range: &mut Range) -> R
 /// Prints a notice to standard error, so that it does not mix with the records.
 pub(super) fn print_notice(text: &str) {
     let _ = writeln!(io::stderr(), "millstream: {text}");
+}
+
+#[cfg(test)]
+mod tests {
+    use client::admin::Partition;
+
+    use super::*;
+
+    #[test]
+    fn partitions_that_a_recreated_topic_lacks_are_dropped() {
+        let (replicas, isr, offline) = Default::default();
+        let partitions = vec![Partition { index: 0, leader: None, leader_epoch: 0, replicas, isr, offline }];
+        let topic = Topic { name: "t".to_owned(), id: Default::default(), is_internal: false, partitions };
+        let [old, whole] = [7, 0].map(|next| Range { next, stop: None });
+        assert_eq!(restart([(0, old), (1, old)].into(), &topic, whole), BTreeMap::from([(0, whole)]));
+    }
 }
