@@ -1,4 +1,4 @@
-//! Formats numbers for display, and parses durations.
+//! Formats numbers for display, and parses durations and sizes.
 
 /// Formats a value with about three significant digits and thousands separators.
 pub(crate) fn plain(value: f64) -> String {
@@ -117,6 +117,37 @@ pub(crate) fn seconds(text: &str) -> Result<f64, String> {
 /// 30 days.
 const SECONDS_MAX: f64 = 2_592_000.0;
 
+/// Parses a size into whole bytes. The units are the broker's: `1MB` is decimal, and `1M` is `1MiB`.
+pub(crate) fn bytes<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
+    T::try_from(size(text, 1.0)? as u64).map_err(|_| format!("{text} is too large"))
+}
+
+/// Parses a size into whole MiB, which a plain number counts.
+pub(crate) fn mebibytes(text: &str) -> Result<u64, String> {
+    Ok(size(text, f64::from(1 << 20))? as u64)
+}
+
+/// Parses a size into GiB, which a plain number counts.
+pub(crate) fn gibibytes(text: &str) -> Result<f64, String> {
+    size(text, f64::from(1 << 30))
+}
+
+fn size(text: &str, unit_bytes: f64) -> Result<f64, String> {
+    let invalid = || format!("{text:?} is not a size such as 512M, 1.5 GiB or 10MB");
+    let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
+    let number = digits.trim().parse::<f64>().ok().filter(|it| it.is_finite() && *it >= 0.0);
+    let suffix = text[digits.len()..].to_ascii_uppercase();
+    let power = "KMGT".chars().zip(1..).find(|(prefix, _)| suffix.starts_with(*prefix)).map(|it| it.1);
+    let factor = match (power, suffix.get(1..)) {
+        _ if suffix.is_empty() => unit_bytes,
+        _ if suffix == "B" => 1.0,
+        (Some(power), Some("" | "I" | "IB")) => 1024_f64.powi(power),
+        (Some(power), Some("B")) => 1000_f64.powi(power),
+        _ => return Err(invalid()),
+    };
+    Ok(number.ok_or_else(invalid)? * factor / unit_bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -168,6 +199,18 @@ mod tests {
         assert_eq!(date(1_709_251_199_999), "2024-02-29 23:59:59 UTC");
         assert_eq!(date(1_798_761_600_000), "2027-01-01 00:00:00 UTC");
         assert_eq!(date(-1000), "1969-12-31 23:59:59 UTC");
+    }
+
+    #[test]
+    fn sizes_are_parsed_with_units() {
+        for (text, expected) in [("4096", 4096), ("4k", 4096), ("512M", 1 << 29), ("1.5 GiB", 3 << 29)] {
+            assert_eq!(bytes::<u32>(text), Ok(expected), "{text}");
+        }
+        assert_eq!((bytes::<u32>("10MB"), bytes::<u32>("7 B")), (Ok(10_000_000), Ok(7)));
+        assert_eq!((mebibytes("256"), mebibytes("2Gi"), gibibytes("512M")), (Ok(256), Ok(2048), Ok(0.5)));
+        for text in ["", "M", "-1", "NaN", "5 min", "4G"] {
+            assert!(bytes::<u32>(text).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::clock;
 use crate::failure::Failure;
 use crate::figure::Figure;
 use crate::heading::FileHeader;
+use crate::number;
 use crate::result::TargetFacts;
 use crate::session::{Session, SessionArgs};
 use crate::target::client::BlockingClient;
@@ -35,7 +36,7 @@ pub(crate) struct Args {
     #[arg(long = "target", short, required = true, value_name = "TARGET")]
     targets: Vec<String>,
     /// Amount of data to write before the broker is killed
-    #[arg(long, default_value_t = 1.0, value_name = "GIB")]
+    #[arg(long, default_value_t = 1.0, value_name = "GIB", value_parser = number::gibibytes)]
     gib: f64,
     /// Number of partitions to spread the data over
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=10_000))]

@@ -59,7 +59,7 @@ pub(crate) struct Load {
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     records: u32,
     /// Size of a record
-    #[arg(long, default_value_t = 100, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(16..=1_000_000))]
+    #[arg(long, default_value_t = 100, value_name = "BYTES", value_parser = record_size)]
     size: u32,
     /// Partitions of the topic; a transaction's records are spread over them round-robin
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -74,6 +74,11 @@ pub(crate) struct Load {
     /// transaction
     #[arg(long)]
     consume: bool,
+}
+
+fn record_size(text: &str) -> Result<u32, String> {
+    let size = number::bytes::<u32>(text)?;
+    (16..=1_000_000).contains(&size).then_some(size).ok_or_else(|| format!("{size} is not in 16..=1000000"))
 }
 
 /// The start of the warm-up, and the start and end of the measurement window.

@@ -20,6 +20,7 @@ use serde::Serialize;
 use super::aligned::{Aligned, BLOCK_BYTES};
 use super::{Times, histogram, write_document};
 use crate::failure::Failure;
+use crate::number;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -31,15 +32,16 @@ pub(crate) struct Args {
     directory: PathBuf,
     /// Write sizes in bytes, multiples of 4096
     #[arg(long, value_delimiter = ',', default_value = "4096,16384,65536,1048576", value_name = "BYTES,...")]
+    #[arg(value_parser = number::bytes::<usize>)]
     sizes: Vec<usize>,
     /// Queue depths: writes in flight at once
     #[arg(long, value_delimiter = ',', default_value = "1,4,16", value_name = "N,...")]
     depths: Vec<usize>,
     /// Duration of each case, in seconds
-    #[arg(long, default_value_t = 2.0)]
+    #[arg(long, default_value_t = 2.0, value_parser = number::seconds)]
     seconds: f64,
     /// Size of the file. An appending case stops when the file reaches it
-    #[arg(long, default_value_t = 256, value_name = "MIB")]
+    #[arg(long, default_value_t = 256, value_name = "MIB", value_parser = number::mebibytes)]
     file_mib: u64,
     /// Write the results to this file as JSON
     #[arg(long, value_name = "FILE")]

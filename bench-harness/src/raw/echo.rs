@@ -19,6 +19,7 @@ use serde::Serialize;
 
 use super::{Times, histogram, write_document};
 use crate::failure::Failure;
+use crate::number;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -29,6 +30,7 @@ use crate::failure::Failure;
 pub(crate) struct Args {
     /// Request sizes in bytes
     #[arg(long, value_delimiter = ',', default_value = "100,1024,16384", value_name = "BYTES,...")]
+    #[arg(value_parser = number::bytes::<usize>)]
     sizes: Vec<usize>,
     /// Numbers of concurrent connections
     #[arg(long, value_delimiter = ',', default_value = "1,16,64", value_name = "N,...")]
@@ -37,7 +39,7 @@ pub(crate) struct Args {
     #[arg(long, value_delimiter = ',', default_value = "1,16", value_name = "N,...")]
     depths: Vec<usize>,
     /// Duration of each case, in seconds
-    #[arg(long, default_value_t = 2.0)]
+    #[arg(long, default_value_t = 2.0, value_parser = number::seconds)]
     seconds: f64,
     /// Run only the server, until it is stopped, for a client on another host
     #[arg(long, value_name = "ADDRESS:PORT", conflicts_with = "connect")]

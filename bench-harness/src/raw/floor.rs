@@ -34,7 +34,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 60_000.0, value_name = "N")]
     rate: f64,
     /// Size of a record
-    #[arg(long, default_value_t = 1024, value_name = "BYTES")]
+    #[arg(long, default_value_t = 1024, value_name = "BYTES", value_parser = number::bytes::<u32>)]
     bytes: u32,
     /// Duration of each measurement
     #[arg(long, value_parser = seconds, default_value = "4s", value_name = "TIME")]

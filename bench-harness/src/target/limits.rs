@@ -13,6 +13,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::Deserialize;
 
+use crate::number;
 use crate::result::Limit;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, clap::Args)]
@@ -22,7 +23,7 @@ pub(crate) struct Limits {
     #[arg(long, value_name = "LIST")]
     pub(crate) cpus: Option<String>,
     /// Memory limit of the broker; includes its page cache if a cgroup can be created
-    #[arg(long, value_name = "MIB")]
+    #[arg(long, value_name = "MIB", value_parser = number::mebibytes)]
     pub(crate) memory_mib: Option<u64>,
     /// Maximum number of files and sockets that the broker may have open
     #[arg(long, value_name = "N")]
