@@ -1,5 +1,5 @@
 //! Sizes, durations and rates with units, such as `512M`, `1.5 GiB`, `1h30m` and `10MB/s`, for settings and
-//! command-line flags. Conversions are exact: a value is rejected rather than rounded.
+//! command-line flags. Conversions are exact, except that a size such as `1.1G` is rounded down to a byte.
 //!
 //! The Kafka APIs accept only plain numbers, so a command converts a value before sending it.
 
@@ -32,7 +32,7 @@ pub enum Unit {
 ///
 /// # Errors
 ///
-/// If the text is not a size, is ambiguous, is too large or is not a whole number of bytes.
+/// If the text is not a size, is ambiguous, is too large or counts a fraction of a byte.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
     size(text.trim()).map_err(|error| error.describe(text, Unit::Bytes))
 }
@@ -232,7 +232,10 @@ fn size(text: &str) -> Result<u64, UnitError> {
     if ["m", "Kb", "Mb", "Gb", "Tb"].contains(&suffix) {
         return Err(UnitError::Malformed);
     }
-    let bytes = number.times(factor_of(suffix, SIZES)?)?;
+    let bytes = match factor_of(suffix, SIZES)? {
+        1 => number.times(1)?,
+        factor => number.digits.checked_mul(factor).ok_or(UnitError::TooLarge)? / number.scale,
+    };
     u64::try_from(bytes).map_err(|_| UnitError::TooLarge)
 }
 
@@ -342,7 +345,8 @@ mod tests {
         for text in ["", "-1", "MiB", "5m", "1,5G", "1.2.3M", "5 MiBs", "five MiB", "10Mb", "1G5M", "1MB/s"] {
             assert!(parse_bytes(text).unwrap_err().ends_with(SIZE_UNITS), "{text}");
         }
-        assert_eq!(parse_bytes("0.1K").unwrap_err(), "0.1K is not a whole number of bytes");
+        assert_eq!((parse_bytes("0.1K"), parse_bytes("1.2 GiB")), (Ok(102), Ok(1_288_490_188)));
+        assert_eq!(parse_bytes("1.5").unwrap_err(), "1.5 is not a whole number of bytes");
         assert_eq!(parse_bytes("16384 PiB").unwrap_err(), "16384 PiB is too large");
         assert!(parse_bytes(&"9".repeat(50)).unwrap_err().ends_with("is too large"));
     }
