@@ -7,6 +7,7 @@ use std::path::Path;
 use security::java_options::JavaOptions;
 
 use super::file::Entry;
+use super::kafka_variables::BITNAMI_PREFIX;
 use super::listeners::{self, Declared};
 use super::providers::ExternalSources;
 use super::sasl::JAAS_FILE;
@@ -33,6 +34,8 @@ const VARIABLES: &[&str] = &[
 /// With this suffix, a variable names a file that contains the value.
 const FROM_FILE: &str = "_FILE";
 const CONFIG_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
+/// Stands in for the content of a file on another machine.
+const PLACEHOLDER: &str = "placeholder";
 
 const JAAS: &str = "sasl.jaas.config";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
@@ -61,12 +64,14 @@ impl Additions {
         let listeners = listeners::declared(values, cores);
         let has_key = |it: &Declared| listeners::has_key(&values.narrowed_to(&it.name));
         let encrypted: Vec<_> = listeners.iter().filter(|it| it.protocol.is_encrypted()).collect();
-        if !encrypted.is_empty() && !encrypted.into_iter().any(has_key) && !external.is_offline {
+        if encrypted.iter().copied().any(has_key) {
+            additions.require_certificates(values, external);
+        } else if !encrypted.is_empty() {
             additions.add_stores(values, external);
         }
         let with_sasl: Vec<_> = listeners.iter().filter(|it| it.protocol.uses_sasl()).collect();
         if !with_sasl.is_empty() && !additions.finds_jaas_file(external) {
-            additions.add_users(values, &with_sasl);
+            additions.add_users(values, &with_sasl, external.is_offline);
         }
         let unused = additions.variables.keys().filter(|name| !additions.used.contains(*name));
         let unused: Vec<&str> = unused.copied().collect();
@@ -84,7 +89,7 @@ impl Additions {
         };
         for &name in VARIABLES {
             let file_variable = format!("{name}{FROM_FILE}");
-            let text = match get(&file_variable).filter(|_| !external.is_offline) {
+            let text = match get(&file_variable) {
                 Some(path) => self.read(&file_variable, &path, external),
                 None => get(name),
             };
@@ -92,13 +97,48 @@ impl Additions {
         }
     }
 
-    fn add_stores(&mut self, values: &Values, external: &ExternalSources<'_>) {
+    /// Returns the path of the mounted key store. Offline, Bitnami's variables suggest that there is one.
+    fn key_store(&self, external: &ExternalSources<'_>) -> Option<String> {
         let is_pem = self.variables.get(STORE_TYPE).is_some_and(|it| it.eq_ignore_ascii_case("PEM"));
-        let extension = if is_pem { "pem" } else { "jks" };
-        let Some(key_store) = mounted(&format!("certs/kafka.keystore.{extension}"), external) else { return };
-        self.used.extend([STORE_TYPE, STORE_PASSWORD, TRUST_STORE]);
-        let trust_store = self.variables.get(TRUST_STORE).cloned();
-        let trust_store = trust_store.unwrap_or_else(|| key_store.replace("keystore", "truststore"));
+        let name = if is_pem { "certs/kafka.keystore.pem" } else { "certs/kafka.keystore.jks" };
+        if external.is_offline && external.environment.iter().any(|it| it.0.starts_with(BITNAMI_PREFIX)) {
+            return Some(format!("{}/{name}", CONFIG_DIRS[0]));
+        }
+        mounted(name, external)
+    }
+
+    /// Bitnami's image requires client certificates even if variables name the stores. It leaves a mounted
+    /// `server.properties` as it is.
+    fn require_certificates(&mut self, values: &Values, external: &ExternalSources<'_>) {
+        let Some(key_store) = self.key_store(external) else { return };
+        let is_from_variables = values.given("listeners").is_some_and(
+            |it| matches!(&it.origin, Origin::KafkaVariable(name) if name.starts_with(BITNAMI_PREFIX)),
+        );
+        if !is_from_variables || values.given("ssl.client.auth").is_some() {
+            return;
+        }
+        self.add(STORE_TYPE, "ssl.client.auth", "required".to_owned());
+        let mut names =
+            values.iter().map(|(name, _)| name).chain(values.scoped().into_iter().map(|it| it.name));
+        if !names.any(|name| ["ssl.truststore.location", "ssl.truststore.certificates"].contains(&name)) {
+            let trust_store = self.trust_store(&key_store);
+            self.add(STORE_TYPE, "ssl.truststore.location", trust_store);
+        }
+    }
+
+    fn trust_store(&mut self, key_store: &str) -> String {
+        self.used.extend([STORE_TYPE, TRUST_STORE]);
+        self.variables
+            .get(TRUST_STORE)
+            .cloned()
+            .unwrap_or_else(|| key_store.replace("keystore", "truststore"))
+    }
+
+    fn add_stores(&mut self, values: &Values, external: &ExternalSources<'_>) {
+        let Some(key_store) = self.key_store(external) else { return };
+        let is_pem = Path::new(&key_store).extension().is_some_and(|it| it == "pem");
+        self.used.insert(STORE_PASSWORD);
+        let trust_store = self.trust_store(&key_store);
         let password = self.variables.get(STORE_PASSWORD).cloned();
         let has_trust_store = values.given("ssl.truststore.certificates").is_some();
         let mut settings = vec![
@@ -132,8 +172,8 @@ impl Additions {
         true
     }
 
-    fn add_users(&mut self, values: &Values, listeners: &[&Declared]) {
-        let clients = self.clients();
+    fn add_users(&mut self, values: &Values, listeners: &[&Declared], is_offline: bool) {
+        let clients = self.clients(is_offline);
         let inter_broker = values.text("inter.broker.listener.name").unwrap_or_else(|| "INTERNAL".to_owned());
         for listener in listeners {
             let role = match listener.is_controller {
@@ -175,13 +215,14 @@ impl Additions {
     }
 
     /// Returns the names and passwords of the clients.
-    fn clients(&mut self) -> Vec<(String, String)> {
+    fn clients(&mut self, is_offline: bool) -> Vec<(String, String)> {
         let Some((users, passwords)) = self.pair([USERS, PASSWORDS]) else { return Vec::new() };
         let split = |text: &str| -> Vec<String> {
             text.split([',', ';', ' ', '\t', '\n']).filter(|it| !it.is_empty()).map(str::to_owned).collect()
         };
+        let is_unread = is_offline && (users == PLACEHOLDER || passwords == PLACEHOLDER);
         let (users, passwords) = (split(&users), split(&passwords));
-        if users.len() != passwords.len() {
+        if users.len() != passwords.len() && !is_unread {
             self.fail(PASSWORDS, format!("there must be one password for each user in {USERS}"));
         }
         users.into_iter().zip(passwords).collect()
@@ -192,6 +233,9 @@ impl Additions {
     }
 
     fn read(&mut self, variable: &str, path: &str, external: &ExternalSources<'_>) -> Option<String> {
+        if external.is_offline {
+            return Some(PLACEHOLDER.to_owned());
+        }
         match (external.read)(Path::new(path)) {
             Ok(bytes) => Some(String::from_utf8_lossy(&bytes).trim_end_matches('\n').to_owned()),
             Err(why) => {
@@ -237,12 +281,20 @@ mod tests {
     const NO_FILES: ResolvePath = |_| None;
 
     fn load(variables: &str, resolve: ResolvePath) -> Result<Config, String> {
+        load_with(variables, resolve, &CommandLine::default())
+    }
+
+    fn load_with(
+        variables: &str,
+        resolve: ResolvePath,
+        command_line: &CommandLine,
+    ) -> Result<Config, String> {
         let pairs =
             variables.split(' ').chain(["MILLSTREAM_IN_IMAGE=true"]).filter_map(|it| it.split_once('='));
         let sources = Sources {
             file: None,
             environment: pairs.map(|(name, text)| (name.to_owned(), text.to_owned())).collect(),
-            command_line: &CommandLine::default(),
+            command_line,
             cpus: 1,
             host_name: "here",
             read: |path| Ok(format!("{}\n", path.extension().ok_or("No such file")?.display()).into_bytes()),
@@ -310,6 +362,27 @@ mod tests {
                 ("ssl.client.auth", "none"),
             ],
         );
+        check(
+            "KAFKA_CFG_SSL_KEYSTORE_LOCATION=/own.jks",
+            &[
+                ("ssl.keystore.location", "/own.jks"),
+                ("ssl.truststore.location", "/opt/bitnami/kafka/config/certs/kafka.truststore.jks"),
+                ("ssl.client.auth", "required"),
+            ],
+        );
+    }
+
+    #[test]
+    fn offline_check_assumes_the_files_of_the_other_machine() {
+        let offline = CommandLine { is_offline: true, ..CommandLine::default() };
+        for variables in [
+            &*format!("{SASL} KAFKA_CLIENT_USERS=a,b KAFKA_CLIENT_PASSWORDS_FILE=/missing"),
+            "KAFKA_CFG_LISTENERS=SSL://:1 KAFKA_CERTIFICATE_PASSWORD_FILE=/missing",
+            "KAFKA_CFG_LISTENERS=SSL://:1 KAFKA_TLS_TYPE=PEM",
+        ] {
+            assert_eq!(load_with(variables, NO_FILES, &offline).err(), None, "{variables}");
+            assert!(load(variables, NO_FILES).is_err(), "{variables}");
+        }
     }
 
     #[test]

@@ -30,7 +30,7 @@ const VOLUMES: &[&str] = &[
 ];
 const SECRETS: &str = "/etc/kafka/secrets";
 const PREFIX: &str = "KAFKA_";
-const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 /// Variables for the JVM and its logging, which are not broker settings. The JAAS file in `KAFKA_OPTS` is
 /// read with the SASL settings.
