@@ -10,8 +10,10 @@ DEPLOY = pathlib.Path(__file__).parent.parent
 
 def test_for(file):
     def test():
-        assert (report := run("config", "check", "--offline", str(file))).endswith(f"{file} is fine\n") and "warning" not in report, report
-        with Broker("--config", str(file)) as broker:
+        report = run("config", "check", "--offline", str(file))
+        assert report.endswith(f"{file} is fine\n") and "warning" not in report, report
+        # A file's reserve fits the disk that it is for, and may exceed the free space here.
+        with Broker("--config", str(file), "--set", "reserve_bytes=1M") as broker:
             broker.run("produce", "greetings", stdin="hello\n")
             assert broker.run("consume", "greetings", "-e") == "hello\n"
             assert broker.stop() == 0, broker.output()
