@@ -27,7 +27,7 @@ mod reference;
 pub(crate) mod replication;
 mod restrictions;
 pub(crate) mod sasl;
-mod secrets;
+pub(crate) mod secrets;
 pub(crate) mod transactions;
 pub(crate) mod values;
 mod variables;

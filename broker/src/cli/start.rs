@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use cli::failure::Failure;
 
 use super::logging::{self, LogFormat};
-use crate::config::{CommandLine, Config, Sources, kafka_variables};
+use crate::config::{CommandLine, Config, Sources, kafka_variables, secrets};
 use crate::server;
 
 #[derive(clap::Args)]
@@ -82,6 +82,18 @@ impl Arguments {
         self.file().is_some() || self.command_line(false) != CommandLine::default() || is_in_image
     }
 
+    /// Fails if FILE does not exist and may be part of a secret that the shell split off, which an error must
+    /// not quote.
+    pub(super) fn reject_split_secret(&self) -> Result<(), Failure> {
+        let mut assignments = self.overrides.iter().chain(&self.flags.settings).chain(&self.flags.defaults);
+        let has_secret = assignments.any(|it| secrets::is_secret(it.split('=').next().unwrap_or(it).trim()));
+        if has_secret && self.file.as_ref().is_some_and(|file| !file.exists()) {
+            let failure = Failure::usage("cannot find FILE, whose name is hidden because it may be a secret");
+            return Err(failure.hint("write a setting as one argument: --set 'KEY=VALUE'"));
+        }
+        Ok(())
+    }
+
     /// Loads the configuration. An offline one is for another machine, and cannot be started.
     pub(super) fn load(&self, is_offline: bool) -> Result<Config, String> {
         load_config(self.file(), &self.command_line(is_offline))
@@ -103,9 +115,10 @@ impl Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> ExitCode {
     logging::start(arguments.flags.log_format);
-    let config = match arguments.load(false) {
+    let loaded = arguments.reject_split_secret().and_then(|()| arguments.load(false).map_err(Failure::usage));
+    let config = match loaded {
         Ok(config) => config,
-        Err(error) => return Failure::usage(error).report(),
+        Err(failure) => return failure.report(),
     };
     for note in &config.notes {
         tracing::info!("{note}");

@@ -83,7 +83,8 @@ also take units when the broker is Apache Kafka.
 | Duration | `50us`, `1h30m`, `7 days` | `us`, `ms`, `s`, `m` or `min`, `h`, `d`, `w`, and their full names |
 | Rate | `10MB/s` | a size, with or without `/s` |
 
-A value is never rounded or guessed: `50us` for a setting in milliseconds, `5m` for a size, `10Mb` and `1,5G` are errors.
+A size such as `1.2G` is rounded down to a byte. Nothing else is rounded or guessed: `50us` for a setting in milliseconds,
+`5m` for a size, `10Mb` and `1,5G` are errors.
 
 ## Check a configuration
 
@@ -95,7 +96,7 @@ nothing, so it works next to a running Millstream or Kafka broker. Run it as the
 | Files | A key store, trust store, keytab or provider's file that is needed cannot be used | A JWKS file cannot be used; an unneeded store or JAAS file is missing |
 | CPUs | A core is pinned to a CPU that the process may not use; `reactor = "ring"` without io_uring | Two cores have one CPU; `cpu` without pinning; more cores than CPUs |
 | Memory | | The cores' caches and buffers exceed 90 % of the memory or of the cgroup's limit |
-| Addresses | A listener's address is not one of this machine | A port is in use, which a start needs to be free |
+| Addresses | A listener's address is not one of this machine; `http_listen` has a listener's port | A port is in use, which a start needs to be free |
 | Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted | One of several has failed; less free space than `reserve_bytes` |
 
 It connects to no controller or identity provider, and does not read the metadata log: [`check-data-dir`](migration.md) does.
@@ -133,7 +134,7 @@ warning names those that it ignores. Bitnami's own variables supply settings tha
 |--|--|
 | `KAFKA_CLIENT_USERS`, `KAFKA_CLIENT_PASSWORDS` | The PLAIN users of all SASL listeners. There is no default user, and no SCRAM credentials are created |
 | `KAFKA_INTER_BROKER_USER`, `KAFKA_CONTROLLER_USER` and their `_PASSWORD` | This node's credentials on those listeners |
-| `kafka.keystore.jks` and `kafka.truststore.jks` in `/bitnami/kafka/config/certs` or `/opt/bitnami/kafka/config/certs` | The stores of the TLS listeners. `ssl.client.auth` then defaults to `required` |
+| `kafka.keystore.jks` and `kafka.truststore.jks` in `/bitnami/kafka/config/certs` or `/opt/bitnami/kafka/config/certs` | The stores of the TLS listeners. If they are mounted, `ssl.client.auth` defaults to `required`, even if a variable names the key store |
 | `KAFKA_TLS_TYPE=PEM` | Use `kafka.keystore.pem`, `kafka.keystore.key` and `kafka.truststore.pem` instead |
 | `KAFKA_CERTIFICATE_PASSWORD`, `KAFKA_TLS_TRUSTSTORE_FILE` | The password of the stores and the key; another trust store |
 "#;

@@ -16,7 +16,7 @@ pub(super) fn is_name(text: &str) -> bool {
 }
 
 /// Whether the setting holds a secret, with or without a listener's prefix.
-pub(super) fn is_secret(name: &str) -> bool {
+pub(crate) fn is_secret(name: &str) -> bool {
     names().any(|secret| name.ends_with(secret))
 }
 

@@ -43,6 +43,7 @@ fn check_and_start_fail_with_the_same_message() {
     let http = "http_listen = '127.0.0.1:0'\nhttp_tls = true\nssl.keystore.location = 'DIR/none'";
     let member =
         format!("process.roles = 'broker'\nnode.id = 4\ncontroller.quorum.voters = '1@{}'", free_address());
+    let one_port = format!("listeners = 'PLAINTEXT://{0}'\nhttp_listen = '{0}'", free_address());
     let trust = "ssl.client.auth = 'required'\nssl.truststore.location = 'DIR/none'";
     for (settings, expected) in [
         (&*format!("{tls} = 'DIR/none'"), "No such file"),
@@ -50,6 +51,7 @@ fn check_and_start_fail_with_the_same_message() {
         (&format!("{tls} = 'KEYS/server.pem'\n{trust}"), "No such file"),
         (kerberos, "listener SASL_PLAINTEXT"),
         (http, "listener HTTP"),
+        (&one_port, "has the same port"),
         (&format!("{provider}\nbroker.rack = '${{f:DIR/none:rack}}'"), "No such file"),
         ("pinning = 'on'\n[[core]]\ncpu = 5000", "cannot pin core 0 to CPU 5000"),
         ("log.dirs = 'DIR/broker.toml'", "File exists"),
@@ -144,6 +146,19 @@ fn unwritable_directory_names_the_user_and_the_remedy() {
         let error = String::from_utf8(checked.unwrap().stderr).unwrap();
         assert!(error.contains("Permission denied") && error.contains("`chown -R "), "{error}");
         assert_eq!(Server::new(&directory, [prefix, &["start", &file]].concat()).expect_refusal(), error);
+    }
+}
+
+#[test]
+fn secret_that_the_shell_split_off_is_not_reported_as_a_missing_file() {
+    for line in [
+        "start --set ssl.key.password hunter2",
+        "start --default listener.name.a.ssl.key.password=my hunter2",
+        "config check --json --override ssl.key.password=my hunter2",
+    ] {
+        let outcome = run(&line.split(' ').collect::<Vec<_>>(), b"");
+        fails(&outcome, 2, "cannot find FILE");
+        assert!(!outcome.out.contains("hunter2") && !outcome.err.contains("hunter2"), "{outcome:?}");
     }
 }
 

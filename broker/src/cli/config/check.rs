@@ -57,6 +57,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let failure = Failure::usage("there is no configuration to check");
         return Err(failure.hint("name a file: millstream config check /etc/millstream/broker.toml"));
     }
+    arguments.start.reject_split_secret()?;
     let file = arguments.start.file().map(|path| path.display().to_string());
     let mut report = Report { version: JSON_VERSION, file, ..Report::default() };
     match arguments.start.load(arguments.offline) {

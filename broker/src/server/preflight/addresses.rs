@@ -11,7 +11,31 @@ use crate::server::ServerError;
 
 /// Fails if an address cannot be bound. A port in use is no error, because its owner may stop first.
 pub(super) fn check(config: &Config) -> Result<(), ServerError> {
-    failures(config).find(|(kind, _)| *kind != ErrorKind::AddrInUse).map_or(Ok(()), |(_, error)| Err(error))
+    match failures(config).find(|(kind, _)| *kind != ErrorKind::AddrInUse) {
+        Some((_, error)) => Err(error),
+        None => Ok(check_http_port(config)?),
+    }
+}
+
+/// Fails if the broker's own listeners take every address that the HTTP server could use.
+fn check_http_port(config: &Config) -> io::Result<()> {
+    let Some(http) = &config.http else { return Ok(()) };
+    let wanted = http.addresses()?;
+    let port = wanted.first().map(SocketAddr::port).filter(|port| *port != 0);
+    for listener in config.listeners.iter().filter(|listener| Some(listener.port) == port) {
+        let taken = listener.addresses()?;
+        if wanted.iter().all(|a| taken.iter().any(|b| covers(a, b) || covers(b, a))) {
+            return Err(io::Error::other(format!(
+                "cannot serve HTTP on {http}: listener {listener} has the same port; change `http_listen`"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a socket that is bound to `wide` receives the connections to `other`.
+fn covers(wide: &SocketAddr, other: &SocketAddr) -> bool {
+    wide.ip() == other.ip() || (wide.ip().is_unspecified() && (wide.is_ipv6() || other.is_ipv4()))
 }
 
 /// Returns a warning for each port that another process listens on.
