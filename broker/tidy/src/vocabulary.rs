@@ -39,6 +39,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     // Kafka, Java and Linux.
     ("", &["sasl.login.", "LoginModule", "auth.login.config", "OAuthBearerLogin", "`Login`"]),
     ("", &["HOME", "/home/", "user.home", "ProtectHome", "cut -", "strings.Cut"]),
+    ("container/context.sh", &["cp cut"]),
     // Settings, metrics and public items.
     ("", &["http_login", "logins_refused"]),
     (".rs", &[".folders", "folders:", "::Damage", "type Damage", "Damaged(String)"]),
