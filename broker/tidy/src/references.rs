@@ -11,7 +11,8 @@ pub(crate) fn dead_files(tree: &Tree) -> Vec<String> {
         let last = directory.rsplit('/').next().unwrap_or_default();
         path.contains("/fuzz/")
             || name == "build.rs"
-            || ["bin", "tests", "benches", "examples"].contains(&last)
+            || last == "bin"
+            || (["tests", "benches", "examples"].contains(&last) && !directory.contains("/src/"))
             || (last == "src" && name == "lib.rs")
             || name == "main.rs"
     };
