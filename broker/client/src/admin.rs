@@ -339,10 +339,10 @@ mod tests {
         let advertised = [UNRESOLVABLE, UNRESOLVABLE, &broker()];
         connect_to_moving_broker(client_of(&advertised)).unwrap();
 
-        let mut impatient = client_of(&advertised);
-        impatient.ensure_connected(Target::Node(3)).unwrap();
-        impatient.timeout = BACKOFF_INITIAL / 2;
-        let error = connect_to_moving_broker(impatient).unwrap_err();
+        let mut short_timeout = client_of(&advertised);
+        short_timeout.ensure_connected(Target::Node(3)).unwrap();
+        short_timeout.timeout = BACKOFF_INITIAL / 2;
+        let error = connect_to_moving_broker(short_timeout).unwrap_err();
         assert!(matches!(error, ClientError::Advertised { node: 1, is_misconfigured: false, .. }));
     }
 

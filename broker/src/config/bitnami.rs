@@ -7,12 +7,12 @@ use std::path::Path;
 use security::java_options::JavaOptions;
 
 use super::file::Entry;
-use super::kafka_variables::BITNAMI_PREFIX;
 use super::listeners::{self, Declared};
 use super::providers::ExternalSources;
 use super::sasl::JAAS_FILE;
 use super::values::{Origin, Problem, Values};
 
+pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 const USERS: &str = "KAFKA_CLIENT_USERS";
 const PASSWORDS: &str = "KAFKA_CLIENT_PASSWORDS";
 const INTER_BROKER: [&str; 2] = ["KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD"];

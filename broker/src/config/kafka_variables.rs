@@ -5,7 +5,7 @@ use std::path::Path;
 
 use security::properties;
 
-use super::bitnami;
+use super::bitnami::{self, BITNAMI_PREFIX};
 use super::file::Entry;
 use super::providers::ExternalSources;
 use super::values::{self, MECHANISMS, Origin, Problem};
@@ -30,7 +30,6 @@ const VOLUMES: &[&str] = &[
 ];
 const SECRETS: &str = "/etc/kafka/secrets";
 const PREFIX: &str = "KAFKA_";
-pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 /// Variables for the JVM and its logging, which are not broker settings. The JAAS file in `KAFKA_OPTS` is
 /// read with the SASL settings.

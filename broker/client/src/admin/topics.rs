@@ -127,7 +127,7 @@ impl Client {
         Topic::of(found).ok_or_else(unknown)
     }
 
-    /// Whether this client may read a topic's settings. Unlike an attempt, asking logs no denial.
+    /// Whether this client may read a topic's settings. Unlike an attempt, this logs no denial.
     pub fn may_describe_configs(&mut self, topic: &str) -> Result<bool, ClientError> {
         let request = MetadataRequest {
             topics: Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]),
