@@ -22,6 +22,13 @@ impl<'w> Output<'w> {
         Output { out: BufWriter::new(Box::new(io::stdout().lock())), is_terminal }
     }
 
+    /// Standard output for a command that changes something or may fail in part. If the reader closes the
+    /// pipe, as `head` does, the command still finishes its work and exits with its own code.
+    pub fn report() -> Output<'static> {
+        let is_terminal = io::stdout().is_terminal();
+        Output { out: BufWriter::new(Box::new(ReportWriter(io::stdout().lock()))), is_terminal }
+    }
+
     /// Collects the output in `bytes`, for tests.
     pub fn to(bytes: &'w mut Vec<u8>, is_terminal: bool) -> Self {
         Self { out: BufWriter::new(Box::new(bytes)), is_terminal }
@@ -69,6 +76,25 @@ impl<'w> Output<'w> {
 
     pub fn flush(&mut self) -> Result<(), Failure> {
         self.out.flush().map_err(|error| Failure::from_output_error(&error))
+    }
+}
+
+/// Discards what is written after the pipe was closed.
+struct ReportWriter(io::StdoutLock<'static>);
+
+impl Write for ReportWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.0.write(bytes) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(bytes.len()),
+            result => result,
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self.0.flush() {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            result => result,
+        }
     }
 }
 

@@ -76,7 +76,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     check_distinct(&arguments.dirs)?;
     let dirs = arguments.dirs.iter().map(|dir| Directory::open(dir)).collect::<Result<Vec<_>, _>>()?;
     let (metadata, findings) = findings::evaluate(&dirs);
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
         output.json(&report(&dirs, metadata.as_ref(), &findings))?;
     } else {

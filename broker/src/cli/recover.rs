@@ -164,7 +164,7 @@ fn metadata(dirs: &[Directory], statics: Overrides) -> Option<NodeMetadata> {
 }
 
 fn print(dirs: &[Directory], report: &Report) -> Result<(), Failure> {
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let Report { partitions, records, incomplete, .. } = report;
     if *partitions > 0 {
         output.line(&format!(

@@ -1,6 +1,7 @@
 //! The admin commands, each checked by its effect: what it changed is read back with plain requests.
 
 use std::fs;
+use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use test_support::test_dir::TestDir;
 use test_support::wire::Wire;
 
-use crate::support::commands::{Outcome, fails, run};
+use crate::support::commands::{BINARY, Outcome, command, fails, run};
 use crate::support::polling::wait_until;
 use crate::support::ports::free_address;
 use crate::support::server::Server;
@@ -127,6 +128,17 @@ fn topics_get_partitions_settings_with_units_and_are_deleted_by_pattern() {
     assert_eq!(it.ok(r"topic rm -r test-\d --yes"), "test-1 deleted\n");
     assert_eq!((it.partition_count("test-1"), it.partition_count("test-22")), (None, Some(2)));
     fails(&it.run("log dirs --topic ordres"), 1, "there is no topic ordres");
+    assert_eq!(
+        column(&it.json("topic describe --topics-with-overrides")["topics"], "name"),
+        json!(["orders"])
+    );
+    assert_eq!(it.ok("topic list --exclude-internal"), it.ok("topic list"));
+
+    // Nobody reads the output, as after `| head -1`.
+    let (_, closed) = std::io::pipe().unwrap();
+    let line = format!("topic create new orders -b {}", it.broker.address());
+    let status = command(BINARY).args(words(&line)).stdout(closed).stderr(Stdio::null()).status().unwrap();
+    assert_eq!((status.code(), it.partition_count("new")), (Some(1), Some(1)));
 }
 
 #[test]
@@ -215,6 +227,33 @@ fn group_offsets_are_reset_exported_and_deleted() {
     static_members_are_removed(&mut it);
 }
 
+#[test]
+fn all_groups_are_exported_reset_and_restored() {
+    let mut it = Operator::start("admin-all-groups", &[]);
+    it.fill("orders");
+    it.ok("topic create other");
+    for line in ["a -t orders --to 1", "b -t orders:1 --to 3", "c -t other --to 0"] {
+        it.ok(&format!("group reset-offsets {line} --execute"));
+    }
+    let exported = it.ok("group reset-offsets --all-groups --all-topics --to-current --export");
+    assert_eq!(exported, "a,orders,0,1\na,orders,1,1\nb,orders,1,3\nc,other,0,0\n");
+    let reset = it.json("group reset-offsets --all-groups -t orders --shift -1 --execute");
+    assert_eq!(column(&reset["groups"], "group"), json!(["a", "b"]));
+    assert_eq!((it.committed("a"), it.committed("b")), (vec![(0, 0), (1, 0)], vec![(1, 2)]));
+    it.ok("group delete b --yes");
+    it.ok(&format!("group seek --all-groups --from-file {} --execute", it.file("all.csv", &exported)));
+    fails(&it.run("group seek --all-groups -t ordres --to end"), 1, "no group has such committed offsets");
+    fails(&it.run("group seek a --to 1700000000000 --execute"), 1, "use --to @1700000000000");
+    assert_eq!((it.committed("a"), it.committed("b")), (vec![(0, 1), (1, 1)], vec![(1, 3)]));
+
+    it.ok("topic delete-records orders --all -y");
+    assert_eq!(it.ok("group reset-offsets b --to-current --export"), "orders,1,3\n");
+    let partly = it.run("group describe nobody a --members --verbose");
+    fails(&partly, 1, "there is no group nobody");
+    assert!(partly.out.starts_with("GROUP\ta\n"), "{partly:?}");
+    assert_eq!(it.ok("group list --state"), it.ok("group list"));
+}
+
 fn static_members_are_removed(it: &mut Operator) {
     let join = JoinGroupRequest {
         group_id: "copy".to_owned(),
@@ -271,7 +310,7 @@ fn features_change_and_the_cluster_is_described() {
 
     let before = it.json("cluster quorum")["high_watermark"].as_i64().unwrap();
     it.wire.create_topic("orders", 2);
-    let quorum = it.json("cluster quorum describe");
+    let quorum = it.json("cluster quorum describe --status");
     assert_eq!(quorum["high_watermark"], before + 3, "one record for the topic and one for each partition");
     assert_eq!((&quorum["leader"], column(&quorum["replicas"], "role")), (&json!(1), json!(["leader"])));
     fails(&it.run("cluster quorum remove-controller 2 -y"), 1, "node 2 is not a voter");
@@ -341,6 +380,12 @@ fn commands_report_only_what_they_did() {
         it.json("acl test --principal User:a --operation write --topic orders")["decisions"][0]["allowed"],
         true
     );
+
+    let roles = "--allow-principal User:b --topic orders --group g";
+    it.ok(&format!("acl add --producer --consumer {roles}"));
+    it.ok(&format!("acl remove --producer {roles} --force"));
+    fails(&it.run(&format!("acl remove --consumer {roles}")), 0, "no such ACL: User:b, DESCRIBE");
+    fails(&it.run(&format!("acl remove --consumer {roles}")), 1, "no such ACL: User:b, READ");
 
     let find = FindCoordinatorRequest { key: "idle".to_owned(), key_type: 1, ..Default::default() };
     let init = InitProducerIdRequest {

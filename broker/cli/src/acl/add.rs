@@ -29,7 +29,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let creations = arguments.rules.all()?;
     let mut client = arguments.brokers.connect()?;
     let outcomes = client.retry(|client| client.create_acls(&creations))?;
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let mut failures = Vec::new();
     for (creation, outcome) in creations.into_iter().zip(outcomes) {
         let acl = AccessControlEntryRecord {

@@ -28,13 +28,13 @@ pub(super) struct Bindings {
     pub(super) operation: Vec<Operation>,
     /// Allow the operations that a producer needs on --topic and --transactional-id
     #[arg(long, requires_all = ["topic", "allow_principal"], conflicts_with = "deny_principal")]
-    producer: bool,
+    pub(super) producer: bool,
     /// With --producer, also allow idempotent writes
     #[arg(long, requires = "producer")]
     idempotent: bool,
     /// Allow the operations that a consumer needs on --topic and --group
     #[arg(long, requires_all = ["topic", "group", "allow_principal"], conflicts_with = "deny_principal")]
-    consumer: bool,
+    pub(super) consumer: bool,
 }
 
 impl Bindings {

@@ -8,7 +8,7 @@ use super::bindings::Bindings;
 use super::format_acl;
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::output::Output;
+use crate::output::{Output, remark};
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
@@ -20,6 +20,9 @@ Without a principal, all ACLs of the specified resources are removed, or those f
 pub(crate) struct Arguments {
     #[command(flatten)]
     rules: Bindings,
+    /// Kafka's option for skipping the prompt; this command has none.
+    #[arg(long, alias = "yes", hide = true)]
+    force: bool,
     #[command(flatten)]
     brokers: Brokers,
 }
@@ -41,10 +44,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let mut client = arguments.brokers.connect()?;
     let results = client.retry(|client| client.delete_acls(filters.clone()))?;
-    let (mut output, mut failures) = (Output::stdout(), Vec::new());
+    let (mut output, mut failures) = (Output::report(), Vec::new());
+    let has_matches = results.iter().any(|deletions| !deletions.is_empty());
     for (filter, deletions) in filters.iter().zip(results) {
-        if deletions.is_empty() {
-            failures.push(no_such_acl(filter));
+        // The two roles share an ACL, so removing one leaves the other incomplete.
+        if deletions.is_empty() && has_matches && (rules.producer || rules.consumer) {
+            remark(&no_such_acl(filter));
+        } else if deletions.is_empty() {
+            let hint = "list the existing ACLs with `millstream acl list`";
+            failures.push(Failure::failed(no_such_acl(filter)).hint(hint));
         }
         for deletion in deletions {
             match deletion {
@@ -62,13 +70,12 @@ fn with_operations(filter: &DeleteAclsFilter, operations: &[Operation]) -> Vec<D
     if operations.is_empty() { vec![filter.clone()] } else { operations.iter().map(narrowed).collect() }
 }
 
-fn no_such_acl(filter: &DeleteAclsFilter) -> Failure {
+fn no_such_acl(filter: &DeleteAclsFilter) -> String {
     let principal = filter.principal_filter.as_deref().unwrap_or("any principal");
     let operation = Operation::from_code(filter.operation).map_or("any operation", Operation::name);
     let kind = ResourceType::from_code(filter.resource_type_filter).map_or("UNKNOWN", ResourceType::name);
     let name = filter.resource_name_filter.as_deref().unwrap_or_default();
-    Failure::failed(format!("there is no such ACL: {principal}, {operation}, {kind}:{name}"))
-        .hint("list the existing ACLs with `millstream acl list`")
+    format!("there is no such ACL: {principal}, {operation}, {kind}:{name}")
 }
 
 fn exact_filter(acl: AclCreation) -> DeleteAclsFilter {

@@ -65,7 +65,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let numbered = |(at, acl)| AccessControlEntryRecord { id: Uuid::from_u64_pair(0, at), ..acl };
     let acls: Acls = (1..).zip(acls).map(numbered).collect();
     let caller = RequestIdentity { principal: &arguments.principal, address: arguments.host };
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let (mut decisions, mut denied) = (Vec::new(), Vec::new());
     for (kind, name) in resources {
         let resource = Resource { kind, name };

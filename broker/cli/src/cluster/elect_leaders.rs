@@ -167,7 +167,7 @@ fn unclean_action(partitions: usize) -> String {
 }
 
 fn print(listing: &Listing, is_json: bool) -> Result<(), Failure> {
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if is_json {
         output.json(listing)?;
         return output.flush();

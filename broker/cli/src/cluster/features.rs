@@ -143,7 +143,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn list(arguments: &List) -> Result<(), Failure> {
     let features = arguments.brokers.connect()?.retry(features)?;
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, features })?;
         return output.flush();
@@ -194,7 +194,7 @@ fn update(levels: &Levels, upgrade_type: UpgradeType, options: &Options) -> Resu
             results = client.retry(|client| client.update_features(&changes, upgrade_type, false))?;
         }
     }
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     for (name, level) in &unchanged {
         output.line(&format!("{name} is already at {}", format_level(name, *level)))?;
     }

@@ -33,6 +33,9 @@ enum Command {
 
 #[derive(clap::Args)]
 struct Describe {
+    /// Kafka's options for selecting a view; all views are always shown.
+    #[arg(long, aliases = ["replication", "human-readable"], hide = true, action = clap::ArgAction::Count)]
+    status: u8,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON

@@ -106,7 +106,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     listing.wrong.extend(quorum.err().map(|error| format!("the controller quorum is unavailable: {error}")));
     listing.wrong.extend(problems(&listing));
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
         output.json(&listing)?
     } else {

@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn check_decommissioned(client: &mut Client, id: i32) -> Result<(), Failure> {
     let (_, nodes) = client.retry(Client::nodes)?;
     if nodes.iter().any(|node| node.id == id && !node.is_fenced) {
-        let hint = "stop it and wait until `millstream cluster status` shows it as down, or add --force";
+        let hint = "stop it and wait until `millstream cluster status` shows it as fenced, or add --force";
         return Err(Failure::failed(format!("broker {id} is running")).hint(hint));
     }
     let topics = client.retry(Client::topics)?;

@@ -16,13 +16,16 @@ use crate::output::Output;
 pub(crate) struct Arguments {
     #[command(flatten)]
     groups: GroupNames,
+    /// Accepted as by other commands; this one does not prompt.
+    #[arg(short, long, hide = true)]
+    yes: bool,
     #[command(flatten)]
     brokers: Brokers,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let mut failures = Vec::new();
     for name in &arguments.groups.get() {
         match client.retry(|client| client.delete_group(name)) {

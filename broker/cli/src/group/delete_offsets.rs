@@ -107,7 +107,7 @@ fn explain(error: ClientError) -> Failure {
 }
 
 fn print(listing: Listing<'_>, is_json: bool) -> Result<(), Failure> {
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if is_json {
         output.json(&listing)?;
         return output.flush();

@@ -32,6 +32,9 @@ pub(crate) struct Arguments {
     /// Describe all groups
     #[arg(long, alias = "all-groups", conflicts_with_all = ["names", "group"])]
     all: bool,
+    /// Kafka's options for selecting a view; all views are always shown.
+    #[arg(long, aliases = ["offsets", "state", "verbose"], hide = true, action = clap::ArgAction::Count)]
+    members: u8,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
@@ -93,23 +96,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         names = client.retry(Client::groups)?.into_iter().map(|group| group.name).collect();
         errors = missing_coordinators(&mut client, OFFSETS_TOPIC, "groups")?;
     }
-    let mut groups = Vec::new();
+    let (mut groups, mut failures) = (Vec::new(), Vec::new());
     for name in &names {
-        let group = match client.retry(|client| client.group(name))? {
-            Some(group) => group,
-            None if arguments.all => {
+        match describe(&mut client, name, &mut errors) {
+            Ok(Some(group)) => groups.push(group),
+            Ok(None) if arguments.all => {
                 remark(&format!("group {name} was just deleted, or is not a consumer group"));
-                continue;
             }
-            None => return Err(no_such_group(name)),
-        };
-        let mut partitions = partitions(&group, &client.retry(|client| client.committed(name))?);
-        for of_topic in partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
-            measure(&mut client, of_topic, &mut errors);
+            Ok(None) => failures.push(no_such_group(name)),
+            Err(error) => errors.push(error),
         }
-        groups.push(description(name, group, partitions));
     }
-    let mut output = Output::stdout();
+    failures.extend(errors.into_iter().map(Failure::from));
+    if groups.is_empty() && !failures.is_empty() {
+        return report_all(failures);
+    }
+    let mut output = Output::report();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, groups })?;
     } else {
@@ -121,7 +123,21 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     output.flush()?;
-    report_all(errors)
+    report_all(failures)
+}
+
+/// Adds the errors that leave single values unknown to `errors`.
+fn describe(
+    client: &mut Client,
+    name: &str,
+    errors: &mut Vec<ClientError>,
+) -> Result<Option<Description>, ClientError> {
+    let Some(group) = client.retry(|client| client.group(name))? else { return Ok(None) };
+    let mut partitions = partitions(&group, &client.retry(|client| client.committed(name))?);
+    for of_topic in partitions.chunk_by_mut(|a, b| a.topic == b.topic) {
+        measure(client, of_topic, errors);
+    }
+    Ok(Some(description(name, group, partitions)))
 }
 
 /// Returns the partitions that are assigned or have a committed offset, sorted, and without their lag.

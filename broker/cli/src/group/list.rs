@@ -19,10 +19,11 @@ pub(crate) struct Arguments {
     brokers: Brokers,
     /// List only groups in these states
     #[arg(long, alias = "states", value_delimiter = ',', ignore_case = true, value_parser = STATES)]
+    #[arg(num_args = 0..=1)]
     state: Vec<String>,
     /// List only groups of these types
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
-    #[arg(ignore_case = true, value_parser = TYPES)]
+    #[arg(ignore_case = true, value_parser = TYPES, num_args = 0..=1)]
     kind: Vec<String>,
     /// Print JSON
     #[arg(long)]
@@ -76,7 +77,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             coordinator: group.coordinator,
         })
         .collect();
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, groups: rows })?;
     } else {

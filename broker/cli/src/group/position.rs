@@ -1,5 +1,6 @@
 //! The options with which `group reset-offsets` specifies the new offsets.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -59,18 +60,21 @@ pub(super) enum Position {
     Listed(CommittedOffsets),
 }
 
+pub(super) type OffsetsByGroup = BTreeMap<String, CommittedOffsets>;
+
 impl Target {
-    /// `committed` fetches the offsets of another group.
+    /// Returns the offsets of `--from-file` by group: those of `group`, or of all groups for `None`.
+    pub(super) fn file(&self, group: Option<&str>) -> Result<Option<OffsetsByGroup>, Failure> {
+        self.from_file.as_deref().map(|path| read_offsets(path, group)).transpose()
+    }
+
+    /// Returns the position of the other options. `committed` fetches the offsets of another group.
     pub(super) fn position(
         &self,
-        group: &str,
         committed: impl FnOnce(&str) -> Result<CommittedOffsets, Failure>,
     ) -> Result<Position, Failure> {
         if let Some(text) = &self.to {
             return parse_position(text).map_err(|why| Failure::usage(format!("--to {text}: {why}")));
-        }
-        if let Some(path) = &self.from_file {
-            return read_offsets(path, group).map(Position::Listed);
         }
         if let Some(other) = &self.to_group {
             return committed(other).map(Position::Listed);
@@ -101,7 +105,8 @@ fn parse_position(text: &str) -> Result<Position, String> {
 
 fn datetime(text: &str) -> Result<i64, String> {
     // Kafka: a time without a zone is UTC.
-    let is_without_zone = text.split_once('T').is_some_and(|(_, time)| !time.contains(['Z', '+', '-']));
+    let is_clock = |time: &str| time.contains(':') && time.chars().all(|it| ".:0123456789".contains(it));
+    let is_without_zone = text.split_once('T').is_some_and(|(_, time)| is_clock(time));
     parse_time(&format!("{text}{}", if is_without_zone { "Z" } else { "" }), now_ms())
 }
 
@@ -122,30 +127,47 @@ fn duration(text: &str) -> Result<Duration, String> {
     parse_duration(&plain, Duration::from_secs(1))
 }
 
-fn read_offsets(path: &Path, group: &str) -> Result<CommittedOffsets, Failure> {
+fn read_offsets(path: &Path, group: Option<&str>) -> Result<OffsetsByGroup, Failure> {
     parse_offsets(&read_file(path)?, group)
         .map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
 }
 
 /// Kafka: an export of several groups starts each line with the group.
-fn parse_offsets(text: &str, group: &str) -> Result<CommittedOffsets, String> {
-    let mut offsets = CommittedOffsets::new();
+fn parse_offsets(text: &str, wanted: Option<&str>) -> Result<OffsetsByGroup, String> {
+    let columns = if wanted.is_some() { "TOPIC,PARTITION,OFFSET" } else { "GROUP,TOPIC,PARTITION,OFFSET" };
+    let mut groups = OffsetsByGroup::new();
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-        let invalid = || format!("line {number}: expected TOPIC,PARTITION,OFFSET");
+        let invalid = || format!("line {number}: expected {columns}");
         let fields: Vec<&str> = line.rsplitn(4, ',').map(|field| field.trim().trim_matches('"')).collect();
-        let (offset, index, topic) = match fields[..] {
-            [_, _, _, other] if other != group => continue,
-            [offset, index, topic] | [offset, index, topic, _] => (offset, index, topic),
+        let (offset, index, topic, group) = match (fields.as_slice(), wanted) {
+            (&[_, _, _, group], Some(wanted)) if group != wanted => continue,
+            (&[offset, index, topic], Some(group)) | (&[offset, index, topic, group], _) => {
+                (offset, index, topic, group)
+            }
             _ => return Err(invalid()),
         };
         let (Ok(index), Ok(offset @ 0..)) = (index.parse::<i32>(), offset.parse::<i64>()) else {
             return Err(invalid());
         };
+        let offsets = groups.entry(group.to_owned()).or_default();
         if offsets.entry(topic.to_owned()).or_default().insert(index, offset).is_some() {
             return Err(format!("line {number}: {topic} [{index}] is listed twice"));
         }
     }
-    if offsets.is_empty() { Err(format!("no offset is listed for group {group}")) } else { Ok(offsets) }
+    if groups.is_empty() {
+        let whose = wanted.map_or_else(String::new, |group| format!(" for group {group}"));
+        return Err(format!("no offset is listed{whose}"));
+    }
+    Ok(groups)
+}
+
+/// Returns the group's field in an export of several groups, unless it could not be read back.
+pub(super) fn export_field(group: &str) -> Option<String> {
+    if group.contains(|it: char| it.is_control() || it == '"') {
+        return None;
+    }
+    let needs_quotes = group.contains(',') || group.trim() != group;
+    Some(if needs_quotes { format!("\"{group}\"") } else { group.to_owned() })
 }
 
 #[cfg(test)]
@@ -168,6 +190,7 @@ mod tests {
         }
         assert!(parse_position("e@1").is_err() && parse_position("soon").is_err());
         assert_eq!(datetime("2026-01-01T00:00:00.000"), Ok(NEW_YEAR_MS));
+        assert_eq!(datetime("2026-01-01 00:00 UTC"), Ok(NEW_YEAR_MS));
         assert_eq!(datetime("2025-12-31T19:00:00.000-05:00"), Ok(NEW_YEAR_MS));
     }
 
@@ -184,11 +207,14 @@ mod tests {
 
     #[test]
     fn offset_files_have_the_format_of_kafka_exports() {
-        let parsed = |text| parse_offsets(text, "g").map(|offsets| format!("{offsets:?}"));
+        let parsed = |text| parse_offsets(text, Some("g")).map(|groups| format!("{:?}", groups["g"]));
         assert_eq!(parsed("a,0,5\r\n\n\"b\",1,6\n"), Ok(r#"{"a": {0: 5}, "b": {1: 6}}"#.to_owned()));
         assert_eq!(parsed("g,a,0,5\nh,a,0,9\n"), Ok(r#"{"a": {0: 5}}"#.to_owned()));
         for text in ["", "a,0", "a,0,-1", "a,x,1", "a,0,1\na,0,2", "h,a,0,9"] {
             assert!(parsed(text).is_err(), "{text}");
         }
+        let line = format!("{},a,0,5", export_field(" g,h").unwrap());
+        assert_eq!(parse_offsets(&line, None).unwrap()[" g,h"]["a"][&0], 5);
+        assert!(parse_offsets("a,0,5", None).is_err() && export_field("g\nh").is_none());
     }
 }

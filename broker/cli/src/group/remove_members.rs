@@ -39,7 +39,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err(Failure::failed(format!("group {name} has no members")));
     }
     let is_selected = |it: &&Member| arguments.all || arguments.members.iter().any(|id| has_id(it, id));
-    let (mut output, mut failures) = (Output::stdout(), Vec::new());
+    let (mut output, mut failures) = (Output::report(), Vec::new());
     for member in group.members.iter().filter(is_selected) {
         match client.retry(|client| client.remove_member(name, member)) {
             Ok(()) => {

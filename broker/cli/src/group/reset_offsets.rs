@@ -8,13 +8,14 @@ use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use serde::Serialize;
 
-use super::position::{Position, Target};
-use super::{GroupName, format_partition, no_such_group, nothing_committed};
+use super::position::{Position, Target, export_field};
+use super::{OFFSETS_TOPIC, format_partition, no_such_group, nothing_committed};
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::log_offsets::{offsets_since, ranges};
+use crate::log_offsets::{missing_coordinators, offsets_since, ranges};
 use crate::output::{JSON_VERSION, Output, Table, cell, count, remark};
 use crate::selection::{PartitionSelection, partitions_of};
+use crate::time::now_ms;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:
@@ -23,10 +24,11 @@ use crate::selection::{PartitionSelection, partitions_of};
   millstream group reset-offsets billing --shift -100 --execute
   millstream group reset-offsets billing --topic orders:0,3 --to 4711 --execute
   millstream group reset-offsets billing --to-current --export > billing.csv
-  millstream group reset-offsets billing --from-file billing.csv --execute")]
+  millstream group reset-offsets billing --from-file billing.csv --execute
+  millstream group reset-offsets --all-groups --to-current --export > groups.csv")]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    group: GroupName,
+    groups: Groups,
     /// Reset this topic; may be repeated; defaults to all topics with committed offsets
     #[arg(short, long = "topic", alias = "topics", value_name = "TOPIC[:PARTITION,...]")]
     topics: Vec<PartitionSelection>,
@@ -54,18 +56,45 @@ pub(crate) struct Arguments {
     json: bool,
 }
 
-#[derive(Serialize)]
-struct Listing<'a> {
-    version: u32,
-    group: &'a str,
-    executed: bool,
-    /// Omits the partitions that failed.
-    partitions: Vec<Row<'a>>,
+#[derive(clap::Args)]
+#[group(required = true, multiple = false)]
+struct Groups {
+    /// The consumer group
+    #[arg(value_name = "GROUP")]
+    name: Option<String>,
+    /// The consumer group, as in Kafka's scripts
+    #[arg(short, long)]
+    group: Option<String>,
+    /// Reset every group that has offsets for the topics, or every group in the file of --from-file
+    #[arg(long, conflicts_with = "to_group")]
+    all_groups: bool,
 }
 
 #[derive(Serialize)]
-struct Row<'a> {
-    topic: &'a str,
+struct Listing<'a> {
+    version: u32,
+    #[serde(flatten)]
+    reset: &'a Reset,
+}
+
+#[derive(Serialize)]
+struct AllListing<'a> {
+    version: u32,
+    /// Omits the groups that failed.
+    groups: &'a [Reset],
+}
+
+#[derive(Serialize)]
+struct Reset {
+    group: String,
+    executed: bool,
+    /// Omits the partitions that failed.
+    partitions: Vec<Row>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    topic: String,
     index: i32,
     /// Null if no offset was committed.
     before: Option<i64>,
@@ -76,17 +105,72 @@ struct Row<'a> {
 type TopicOffsets = BTreeMap<i32, i64>;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let group = arguments.group.get();
-    let position = arguments
-        .target
-        .position(group, |other| required_offsets(&mut arguments.brokers.connect()?, other))?;
+    let named = arguments.groups.name.as_deref().or(arguments.groups.group.as_deref());
+    let file = arguments.target.file(named)?;
+    let position =
+        arguments.target.position(|other| required_offsets(&mut arguments.brokers.connect()?, other))?;
     let mut client = arguments.brokers.connect()?;
+    let mut failures = Vec::new();
+    let groups: Vec<(String, Position)> = match (file, named) {
+        (Some(file), _) => file.into_iter().map(|(group, it)| (group, Position::Listed(it))).collect(),
+        (None, Some(group)) => vec![(group.to_owned(), position)],
+        (None, None) => {
+            let groups = groups_with_offsets(&mut client, &arguments.topics, &mut failures)?;
+            groups.into_iter().map(|group| (group, position.clone())).collect()
+        }
+    };
+    let mut resets = Vec::new();
+    for (group, position) in &groups {
+        match reset(&mut client, arguments, group, position, &mut failures) {
+            Ok(reset) => resets.push(reset),
+            Err(failure) if named.is_some() => return Err(failure),
+            Err(failure) => failures.extend([failure, Failure::failed(format!("group {group} is omitted"))]),
+        }
+    }
+    print(arguments, &resets)?;
+    report_all(failures)
+}
+
+/// Returns the groups that have offsets for any of the topics, or for any topic if none is named.
+fn groups_with_offsets(
+    client: &mut Client,
+    topics: &[PartitionSelection],
+    failures: &mut Vec<Failure>,
+) -> Result<Vec<String>, Failure> {
+    let is_wanted = |name: &String| topics.is_empty() || topics.iter().any(|it| it.topic == *name);
+    let mut groups = Vec::new();
+    for group in client.retry(Client::groups)? {
+        match client.retry(|client| client.committed(&group.name)) {
+            Ok(committed) if committed.keys().any(is_wanted) => groups.push(group.name),
+            Ok(_) => {}
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    failures.extend(missing_coordinators(client, OFFSETS_TOPIC, "groups")?.into_iter().map(Failure::from));
+    if groups.is_empty() && failures.is_empty() {
+        return Err(Failure::failed("no group has such committed offsets"));
+    }
+    Ok(groups)
+}
+
+/// Adds the errors of single partitions to `failures`.
+fn reset(
+    client: &mut Client,
+    arguments: &Arguments,
+    group: &str,
+    position: &Position,
+    failures: &mut Vec<Failure>,
+) -> Result<Reset, Failure> {
+    if arguments.export && arguments.groups.all_groups && export_field(group).is_none() {
+        let failure = Failure::failed(format!("the name of group {group} cannot be written to the export"));
+        return Err(failure.hint("export this group by itself"));
+    }
     let is_from_committed = arguments.topics.is_empty() && !matches!(position, Position::Listed(_));
     let before = match is_from_committed {
-        true => required_offsets(&mut client, group)?,
+        true => required_offsets(client, group)?,
         false => client.retry(|client| client.committed(group))?,
     };
-    let mut after = plan(&mut client, arguments, &position, &before)?;
+    let mut after = plan(client, arguments, group, position, &before)?;
     match client.retry(|client| client.group(group))? {
         None if before.is_empty() => {
             remark(&format!("there is no group {group} yet; committing these offsets creates it"));
@@ -96,9 +180,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
         _ => {}
     }
-    let errors = if arguments.execute { commit(&mut client, group, &mut after)? } else { Vec::new() };
-    print(arguments, &before, &after)?;
-    report_all(errors)
+    if arguments.execute {
+        failures.extend(commit(client, group, &mut after)?.into_iter().map(Failure::from));
+    }
+    let mut partitions = Vec::new();
+    for (topic, offsets) in after {
+        partitions.extend(offsets.into_iter().map(|(index, after)| {
+            let before = before.get(&topic).and_then(|offsets| offsets.get(&index)).copied();
+            Row { topic: topic.clone(), index, before, after }
+        }));
+    }
+    Ok(Reset { group: group.to_owned(), executed: arguments.execute, partitions })
 }
 
 /// Returns a group's committed offsets, and fails if it has none.
@@ -119,18 +211,22 @@ fn required_offsets(client: &mut Client, group: &str) -> Result<CommittedOffsets
 fn plan(
     client: &mut Client,
     arguments: &Arguments,
+    group: &str,
     position: &Position,
     before: &CommittedOffsets,
 ) -> Result<CommittedOffsets, Failure> {
     let source = if let Position::Listed(listed) = position { listed } else { before };
     let needs_source = matches!(position, Position::Shift(_) | Position::Listed(_));
-    let selected = match arguments.topics.is_empty() {
+    let mut selected: BTreeMap<String, Vec<i32>> = match arguments.topics.is_empty() {
         true => source.keys().map(|name| (name.clone(), arguments.partitions.clone())).collect(),
         false => PartitionSelection::by_topic(&arguments.topics, &arguments.partitions),
     };
+    if arguments.groups.all_groups {
+        selected.retain(|name, _| source.contains_key(name));
+    }
     let missing = |what: &str| match position {
         Position::Listed(_) => Failure::failed(format!("there is no offset to copy for {what}")),
-        _ => nothing_committed(arguments.group.get(), what),
+        _ => nothing_committed(group, what),
     };
     let mut after = CommittedOffsets::new();
     for (name, mut named) in selected {
@@ -155,20 +251,26 @@ fn resolve(
     indexes: &[i32],
     position: &Position,
     source: &TopicOffsets,
-) -> Result<TopicOffsets, ClientError> {
+) -> Result<TopicOffsets, Failure> {
     let ranges = ranges(client, topic, indexes)?;
     let mut offsets = TopicOffsets::new();
     for (index, log) in &ranges {
         let current = source.get(index).copied().filter(|offset| *offset >= 0).unwrap_or(log.end);
         let wanted = match position {
-            Position::Since(time_ms) => return offsets_since(client, topic, &ranges, *time_ms),
+            Position::Since(time_ms) => return Ok(offsets_since(client, topic, &ranges, *time_ms)?),
             Position::Beginning => log.start,
             Position::BeforeEnd(count) => log.end.saturating_sub(*count),
+            // It would skip all records, where `rpk group seek` goes back to that time.
+            Position::At(offset) if *offset / 2 > log.end && is_recent_time(*offset) => {
+                let partition = format_partition(&topic.name, *index);
+                let text = format!("{offset} is far beyond the end of {partition}, and looks like a time");
+                return Err(Failure::failed(text).hint(format!("use --to @{offset}, or --to end")));
+            }
             Position::At(offset) => *offset,
             Position::Shift(shift) => current.saturating_add(*shift),
             Position::Current | Position::Listed(_) => current,
         };
-        let offset = wanted.clamp(log.start, log.end);
+        let offset = if *position == Position::Current { wanted } else { wanted.clamp(log.start, log.end) };
         if offset != wanted && !matches!(position, Position::BeforeEnd(_)) {
             let partition = format_partition(&topic.name, *index);
             remark(&format!("offset {wanted} is outside the log of {partition}; using {offset}"));
@@ -176,6 +278,11 @@ fn resolve(
         offsets.insert(*index, offset);
     }
     Ok(offsets)
+}
+
+/// Whether a number is a time between 2015 and now, in seconds or milliseconds since 1970.
+fn is_recent_time(number: i64) -> bool {
+    [number, number.saturating_mul(1_000)].iter().any(|ms| (1_420_070_400_000..=now_ms()).contains(ms))
 }
 
 /// Commits the offsets. Removes those that were rejected from `offsets`, and returns their errors.
@@ -198,36 +305,32 @@ fn commit(
     Ok(results.into_values().filter_map(Result::err).collect())
 }
 
-fn print(arguments: &Arguments, before: &CommittedOffsets, after: &CommittedOffsets) -> Result<(), Failure> {
-    let rows: Vec<Row<'_>> = after
-        .iter()
-        .flat_map(|(topic, offsets)| {
-            offsets.iter().map(move |(index, after)| Row {
-                topic,
-                index: *index,
-                before: before.get(topic).and_then(|offsets| offsets.get(index)).copied(),
-                after: *after,
-            })
-        })
-        .collect();
-    let mut output = Output::stdout();
+fn print(arguments: &Arguments, resets: &[Reset]) -> Result<(), Failure> {
+    let (mut output, is_all) = (Output::report(), arguments.groups.all_groups);
+    let rows = resets.iter().flat_map(|reset| reset.partitions.iter().map(move |row| (&reset.group, row)));
     if arguments.json {
-        let (group, executed) = (arguments.group.get(), arguments.execute);
-        output.json(&Listing { version: JSON_VERSION, group, executed, partitions: rows })?;
-        return output.flush();
-    }
-    if arguments.export {
-        rows.iter().try_for_each(|row| output.line(&format!("{},{},{}", row.topic, row.index, row.after)))?;
-        return output.flush();
-    }
-    let mut table = Table::new(&["PARTITION", "BEFORE", "AFTER"]);
-    for row in rows {
-        table.row(vec![format_partition(row.topic, row.index), cell(row.before, "-"), row.after.to_string()]);
-    }
-    output.table(&table)?;
-    if !arguments.execute {
-        output.line("")?;
-        output.line("Nothing was changed; add --execute to do it.")?;
+        match resets {
+            [reset] if !is_all => output.json(&Listing { version: JSON_VERSION, reset })?,
+            groups => output.json(&AllListing { version: JSON_VERSION, groups })?,
+        }
+    } else if arguments.export {
+        for (group, row) in rows {
+            let prefix = export_field(group).filter(|_| is_all).map_or_else(String::new, |it| it + ",");
+            output.line(&format!("{prefix}{},{},{}", row.topic, row.index, row.after))?;
+        }
+    } else {
+        let first = usize::from(!is_all);
+        let mut table = Table::new(&["GROUP", "PARTITION", "BEFORE", "AFTER"][first..]);
+        for (group, row) in rows {
+            let partition = format_partition(&row.topic, row.index);
+            let cells = [group.clone(), partition, cell(row.before, "-"), row.after.to_string()];
+            table.row(cells[first..].to_vec());
+        }
+        output.table(&table)?;
+        if !arguments.execute {
+            output.line("")?;
+            output.line("Nothing was changed; add --execute to do it.")?;
+        }
     }
     output.flush()
 }

@@ -79,7 +79,7 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
             Err(error) => errors.push(error),
         }
     }
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, directories })?;
     } else {

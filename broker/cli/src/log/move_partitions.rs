@@ -50,7 +50,7 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         };
         nodes.entry(node).or_default().entry(name.clone()).or_default().push(*index);
     }
-    let (mut failures, mut output) = (Vec::new(), Output::stdout());
+    let (mut failures, mut output) = (Vec::new(), Output::report());
     for (node, topics) in nodes {
         let results = client.move_logs(node, &arguments.to, topics).unwrap_or_else(|error| {
             failures.push(error);

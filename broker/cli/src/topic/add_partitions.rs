@@ -42,7 +42,7 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let topics = arguments.selection.resolve(&mut client, false)?;
-    let (mut output, mut failures) = (Output::stdout(), Vec::new());
+    let (mut output, mut failures) = (Output::report(), Vec::new());
     for topic in &topics {
         match add(&mut client, arguments, topic) {
             Ok(report) => output.message(&report)?,

@@ -65,7 +65,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let response: CreateTopicsResponse =
         client.retry(|client| client.request(Target::Any, &request, i16::MAX))?;
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let mut failures = Vec::new();
     for result in &response.topics {
         let existed = ErrorCode(result.error_code) == ErrorCode::TOPIC_ALREADY_EXISTS;

@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
 type Deletions = Vec<(String, Result<(), ClientError>)>;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let names = selected_names(arguments)?;
     let word = match names.as_slice() {
         [] => return output.line("no topic matches").and_then(|()| output.flush()),

@@ -107,7 +107,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let action = format!("deleting up to {} of {}", count(total, "record"), topics.join(", "));
     let executed = total > 0 && arguments.consent.confirm(&action, "delete")?;
     let (done, failures) = if executed { delete(&mut client, &planned) } else { (planned, Vec::new()) };
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, executed, partitions: &done })?;
     } else {

@@ -30,6 +30,12 @@ pub(crate) struct Arguments {
     selection: TopicSelection,
     #[command(flatten)]
     filter: Filter,
+    /// Only topics that override a setting
+    #[arg(long, alias = "topics-with-overrides")]
+    with_overrides: bool,
+    /// Leave out internal topics, which the partition filters otherwise include
+    #[arg(long)]
+    exclude_internal: bool,
     #[command(flatten)]
     brokers: Brokers,
     /// Print JSON
@@ -95,25 +101,35 @@ struct Config {
     source: &'static str,
 }
 
+/// The source of a setting that the topic itself overrides.
+const TOPIC_SOURCE: &str = "topic";
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     let is_filtered = arguments.filter != Filter::default();
     let (mut topics, mut errors) = (Vec::new(), Vec::new());
-    for topic in arguments.selection.resolve(&mut client, is_filtered)? {
+    for topic in arguments.selection.resolve(&mut client, is_filtered && !arguments.exclude_internal)? {
         let indexes =
             if is_filtered { arguments.filter.apply(&mut client, &topic)? } else { topic.indexes() };
         if indexes.is_empty() {
             continue;
         }
         let configs = configs(&mut client, &topic.name)?;
+        if arguments.with_overrides && !configs.iter().flatten().any(|it| it.source == TOPIC_SOURCE) {
+            continue;
+        }
         let ranges = available_ranges(&mut client, &topic, &indexes, &mut errors);
         topics.push(description(&topic, &indexes, &ranges, configs));
     }
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, topics })?;
     } else if topics.is_empty() {
-        remark(if is_filtered { "no partition matches" } else { "there are no topics" });
+        remark(if is_filtered || arguments.with_overrides {
+            "no partition matches"
+        } else {
+            "there are no topics"
+        });
     } else {
         for (count, topic) in topics.iter().enumerate() {
             if count > 0 {

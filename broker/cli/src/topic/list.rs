@@ -21,6 +21,9 @@ pub(crate) struct Arguments {
     /// Include internal topics
     #[arg(short, long)]
     internal: bool,
+    /// Kafka's option for the default.
+    #[arg(long, hide = true, conflicts_with = "internal")]
+    exclude_internal: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,

@@ -67,7 +67,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let indexes = partitions_of(&topic, &arguments.partitions)?;
         rows.extend(query(&mut client, &topic, &indexes, arguments.time, &mut errors));
     }
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if arguments.json {
         output.json(&Listing { version: JSON_VERSION, partitions: rows })?;
     } else {

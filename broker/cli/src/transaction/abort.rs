@@ -37,7 +37,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let found = client.retry(|client| client.transaction(id))?.ok_or_else(|| no_such_id(id))?;
         states.push(found.transaction_state);
     }
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let mut failures = Vec::new();
     for (id, state) in ids.iter().zip(states) {
         let outcome = match state.as_str() {

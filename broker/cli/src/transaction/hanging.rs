@@ -85,7 +85,7 @@ impl Hanging {
             remark("no hanging transaction was found, so nothing was changed");
         }
         let history = if force || found.is_empty() { None } else { Some(History::read(client, &found)?) };
-        let mut output = Output::stdout();
+        let mut output = Output::report();
         let mut failures: Vec<Failure> = skipped.into_iter().map(Failure::from).collect();
         for open in &found {
             let recorded = history.as_ref().map(|history| history.of(open));

@@ -72,7 +72,7 @@ const STATES: [&str; 8] = [
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let (mut output, mut skipped) = (Output::stdout(), Vec::new());
+    let (mut output, mut skipped) = (Output::report(), Vec::new());
     if arguments.hanging.hanging {
         let found = arguments.hanging.find(&mut client, &mut skipped)?;
         show_hanging(&mut output, found, arguments.json)?;

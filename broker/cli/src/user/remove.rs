@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let mut failures = Vec::new();
     for name in &arguments.names {
         match remove(&mut client, name, arguments.mechanism) {

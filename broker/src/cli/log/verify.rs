@@ -58,7 +58,7 @@ enum Severity {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut findings = Findings::new(Output::stdout());
+    let mut findings = Findings::new(Output::report());
     verify(arguments, &mut findings)?;
     let corrupt = findings.corrupt;
     findings.finish()?;

@@ -55,7 +55,7 @@ pub(super) fn list(survey: &Survey, is_json: bool) -> Result<(), Failure> {
         table.row(vec![format_partition(key), ids(replicas), ids(adding), ids(removing)]);
         reassignments.push(Reassignment { topic: &key.0, partition: key.1, replicas, adding, removing });
     }
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if is_json {
         output.json(&InProgress { version: JSON_VERSION, reassignments })?;
     } else if reassignments.is_empty() {
@@ -116,7 +116,7 @@ fn print(
     throttle: &Throttle,
     is_json: bool,
 ) -> Result<(), Failure> {
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     if is_json {
         output.json(found)?;
         return output.flush();
