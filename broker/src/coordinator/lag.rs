@@ -43,6 +43,8 @@ const READ_BYTES_MIN: usize = 64 << 10;
 const SKIPPED_BATCHES_MAX: usize = 8;
 /// The search for a record gives up after this many decompressed bytes of its batch.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
+/// There may be 10,000 positions for each core, and requests must not wait for all of them.
+const POSITIONS_PER_TURN: usize = 1024;
 
 pub(crate) struct LagTracker {
     context: Rc<CoreContext>,
@@ -80,19 +82,22 @@ impl LagTracker {
 
     /// Returns the lags of those positions that are this core's to measure and whose end offset is known.
     pub(crate) async fn measure(&self, positions: &[Position]) -> Vec<(Position, Lag)> {
+        let mut own = Vec::new();
         // Kafka: a negative committed offset means that there is none.
-        let own = positions.iter().filter(|it| it.offset >= 0).filter_map(|it| {
-            let id = self.context.partition_id(&it.topic, it.partition).ok()?;
-            (self.context.owner(id) == self.context.core).then_some((it, id))
-        });
-        let own: Vec<_> = own.collect();
+        for (at, it) in positions.iter().filter(|it| it.offset >= 0).enumerate() {
+            pace(at).await;
+            let id = self.context.partition_id(&it.topic, it.partition).ok();
+            own.extend(id.filter(|id| self.context.owner(*id) == self.context.core).map(|id| (it, id)));
+        }
         let ends = self.end_offsets(own.iter().map(|(_, id)| *id).collect()).await;
         let known: Vec<_> = own.into_iter().filter_map(|(it, id)| Some((it, id, *ends.get(&id)?))).collect();
         let lagging = known.iter().filter(|(it, _, end_offset)| it.offset < *end_offset);
         let lagging = lagging.map(|&(it, id, end_offset)| Lagging { id, offset: it.offset, end_offset });
         let next_records = self.next_records(lagging.collect()).await;
         let now_ms = host().wall_ms();
-        let lag = |(it, id, end_offset): (&Position, PartitionId, i64)| {
+        let mut lags = Vec::with_capacity(known.len());
+        for (at, (it, id, end_offset)) in known.into_iter().enumerate() {
+            pace(at).await;
             let age_ms = match next_records.get(&(id, it.offset)) {
                 None | Some(NextRecord::NoneBefore(_)) => Some(0),
                 Some(&NextRecord::Timestamp(timestamp @ 0..)) => {
@@ -100,25 +105,29 @@ impl LagTracker {
                 }
                 Some(_) => None,
             };
-            (it.clone(), Lag { records: (end_offset - it.offset).max(0).unsigned_abs(), age_ms })
-        };
-        let lags = known.into_iter().map(lag).collect();
+            lags.push((it.clone(), Lag { records: (end_offset - it.offset).max(0).unsigned_abs(), age_ms }));
+        }
         self.previous.replace(next_records);
         lags
     }
 
     async fn end_offsets(&self, ids: BTreeSet<PartitionId>) -> BTreeMap<PartitionId, i64> {
         let deadline_ns = host().now_ns() + END_TIMEOUT.as_nanos() as u64;
-        let (mut local, mut by_leader) = (Vec::new(), BTreeMap::<i32, Vec<PartitionId>>::new());
-        for id in ids {
+        let (mut ends, mut closed) = (BTreeMap::new(), Vec::new());
+        let mut by_leader = BTreeMap::<i32, Vec<PartitionId>>::new();
+        for (at, id) in ids.into_iter().enumerate() {
+            pace(at).await;
             if let Some(partition) = self.current_replica(id) {
-                local.push((id, partition));
+                match partition.known_end_offset() {
+                    Some(end_offset) => _ = ends.insert(id, end_offset),
+                    None => closed.push((id, partition)),
+                }
             } else if let Some(leader) = self.context.remote_leader(id) {
                 by_leader.entry(leader).or_default().push(id);
             }
         }
-        let local = stream::iter(local).map(async |(id, partition)| {
-            if partition.known_end_offset().is_none() && host().now_ns() < deadline_ns {
+        let local = stream::iter(closed).map(async |(id, partition)| {
+            if host().now_ns() < deadline_ns {
                 with_deadline(deadline_ns, partition.opened()).await?.ok()?;
             }
             Some((id, partition.known_end_offset()?))
@@ -129,7 +138,8 @@ impl LagTracker {
         });
         let local = local.buffer_unordered(CONCURRENT_READS_MAX).collect::<Vec<_>>();
         let (local, remote) = join(local, join_all(remote)).await;
-        local.into_iter().flatten().chain(remote.into_iter().flatten().flatten()).collect()
+        ends.extend(local.into_iter().flatten().chain(remote.into_iter().flatten().flatten()));
+        ends
     }
 
     /// This core's replica, if it leads or is in sync.
@@ -143,7 +153,8 @@ impl LagTracker {
 
     async fn next_records(&self, lagging: Vec<Lagging>) -> BTreeMap<(PartitionId, i64), NextRecord> {
         let (mut found, mut wanted) = (BTreeMap::new(), Vec::new());
-        for it in lagging {
+        for (at, it) in lagging.into_iter().enumerate() {
+            pace(at).await;
             let previous = self.previous.borrow().get(&(it.id, it.offset)).copied();
             let known = previous.filter(|next| match next {
                 NextRecord::Unknown => false,
@@ -209,6 +220,13 @@ impl LagTracker {
         };
         charge(batch.len());
         Some((from, batch))
+    }
+}
+
+/// Lets other tasks run once every `POSITIONS_PER_TURN` iterations of a loop.
+async fn pace(iteration: usize) {
+    if (iteration + 1).is_multiple_of(POSITIONS_PER_TURN) {
+        host().breathe().await;
     }
 }
 

@@ -13,8 +13,14 @@ use crate::partition::log_dir::LogDir;
 /// Returns a core's metrics, including the gauges that are computed on demand.
 pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
     let are_sizes_known = shard.maintenance.find_log_sizes().await;
+    // Each of these steps visits all partitions or groups, so requests are served in between.
     let logs = shard.partitions.log_totals();
+    host().breathe().await;
     let sizes = are_sizes_known.then_some(&logs);
+    let topics = shard.partitions.topic_usage(sizes);
+    host().breathe().await;
+    let groups = shard.coordinators.group_metrics();
+    host().breathe().await;
     let log_dir = |it: &Rc<LogDir>| log_dir_metrics(it, shard.context.config.reserve_bytes);
     shard.context.metrics.snapshot(CoreState {
         load: host().load(),
@@ -22,7 +28,7 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         fetches_waiting: shard.fetch.waiting(),
         offline_partitions: shard.context.offline_partitions(),
         open_logs: logs.open_logs,
-        topics: shard.partitions.topic_usage(sizes),
+        topics,
         log_bytes: sizes.map(|logs| logs.bytes()),
         log_dirs: shard.partitions.log_dirs.iter().map(log_dir).collect(),
         is_ready: shard.replication.readiness.check().is_ok(),
@@ -31,7 +37,7 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         commit_logs: commit_log_metrics(&shard.partitions.log_dirs),
         cleaner: shard.maintenance.log_cleaner.metrics(),
         transactions: shard.coordinators.transaction_metrics(),
-        groups: shard.coordinators.group_metrics(),
+        groups,
         clients: shard.telemetry.client_metrics(),
         quotas: shard.quotas.metrics(),
     })
