@@ -80,6 +80,13 @@ impl Fixture {
         scrape(&self.server)
     }
 
+    /// On a busy machine, the first scrapes may lack the sizes of a core's logs.
+    fn wait_for_sizes(&self) {
+        let are_known =
+            |page: MetricsPage| (0..2).all(|core| page.find(&format!("log_bytes core={core}")).is_some());
+        wait_until(TIMEOUT, "the sizes are known", || are_known(self.scrape()));
+    }
+
     fn produce(&mut self, topic: &str, index: i32, batch: &[u8]) {
         assert_eq!(self.wire.produce(topic, index, batch).error_code, 0);
     }
@@ -260,7 +267,9 @@ fn traffic_sizes_and_lag_are_true_also_after_a_restart() {
     }
     let check = |broker: &Fixture, log_bytes: f64| {
         wait_for(&broker.server, "group_offsets", 3);
-        wait_until(TIMEOUT, "the sizes are known", || broker.scrape().find("topic_log_bytes").is_some());
+        broker.wait_for_sizes();
+        let has_age = || broker.scrape().find("group_lag_seconds group=behind").is_some();
+        wait_until(TIMEOUT, "the age is known", has_age);
         let age = || now_seconds() - timestamps[1] as f64 / 1000.0;
         let (age_before, page) = (age(), broker.scrape());
         page.assert_values(&[
@@ -309,6 +318,7 @@ fn check_topics_and_their_limit(broker: &mut Fixture) {
         ("topic_produced_records_total topic=(other)", 9),
         ("topic_fetched_records_total topic=(other)", 4),
     ];
+    broker.wait_for_sizes();
     let page = broker.scrape();
     page.assert_values(&others);
     page.assert_values(&[

@@ -67,12 +67,12 @@ fn check_directories(server: &Server, dirs: &[String; 2]) {
     ]);
     fs::rename(&dirs[1], format!("{}-gone", dirs[1])).unwrap();
     wait_for(server, "offline_partitions", 2);
+    wait_for(server, "log_bytes", 2 * batch(1).len());
     scrape(server).assert_values(&[
         (&format!("log_dir_offline dir={}", dirs[0]), 0),
         (&format!("log_dir_offline dir={}", dirs[1]), 1),
         ("log_dir_size_bytes", size),
         ("offline_replicas", 2),
-        ("log_bytes", 2 * batch(1).len()),
     ]);
     // The second response comes from the cache.
     for _ in 0..2 {

@@ -52,6 +52,7 @@ fn refusals_are_counted_exactly() {
     let topics = (0..AUDIT_LINES_MAX + 50).map(topic).collect();
     let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
     let _: ListOffsetsResponse = Wire::connect(server.address()).call(5, &request);
+    wait_until(TIMEOUT, "the keys were fetched", || scrape(&server).get("jwks_fetch_failures_total") > 0.0);
     let page = scrape(&server);
     page.assert_values(&[("audit_lines_dropped_total", 50)]);
     // The keys are fetched at the start, and then at most once a second.
