@@ -149,9 +149,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.request }} requests keep failing with {{ $labels.error }}"
 
+      # A lag without an age consists of transaction markers, which consumers never receive.
       - alert: MillstreamGroupStopped
         expr: |
-          sum by (instance, group, topic) (millstream_group_lag) > 0
+          sum by (instance, group, topic) (millstream_group_lag unless millstream_group_lag_seconds == 0) > 0
             and sum by (instance, group, topic) (changes(millstream_group_committed_offset[15m])) == 0
         for: 15m
         labels: {severity: warning}

@@ -34,6 +34,9 @@ tests:
       # Four groups: one is caught up, one keeps up, one has stopped, and one is too slow.
       - {series: 'millstream_group_lag{instance="a", group="idle", topic="t", partition="0"}', values: 0x480}
       - {series: 'millstream_group_committed_offset{instance="a", group="idle", topic="t", partition="0"}', values: 50x480}
+      - {series: 'millstream_group_lag{instance="a", group="marker", topic="t", partition="0"}', values: 1x480}
+      - {series: 'millstream_group_lag_seconds{instance="a", group="marker", topic="t", partition="0"}', values: 0x480}
+      - {series: 'millstream_group_committed_offset{instance="a", group="marker", topic="t", partition="0"}', values: 50x480}
       - {series: 'millstream_group_lag{instance="a", group="busy", topic="t", partition="0"}', values: 70x480}
       - {series: 'millstream_group_committed_offset{instance="a", group="busy", topic="t", partition="0"}', values: 0+60x480}
       - {series: 'millstream_group_lag{instance="b", group="gone", topic="t", partition="0"}', values: 7x480}

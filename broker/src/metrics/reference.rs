@@ -19,8 +19,10 @@ Most metrics have one series per core, so that uneven load is visible. Sum over 
 broker's total, or take the maximum for a percentage or a 0/1 flag. A core that does not respond within five
 seconds is missing from that scrape, and so are all metrics by topic. A value that is unknown is absent, never 0.
 
-The first `topic_metrics_max` topics have series of their own, and further ones are summed under
-`topic=\"(other)\"`. A deleted topic's series disappear, and the next new topic takes its place.
+Each broker gives up to `topic_metrics_max` topics series of their own, and sums the rest under
+`topic=\"(other)\"`. It takes the topics that exist at its first scrape in the order of their names, and later
+ones while there is room. Unlike in Apache Kafka, what coordinators write to internal topics is not counted
+as produced.
 
 [Monitoring](monitoring.md) covers alerts, health checks and client metrics.
 ";
