@@ -21,7 +21,7 @@ seconds is missing from that scrape, and so are all metrics by topic. A value th
 
 Each broker gives up to `topic_metrics_max` topics series of their own, and sums the rest under
 `topic=\"(other)\"`. It takes the topics that exist at its first scrape in the order of their names, and later
-ones while there is room. Unlike in Apache Kafka, what coordinators write to internal topics is not counted
+ones up to the limit. Unlike in Apache Kafka, what coordinators write to internal topics is not counted
 as produced.
 
 [Monitoring](monitoring.md) covers alerts, health checks and client metrics.
