@@ -47,7 +47,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     format(arguments, &mut output)?;
     output.flush()
 }

@@ -72,7 +72,7 @@ fn alter(
     let resource = selector.resource()?;
     let mut client = connect(brokers, &resource)?;
     client.alter_configs(&resource, changes, dry_run).map_err(|error| selector.failed(error))?;
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     for change in changes {
         output.line(&format_change(selector, change, dry_run, is_secret))?;
     }

@@ -63,7 +63,7 @@ fn alter(
 ) -> Result<(), Failure> {
     let entity = selector.required()?;
     brokers.connect()?.alter_quotas(&entity, changes, dry_run)?;
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let done = if dry_run { "could be changed" } else { "changed" };
     for (name, value) in changes {
         let what = value.map_or_else(|| format!("{name} removed"), |value| format!("{name}={value}"));

@@ -66,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Err(errors) => report.errors.extend(errors.lines().map(str::to_owned)),
     }
     report.valid = report.errors.is_empty();
-    let mut output = Output::stdout();
+    let mut output = Output::report();
     let printed = if arguments.json { output.json(&report) } else { report.print(&mut output) };
     let printed = printed.and_then(|()| output.flush());
     // The verdict matters more than a closed pipe.
