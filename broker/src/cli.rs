@@ -225,6 +225,7 @@ mod tests {
             "cluster elect-leaders --election-type PREFERRED --all-topic-partitions",
             "cluster elect-leaders --election-type unclean --topic orders --partition 0",
             "cluster unregister --id 3",
+            "cluster reassign --reassignment-json-file plan.json --execute --additional",
             "cluster features describe",
             "cluster features upgrade --release-version 4.0 --dry-run",
             "cluster quorum --json",

@@ -69,8 +69,11 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "action", conflicts_with_all = ["list", "clear_throttles"])]
     preserve_throttles: bool,
     /// Print JSON; without --verify or --list, only print the plan and the rollback
-    #[arg(long, conflicts_with = "yes")]
+    #[arg(long, conflicts_with_all = ["yes", "rollback"])]
     json: bool,
+    /// Kafka's script needs this while other partitions are being reassigned
+    #[arg(long = "additional", hide = true)]
+    _additional: bool,
 }
 
 #[derive(Serialize)]
