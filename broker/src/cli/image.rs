@@ -42,7 +42,8 @@ pub(super) fn with_defaults(
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let dir = directory_on_volume(&mounts, state_of);
         command_line.defaults.extend(dir.map(|dir| format!("log.dirs={dir}")));
-        if !has_file && !names_listeners(given, environment) {
+        let has_no_name = is_container_id(rustix::system::uname().nodename().to_bytes());
+        if has_no_name && !has_file && !names_listeners(given, environment) {
             command_line.defaults.push(ADVERTISED.to_owned());
         }
     }
@@ -84,6 +85,12 @@ fn state_of(dir: &Path) -> DirectoryState {
     }
 }
 
+/// Whether the container runtime generated this host name. A name that the user chose, or that of the host
+/// or a pod, is advertised instead of `localhost`, so that clients elsewhere can connect.
+fn is_container_id(host_name: &[u8]) -> bool {
+    host_name.len() == 12 && host_name.iter().all(u8::is_ascii_hexdigit)
+}
+
 fn names_listeners(command_line: &CommandLine, environment: &[(String, String)]) -> bool {
     let assignments = command_line.settings.iter().chain(&command_line.defaults);
     let mut names = assignments
@@ -120,6 +127,14 @@ mod tests {
         check(&[data], &[(data, Unusable)], None);
         check(&[data, logs], &[(logs, HasData)], Some(logs));
         check(&[own, data], &[(own, HasData), (data, HasData)], None);
+    }
+
+    #[test]
+    fn only_a_generated_host_name_is_a_container_id() {
+        assert!(is_container_id(b"3f9c01ab77de"));
+        for name in ["kafka", "millstream-0", "db", ""] {
+            assert!(!is_container_id(name.as_bytes()), "{name}");
+        }
     }
 
     #[test]
