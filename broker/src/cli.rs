@@ -94,6 +94,7 @@ enum Command {
 }
 
 pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
+    let arguments = with_rpk_spellings(arguments);
     let parsed = Arguments::try_parse_from(&arguments);
     if parsed.as_ref().is_err_and(|error| error.kind() == ErrorKind::InvalidSubcommand)
         && arguments.get(1).is_some_and(|first| Arguments::command().find_subcommand(first).is_none())
@@ -127,6 +128,17 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
+}
+
+/// Accepts rpk's `topic produce` and `topic consume`.
+fn with_rpk_spellings(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    if let [_, first, second, ..] = arguments.as_slice()
+        && first == "topic"
+        && (second == "produce" || second == "consume")
+    {
+        arguments.remove(1);
+    }
+    arguments
 }
 
 /// Hides the argument that a usage error quotes if the command line contains a secret. The quoted argument
@@ -167,6 +179,17 @@ mod tests {
     #[test]
     fn command_definitions_are_consistent() {
         Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn produce_and_consume_are_also_under_topic() {
+        let parse = |line: &str| {
+            let words = line.split(' ').map(OsString::from).collect();
+            Arguments::try_parse_from(with_rpk_spellings(words)).map(|it| it.command)
+        };
+        assert!(matches!(parse("millstream topic produce orders"), Ok(Command::Produce(_))));
+        assert!(matches!(parse("millstream topic consume orders -n 1"), Ok(Command::Consume(_))));
+        assert!(matches!(parse("millstream topic create consume"), Ok(Command::Topic(_))));
     }
 
     #[test]
