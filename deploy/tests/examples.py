@@ -191,7 +191,10 @@ WRONG_PAGES = [
     ("```sh\ntrue  # exits with 1\n```", "exit status 0"),
     ("```console\n$ echo a b\na ... c\n```", "printed something else"),
     ("```\nmillstream topic list\n```", "looks like shell"),
+    ("Run:\n\n    millstream topic list", "would not be run"),
+    ("> ```sh\n> true\n> ```", "would not be run"),
     ("<!-- tested by: missing.sh -->\n```sh\ntrue\n```", "does not exist"),
+    ("<!-- tested by: LICENSE -->\n```sh\ntrue\n```", "neither a script nor a page"),
     ("<!-- not run: too slow -->\n```sh\ntrue\n```", "WHAT CI LACKS"),
     ("<!-- not run: needs a disk -->\n```sh\nmillstream topic list --missing\n```", "--missing"),
 ]

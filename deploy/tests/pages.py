@@ -3,6 +3,7 @@
 docs/contributing.md describes the convention.
 """
 import dataclasses
+import os
 import re
 import subprocess
 import textwrap
@@ -14,6 +15,8 @@ PROGRAMS = (
     r"|keytool|echo|printf|export|cat|cd|git|apt|[\w./-]+\.(sh|py)"
 )
 LOOKS_LIKE_SHELL = re.compile(rf"^\s*(\$ \S|([A-Z_]+=\S* )*({PROGRAMS}) [^ =:])", re.M)
+# Code in an indented block or a quotation, which ELEMENT does not find.
+HIDDEN_CODE = re.compile(rf"^ *>[> ]*(```|~~~).*|(?<=\n\n) {{4,}}(\$ \S|({PROGRAMS}) [^ =:]).*", re.M)
 ELEMENT = re.compile(
     r"^(?P<indent> *)(?P<fence>```+|~~~+) *(?P<tag>[\w-]*).*\n(?P<body>(?s:.*?))^ *(?P=fence) *$"
     r"|^ *<!-- *(?P<word>setup|file|cluster|not run|tested by)\b:?(?P<text>(?s:.*?))-->",
@@ -59,6 +62,8 @@ class Page:
 
 def parse(text, root):
     """Returns the page's steps in order. Paths in comments are relative to `root`."""
+    if hidden := HIDDEN_CODE.search(ELEMENT.sub("", text)):
+        raise Mistake(f"`{hidden[0].strip()}` would not be run; use a fenced block outside a quotation")
     page, pending = Page(), None
     for found in ELEMENT.finditer(text):
         line = text.count("\n", 0, found.start()) + 1
@@ -83,8 +88,11 @@ def check_reason(word, argument, line, root):
         raise Mistake(f"line {line}: write `not run: needs WHAT CI LACKS`")
     if word == "tested by":
         for path in argument.split(","):
-            if not (root / path.strip()).is_file():
+            test = root / path.strip()
+            if not test.is_file():
                 raise Mistake(f"line {line}: the test `{path.strip()}` does not exist")
+            if test.suffix != ".md" and not os.access(test, os.X_OK):
+                raise Mistake(f"line {line}: `{path.strip()}` is neither a script nor a page")
 
 
 def add_block(page, tag, body, line, comment):
