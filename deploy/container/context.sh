@@ -22,8 +22,13 @@ data_directories=(
 
 certificates() {
   local mozilla=(/usr/share/ca-certificates/mozilla/*.crt) bundle
+  local notice=/usr/share/doc/ca-certificates/copyright
   # Mozilla's are preferred, because this machine's bundle may hold private CAs.
-  if [ -f "${mozilla[0]}" ]; then sed '' "${mozilla[@]}" > ca-certificates.crt && return; fi
+  if [ -f "${mozilla[0]}" ]; then
+    sed '' "${mozilla[@]}" > ca-certificates.crt
+    [ ! -f "$notice" ] || install -Dm644 "$notice" "scripts$notice"
+    return
+  fi
   for bundle in /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt \
     /etc/ssl/{ca-bundle,cert}.pem; do
     [ -s "$bundle" ] || continue
@@ -58,6 +63,7 @@ scripts() {
 copy() {
   local target
   target=$(readlink -f "$1")
+  copied+=("$target")
   [ -e "shell$target" ] || install -D "$target" "shell$target"
   [ -e "shell$2" ] || [ -L "shell$2" ] || { mkdir -p "shell${2%/*}" && ln -s "$target" "shell$2"; }
 }
@@ -66,6 +72,7 @@ copy_libraries() {
   local library name
   for library in $(ldd "$@" 2> /dev/null | sed -n 's|^.*[[:space:]]\(/[^ ]*\) (0x.*|\1|p' | sort -u); do
     install -D "$library" "shell$library"
+    copied+=("$(readlink -f "$library")")
     # Before version 2.34, glibc loads these to resolve host names.
     [[ $library != */libc.so.* ]] || for name in libnss_files.so.2 libnss_dns.so.2 libresolv.so.2; do
       [ ! -e "${library%/*}/$name" ] || install "${library%/*}/$name" "shell${library%/*}/"
@@ -92,7 +99,39 @@ shell() {
   [ ${#missing[@]} = 0 ] || echo "skipped in the image's shell, because they are not installed: ${missing[*]}"
 }
 
+# Prints the package that installed a file, its source package and that one's version.
+package_of() {
+  local owner
+  # dpkg may know the file by its path from before /bin and /lib moved into /usr.
+  if owner=$(dpkg-query -S "$1" 2> /dev/null || dpkg-query -S "${1#/usr}" 2> /dev/null); then
+    owner=${owner##*$'\n'}
+    dpkg-query -Wf '${Package} ${source:Package} ${source:Version}\n' "${owner%%[:,]*}" | sed q
+  else
+    owner=$(rpm -qf --qf '%{NAME} %{SOURCERPM} %{VERSION}-%{RELEASE}' "$1" 2> /dev/null) && echo "$owner"
+  fi
+}
+
+# Most of the shell is under the GPL. Whoever passes the image on needs the notices and the exact sources.
+licenses() {
+  local list=shell/usr/share/doc/millstream/shell-packages file name unknown=()
+  mkdir -p "${list%/*}"
+  for file in "${copied[@]}"; do package_of "$file" || unknown+=("$file"); done > "$list"
+  sort -u -o "$list" "$list"
+  while read -r name _; do
+    for file in "/usr/share/doc/$name/copyright" "/usr/share/licenses/$name"/*; do
+      [ ! -f "$file" ] || install -Dm644 "$file" "shell$file"
+    done
+    [ -d "shell/usr/share/doc/$name" ] || [ -d "shell/usr/share/licenses/$name" ] || unknown+=("$name")
+  done < "$list"
+  # Debian's notices refer to these.
+  [ ! -d /usr/share/common-licenses ] || cp -r /usr/share/common-licenses shell/usr/share/
+  [ ${#unknown[@]} = 0 ] ||
+    echo "skipped licenses of the image's shell, which redistribution requires: none for ${unknown[*]}"
+}
+
+copied=()
 certificates
 directories
 scripts
 shell
+licenses

@@ -61,10 +61,20 @@ without_io_uring() {
 
 has_ca_certificates() { podman cp ring:/etc/ssl/certs/ca-certificates.crt "$scratch/ca.crt" && grep -q 'BEGIN CERTIFICATE' "$scratch/ca.crt"; }
 
+has_licenses() {
+  podman run --rm --network=none "${limits[@]}" millstream sh -exc 'cd /usr/share
+    for name in bash coreutils libc6; do grep "^$name " doc/millstream/shell-packages; done
+    for name in ca-certificates $(cut -d " " -f1 doc/millstream/shell-packages); do
+      test -s doc/$name/copyright
+    done
+    test -s common-licenses/GPL-3'
+}
+
 check "the image is built, and does not run as root" builds
 why=$(podman run --rm --network=host "${limits[@]}" millstream --version 2>&1) || { echo "skip $client: no container runs here: $(tail -1 <<< "$why")"; exit $((failed > 0)); }
 check "it serves records on io_uring, with the shipped seccomp profile" with_io_uring
 check "it has the certificates of public CAs" has_ca_certificates
+check "it has the licenses of its shell, and names the sources" has_licenses
 check "it serves records where io_uring is forbidden" without_io_uring
 check "the variant without a shell serves records" without_shell
 unshare --net "$here/drop_in.sh" "$scratch" || failed=1

@@ -6,7 +6,8 @@ set -u
 client=container scratch=$1
 ip link set lo up
 bin=/opt/kafka/bin
-run=(run --network=host --add-host=kafka:127.0.0.1 "${limits[@]}")
+# The host name is a container id, as it is on a container network.
+run=(run --network=host --hostname=3f9c01ab77de --add-host=kafka:127.0.0.1 "${limits[@]}")
 
 # A single node in combined mode, as most compose files have it.
 combined=(
@@ -44,6 +45,10 @@ needs_no_variables() {
   start && produces && consumes && "$MILLSTREAM_BIN" cluster status --json | grep '"address":"localhost:9092"'
 }
 
+advertises_its_name() {
+  start --hostname=kafka && inside 'millstream cluster status --json' < /dev/null | grep '"kafka:9092"'
+}
+
 # The init container starts first, and waits as Kafka's tools do.
 init_container_creates_topics() {
   local create="$bin/kafka-topics.sh --bootstrap-server kafka:29092 --create --if-not-exists --topic orders"
@@ -75,6 +80,22 @@ console_tools_work() {
     $bin/kafka-topics.sh --bootstrap-server :9092 --list --topic demo")"
 }
 
+topics_are_altered() {
+  inside "$bin/kafka-topics.sh --bootstrap-server :9092 --alter --topic orders --partitions 4
+    $bin/kafka-configs.sh --bootstrap-server :9092 --alter --entity-type topics --entity-name orders \
+      --add-config 'cleanup.policy=[delete,compact],retention.ms=7000'" < /dev/null &&
+    "$MILLSTREAM_BIN" topic describe orders --json | grep '"index":3.*"delete,compact".*"7000"'
+}
+
+# The group's second run has nothing left to read.
+keys_and_groups_work() {
+  local consume="$bin/kafka-console-consumer.sh --bootstrap-server :9092 --topic keyed --from-beginning"
+  is key=value "$(echo key:value | inside "$bin/kafka-console-producer.sh --bootstrap-server :9092 \
+      --topic keyed --property parse.key=true --property key.separator=:
+    $consume --group g --max-messages 1 --property print.key=true --property key.separator==
+    $consume --group g --timeout-ms 300 || echo failed")"
+}
+
 # fails STATUS MESSAGE COMMAND
 fails() {
   inside "$3" < /dev/null 2> "$scratch/error"
@@ -87,6 +108,7 @@ failures_are_reported() {
     fails 2 'replica-assignment. is not supported' "$topics --create --topic other --replica-assignment 1" &&
     fails 2 'partitions with --list' "$topics --list --partitions 1" &&
     fails 2 pattern "$topics --delete --topic 'order.*'" &&
+    fails 2 'other than a topic' "$bin/kafka-configs.sh --bootstrap-server :9092 --alter --add-config a=b" &&
     fails 2 'millstream acl' "$bin/kafka-acls.sh --list" &&
     fails 2 'only .nc -z' 'nc -l 9099' &&
     ! inside 'nc -z localhost 9099' < /dev/null &&
@@ -157,9 +179,12 @@ go_module() {
 }
 
 check "without variables, it advertises localhost:9092" finally_remove needs_no_variables
+check "a host name that the user chose is advertised" finally_remove advertises_its_name
 check "an init container creates topics on a broker in combined mode" init_container_creates_topics
 check "the usual health checks pass" health_checks_pass
 check "the console producer and consumer work" console_tools_work
+check "they take keys and a group" keys_and_groups_work
+check "an init container alters a topic" topics_are_altered
 check "the stand-ins fail, or refuse what they do not translate" finally_remove failures_are_reported
 check "data stays on a volume at /var/lib/kafka/data" finally_remove keeps_data "${combined[@]}" \
   -v one:/var/lib/kafka/data

@@ -32,7 +32,8 @@ reports() { local part; for part in "$@"; do grep -q "^skipped $part" "$bare/rep
 
 builds_what_it_can() {
   package && reports 'the Debian package' 'the texts of third-party licenses' stripping &&
-    reports "in the image's shell.* grep" && [ "$(wc -l < "$bare/builds")" = 1 ] &&
+    reports "in the image's shell.* grep" "licenses of the image's shell" &&
+    [ "$(wc -l < "$bare/builds")" = 1 ] &&
     grep -q MIT "$bare/out/image/share/doc/millstream/third-party-licenses"
 }
 
