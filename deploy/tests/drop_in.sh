@@ -41,8 +41,8 @@ finally_remove() {
   return $status
 }
 
-needs_no_variables() {
-  start && produces && consumes && "$MILLSTREAM_BIN" cluster status --json | grep '"address":"localhost:9092"'
+needs_one_variable() {
+  start -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 && produces && consumes
 }
 
 advertises_its_name() {
@@ -117,6 +117,7 @@ failures_are_reported() {
 
 # keeps_data OPTION ...    The second container has a new anonymous volume.
 keeps_data() {
+  set -- -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 "$@"
   start "$@" && produces && ! podman logs kafka 2>&1 | grep 'not stored' && start "$@" && consumes
 }
 
@@ -178,8 +179,8 @@ go_module() {
     --entrypoint sh millstream -c "while [ ! -f $script ]; do sleep 0.1; done; bash $script"
 }
 
-check "without variables, it advertises localhost:9092" finally_remove needs_no_variables
-check "a host name that the user chose is advertised" finally_remove advertises_its_name
+check "one variable makes it reachable from the host" finally_remove needs_one_variable
+check "without variables, it advertises its host name" finally_remove advertises_its_name
 check "an init container creates topics on a broker in combined mode" init_container_creates_topics
 check "the usual health checks pass" health_checks_pass
 check "the console producer and consumer work" console_tools_work

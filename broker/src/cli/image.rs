@@ -17,8 +17,6 @@ const OWN_DIRECTORY: &str = "log.dirs=/var/lib/millstream";
 /// The data directories of Apache Kafka's, Confluent's and Bitnami's images.
 const OTHER_DIRECTORIES: &[&str] =
     &["/var/lib/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/bitnami/kafka/data"];
-/// Kafka: an image without any configuration serves the clients on its host.
-const ADVERTISED: &str = "advertised.listeners=PLAINTEXT://localhost:9092";
 
 /// Replaces this process with the program that the container's command names, such as `sh -c ...`. Returns
 /// `None` outside the image and if there is no such program.
@@ -32,20 +30,12 @@ pub(super) fn exec_program(command: &[OsString]) -> Option<Failure> {
 
 /// Adds the defaults that depend on how the container was started. Any setting overrides them.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
-pub(super) fn with_defaults(
-    given: &CommandLine,
-    environment: &[(String, String)],
-    has_file: bool,
-) -> CommandLine {
+pub(super) fn with_defaults(given: &CommandLine, environment: &[(String, String)]) -> CommandLine {
     let mut command_line = given.clone();
     if kafka_variables::are_read(environment) && given.defaults.iter().any(|it| it == OWN_DIRECTORY) {
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let dir = directory_on_volume(&mounts, state_of);
         command_line.defaults.extend(dir.map(|dir| format!("log.dirs={dir}")));
-        let has_no_name = is_container_id(rustix::system::uname().nodename().to_bytes());
-        if has_no_name && !has_file && !names_listeners(given, environment) {
-            command_line.defaults.push(ADVERTISED.to_owned());
-        }
     }
     command_line
 }
@@ -85,22 +75,6 @@ fn state_of(dir: &Path) -> DirectoryState {
     }
 }
 
-/// Whether the container runtime generated this host name. A name that the user chose, or that of the host
-/// or a pod, is advertised instead of `localhost`, so that clients elsewhere can connect.
-fn is_container_id(host_name: &[u8]) -> bool {
-    host_name.len() == 12 && host_name.iter().all(u8::is_ascii_hexdigit)
-}
-
-fn names_listeners(command_line: &CommandLine, environment: &[(String, String)]) -> bool {
-    let assignments = command_line.settings.iter().chain(&command_line.defaults);
-    let mut names = assignments
-        .filter_map(|it| it.split('=').next())
-        .chain(environment.iter().map(|(name, _)| name.as_str()));
-    command_line.dev
-        || command_line.listen.is_some()
-        || names.any(|name| name.trim().to_lowercase().ends_with("listeners"))
-}
-
 fn environment() -> Vec<(String, String)> {
     let text = |it: OsString| it.to_string_lossy().into_owned();
     std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
@@ -127,24 +101,5 @@ mod tests {
         check(&[data], &[(data, Unusable)], None);
         check(&[data, logs], &[(logs, HasData)], Some(logs));
         check(&[own, data], &[(own, HasData), (data, HasData)], None);
-    }
-
-    #[test]
-    fn only_a_generated_host_name_is_a_container_id() {
-        assert!(is_container_id(b"3f9c01ab77de"));
-        for name in ["kafka", "millstream-0", "db", ""] {
-            assert!(!is_container_id(name.as_bytes()), "{name}");
-        }
-    }
-
-    #[test]
-    fn any_source_of_listeners_replaces_the_advertised_default() {
-        let variable = |name: &str| [(name.to_owned(), "x".to_owned())];
-        let plain = CommandLine::default();
-        assert!(!names_listeners(&plain, &variable("KAFKA_NUM_PARTITIONS")));
-        assert!(names_listeners(&plain, &variable("KAFKA_LISTENERS")));
-        assert!(names_listeners(&plain, &variable("MILLSTREAM_ADVERTISED_LISTENERS")));
-        let set = CommandLine { settings: vec!["listeners=A://:1".to_owned()], ..CommandLine::default() };
-        assert!(names_listeners(&set, &[]));
     }
 }

@@ -151,7 +151,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
     let environment = environment();
     let file = file.or_else(|| mounted_file(&environment, kafka_variables::MOUNTED_FILES));
-    let command_line = &super::image::with_defaults(command_line, &environment, file.is_some());
+    let command_line = &super::image::with_defaults(command_line, &environment);
     let content = match file {
         Some(path) => {
             let content = std::fs::read(path);
