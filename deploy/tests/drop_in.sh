@@ -117,12 +117,12 @@ failures_are_reported() {
 
 # keeps_data OPTION ...    The second container has a new anonymous volume.
 keeps_data() {
-  set -- -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 "$@"
   start "$@" && produces && ! podman logs kafka 2>&1 | grep 'not stored' && start "$@" && consumes
 }
 
 recovers() {
-  keeps_data -v three:/var/lib/millstream && podman kill kafka &&
+  keeps_data -v three:/var/lib/millstream -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 &&
+    podman kill kafka &&
     podman "${run[@]}" --rm -v three:/var/lib/millstream millstream recover --data-dir /var/lib/millstream
 }
 
