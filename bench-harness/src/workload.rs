@@ -20,8 +20,10 @@ pub(crate) struct Workload {
     pub(crate) about: String,
     /// The length of the measurement window, which follows the warm-up.
     #[serde(default = "seconds_30")]
+    #[serde(deserialize_with = "units::seconds")]
     pub(crate) duration_s: f64,
     #[serde(default = "seconds_5")]
+    #[serde(deserialize_with = "units::seconds")]
     pub(crate) warm_up_s: f64,
     /// The random seed for arrivals, keys and payloads.
     #[serde(default)]
@@ -51,6 +53,7 @@ pub(crate) struct Topics {
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Records {
     /// The size of a record's value; at least the size of the accounting header.
+    #[serde(deserialize_with = "units::bytes")]
     pub(crate) bytes: u32,
     pub(crate) keys: Keys,
     /// The incompressible fraction of a value, from 0 to 1.
@@ -86,7 +89,9 @@ pub(crate) struct Produce {
     pub(crate) acks: i16,
     pub(crate) idempotent: bool,
     pub(crate) codec: String,
+    #[serde(deserialize_with = "units::millis")]
     pub(crate) linger_ms: f64,
+    #[serde(deserialize_with = "units::bytes")]
     pub(crate) batch_bytes: u32,
     /// The maximum number of requests in flight per connection.
     pub(crate) in_flight: u32,
@@ -98,7 +103,9 @@ pub(crate) struct Produce {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Burst {
+    #[serde(deserialize_with = "units::seconds")]
     pub(crate) every_s: f64,
+    #[serde(deserialize_with = "units::seconds")]
     pub(crate) lasts_s: f64,
 }
 
@@ -127,6 +134,7 @@ pub(crate) struct Consume {
     pub(crate) group: Option<Protocol>,
     /// The number of groups, which consumers join round-robin. Each group reads all records.
     pub(crate) groups: u32,
+    #[serde(deserialize_with = "units::millis")]
     pub(crate) commit_interval_ms: f64,
     pub(crate) from: StartPosition,
     /// Records written at maximum rate before the measurement, for consumers to catch up with. They are
@@ -134,7 +142,9 @@ pub(crate) struct Consume {
     pub(crate) backlog_records: u64,
     /// Drops the backlog from the page cache before the consumers start, as if it had been written hours ago.
     pub(crate) cold: bool,
+    #[serde(deserialize_with = "units::bytes")]
     pub(crate) min_bytes: i32,
+    #[serde(deserialize_with = "units::whole_millis")]
     pub(crate) max_wait_ms: i32,
 }
 
@@ -203,3 +213,4 @@ fn seconds_5() -> f64 {
 
 #[cfg(test)]
 mod tests;
+mod units;
