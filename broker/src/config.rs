@@ -21,6 +21,7 @@ pub(crate) mod membership;
 pub(crate) mod metadata_log;
 pub(crate) mod own_settings;
 pub(crate) mod providers;
+pub(crate) mod quorum;
 pub(crate) mod quotas;
 #[cfg(test)]
 mod reference;
@@ -71,6 +72,7 @@ pub(crate) struct Config {
     pub(crate) failed_authentication_delay: Duration,
     /// `None` for a standalone node, which is its own controller.
     pub(crate) membership: Option<membership::Membership>,
+    pub(crate) quorum: quorum::QuorumConfig,
     pub(crate) replication: replication::Replication,
     pub(crate) quotas: quotas::Windows,
     pub(crate) http: Option<HttpListener>,
@@ -234,6 +236,14 @@ impl Config {
         build(Layers::read(sources)?, sources)
     }
 
+    pub(crate) fn has_broker_role(&self) -> bool {
+        self.values.has_role("broker")
+    }
+
+    pub(crate) fn has_controller_role(&self) -> bool {
+        self.values.has_role("controller")
+    }
+
     pub(crate) fn runtime_plan(&self) -> Plan {
         Plan {
             kind: self.reactor,
@@ -357,6 +367,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         sasl_receive_max_bytes: values.size("sasl.server.max.receive.size"),
         failed_authentication_delay: sasl::failed_authentication_delay(&values),
         membership,
+        quorum: quorum::read(&values, &mut Vec::new()),
         replication: replication::Replication::of(&values),
         quotas: quotas::Windows::of(&values),
         http,

@@ -27,6 +27,7 @@ pub(crate) struct CoreContext {
     pub(crate) image: Rc<RefCell<Image>>,
     /// The level of the `kraft.version` feature; 0 with a static quorum.
     pub(crate) kraft_version: Cell<i16>,
+    is_single_node: Cell<bool>,
     pub(crate) metrics: Rc<Metrics>,
     pub(crate) mailbox: Rc<Mailbox>,
     /// The shutdown has started: no new connections are accepted, and requests in flight complete.
@@ -46,6 +47,7 @@ impl CoreContext {
             live: Cell::new(config.dynamic),
             image: Rc::new(RefCell::new(Image::new(cluster_id))),
             kraft_version: Cell::new(0),
+            is_single_node: Cell::new(config.membership.is_none()),
             mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone())),
             metrics,
             closing: Signal::default(),
@@ -58,14 +60,19 @@ impl CoreContext {
         self.closing.is_set.get()
     }
 
-    /// Whether this broker belongs to a cluster with remote controllers.
+    /// Whether this node belongs to a cluster with other nodes.
     pub(crate) fn is_cluster_member(&self) -> bool {
-        self.config.membership.is_some()
+        !self.is_single_node()
     }
 
     /// Whether this broker is a cluster of its own, and the only voter of its metadata quorum.
     pub(crate) fn is_single_node(&self) -> bool {
-        !self.is_cluster_member()
+        self.is_single_node.get()
+    }
+
+    /// Makes this core follow the rules of a cluster. There is no way back until a restart.
+    pub(crate) fn become_cluster_member(&self) {
+        self.is_single_node.set(false);
     }
 }
 

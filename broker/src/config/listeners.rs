@@ -24,6 +24,8 @@ pub(crate) struct Listener {
     pub(crate) advertised_port: u16,
     /// For a per-core listener, the core that accepts and serves its connections.
     pub(crate) core: Option<usize>,
+    /// Whether the listener is in `controller.listener.names`. Core 0 serves it, and clients never learn of it.
+    pub(crate) is_controller: bool,
 }
 
 /// A listener as it is configured, whether or not it can be opened.
@@ -248,7 +250,8 @@ fn listener(
         );
         return Err((advertised.map(|_| "advertised.listeners"), message));
     }
-    Ok(Listener { name, host, port, protocol, advertised_host, advertised_port, core })
+    let is_controller = controller_names(values).contains(&name);
+    Ok(Listener { name, host, port, protocol, advertised_host, advertised_port, core, is_controller })
 }
 
 /// Parses a list of endpoints. Returns an empty list if the setting is not set.

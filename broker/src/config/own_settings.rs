@@ -42,6 +42,9 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
          deletions continue."),
     node("shutdown_timeout_ms", Long, Text("30000"), AtLeast(1), Medium, Honoured,
         "How long a shutdown may take before the remaining work is abandoned."),
+    node("fast_failover", Boolean, Text("true"), Any, Medium, Honoured,
+        "Whether a controller treats a node that refuses connections as down at once. If false, it waits \
+         for `broker.session.timeout.ms` or `controller.quorum.fetch.timeout.ms`, as Apache Kafka does."),
     node("http_listen", String, Null, Any, Medium, Honoured,
         "Address of the HTTP metrics and health endpoints, as host:port; disabled if not set."),
     node("topic_metrics_max", Int, Text("1000"), AtLeast(0), Low, Honoured,

@@ -300,6 +300,12 @@ impl Values {
         self.value(name).map(|value| value.as_list().expect("the setting is a list").to_vec())
     }
 
+    /// Whether `process.roles` includes `role`.
+    pub(super) fn has_role(&self, role: &str) -> bool {
+        self.given("process.roles").is_none()
+            || self.list("process.roles").is_some_and(|roles| roles.iter().any(|it| it == role))
+    }
+
     /// Creates an error located where the setting `name` was set.
     pub(super) fn problem(&self, name: &str, message: impl Into<String>) -> Problem {
         let origin = self.given(name).map_or(Origin::SingleNode, |given| given.origin.clone());

@@ -14,6 +14,7 @@ use protocol::records::builder::BatchBuilder;
 
 use crate::config::Config;
 use crate::config::metadata_log::MetadataLog;
+use crate::config::quorum::QuorumConfig;
 
 /// This broker's identity and endpoints.
 #[derive(Clone, Debug)]
@@ -21,7 +22,12 @@ pub(crate) struct Node {
     pub(crate) cluster_id: String,
     pub(crate) settings: Settings,
     pub(super) metadata_log: MetadataLog,
-    endpoints: Vec<Endpoint>,
+    pub(crate) quorum: QuorumConfig,
+    /// The endpoints of the broker's listeners.
+    pub(super) endpoints: Vec<Endpoint>,
+    /// The endpoints of the open controller listeners, in the order of `controller.listener.names`. A single
+    /// node may have none.
+    pub(crate) controller_endpoints: Vec<Endpoint>,
     rack: Option<String>,
     /// The id of the directory that holds the metadata log.
     pub(crate) metadata_dir: Uuid,
@@ -38,11 +44,17 @@ impl Node {
             port: if listener.advertised_port == 0 { *port } else { listener.advertised_port },
             protocol: listener.protocol,
         };
+        let endpoints = |is_controller: bool| {
+            let bound = config.listeners.iter().zip(ports);
+            bound.filter(|(listener, _)| listener.is_controller == is_controller).map(endpoint).collect()
+        };
         Self {
             cluster_id: cluster_id.to_owned(),
             settings: config.controller_settings(),
             metadata_log: config.metadata_log,
-            endpoints: config.listeners.iter().zip(ports).map(endpoint).collect(),
+            quorum: config.quorum.clone(),
+            endpoints: endpoints(false),
+            controller_endpoints: endpoints(true),
             rack: config.rack.clone(),
             metadata_dir,
             directory_ids: Vec::new(),
