@@ -5,9 +5,11 @@
 mod allocate_producer_ids;
 mod alter_client_quotas;
 mod alter_configs;
+mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_user_scram_credentials;
 mod assign_replicas_to_dirs;
+mod cordon_dirs;
 mod create_acls;
 mod create_delegation_token;
 mod create_partitions;
@@ -17,8 +19,11 @@ mod delete_topics;
 mod dir_placement;
 mod elect_leaders;
 mod election;
+mod fence_broker;
 mod placement;
+mod proposal;
 mod register_broker;
+mod register_controller;
 mod renew_delegation_token;
 mod start_leader_epoch;
 mod take_dirs_offline;
@@ -36,11 +41,12 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, CreateAclsResponse, CreatePartitionsResponse,
-    CreateTopicsResponse, DelegationTokenRecord, DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsResponse,
-    ElectLeadersRequest, ElectLeadersResponse, PartitionChangeRecord, PartitionRecord,
-    UpdateFeaturesResponse,
+    AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AssignReplicasToDirsRequest,
+    AssignReplicasToDirsResponse, ControllerRegistrationRequest, CreateAclsResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DelegationTokenRecord, DeleteAclsRequest,
+    DeleteAclsResponse, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
+    PartitionChangeRecord, PartitionRecord, UpdateFeaturesResponse,
 };
 
 pub use crate::compat::controller::*;
@@ -50,12 +56,15 @@ use crate::metadata::{ApplyError, Image, MetadataRecord, Overrides, Partition, T
 use crate::quota::Mutations;
 pub use allocate_producer_ids::{AllocateProducerIds, PRODUCER_IDS_PER_BLOCK};
 pub use alter_configs::{AlterConfigs, Change, Outcomes, ResourceChanges, operation};
+pub use alter_partition_reassignments::list_partition_reassignments;
+pub use cordon_dirs::CordonDirs;
 pub use create_acls::CreateAcls;
 pub use create_delegation_token::CreateDelegationToken;
 pub use create_partitions::CreatePartitions;
 pub use create_topics::CreateTopics;
 pub use delete_topics::DeleteTopics;
 use dir_placement::DirPlacement;
+pub use fence_broker::BrokerEpoch;
 pub use register_broker::RegisterBroker;
 pub use renew_delegation_token::RenewDelegationToken;
 pub use start_leader_epoch::StartLeaderEpoch;
@@ -72,6 +81,10 @@ pub struct Controller {
     /// Existing topic names that contain `.` or `_`, keyed by the name with dots replaced by underscores.
     /// Used to detect collisions.
     colliding_names: BTreeMap<Box<str>, Vec<Arc<str>>>,
+    /// By broker id, the offset of its registration record.
+    registration_offsets: BTreeMap<i32, i64>,
+    kraft_version: i16,
+    voters: Vec<i32>,
 }
 
 /// The static configuration of the controller's node that decisions depend on.
@@ -94,6 +107,7 @@ pub enum Command {
     CreateTopics(CreateTopics),
     DeleteTopics(DeleteTopics),
     CreatePartitions(CreatePartitions),
+    /// Registers the broker of a single node, which keeps its leaderships.
     RegisterBroker(RegisterBroker),
     UnfenceBroker(UnfenceBroker),
     StartLeaderEpoch(StartLeaderEpoch),
@@ -116,6 +130,15 @@ pub enum Command {
     RenewDelegationToken(RenewDelegationToken),
     /// Removes the tokens that expired before this time, in milliseconds.
     RemoveExpiredTokens(i64),
+    /// Registers a broker of a cluster, after removing its previous incarnation from all ISRs.
+    RegisterMember(RegisterBroker),
+    FenceBroker(BrokerEpoch),
+    StartControlledShutdown(BrokerEpoch),
+    CordonDirs(CordonDirs),
+    AlterPartition(AlterPartitionRequest),
+    RegisterController(ControllerRegistrationRequest),
+    ElectPreferredLeaders,
+    ElectUncleanLeaders,
 }
 
 /// The reply to the command of the same name.
@@ -147,6 +170,17 @@ pub enum Reply {
     /// The token's new expiry time.
     RenewDelegationToken(Result<i64, ApiError>),
     RemoveExpiredTokens,
+    /// The broker's epoch.
+    RegisterMember(Result<i64, ApiError>),
+    FenceBroker(Result<(), ApiError>),
+    StartControlledShutdown(Result<(), ApiError>),
+    CordonDirs(Result<(), ApiError>),
+    AlterPartition(AlterPartitionResponse),
+    RegisterController(Result<(), ApiError>),
+    /// Whether more elections remain.
+    ElectPreferredLeaders(bool),
+    /// Whether more elections remain.
+    ElectUncleanLeaders(bool),
 }
 
 /// An error code with an optional message for the client.
@@ -158,13 +192,47 @@ pub struct ApiError {
 
 /// Kafka: the maximum number of records that one request may produce.
 pub const RECORDS_MAX: usize = 10_000;
+/// Kafka: the maximum length of a string in a record.
+const STRING_BYTES_MAX: usize = i16::MAX as usize;
 const MESSAGE_BYTES_MAX: usize = 4096;
 const TOO_MANY_RECORDS: &str = "Unable to perform excessively large batch operation.";
 
 impl Controller {
     /// Creates a controller with empty metadata.
     pub fn new(cluster_id: impl Into<String>, settings: Settings) -> Self {
-        Self { settings, image: Image::new(cluster_id), colliding_names: BTreeMap::new() }
+        Self {
+            settings,
+            image: Image::new(cluster_id),
+            colliding_names: BTreeMap::new(),
+            registration_offsets: BTreeMap::new(),
+            kraft_version: 0,
+            voters: Vec::new(),
+        }
+    }
+
+    /// Reports the state of the quorum, which is not stored in metadata records. Registrations and feature
+    /// updates are checked against it.
+    pub fn set_quorum(&mut self, kraft_version: i16, voters: impl IntoIterator<Item = i32>) {
+        self.kraft_version = kraft_version;
+        self.voters.clear();
+        self.voters.extend(voters);
+    }
+
+    /// Whether a broker leads any partition. Takes no scan of the partitions.
+    pub fn has_leaderships(&self, broker_id: i32) -> bool {
+        self.image.topics.led_by(broker_id) > 0
+    }
+
+    /// The offset that a registered broker must have applied to be caught up. It is above the broker's epoch
+    /// if partition changes preceded the registration.
+    pub fn registration_offset(&self, broker_id: i32) -> Option<i64> {
+        let epoch = self.image.brokers.get(&broker_id)?.epoch;
+        Some(self.registration_offsets.get(&broker_id).map_or(epoch, |offset| epoch.max(*offset)))
+    }
+
+    /// Whether there is no other broker or voter than this node.
+    fn is_single_node(&self) -> bool {
+        self.image.brokers.keys().chain(&self.voters).all(|id| *id == self.settings.node_id)
     }
 
     pub fn image(&self) -> &Image {
@@ -185,6 +253,11 @@ impl Controller {
             self.remove_colliding_name(&name);
         }
         self.image.apply(record, offset)?;
+        match record {
+            MetadataRecord::RegisterBroker(it) => _ = self.registration_offsets.insert(it.broker_id, offset),
+            MetadataRecord::UnregisterBroker(it) => _ = self.registration_offsets.remove(&it.broker_id),
+            _ => (),
+        }
         if let MetadataRecord::Topic(added) = record
             && let Some(topic) = self.image.topics.by_id(added.topic_id)
             && let Some(unified) = topic_name::collision_key(&topic.name)
@@ -273,6 +346,18 @@ impl Controller {
             Command::AssignReplicasToDirs(it) => {
                 self.assign_replicas_to_dirs(&it).map(Reply::AssignReplicasToDirs)
             }
+            Command::RegisterMember(it) => self.register_member(&it).map(Reply::RegisterMember),
+            Command::FenceBroker(it) => self.fence_broker(&it).map(Reply::FenceBroker),
+            Command::StartControlledShutdown(it) => {
+                self.start_controlled_shutdown(&it).map(Reply::StartControlledShutdown)
+            }
+            Command::CordonDirs(it) => self.cordon_dirs(&it).map(Reply::CordonDirs),
+            Command::AlterPartition(it) => self.alter_partition(&it).map(Reply::AlterPartition),
+            Command::RegisterController(it) => self.register_controller(&it).map(Reply::RegisterController),
+            Command::ElectPreferredLeaders => {
+                self.elect_preferred_leaders().map(Reply::ElectPreferredLeaders)
+            }
+            Command::ElectUncleanLeaders => self.elect_unclean_leaders().map(Reply::ElectUncleanLeaders),
         };
         let metadata_version = self.image.metadata_version();
         decision.records.iter_mut().for_each(|record| record.lower_to(metadata_version));

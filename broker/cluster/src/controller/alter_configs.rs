@@ -1,21 +1,23 @@
 //! AlterConfigs and IncrementalAlterConfigs: dynamic settings of topics, groups, brokers and client metrics.
 //!
-//! The changes to one resource are atomic and independent of other resources. Only the broker settings listed
-//! in [`live_settings`] can change.
+//! The changes to one resource are atomic and independent of other resources. Of this node's settings, only
+//! those in [`live_settings`] can change. Another broker validates its own before it forwards the request.
+
+mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::error_code::ErrorCode;
-use protocol::messages::{
-    AlterConfigsRequest, ClearElrRecord, ConfigRecord, IncrementalAlterConfigsRequest,
-    alter_configs_request as whole, incremental_alter_configs_request as single,
-};
+use protocol::messages::{ClearElrRecord, ConfigRecord, PartitionChangeRecord};
 
-use super::{ApiError, Controller, RECORDS_MAX, TOO_MANY_RECORDS, invalid_topic_name};
+use super::{
+    ApiError, Controller, RECORDS_MAX, STRING_BYTES_MAX, TOO_MANY_RECORDS, empty_change, invalid_topic_name,
+};
 use crate::client_metrics::{self, INTERVALS_MS, Subscription};
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
-use crate::metadata::{Image, Layers, MetadataRecord, Overrides, ResourceKind};
+use crate::metadata::metadata_version::CORDONED_SINCE;
+use crate::metadata::{Image, Layers, MetadataRecord, NO_LEADER, Overrides, ResourceKind};
 use crate::setting::{Kind, Setting, has_reference};
 use crate::{group_settings, live_settings, topic_settings};
 
@@ -62,15 +64,15 @@ struct Target {
     name: String,
 }
 
-/// Kafka: the maximum length of a string in a record.
-const STRING_BYTES_MAX: usize = i16::MAX as usize;
 /// The most that one request may add to the log, which is Kafka's maximum batch size.
 const RECORD_BYTES_MAX: usize = 8 << 20;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+const LIST_OPERATIONS: [i8; 2] = [operation::APPEND, operation::SUBTRACT];
 
 impl Controller {
     pub fn alter_configs(&self, command: &AlterConfigs) -> Decision<MetadataRecord, Outcomes> {
-        let targets = targets(self.settings.node_id, &command.resources);
+        let targets = targets(self.settings.node_id, !self.is_single_node(), &command.resources);
         let (mut records, mut bytes) = (Vec::new(), 0);
         let mut outcomes = Outcomes::with_capacity(targets.len());
         for (resource, target) in command.resources.iter().zip(&targets) {
@@ -87,6 +89,7 @@ impl Controller {
         if command.validate_only {
             records.clear();
         }
+        records.extend(self.restore_offline_elrs(&records));
         Decision { records, reply: outcomes }
     }
 
@@ -98,12 +101,24 @@ impl Controller {
         }
         let none = Overrides::default();
         let before = self.image.configs.of(target.kind, &target.name).unwrap_or(&none);
+        // The resource may be meant for a broker of another implementation, with settings unknown here.
+        let is_foreign = target.kind == ResourceKind::Broker
+            && !self.is_single_node()
+            && target.name != self.settings.node_id.to_string();
+        let is_checked = |it: &&Change| !is_foreign || live_settings::find(&it.name).is_some();
         for change in &resource.changes {
-            check_operation(target.kind, change)?;
+            if is_checked(&change) || !LIST_OPERATIONS.contains(&change.operation) {
+                check_operation(target.kind, change)?;
+            }
         }
         check_resource_name(target)?;
         // Order: check names before collecting values, so that unknown settings use no memory.
-        for change in resource.changes.iter().filter(|change| change.operation != operation::DELETE) {
+        if is_foreign {
+            self.check_foreign_names(&target.name, resource)?;
+        }
+        for change in
+            resource.changes.iter().filter(is_checked).filter(|it| it.operation != operation::DELETE)
+        {
             check_setting_name(target.kind, &change.name)?;
         }
         let after = apply_changes(target.kind, resource, before)?;
@@ -113,11 +128,73 @@ impl Controller {
             ResourceKind::ClientMetrics => check_client_metrics(&after)?,
             _ => self.check_broker(&target.name, resource, before, &after)?,
         }
-        Ok(self.records_between(target, before, &after))
+        let mut records = self.records_between(target, before, &after);
+        // Kafka: setting a keystore's location to the same value makes its brokers read the file again.
+        if is_foreign {
+            let repeated =
+                resource.changes.iter().filter(|it| live_settings::key_setting(&it.name).is_some());
+            let repeated =
+                repeated.filter(|it| it.value.is_some() && it.value.as_deref() == before.get(&it.name));
+            let repeated = repeated.filter(|it| it.operation == operation::SET);
+            records.extend(repeated.map(|it| config_record(target, &it.name, it.value.as_deref())));
+        }
+        Ok(records)
+    }
+
+    fn check_foreign_names(&self, node: &str, resource: &ResourceChanges) -> Result<(), ApiError> {
+        if let Ok(id) = node.parse::<i32>()
+            && !self.image.brokers.contains_key(&id)
+            && !self.image.controllers.contains_key(&id)
+            && !self.voters.contains(&id)
+        {
+            let message = format!("No node with id {id} found.");
+            return Err(ApiError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message));
+        }
+        if resource.changes.len() > RECORDS_MAX {
+            return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, TOO_MANY_RECORDS));
+        }
+        if resource.changes.iter().any(|change| change.name.len() > STRING_BYTES_MAX) {
+            return Err(invalid_request(format!("A config name is longer than {STRING_BYTES_MAX} bytes.")));
+        }
+        let cordons = resource.changes.iter().any(|change| change.name == CORDONED_LOG_DIRS);
+        if cordons && self.image.metadata_version() < CORDONED_SINCE {
+            return Err(invalid_config(format!(
+                "The {CORDONED_LOG_DIRS} configuration value cannot be set because it requires metadata.version \
+                 >= 4.3-IV0"
+            )));
+        }
+        Ok(())
+    }
+
+    /// A ClearElr record would leave an offline partition without any replica that can be elected cleanly.
+    /// Its high watermark cannot advance under the new min.insync.replicas, so its ELR is still valid.
+    fn restore_offline_elrs(&self, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
+        let cleared = records.iter().filter_map(|record| match record {
+            MetadataRecord::ClearElr(it) => Some(it.topic_name.as_str()),
+            _ => None,
+        });
+        let cleared: BTreeSet<&str> = cleared.collect();
+        if cleared.is_empty() || !self.has_leaderships(NO_LEADER) {
+            return Vec::new();
+        }
+        let topics =
+            self.image.topics.iter().filter(|it| cleared.contains("") || cleared.contains(&*it.name));
+        let restored = topics.flat_map(|topic| {
+            let offline = topic.partitions().iter().filter(|it| it.isr.is_empty());
+            offline.map(move |it| PartitionChangeRecord {
+                eligible_leader_replicas: Some(it.elr().to_vec()),
+                last_known_elr: Some(it.last_known_elr().to_vec()),
+                ..empty_change(topic, it)
+            })
+        });
+        restored.map(MetadataRecord::PartitionChange).collect()
     }
 
     fn check_topic(&self, name: &str, after: &Overrides) -> Result<(), ApiError> {
-        self.check_overrides(after)?;
+        // An older Apache Kafka may have stored configs that no longer exist. They must not block changes.
+        self.check_overrides(
+            &after.iter().filter(|(name, _)| topic_settings::find(name).is_some()).collect(),
+        )?;
         match self.image.topics.by_name(name) {
             Some(_) => Ok(()),
             None => {
@@ -147,8 +224,16 @@ impl Controller {
         before: &Overrides,
         after: &Overrides,
     ) -> Result<(), ApiError> {
-        let current = self.image.topic_layers("", self.settings.node_id, &self.settings.statics);
-        check_dynamic(&current, name, before, after)?;
+        if name.is_empty() || name == self.settings.node_id.to_string() {
+            let current = self.image.topic_layers("", self.settings.node_id, &self.settings.statics);
+            check_dynamic(&current, name, before, after)?;
+        } else {
+            // The other checks depend on that node's static configuration and implementation.
+            for (key, text) in after.iter().filter(|(key, text)| before.get(key) != Some(text)) {
+                let parsed = live_settings::find(key).map(|setting| setting.parse(text));
+                parsed.transpose().map_err(|invalid| invalid_request(invalid.0))?;
+            }
+        }
         if self.image.feature(ELIGIBLE_LEADER_REPLICAS) == 0 {
             return Ok(());
         }
@@ -170,14 +255,7 @@ impl Controller {
 
     /// The records that turn `before` into `after`. Unchanged settings produce none.
     fn records_between(&self, target: &Target, before: &Overrides, after: &Overrides) -> Vec<MetadataRecord> {
-        let record = |name: &str, value: Option<&str>| {
-            MetadataRecord::Config(ConfigRecord {
-                resource_type: target.kind.code(),
-                resource_name: target.name.clone(),
-                name: name.to_owned(),
-                value: value.map(str::to_owned),
-            })
-        };
+        let record = |name: &str, value: Option<&str>| config_record(target, name, value);
         let changed = after.iter().filter(|(name, text)| before.get(name) != Some(text));
         let removed = before.iter().filter(|(name, _)| after.get(name).is_none());
         let mut records: Vec<MetadataRecord> = changed.map(|(name, text)| record(name, Some(text))).collect();
@@ -216,7 +294,7 @@ impl AlterConfigs {
                 &apply_changes(kind, &known, before)?,
             )
         };
-        self.resources.iter().zip(targets(node_id, &self.resources)).map(prevalidated).collect()
+        self.resources.iter().zip(targets(node_id, false, &self.resources)).map(prevalidated).collect()
     }
 
     /// For each resource that is this broker or the cluster-wide default, returns its name in the image and
@@ -229,8 +307,17 @@ impl AlterConfigs {
             let before = image.configs.of(kind, &name).unwrap_or(&none);
             Some((name, apply_changes(kind, &known_changes(resource), before).ok()?))
         };
-        self.resources.iter().zip(targets(node_id, &self.resources)).map(after).collect()
+        self.resources.iter().zip(targets(node_id, false, &self.resources)).map(after).collect()
     }
+}
+
+fn config_record(target: &Target, name: &str, value: Option<&str>) -> MetadataRecord {
+    MetadataRecord::Config(ConfigRecord {
+        resource_type: target.kind.code(),
+        resource_name: target.name.clone(),
+        name: name.to_owned(),
+        value: value.map(str::to_owned),
+    })
 }
 
 /// A broker's changes, without the settings that are not dynamic in Millstream.
@@ -240,20 +327,25 @@ fn known_changes(resource: &ResourceChanges) -> ResourceChanges {
     known
 }
 
-/// Validates the resources as far as possible without the image.
-fn targets(node_id: i32, resources: &[ResourceChanges]) -> Vec<Result<Target, ApiError>> {
+/// Validates the resources as far as possible without the image. Only a cluster's controller accepts those of
+/// other nodes.
+fn targets(
+    node_id: i32,
+    accepts_others: bool,
+    resources: &[ResourceChanges],
+) -> Vec<Result<Target, ApiError>> {
     let mut times = BTreeMap::<(i8, &str), usize>::new();
     for resource in resources {
         *times.entry((resource.kind, &resource.name)).or_default() += 1;
     }
     let once = |resource: &ResourceChanges| match times[&(resource.kind, resource.name.as_str())] {
-        1 => target(node_id, resource),
+        1 => target(node_id, accepts_others, resource),
         _ => Err(invalid_request("Each resource must appear at most once.")),
     };
     resources.iter().map(once).collect()
 }
 
-fn target(node_id: i32, resource: &ResourceChanges) -> Result<Target, ApiError> {
+fn target(node_id: i32, accepts_others: bool, resource: &ResourceChanges) -> Result<Target, ApiError> {
     let mut names = BTreeSet::new();
     if !resource.changes.iter().all(|change| names.insert(change.name.as_str())) {
         return Err(invalid_request("Error due to duplicate config keys"));
@@ -270,7 +362,10 @@ fn target(node_id: i32, resource: &ResourceChanges) -> Result<Target, ApiError> 
         Some(kind @ (ResourceKind::Topic | ResourceKind::Group | ResourceKind::ClientMetrics)) => {
             Ok(Target { kind, name })
         }
-        Some(kind @ ResourceKind::Broker) => Ok(Target { kind, name: broker_name(node_id, &name)? }),
+        Some(kind @ ResourceKind::Broker) => {
+            let other = name.parse().ok().filter(|_| accepts_others);
+            Ok(Target { kind, name: broker_name(other.unwrap_or(node_id), &name)? })
+        }
         // Kafka: the legacy AlterConfigs cannot change loggers.
         Some(kind @ ResourceKind::BrokerLogger) if !resource.replaces_all => {
             Ok(Target { kind, name: broker_id_name(node_id, &name)? })
@@ -345,7 +440,7 @@ fn check_dynamic(
 }
 
 fn check_dynamic_value(name: &str, text: &str) -> Result<(), ApiError> {
-    let setting = live_settings::find(name).expect("only dynamic settings reach this check");
+    let Some(setting) = live_settings::find(name) else { return Ok(()) };
     setting.parse(text).map_err(|invalid| invalid_request(invalid.0))?;
     // Kafka: a retention of 0 is valid for a topic, but not as the broker default.
     if name == "log.retention.ms" && text.trim() == "0" {
@@ -520,66 +615,6 @@ fn invalid_request(message: impl Into<String>) -> ApiError {
 
 fn invalid_config(message: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::INVALID_CONFIG, message)
-}
-
-impl From<IncrementalAlterConfigsRequest> for AlterConfigs {
-    fn from(request: IncrementalAlterConfigsRequest) -> Self {
-        let resources = request.resources.into_iter().map(|resource| ResourceChanges {
-            kind: resource.resource_type,
-            name: resource.resource_name,
-            changes: resource
-                .configs
-                .into_iter()
-                .map(|it| Change { name: it.name, operation: it.config_operation, value: it.value })
-                .collect(),
-            replaces_all: false,
-        });
-        Self { resources: resources.collect(), validate_only: request.validate_only }
-    }
-}
-
-impl From<AlterConfigsRequest> for AlterConfigs {
-    fn from(request: AlterConfigsRequest) -> Self {
-        let resources = request.resources.into_iter().map(|resource| ResourceChanges {
-            kind: resource.resource_type,
-            name: resource.resource_name,
-            changes: resource
-                .configs
-                .into_iter()
-                .map(|it| Change { name: it.name, operation: operation::SET, value: it.value })
-                .collect(),
-            replaces_all: true,
-        });
-        Self { resources: resources.collect(), validate_only: request.validate_only }
-    }
-}
-
-impl From<AlterConfigs> for IncrementalAlterConfigsRequest {
-    fn from(command: AlterConfigs) -> Self {
-        let config = |it: Change| single::AlterableConfig {
-            name: it.name,
-            config_operation: it.operation,
-            value: it.value,
-        };
-        let resources = command.resources.into_iter().map(|it| single::AlterConfigsResource {
-            resource_type: it.kind,
-            resource_name: it.name,
-            configs: it.changes.into_iter().map(config).collect(),
-        });
-        Self { resources: resources.collect(), validate_only: command.validate_only }
-    }
-}
-
-impl From<AlterConfigs> for AlterConfigsRequest {
-    fn from(command: AlterConfigs) -> Self {
-        let config = |it: Change| whole::AlterableConfig { name: it.name, value: it.value };
-        let resources = command.resources.into_iter().map(|it| whole::AlterConfigsResource {
-            resource_type: it.kind,
-            resource_name: it.name,
-            configs: it.changes.into_iter().map(config).collect(),
-        });
-        Self { resources: resources.collect(), validate_only: command.validate_only }
-    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use protocol::ids::Uuid;
 use protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, PartitionChangeRecord};
 
+use super::election::Elector;
+use super::proposal::{Election, Proposal};
 use super::{Controller, empty_change};
 use crate::machine::Decision;
 use crate::metadata::topics::directory;
@@ -27,9 +29,9 @@ impl Controller {
         if let Err(stale) = self.check_broker_epoch(request.broker_id, request.broker_epoch) {
             return rejected(stale.code);
         }
-        let (mut records, mut seen) = (Vec::new(), HashSet::new());
+        let (defaults, mut records, mut seen) = (self.elector(), Vec::new(), HashSet::new());
         let mut assign = |directory: Uuid, topic_id: Uuid, partition_index: i32| {
-            let assigned = self.relocate(request.broker_id, directory, topic_id, partition_index);
+            let assigned = self.relocate(defaults, request.broker_id, directory, topic_id, partition_index);
             let error_code = assigned.as_ref().err().copied().unwrap_or(ErrorCode::NONE).0;
             if let Some(record) = assigned.ok().flatten()
                 && seen.insert((topic_id, partition_index))
@@ -54,6 +56,7 @@ impl Controller {
     /// The change that records the assignment, or `None` if nothing changes.
     fn relocate(
         &self,
+        defaults: Elector<'_>,
         broker: i32,
         directory: Uuid,
         topic: Uuid,
@@ -63,23 +66,24 @@ impl Controller {
         let partition = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let at = partition.replicas.iter().position(|replica| *replica == broker);
         let at = at.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-        if partition.directory_of(broker) == Some(directory) {
+        let is_moved = partition.directory_of(broker) != Some(directory);
+        let is_lost = !self.image.brokers[&broker].has_online_dir(directory);
+        let mut proposal = if is_lost {
             // Kafka: a replica that has rejoined the ISR from an offline directory leaves it again.
-            let has_rejoined = !self.image.brokers[&broker].has_replica(partition)
-                && partition.leader != NO_LEADER
-                && partition.isr.contains(&broker);
-            let leave = || self.elect(topic, partition, Some(broker), |id| self.may_lead(partition, id));
-            return Ok(has_rejoined.then(leave).flatten());
-        }
-        let mut directories = partition.directories.to_vec();
-        directories.resize(partition.replicas.len(), directory::MIGRATING);
-        directories[at] = directory;
-        let mut moved = partition.clone();
-        moved.directories = directories.clone().into_boxed_slice();
-        let is_lost = !self.image.brokers[&broker].has_replica(&moved);
-        let elected = (is_lost || partition.leader == NO_LEADER)
-            .then(|| self.elect(topic, &moved, is_lost.then_some(broker), |id| self.may_lead(&moved, id)));
-        let change = elected.flatten().unwrap_or_else(|| empty_change(topic, partition));
-        Ok(Some(PartitionChangeRecord { directories: Some(directories), ..change }))
+            Proposal::without(partition, broker)
+        } else if partition.leader == NO_LEADER {
+            Proposal::new(partition, Election::AsConfigured)
+        } else {
+            // No election: a single node keeps its leaderships while it is fenced during startup.
+            let mut directories = partition.directories.to_vec();
+            directories.resize(partition.replicas.len(), directory::MIGRATING);
+            directories[at] = directory;
+            let directories = Some(directories);
+            return Ok(
+                is_moved.then(|| PartitionChangeRecord { directories, ..empty_change(topic, partition) })
+            );
+        };
+        proposal.placed.extend(is_moved.then_some((broker, directory)));
+        Ok(defaults.for_topic(topic).decide(topic, proposal))
     }
 }

@@ -9,7 +9,7 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::{ApiError, Controller, DirPlacement, RECORDS_MAX, TOO_MANY_RECORDS};
 use crate::machine::Decision;
-use crate::metadata::{MetadataRecord, Topic};
+use crate::metadata::{MetadataRecord, Partition, Topic};
 use crate::quota::Mutations;
 
 /// The topics to extend. Each succeeds or fails on its own.
@@ -40,7 +40,7 @@ impl Controller {
         let duplicate = || Err(ApiError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
         let mut results: Vec<_> = duplicates.iter().map(|name| result(name, duplicate())).collect();
         let mut records = Vec::new();
-        let mut dirs = DirPlacement::new(&self.image);
+        let mut dirs = DirPlacement::new(self);
         for (at, topic) in request.topics.iter().enumerate() {
             if duplicates.contains(topic.name.as_str()) {
                 continue;
@@ -102,7 +102,7 @@ impl Controller {
         random: u64,
     ) -> Result<Vec<Vec<i32>>, ApiError> {
         let current = topic.partitions().len();
-        let factor = topic.partitions().first().map_or(0, |partition| partition.replicas.len());
+        let factor = topic.partitions().first().map_or(0, Partition::replication_factor);
         let Some(assignments) = &requested.assignments else {
             return self
                 .place(additional, factor as i16, random)

@@ -73,7 +73,7 @@ impl Controller {
         }
         let mut records = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
-        let mut dirs = DirPlacement::new(&self.image);
+        let mut dirs = DirPlacement::new(self);
         for (at, topic) in unique {
             let created = self.create_topic(topic, topic_ids[at], random.wrapping_add(at as u64), &mut dirs);
             let within_quota = created.and_then(|created| {
@@ -293,13 +293,8 @@ impl Controller {
         Ok(assignments.into_iter().map(|it| it.broker_ids).collect())
     }
 
-    /// Validates a manual assignment. `factor` is the replica count of the preceding partitions.
-    pub(super) fn check_replicas(
-        &self,
-        partition: i32,
-        replicas: &[i32],
-        factor: Option<usize>,
-    ) -> Result<(), ApiError> {
+    /// Checks that a manual assignment lists distinct, registered brokers.
+    pub(super) fn check_replica_list(&self, replicas: &[i32]) -> Result<(), ApiError> {
         let rejected = |message: String| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         if replicas.is_empty() {
             return rejected("The manual partition assignment includes an empty replica list.".to_owned());
@@ -318,6 +313,18 @@ impl Controller {
                 ));
             }
         }
+        Ok(())
+    }
+
+    /// Validates a new partition's assignment. `factor` is the replica count of the preceding partitions.
+    pub(super) fn check_replicas(
+        &self,
+        partition: i32,
+        replicas: &[i32],
+        factor: Option<usize>,
+    ) -> Result<(), ApiError> {
+        let rejected = |message: String| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+        self.check_replica_list(replicas)?;
         if let Some(factor) = factor.filter(|&factor| factor != replicas.len()) {
             return rejected(format!(
                 "The manual partition assignment includes a partition with {} replica(s), but this is not consistent \

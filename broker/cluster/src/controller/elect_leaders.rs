@@ -1,22 +1,17 @@
-//! ElectLeaders: preferred and unclean leader elections.
+//! Preferred and unclean leader elections, on request (ElectLeaders) and on the active controller's timers.
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
-use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, PartitionChangeRecord};
+use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-use super::{ApiError, Controller, empty_change};
+use super::election::Elector;
+use super::proposal::{Election, PendingChanges, Proposal};
+use super::{ApiError, Controller};
 use crate::machine::Decision;
-use crate::metadata::topics::LeaderRecovery;
-use crate::metadata::{MetadataRecord, NO_LEADER, Partition, Topic};
+use crate::metadata::{MetadataRecord, NO_LEADER, Partition};
 
-/// The election type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Election {
-    /// Elects the first replica, if it is in the ISR.
-    Preferred,
-    /// Elects any live replica, if the partition has no leader.
-    Unclean,
-}
+/// Kafka: the most elections in one periodic decision, so that other commands are not delayed.
+const PERIODIC_ELECTIONS_MAX: usize = 1000;
 
 impl Controller {
     pub fn elect_leaders(
@@ -28,106 +23,99 @@ impl Controller {
             1 => Election::Unclean,
             other => return Decision::reply_only(unknown_type(request, other)),
         };
-        let mut records = Vec::new();
-        let mut run_election = |name: &str, index: i32| {
-            let outcome = self.run_election(name, index, election);
-            let rejected = outcome.map(|change| records.push(MetadataRecord::PartitionChange(change))).err();
-            result(index, rejected)
+        let (defaults, mut pending) = (self.elector(), PendingChanges::default());
+        let mut run = |name: &str, indexes: &[i32]| {
+            let outcome = |&index: &i32| {
+                result(index, self.run_election(defaults, name, index, election, &mut pending).err())
+            };
+            ReplicaElectionResult {
+                topic: name.to_owned(),
+                partition_result: indexes.iter().map(outcome).collect(),
+            }
         };
         let results = match &request.topic_partitions {
-            Some(topics) => topics
-                .iter()
-                .map(|topic| ReplicaElectionResult {
-                    topic: topic.topic.clone(),
-                    partition_result: topic
-                        .partitions
-                        .iter()
-                        .map(|&index| run_election(&topic.topic, index))
-                        .collect(),
-                })
-                .collect(),
+            Some(topics) => topics.iter().map(|topic| run(&topic.topic, &topic.partitions)).collect(),
+            // Kafka: a request for all partitions omits those that need no election.
             None => self
                 .image
                 .topics
                 .iter()
                 .map(|topic| {
-                    let results =
-                        topic.partitions().iter().map(|partition| run_election(&topic.name, partition.index));
-                    // Kafka: a request for all partitions omits those that need no election.
-                    let is_reported =
-                        |it: &PartitionResult| it.error_code != ErrorCode::ELECTION_NOT_NEEDED.0;
-                    ReplicaElectionResult {
-                        topic: topic.name.to_string(),
-                        partition_result: results.filter(is_reported).collect(),
-                    }
+                    let needed = topic.partitions().iter().filter(|it| is_needed(it, election));
+                    run(&topic.name, &needed.map(|it| it.index).collect::<Vec<_>>())
                 })
                 .collect(),
         };
         let reply =
             ElectLeadersResponse { replica_election_results: results, ..ElectLeadersResponse::default() };
-        Decision { records, reply }
+        Decision { records: pending.records, reply }
+    }
+
+    /// Moves leaderships back to the preferred replicas that are in sync. The reply is true if more remain.
+    pub fn elect_preferred_leaders(&self) -> Decision<MetadataRecord, bool> {
+        bounded(self.change_partitions(|it| {
+            let is_due = it.replicas.first().is_some_and(|id| *id != it.leader && it.isr.contains(id));
+            is_due.then(|| Proposal::new(it, Election::Preferred))
+        }))
+    }
+
+    /// Elects leaders for leaderless partitions, uncleanly only where that is configured. This also completes
+    /// an unfencing that a controller failover interrupted. The reply is true if more remain.
+    pub fn elect_unclean_leaders(&self) -> Decision<MetadataRecord, bool> {
+        if !self.has_leaderships(NO_LEADER) {
+            return Decision::reply_only(false);
+        }
+        bounded(self.change_partitions(|it| {
+            (it.leader == NO_LEADER).then(|| Proposal::new(it, Election::AsConfigured))
+        }))
     }
 
     fn run_election(
         &self,
+        defaults: Elector<'_>,
         name: &str,
         index: i32,
         election: Election,
-    ) -> Result<PartitionChangeRecord, ApiError> {
+        pending: &mut PendingChanges,
+    ) -> Result<(), ApiError> {
         let unknown = |message: String| ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
         let topic = self.image.topics.by_name(name);
         let topic = topic.ok_or_else(|| unknown(format!("No such topic as {name}")))?;
-        let partition = topic.partition(index);
+        let partition = pending.partition(topic, index);
         let partition = partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
-        let (has_leader, change, none) = match election {
-            Election::Preferred => (
-                partition.replicas.first() == Some(&partition.leader),
-                self.elect_preferred(topic, partition),
-                ApiError::new(
-                    ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
-                    "The preferred leader was not available.",
-                ),
-            ),
-            Election::Unclean => (
-                partition.leader != NO_LEADER,
-                self.elect_unclean(topic, partition),
-                ApiError::new(
-                    ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE,
-                    "Eligible topic partition leaders are not available.",
-                ),
-            ),
-        };
-        if has_leader {
+        if !is_needed(partition, election) {
             let message = "Leader election not needed for topic partition.";
             return Err(ApiError::new(ErrorCode::ELECTION_NOT_NEEDED, message));
         }
-        change.ok_or(none)
+        let change = defaults.for_topic(topic).decide(topic, Proposal::new(partition, election));
+        let elected = change.filter(|it| it.leader >= 0 && it.leader != partition.leader);
+        pending.push(topic, elected.ok_or_else(|| no_candidate(election))?);
+        Ok(())
     }
+}
 
-    fn elect_preferred(&self, topic: &Topic, partition: &Partition) -> Option<PartitionChangeRecord> {
-        let &preferred = partition.replicas.first()?;
-        if partition.isr.contains(&preferred) && self.may_lead(partition, preferred) {
-            return Some(PartitionChangeRecord { leader: preferred, ..empty_change(topic, partition) });
+fn is_needed(partition: &Partition, election: Election) -> bool {
+    match election {
+        Election::Preferred => partition.replicas.first() != Some(&partition.leader),
+        _ => partition.leader == NO_LEADER,
+    }
+}
+
+fn no_candidate(election: Election) -> ApiError {
+    let (code, message) = match election {
+        Election::Preferred => {
+            (ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, "The preferred leader was not available.")
         }
-        // Kafka: a preferred election accepts another eligible replica if the partition has no leader.
-        let is_missing = partition.leader == NO_LEADER;
-        is_missing.then(|| self.elect(topic, partition, None, |id| self.may_lead(partition, id))).flatten()
-    }
+        _ => {
+            (ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, "Eligible topic partition leaders are not available.")
+        }
+    };
+    ApiError::new(code, message)
+}
 
-    fn elect_unclean(&self, topic: &Topic, partition: &Partition) -> Option<PartitionChangeRecord> {
-        let clean = self.elect(topic, partition, None, |id| self.may_lead(partition, id));
-        clean.or_else(|| {
-            let &leader = partition.replicas.iter().find(|&&id| self.may_lead(partition, id))?;
-            Some(PartitionChangeRecord {
-                leader,
-                isr: Some(vec![leader]),
-                leader_recovery_state: LeaderRecovery::Recovering.code(),
-                eligible_leader_replicas: (!partition.elr().is_empty()).then(Vec::new),
-                last_known_elr: (!partition.last_known_elr().is_empty()).then(Vec::new),
-                ..empty_change(topic, partition)
-            })
-        })
-    }
+fn bounded(mut changes: impl Iterator<Item = MetadataRecord>) -> Decision<MetadataRecord, bool> {
+    let records = changes.by_ref().take(PERIODIC_ELECTIONS_MAX).collect();
+    Decision { records, reply: changes.next().is_some() }
 }
 
 fn result(partition_id: i32, rejected: Option<ApiError>) -> PartitionResult {

@@ -1,86 +1,205 @@
-//! Leader election, run whenever a replica goes offline or comes back.
+//! The rules for a partition's leader, ISR and ELR (KIP-966). Every command that changes a partition states
+//! what it wants as a [`Proposal`], and [`Elector::decide`] derives the record.
+//!
+//! Each ISR and ELR member has every record below the high watermark. Electing any other replica is unclean.
 
+use protocol::ids::Uuid;
 use protocol::messages::PartitionChangeRecord;
 
+use super::proposal::{Election, Proposal};
 use super::{Controller, empty_change};
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
-use crate::metadata::topics::NO_LEADER_CHANGE;
-use crate::metadata::{NO_LEADER, Partition, Topic};
+use crate::metadata::metadata_version::STABLE_EPOCH_ON_SHRINK_SINCE;
+use crate::metadata::topics::{LeaderRecovery, NO_LEADER_CHANGE};
+use crate::metadata::{Image, MetadataRecord, NO_LEADER, Partition, ResourceKind, Topic};
+
+/// The inputs of an election that are the same for all partitions, or for all those of a topic.
+#[derive(Clone, Copy)]
+pub(super) struct Elector<'a> {
+    image: &'a Image,
+    metadata_version: i16,
+    is_elr_enabled: bool,
+    names_directories: bool,
+    is_single_node: bool,
+    min_insync_replicas: usize,
+    allows_unclean: bool,
+}
 
 impl Controller {
-    /// Returns the change that gives the partition a leader, if any replica may lead. The current leader is
-    /// kept if possible. `removed` leaves the ISR. Returns `None` if nothing changes.
-    pub(super) fn elect(
-        &self,
-        topic: &Topic,
-        partition: &Partition,
-        removed: Option<i32>,
-        may_lead: impl Fn(i32) -> bool,
-    ) -> Option<PartitionChangeRecord> {
-        let is_elr_enabled = self.image.feature(ELIGIBLE_LEADER_REPLICAS) > 0;
-        let mut isr: Vec<i32> = partition.isr.iter().copied().filter(|id| Some(*id) != removed).collect();
-        let mut elr = Vec::new();
-        if isr.len() < self.min_insync_replicas(topic, partition) {
-            // A replica that leaves now stays eligible, because nothing more is acknowledged until the ISR
-            // reaches its minimum again.
-            let left = partition.isr.iter().filter(|id| is_elr_enabled && !isr.contains(id));
-            elr = partition.elr().iter().chain(left).copied().collect();
+    /// The elector for topics that override no config.
+    pub(super) fn elector(&self) -> Elector<'_> {
+        let defaults = self.image.topic_config("", self.settings.node_id, &self.settings.statics);
+        Elector {
+            image: &self.image,
+            metadata_version: self.image.metadata_version(),
+            is_elr_enabled: self.image.feature(ELIGIBLE_LEADER_REPLICAS) > 0,
+            names_directories: self.image.names_directories(),
+            is_single_node: self.is_single_node(),
+            min_insync_replicas: usize::try_from(defaults.min_insync_replicas).unwrap_or(1).max(1),
+            allows_unclean: defaults.unclean_leader_election_enable,
         }
-        // Kafka: if the ISR and ELR are empty, fall back to the last leader, which has the most records.
-        let last_leader = Some(partition.last_known_elr()).filter(|last| last.len() == 1).unwrap_or_default();
-        let eligible = [&isr[..], &elr, last_leader].into_iter().find(|set| !set.is_empty());
-        let is_eligible = |id: i32| eligible.is_some_and(|set| set.contains(&id));
-        let mut candidates = std::iter::once(partition.leader).chain(partition.replicas.iter().copied());
-        let leader = candidates.find(|&id| Some(id) != removed && is_eligible(id) && may_lead(id));
-        if let Some(leader) = leader.filter(|leader| !isr.contains(leader)) {
-            isr = vec![leader];
-            elr.retain(|id| *id != leader);
-        } else if isr.is_empty() && !is_elr_enabled {
-            // Kafka: the last replica stays in the ISR; otherwise no leader could ever be elected.
-            isr = partition.isr.to_vec();
-        }
-        // Invariant: the ISR contains the leader.
-        assert!(leader.is_none_or(|id| isr.contains(&id)), "leader {leader:?} is not in the ISR {isr:?}");
-        // Kafka: the last known ELR holds one replica, the last leader.
-        let last_known_elr = match leader {
-            Some(_) => Vec::new(),
-            None if isr.is_empty() && partition.leader != NO_LEADER => vec![partition.leader],
-            None => partition.last_known_elr().to_vec(),
-        };
-        let leader = leader.unwrap_or(NO_LEADER);
-        let changed = |now: Vec<i32>, before: &[i32]| (now != before).then_some(now);
-        let change = PartitionChangeRecord {
-            leader: if leader == partition.leader { NO_LEADER_CHANGE } else { leader },
-            isr: changed(isr, &partition.isr),
-            eligible_leader_replicas: changed(elr, partition.elr()),
-            last_known_elr: changed(last_known_elr, partition.last_known_elr()),
-            ..empty_change(topic, partition)
-        };
-        (change != empty_change(topic, partition)).then_some(change)
     }
 
-    /// min.insync.replicas, capped at the partition's replica count.
-    fn min_insync_replicas(&self, topic: &Topic, partition: &Partition) -> usize {
-        let config = self.image.topic_config(&topic.name, self.settings.node_id, &self.settings.statics);
-        usize::try_from(config.min_insync_replicas).unwrap_or(1).min(partition.replicas.len())
+    /// Decides every partition for which `propose` returns a proposal.
+    pub(super) fn change_partitions<'a>(
+        &'a self,
+        propose: impl Fn(&'a Partition) -> Option<Proposal<'a>> + Copy,
+    ) -> impl Iterator<Item = MetadataRecord> {
+        let defaults = self.elector();
+        self.image.topics.iter().flat_map(move |topic| {
+            let mut elector = None;
+            let changes = topic.partitions().iter().filter_map(propose).filter_map(move |proposal| {
+                elector.get_or_insert_with(|| defaults.for_topic(topic)).decide(topic, proposal)
+            });
+            changes.map(MetadataRecord::PartitionChange)
+        })
+    }
+}
+
+impl Elector<'_> {
+    /// Applies a topic's overrides. Resolving its whole config would dominate a failover of many topics.
+    pub(super) fn for_topic(mut self, topic: &Topic) -> Self {
+        let Some(overrides) = self.image.configs.of(ResourceKind::Topic, &topic.name) else { return self };
+        if let Some(Ok(count)) = overrides.get("min.insync.replicas").map(|text| text.trim().parse()) {
+            self.min_insync_replicas = usize::max(count, 1);
+        }
+        if let Some(text) = overrides.get("unclean.leader.election.enable") {
+            self.allows_unclean = text.trim().eq_ignore_ascii_case("true");
+        }
+        self
+    }
+
+    /// unclean.leader.election.enable
+    pub(super) fn allows_unclean(&self) -> bool {
+        self.allows_unclean
+    }
+
+    /// Returns the record that carries out a proposal, or `None` if nothing changes.
+    pub(super) fn decide(&self, topic: &Topic, mut next: Proposal<'_>) -> Option<PartitionChangeRecord> {
+        next.complete_reassignment();
+        let mut elr = self.eligible_replicas(&next);
+        let leader = self.choose_leader(&next, &elr);
+        match leader {
+            Some(leader) if next.isr.contains(&leader) => (),
+            Some(leader) if next.isr.is_empty() && elr.contains(&leader) => {
+                next.isr = vec![leader];
+                elr.retain(|id| *id != leader);
+            }
+            Some(leader) => {
+                next.isr = vec![leader];
+                elr.clear();
+                // A single node sends no AlterPartition request, which would end the recovery.
+                if !self.is_single_node {
+                    next.recovery = LeaderRecovery::Recovering;
+                }
+            }
+            None if self.is_elr_enabled => (),
+            None => next.keep_last_isr(),
+        }
+        // The high watermark can advance again, past the replicas outside the ISR.
+        if next.isr.len() >= self.min_isr(&next) || !self.is_elr_enabled && !next.isr.is_empty() {
+            elr.clear();
+        }
+        assert!(leader.is_none_or(|id| next.isr.contains(&id)), "leader {leader:?} is not in {:?}", next.isr);
+        assert!(!elr.iter().any(|id| next.isr.contains(id)), "ELR {elr:?} overlaps ISR {:?}", next.isr);
+        let nothing = empty_change(topic, next.partition);
+        let change = self.record(topic, next, leader.unwrap_or(NO_LEADER), &elr);
+        (change != nothing).then_some(change)
+    }
+
+    /// min.insync.replicas, capped at the replica count as on the partition's leader.
+    fn min_isr(&self, next: &Proposal<'_>) -> usize {
+        self.min_insync_replicas.min(next.replicas.len())
+    }
+
+    /// A replica that leaves the ISR stays eligible while the ISR is below its minimum, because the high
+    /// watermark does not advance then.
+    fn eligible_replicas(&self, next: &Proposal<'_>) -> Vec<i32> {
+        if next.isr.len() >= self.min_isr(next) {
+            return Vec::new();
+        }
+        let before = next.partition;
+        let leaving = before.isr.iter().filter(|id| self.is_elr_enabled && !before.elr().contains(id));
+        let is_eligible =
+            |id: &i32| next.replicas.contains(id) && !next.isr.contains(id) && next.crashed != Some(*id);
+        let mut elr: Vec<i32> = before.elr().iter().chain(leaving).copied().filter(is_eligible).collect();
+        elr.sort_unstable();
+        elr
+    }
+
+    fn choose_leader(&self, next: &Proposal<'_>, elr: &[i32]) -> Option<i32> {
+        let before = next.partition;
+        // Kafka: if the ISR and ELR are empty, fall back to the last leader, which has the most records.
+        let last_leader = Some(before.last_known_elr()).filter(|last| last.len() == 1).unwrap_or_default();
+        let eligible = [&next.isr[..], elr, last_leader].into_iter().find(|set| !set.is_empty());
+        let eligible = eligible.unwrap_or_default();
+        let preferred = next.replicas.first().filter(|_| next.election == Election::Preferred);
+        let mut candidates = preferred.into_iter().chain([&before.leader]).chain(next.replicas.iter());
+        let is_unclean_allowed = match next.election {
+            Election::Clean | Election::Preferred => false,
+            Election::AsConfigured => self.allows_unclean,
+            Election::Unclean => true,
+        };
+        let unclean = || next.replicas.iter().find(|id| is_unclean_allowed && self.may_lead(next, **id));
+        candidates.find(|id| eligible.contains(id) && self.may_lead(next, **id)).or_else(unclean).copied()
     }
 
     /// Whether a broker is active and its replica is in an online directory.
-    pub(super) fn may_lead(&self, partition: &Partition, broker: i32) -> bool {
-        let broker = self.image.brokers.get(&broker);
-        broker.is_some_and(|broker| broker.is_active() && broker.has_replica(partition))
+    fn may_lead(&self, next: &Proposal<'_>, id: i32) -> bool {
+        let Some(broker) = self.image.brokers.get(&id) else { return false };
+        (broker.is_active() || next.unfenced == Some(id))
+            && next.removed != Some(id)
+            && next.replicas.contains(&id)
+            && broker.has_online_dir(next.directory_of(id))
+    }
+
+    /// Encodes the fields that differ from the partition's current state.
+    fn record(&self, topic: &Topic, next: Proposal<'_>, leader: i32, elr: &[i32]) -> PartitionChangeRecord {
+        let before = next.partition;
+        let lacks = |now: &[i32], before: &[i32]| before.iter().any(|id| !now.contains(id));
+        // A new epoch makes a removed replica stop fetching. Old brokers also need one when the ISR shrinks.
+        let starts_epoch = leader != before.leader
+            || lacks(&next.replicas, &before.replicas)
+            || self.metadata_version < STABLE_EPOCH_ON_SHRINK_SINCE && lacks(&next.isr, &before.isr);
+        // Kafka: the last known ELR holds one replica, the last leader.
+        let last_known_elr = match (leader, before.leader) {
+            (NO_LEADER, NO_LEADER) => before.last_known_elr(),
+            (NO_LEADER, _) if self.is_elr_enabled => std::slice::from_ref(&before.leader),
+            _ => &[],
+        };
+        let changed = |now: &[i32], before: &[i32]| (now != before).then(|| now.to_vec());
+        let replicas = changed(&next.replicas, &before.replicas);
+        let has_moved = self.names_directories && (replicas.is_some() || !next.placed.is_empty());
+        let directories = || next.replicas.iter().map(|&id| next.directory_of(id)).collect::<Vec<Uuid>>();
+        let unchanged = empty_change(topic, before);
+        PartitionChangeRecord {
+            leader: if starts_epoch { leader } else { NO_LEADER_CHANGE },
+            leader_recovery_state: if next.recovery == before.recovery {
+                unchanged.leader_recovery_state
+            } else {
+                next.recovery.code()
+            },
+            replicas,
+            directories: has_moved.then(directories),
+            adding_replicas: changed(&next.adding, before.adding_replicas()),
+            removing_replicas: changed(&next.removing, before.removing_replicas()),
+            eligible_leader_replicas: (lacks(elr, before.elr()) || lacks(before.elr(), elr))
+                .then(|| elr.to_vec()),
+            last_known_elr: changed(last_known_elr, before.last_known_elr()),
+            isr: (next.isr[..] != before.isr[..]).then_some(next.isr),
+            ..unchanged
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use protocol::ids::Uuid;
     use protocol::messages::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
     use super::*;
     use crate::controller::{Settings, UnfenceBroker};
     use crate::metadata::features::FEATURES;
-    use crate::metadata::{MetadataRecord, Overrides, bootstrap};
+    use crate::metadata::{Overrides, bootstrap};
 
     /// Apache Kafka leaves a partition in this state when it is killed and then restarted without the
     /// directory.

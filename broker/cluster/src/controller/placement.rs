@@ -19,9 +19,9 @@ pub(super) fn place<'a>(
     replication_factor: i16,
     random: u64,
 ) -> Result<Vec<Vec<i32>>, String> {
-    // Skip brokers in controlled shutdown and those whose directories are all cordoned.
-    let candidates: Vec<&Broker> =
-        brokers.filter(|it| !it.is_in_controlled_shutdown && it.has_uncordoned_dir()).collect();
+    // The controlled shutdown flag stays until the broker registers again, but a stopped broker may follow.
+    let is_stopping = |it: &Broker| it.is_in_controlled_shutdown && !it.is_fenced;
+    let candidates: Vec<&Broker> = brokers.filter(|it| !is_stopping(it) && it.has_uncordoned_dir()).collect();
     let Some(wanted) = usize::try_from(replication_factor).ok().filter(|&wanted| wanted > 0) else {
         return Err(format!(
             "Invalid replication factor {replication_factor}: the replication factor must be positive."
@@ -75,7 +75,7 @@ fn leaders(racks: &[Rack]) -> Vec<(usize, i32)> {
 /// there are enough. The starting broker within a rack shifts every round, so that a leader's followers vary.
 fn replicas(racks: &[Rack], leaders: &[(usize, i32)], at: usize, wanted: usize) -> Vec<i32> {
     let (leader_rack, leader) = leaders[at % leaders.len()];
-    let round = at / leaders.len() + at % leaders.len();
+    let round = at / leaders.len() + at % leaders.len() / racks.len();
     let mut replicas = vec![leader];
     let mut rack = leader_rack;
     while replicas.len() < wanted {

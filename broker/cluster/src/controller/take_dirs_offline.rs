@@ -4,6 +4,7 @@
 use protocol::ids::Uuid;
 use protocol::messages::BrokerRegistrationChangeRecord;
 
+use super::proposal::Proposal;
 use super::{ApiError, Controller, reject};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
@@ -30,14 +31,11 @@ impl Controller {
         if lost.is_empty() {
             return Decision { records: Vec::new(), reply: Ok(()) };
         }
-        let mut records = Vec::new();
-        for topic in self.image.topics.iter() {
-            let is_lost = |dir: Option<Uuid>| dir.is_some_and(|dir| lost.contains(&dir));
-            let partitions = topic.partitions().iter().filter(|it| is_lost(it.directory_of(*broker_id)));
-            let changes = partitions
-                .filter_map(|it| self.elect(topic, it, Some(*broker_id), |other| self.may_lead(it, other)));
-            records.extend(changes.map(MetadataRecord::PartitionChange));
-        }
+        let changes = self.change_partitions(|it| {
+            let is_lost = it.directory_of(*broker_id).is_some_and(|dir| lost.contains(&dir));
+            is_lost.then(|| Proposal::without(it, *broker_id))
+        });
+        let mut records: Vec<MetadataRecord> = changes.collect();
         records.push(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
             broker_id: *broker_id,
             broker_epoch: *broker_epoch,

@@ -4,6 +4,7 @@
 use protocol::error_code::ErrorCode;
 use protocol::messages::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
 
+use super::proposal::{Election, Proposal};
 use super::{ApiError, Controller, empty_change, reject};
 use crate::machine::Decision;
 use crate::metadata::{MetadataRecord, NO_LEADER, Partition};
@@ -39,19 +40,20 @@ impl Controller {
                 ..BrokerRegistrationChangeRecord::default()
             }));
         }
-        for topic in self.image.topics.iter() {
-            let change = |partition: &Partition| {
-                let is_lost = partition.isr.contains(&broker_id) && !broker.has_replica(partition);
-                if is_lost || partition.leader == NO_LEADER {
-                    let is_ready = |id| id == broker_id && broker.has_replica(partition);
-                    let may_lead = |id| is_ready(id) || self.may_lead(partition, id);
-                    return self.elect(topic, partition, is_lost.then_some(broker_id), may_lead);
-                }
-                let needs_new_epoch = partition.leader == broker_id && new_leader_epochs;
-                needs_new_epoch
-                    .then(|| PartitionChangeRecord { leader: broker_id, ..empty_change(topic, partition) })
-            };
-            records.extend(topic.partitions().iter().filter_map(change).map(MetadataRecord::PartitionChange));
+        // Order: after the unfencing, so that no prefix of the records has a fenced leader.
+        let is_lost = |it: &Partition| it.isr.contains(&broker_id) && !broker.has_replica(it);
+        records.extend(self.change_partitions(|it| {
+            if is_lost(it) {
+                return Some(Proposal::without(it, broker_id));
+            }
+            let election = || Proposal::new(it, Election::AsConfigured);
+            (it.leader == NO_LEADER).then(|| Proposal { unfenced: Some(broker_id), ..election() })
+        }));
+        for topic in self.image.topics.iter().filter(|_| new_leader_epochs) {
+            let led = topic.partitions().iter().filter(|it| it.leader == broker_id && !is_lost(it));
+            let changes =
+                led.map(|it| PartitionChangeRecord { leader: broker_id, ..empty_change(topic, it) });
+            records.extend(changes.map(MetadataRecord::PartitionChange));
         }
         Decision { records, reply: Ok(()) }
     }

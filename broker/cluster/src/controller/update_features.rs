@@ -6,15 +6,20 @@ use std::collections::BTreeMap;
 use protocol::error_code::ErrorCode;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
-use protocol::messages::{ConfigRecord, NoOpRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
+use protocol::messages::{
+    ConfigRecord, NoOpRecord, RegisterControllerRecord, UpdateFeaturesRequest, UpdateFeaturesResponse,
+};
 
 use super::{ApiError, Controller};
 use crate::machine::Decision;
 use crate::metadata::features::{
     ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, METADATA_VERSION, level_record, supported,
 };
-use crate::metadata::metadata_version::{ELIGIBLE_LEADERS_SINCE, is_lossless};
-use crate::metadata::{MetadataRecord, ResourceKind};
+use crate::metadata::metadata_version::{
+    ELIGIBLE_LEADERS_SINCE, KRAFT_VERSION_SINCE, REGISTER_CONTROLLER_SINCE, UNREGISTER_CONTROLLER_SINCE,
+    is_lossless,
+};
+use crate::metadata::{Broker, MetadataRecord, ResourceKind};
 
 /// Feature level updates, applied all or nothing.
 #[derive(Clone, Debug)]
@@ -136,16 +141,42 @@ impl Controller {
         };
         let ours = supported().find(|it| it.name == feature).map_or((0, 0), |it| (it.min, it.max));
         let here = reason(format!("Local controller {}", self.settings.node_id), ours);
-        // Millstream brokers register without kraft.version.
-        let others = self.image.brokers.values().filter(|_| feature != KRAFT_VERSION.name);
-        here.or_else(|| {
-            others
-                .filter_map(|it| {
-                    let range = it.features.get(feature).copied().unwrap_or_default();
-                    reason(format!("Broker {}", it.id), range)
-                })
-                .next()
+        let broker = |it: &Broker| {
+            // A single node registers without kraft.version, and keeps that registration when it grows.
+            let knows_kraft = feature == KRAFT_VERSION.name
+                && it.features.get(METADATA_VERSION).is_some_and(|(_, max)| *max >= KRAFT_VERSION_SINCE);
+            let unlisted = if knows_kraft { ours } else { (0, 0) };
+            reason(format!("Broker {}", it.id), it.features.get(feature).copied().unwrap_or(unlisted))
+        };
+        let controller = |it: &RegisterControllerRecord| {
+            let listed = it.features.iter().find(|it| it.name == feature);
+            let range = listed.map_or((0, 0), |it| (it.min_supported_version, it.max_supported_version));
+            reason(format!("Controller {}", it.controller_id), range)
+        };
+        here.or_else(|| self.image.brokers.values().find_map(broker))
+            .or_else(|| self.other_controllers().find_map(controller))
+            .or_else(|| self.why_unverified())
+    }
+
+    /// The other controllers that must support a new level. Unlike in Kafka, a former voter counts only once
+    /// it can be unregistered, or it would block the very upgrade that allows this.
+    fn other_controllers(&self) -> impl Iterator<Item = &RegisterControllerRecord> {
+        let can_unregister = self.image.metadata_version() >= UNREGISTER_CONTROLLER_SINCE;
+        self.image.controllers.values().filter(move |it| {
+            it.controller_id != self.settings.node_id
+                && (can_unregister || self.voters.contains(&it.controller_id))
         })
+    }
+
+    /// Names a voter whose supported levels are unknown, if any.
+    fn why_unverified(&self) -> Option<String> {
+        if self.image.metadata_version() < REGISTER_CONTROLLER_SINCE {
+            return None;
+        }
+        let is_unknown =
+            |id: &&i32| **id != self.settings.node_id && !self.image.controllers.contains_key(id);
+        let id = self.voters.iter().find(is_unknown)?;
+        Some(format!("controller {id} has not registered, and may not support this feature"))
     }
 
     /// Kafka: ELR requires a single cluster-wide min.insync.replicas, so set that and remove per-broker

@@ -7,10 +7,12 @@ use protocol::messages::{
 };
 
 use super::brokers::Endpoint;
-use super::configs::ResourceKind;
+use super::configs::{Overrides, ResourceKind};
 use super::features::{ELIGIBLE_LEADER_REPLICAS, Feature, METADATA_VERSION, level_record, supported};
 use super::metadata_version::TRANSACTIONS_SINCE;
 use super::record::MetadataRecord;
+
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// The first records of a cluster, in one transaction as Kafka writes them. `features` holds the initial
 /// levels: [`FEATURES`](super::features::FEATURES), or fewer if some must not be offered. Level 0 means
@@ -38,7 +40,7 @@ pub fn of(initial: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
         records.push(MetadataRecord::Config(ConfigRecord {
             resource_type: ResourceKind::Broker.code(),
             resource_name: String::new(),
-            name: "min.insync.replicas".to_owned(),
+            name: MIN_INSYNC_REPLICAS.to_owned(),
             value: Some("1".to_owned()),
         }));
     }
@@ -48,6 +50,19 @@ pub fn of(initial: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
         records.push(MetadataRecord::EndTransaction(EndTransactionRecord {}));
     }
     records
+}
+
+/// Kafka: a new cluster's min.insync.replicas is the static setting of its first active controller.
+pub fn set_min_insync_replicas(records: &mut [MetadataRecord], statics: &Overrides) {
+    let Some(value) = statics.get(MIN_INSYNC_REPLICAS) else { return };
+    for record in records {
+        if let MetadataRecord::Config(config) = record
+            && config.name == MIN_INSYNC_REPLICAS
+            && config.resource_name.is_empty()
+        {
+            config.value = Some(value.trim().to_owned());
+        }
+    }
 }
 
 /// A controller's registration, written when it becomes the leader.

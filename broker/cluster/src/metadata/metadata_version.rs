@@ -23,7 +23,13 @@ pub(crate) const NETWORKS_SINCE: i16 = 32;
 /// Unregistering controllers: 4.4-IV2.
 pub(crate) const UNREGISTER_CONTROLLER_SINCE: i16 = 33;
 /// Cordoned log directories: 4.3-IV0.
-const CORDONED_SINCE: i16 = 30;
+pub(crate) const CORDONED_SINCE: i16 = 30;
+/// The leader epoch stays when the ISR shrinks: 3.6-IV0.
+pub(crate) const STABLE_EPOCH_ON_SHRINK_SINCE: i16 = 12;
+/// The first release with `kraft.version`: 3.9-IV0.
+pub(crate) const KRAFT_VERSION_SINCE: i16 = 21;
+/// Controller registrations: 3.7-IV0.
+pub(crate) const REGISTER_CONTROLLER_SINCE: i16 = 15;
 
 /// The levels that changed the metadata format, from Kafka's list. A downgrade below one of them may lose
 /// metadata.

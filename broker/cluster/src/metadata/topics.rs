@@ -146,6 +146,11 @@ impl Partition {
         !self.adding_replicas().is_empty() || !self.removing_replicas().is_empty()
     }
 
+    /// The replica count once any reassignment has completed.
+    pub fn replication_factor(&self) -> usize {
+        self.replicas.iter().filter(|id| !self.removing_replicas().contains(id)).count()
+    }
+
     /// The directory of a broker's replica, or `None` if the broker has no replica.
     pub fn directory_of(&self, broker: i32) -> Option<Uuid> {
         let at = self.replicas.iter().position(|&replica| replica == broker)?;
@@ -193,7 +198,7 @@ impl Partition {
         }
     }
 
-    fn change(&mut self, record: &PartitionChangeRecord) {
+    pub(crate) fn change(&mut self, record: &PartitionChangeRecord) {
         if let Some(isr) = &record.isr {
             self.isr = Brokers::from(&isr[..]);
         }
@@ -287,6 +292,7 @@ pub struct Topics {
     names: BTreeMap<Uuid, Arc<str>>,
     partition_count: usize,
     replicas_by_directory: BTreeMap<Uuid, usize>,
+    partitions_by_leader: BTreeMap<i32, usize>,
 }
 
 impl Topics {
@@ -327,6 +333,11 @@ impl Topics {
         self.replicas_by_directory.get(&directory).copied().unwrap_or(0)
     }
 
+    /// The number of partitions that a broker leads, or with [`NO_LEADER`] that have no leader.
+    pub fn led_by(&self, broker: i32) -> usize {
+        self.partitions_by_leader.get(&broker).copied().unwrap_or(0)
+    }
+
     /// Returns false if the name or id is already in use.
     pub(super) fn add(&mut self, name: &str, id: Uuid) -> bool {
         if self.by_name.contains_key(name) || self.names.contains_key(&id) {
@@ -341,7 +352,10 @@ impl Topics {
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Topic> {
         let topic = self.by_name.remove(&self.names.remove(&id)?)?;
         self.partition_count -= topic.partitions.len();
-        topic.partitions.iter().for_each(|partition| self.recount(&partition.directories, &[]));
+        for partition in &topic.partitions {
+            recount(&mut self.replicas_by_directory, &partition.directories, &[]);
+            recount(&mut self.partitions_by_leader, &[partition.leader], &[]);
+        }
         Some(topic)
     }
 
@@ -349,9 +363,9 @@ impl Topics {
     pub(super) fn set_partition(&mut self, record: &PartitionRecord) -> bool {
         let Some(topic) = self.by_id_mut(record.topic_id) else { return false };
         let partition = Partition::from_record(record);
-        let mut before = Box::default();
+        let mut before = None;
         match topic.index_of(partition.index) {
-            Ok(at) => before = std::mem::replace(&mut topic.partitions[at], partition).directories,
+            Ok(at) => before = Some(std::mem::replace(&mut topic.partitions[at], partition)),
             Err(at) => {
                 // Most topics never grow, so reserve no spare capacity.
                 topic.partitions.reserve_exact(usize::from(topic.partitions.is_empty()));
@@ -359,7 +373,9 @@ impl Topics {
                 self.partition_count += 1;
             }
         }
-        self.recount(&before, &record.directories);
+        let (leader, directories) = before.map(|it| (it.leader, it.directories)).unzip();
+        recount(&mut self.replicas_by_directory, &directories.unwrap_or_default(), &record.directories);
+        recount(&mut self.partitions_by_leader, leader.as_slice(), &[record.leader]);
         true
     }
 
@@ -368,27 +384,15 @@ impl Topics {
         let Some(topic) = self.by_id_mut(record.topic_id) else { return false };
         let Ok(at) = topic.index_of(record.partition_id) else { return false };
         let before = record.directories.as_ref().map(|_| topic.partitions[at].directories.clone());
+        let leader = topic.partitions[at].leader;
         topic.partitions[at].change(record);
         if let (Some(before), Some(after)) = (before, &record.directories) {
-            self.recount(&before, after);
+            recount(&mut self.replicas_by_directory, &before, after);
+        }
+        if record.leader != NO_LEADER_CHANGE {
+            recount(&mut self.partitions_by_leader, &[leader], &[record.leader]);
         }
         true
-    }
-
-    fn recount(&mut self, before: &[Uuid], after: &[Uuid]) {
-        for directory in after {
-            *self.replicas_by_directory.entry(*directory).or_default() += 1;
-        }
-        for directory in before {
-            let count = self
-                .replicas_by_directory
-                .get_mut(directory)
-                .expect("the replica was counted when it was added");
-            *count -= 1;
-            if *count == 0 {
-                self.replicas_by_directory.remove(directory);
-            }
-        }
     }
 
     /// Clears the ELR of one topic, or of all topics if the name is empty. Returns false if the topic does
@@ -414,6 +418,20 @@ impl Topics {
 
     fn by_id_mut(&mut self, id: Uuid) -> Option<&mut Topic> {
         self.by_name.get_mut(self.names.get(&id)?)
+    }
+}
+
+/// Moves one count from each key in `before` to each key in `after`.
+fn recount<K: Copy + Ord>(counts: &mut BTreeMap<K, usize>, before: &[K], after: &[K]) {
+    for key in after {
+        *counts.entry(*key).or_default() += 1;
+    }
+    for key in before {
+        let count = counts.get_mut(key).expect("the key was counted when it was added");
+        *count -= 1;
+        if *count == 0 {
+            counts.remove(key);
+        }
     }
 }
 

@@ -11,7 +11,7 @@
 //! assign BROKER EPOCH DIR:TOPIC-N[,TOPIC-N] ..
 //!     DIR: a number, `lost` or `unassigned`
 //! bump-leader-epoch BROKER EPOCH TOPIC-N       elect preferred|unclean [TOPIC-N ..]
-//! reassign TOPIC-N=1,2 ..  (`~` cancels)       features[?] NAME=LEVEL[@TYPE] ..
+//! reassign [same-factor] TOPIC-N=1,2 ..  (`~` cancels)       features[?] NAME=LEVEL[@TYPE] ..
 //! alter[?] KIND NAME CHANGE .. | ...           replace[?] KIND NAME S=V .. | ...
 //!     KIND: topic, group, broker, client-metrics or a number
 //!     CHANGE: S=V (set), -S (delete), S+=V (append), S-=V (subtract), S@9=V (operation 9)
@@ -23,6 +23,7 @@
 //! `?` is "validate only". A first word `timeout=N` sets the timeout of the request.
 
 mod administration;
+mod membership;
 
 use cluster::controller::{
     AllocateProducerIds, AlterConfigs, ApiError, Change, Command, Controller, CreatePartitions, CreateTopics,
@@ -30,7 +31,7 @@ use cluster::controller::{
     UnfenceBroker,
 };
 use cluster::metadata::configs::DescribedSynonym;
-use cluster::metadata::features::{FEATURES, METADATA_VERSION, level_record};
+use cluster::metadata::features::{FEATURES, METADATA_VERSION, level_record, supported};
 use cluster::metadata::topics::{NO_LEADER_CHANGE, directory};
 use cluster::metadata::{MetadataRecord, Overrides, ResourceKind, Source, bootstrap};
 use cluster::quota::Mutations;
@@ -46,8 +47,9 @@ use protocol::messages::create_topics_request::{
 };
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{
-    AlterPartitionReassignmentsRequest, AssignReplicasToDirsRequest, BrokerRegistrationRequest,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, PartitionChangeRecord,
+    AlterPartitionReassignmentsRequest, AssignReplicasToDirsRequest, BrokerRegistrationChangeRecord,
+    BrokerRegistrationRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    PartitionChangeRecord,
 };
 
 pub(crate) struct ClusterUnderTest {
@@ -92,6 +94,9 @@ impl ClusterUnderTest {
 
     /// Runs a command and returns its output lines.
     pub(crate) fn command(&mut self, line: &str) -> Vec<String> {
+        if let Some(lines) = self.run_membership(line) {
+            return lines;
+        }
         if let Some(name) = line.strip_prefix("overrides ") {
             let overrides = self.controller.image().configs.of(ResourceKind::Topic, name);
             return vec![format!("{overrides:?}")];
@@ -138,6 +143,9 @@ impl ClusterUnderTest {
         if let Some(command) = administration::parse(verb.trim_end_matches('?'), &words, validate_only) {
             return (command, Vec::new());
         }
+        if let Some(command) = self.parse_membership(verb, &words) {
+            return (command, Vec::new());
+        }
         match verb.trim_end_matches('?') {
             "broker" => (self.register(&words), Vec::new()),
             "offline" => {
@@ -174,11 +182,7 @@ impl ClusterUnderTest {
                 let command = StartLeaderEpoch { broker_id, broker_epoch, topic_id, partition };
                 (Command::StartLeaderEpoch(command), Vec::new())
             }
-            "reassign" => {
-                let topics = words.iter().map(|word| reassigned(word)).collect();
-                let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-                (Command::AlterPartitionReassignments(request), Vec::new())
-            }
+            "reassign" => (reassignment(&words), Vec::new()),
             "ids" => {
                 let (broker_id, broker_epoch) = (words[0].parse().unwrap(), words[1].parse().unwrap());
                 (Command::AllocateProducerIds(AllocateProducerIds { broker_id, broker_epoch }), Vec::new())
@@ -229,7 +233,7 @@ impl ClusterUnderTest {
                 port: 9092,
                 security_protocol: option("protocol").unwrap_or("0").parse().unwrap(),
             }],
-            features: FEATURES.iter().filter(|it| option("without") != Some(it.name)).map(feature).collect(),
+            features: supported().filter(|it| option("without") != Some(it.name)).map(feature).collect(),
             rack: option("rack").map(str::to_owned),
             log_dirs: dirs.iter().map(|&dir| Uuid::from_u64_pair(high, dir)).collect(),
             ..BrokerRegistrationRequest::default()
@@ -355,14 +359,8 @@ impl ClusterUnderTest {
                     it.broker_id, it.broker_epoch, it.fenced, it.rack
                 )
             }
-            MetadataRecord::BrokerRegistrationChange(it) => {
-                let dirs = it.log_dirs.iter().map(format_directory).collect::<Vec<_>>().join(",");
-                let dirs = if dirs.is_empty() { dirs } else { format!(" directories={dirs}") };
-                format!(
-                    "+ registration-change {} epoch={} fenced={}{dirs}",
-                    it.broker_id, it.broker_epoch, it.fenced
-                )
-            }
+            MetadataRecord::BrokerRegistrationChange(it) => registration_change(it),
+            MetadataRecord::RegisterController(it) => format!("+ register-controller {}", it.controller_id),
             MetadataRecord::ProducerIds(it) => {
                 format!(
                     "+ producer-ids broker={} epoch={} next={}",
@@ -382,16 +380,35 @@ impl ClusterUnderTest {
     }
 }
 
+fn registration_change(it: &BrokerRegistrationChangeRecord) -> String {
+    let list = |dirs: &[Uuid]| dirs.iter().map(format_directory).collect::<Vec<_>>().join(",");
+    let parts = [
+        Some(format!(
+            "+ registration-change {} epoch={} fenced={}",
+            it.broker_id, it.broker_epoch, it.fenced
+        )),
+        (it.in_controlled_shutdown != 0).then(|| " in-controlled-shutdown".to_owned()),
+        (!it.log_dirs.is_empty()).then(|| format!(" directories={}", list(&it.log_dirs))),
+        it.cordoned_log_dirs.as_ref().map(|dirs| format!(" cordoned={}", list(dirs))),
+    ];
+    parts.into_iter().flatten().collect()
+}
+
 /// Formats the changed fields of a partition.
 fn changed(it: &PartitionChangeRecord) -> String {
     let directories = it.directories.iter().map(|directories| {
         format!(" directories={}", directories.iter().map(format_directory).collect::<Vec<_>>().join(","))
     });
-    let leader = (it.leader != NO_LEADER_CHANGE || it.isr.is_some()).then(|| {
-        let PartitionChangeRecord { leader, isr, eligible_leader_replicas: elr, last_known_elr, .. } = it;
-        format!(" leader={leader} isr={isr:?} elr={elr:?} last-known-elr={last_known_elr:?}")
-    });
-    leader.into_iter().chain(directories).collect()
+    let leader = (it.leader != NO_LEADER_CHANGE || it.isr.is_some() || it.eligible_leader_replicas.is_some())
+        .then(|| {
+            let PartitionChangeRecord { leader, isr, eligible_leader_replicas: elr, last_known_elr, .. } = it;
+            format!(" leader={leader} isr={isr:?} elr={elr:?} last-known-elr={last_known_elr:?}")
+        });
+    let recovery = (it.leader_recovery_state >= 0).then(|| format!(" recovery={}", it.leader_recovery_state));
+    let lists =
+        [("replicas", &it.replicas), ("adding", &it.adding_replicas), ("removing", &it.removing_replicas)];
+    let lists = lists.into_iter().filter_map(|(name, ids)| Some(format!(" {name}={:?}", ids.as_ref()?)));
+    leader.into_iter().chain(recovery).chain(lists).chain(directories).collect()
 }
 
 fn short(id: Uuid) -> String {
@@ -513,6 +530,14 @@ fn growth(word: &str) -> CreatePartitionsTopic {
     CreatePartitionsTopic { name: name.to_owned(), count: count.parse().unwrap(), assignments }
 }
 
+fn reassignment(words: &[&str]) -> Command {
+    Command::AlterPartitionReassignments(AlterPartitionReassignmentsRequest {
+        topics: words.iter().filter(|word| word.contains('=')).map(|word| reassigned(word)).collect(),
+        allow_replication_factor_change: !words.contains(&"same-factor"),
+        ..Default::default()
+    })
+}
+
 fn reassigned(word: &str) -> ReassignableTopic {
     let (partition, replicas) = word.split_once('=').unwrap();
     let (name, index) = partition.rsplit_once('-').unwrap();
@@ -566,35 +591,36 @@ fn format_reply(reply: &Reply) -> Vec<String> {
             .iter()
             .map(|topic| line(&topic.name, topic.error_code, topic.error_message.as_deref()))
             .collect(),
-        Reply::RegisterBroker(result) => vec![match result {
+        Reply::RegisterBroker(result) | Reply::RegisterMember(result) => vec![match result {
             Ok(epoch) => format!("epoch {epoch}"),
             Err(rejected) => line("refused", rejected.code.0, rejected.message.as_deref()),
         }],
         Reply::UnfenceBroker(result)
         | Reply::StartLeaderEpoch(result)
         | Reply::TakeDirsOffline(result)
+        | Reply::FenceBroker(result)
+        | Reply::StartControlledShutdown(result)
+        | Reply::CordonDirs(result)
+        | Reply::RegisterController(result)
         | Reply::UnregisterBroker(result)
-        | Reply::UnregisterController(result) => {
-            vec![match result {
-                Ok(()) => "ok".to_owned(),
-                Err(rejected) => line("refused", rejected.code.0, rejected.message.as_deref()),
-            }]
-        }
-        Reply::AlterConfigs(outcomes) => {
-            let outcome = |result: &Result<(), ApiError>| match result {
-                Ok(()) => "ok".to_owned(),
-                Err(rejected) => {
-                    let message = rejected.message.as_deref().map(shortened);
-                    line("refused", rejected.code.0, message.as_deref())
-                }
-            };
-            outcomes.iter().map(outcome).collect()
-        }
+        | Reply::UnregisterController(result) => vec![outcome(result)],
+        Reply::AlterConfigs(outcomes) => outcomes.iter().map(outcome).collect(),
         Reply::AllocateProducerIds(result) => vec![match result {
             Ok(block) => format!("ids {block:?}"),
             Err(rejected) => line("refused", rejected.code.0, rejected.message.as_deref()),
         }],
-        other => administration::format_reply(other).expect("every reply has a format"),
+        other => administration::format_reply(other)
+            .or_else(|| membership::format_reply(other))
+            .expect("every reply has a format"),
+    }
+}
+
+fn outcome(result: &Result<(), ApiError>) -> String {
+    match result {
+        Ok(()) => "ok".to_owned(),
+        Err(rejected) => {
+            line("refused", rejected.code.0, rejected.message.as_deref().map(shortened).as_deref())
+        }
     }
 }
 
