@@ -97,6 +97,8 @@ struct Flushing {
     durable: Durable,
     /// For acks=all, if other replicas lack the records.
     replicated: Option<Wait>,
+    /// For acks=all, if there was no other replica at the time of the append.
+    was_sole_replica: bool,
     appended: Appended,
     partition: Rc<Partition>,
     log_dir: Rc<LogDir>,
@@ -138,6 +140,12 @@ impl Flushing {
         let durable = ready!(Pin::new(&mut self.durable).poll(context));
         if durable.is_ok() && !self.appended.duplicate {
             self.log_dir.metrics.record_durable_latency(host().now_ns() - self.started_ns);
+        }
+        if durable.is_ok() && self.was_sole_replica {
+            match self.partition.late_replica_wait(self.appended.last_offset + 1) {
+                Ok(wait) => self.replicated = wait,
+                Err(code) => return Poll::Ready(Stage::Done(Some(ProduceOutcome::rejected(code)))),
+            }
         }
         Poll::Ready(match (durable, self.replicated.take()) {
             (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended),
@@ -316,6 +324,7 @@ impl Partition {
         AppendFuture(Stage::Flushing(Flushing {
             durable: log.durable(next_offset),
             replicated: acks_all.then(|| self.replica_wait(log, next_offset)).flatten(),
+            was_sole_replica: acks_all && self.is_sole_replica(),
             appended,
             partition: self.clone(),
             log_dir: self.log_dir(),

@@ -271,6 +271,17 @@ impl Partition {
         (self.high_watermark(log) < next_offset).then(|| replica.waiters.wait(next_offset))
     }
 
+    /// Like [`Self::replica_wait`], for durable records that were appended while this was the only replica.
+    /// Another one may have joined the ISR during their fsync.
+    pub(super) fn late_replica_wait(&self, next_offset: i64) -> Result<Option<Wait>, ErrorCode> {
+        if self.is_sole_replica() {
+            return Ok(None);
+        }
+        self.check_leader()?;
+        let log = self.log().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        Ok(self.replica_wait(&log, next_offset))
+    }
+
     /// Resolves when the entire ISR has everything below `next_offset`, which is or will be durable here.
     pub(crate) fn wait_replicated(
         self: &Rc<Self>,
@@ -298,7 +309,15 @@ impl Partition {
     ) -> LocalFuture<'static, Result<(), Error>> {
         let durable = log.durable(next_offset);
         if self.is_sole_replica() {
-            return Box::pin(durable);
+            let partition = self.clone();
+            return Box::pin(async move {
+                durable.await?;
+                let replicated = match partition.late_replica_wait(next_offset) {
+                    Ok(Some(wait)) => wait.await,
+                    other => other.map(drop),
+                };
+                replicated.map_err(|error| Error::Fenced(error.name().to_owned()))
+            });
         }
         let replicated = self.wait_replicated(log, next_offset);
         Box::pin(async move {
