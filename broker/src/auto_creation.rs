@@ -15,7 +15,6 @@ use reactor::host;
 use storage::disk::{Class, LocalFuture};
 use tokio::sync::Semaphore;
 
-use crate::config::Config;
 use crate::context::CoreContext;
 use crate::metadata::ControllerClient;
 use crate::metadata::client::forward::ForwardedClient;
@@ -67,9 +66,9 @@ impl RecentlyLogged {
 
 /// Returns the settings of a topic created on first use. Kafka: values set in the broker's own configuration
 /// take precedence over the controller's defaults. A single node is its own controller.
-pub(crate) fn default_topic(config: &Config, name: String) -> CreatableTopic {
+pub(crate) fn default_topic(context: &CoreContext, name: String) -> CreatableTopic {
     let configured = |setting| {
-        let given = config.values.given(setting).filter(|_| config.membership.is_some());
+        let given = context.config.values.given(setting).filter(|_| context.is_cluster_member());
         given.and_then(|it| it.text.trim().parse::<i32>().ok()).unwrap_or(-1)
     };
     CreatableTopic {
@@ -80,7 +79,15 @@ pub(crate) fn default_topic(config: &Config, name: String) -> CreatableTopic {
     }
 }
 
-fn creation_request(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
+fn creation_request(context: &CoreContext, mut topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
+    // The definitions of the internal topics date from startup, when this may have been a single node.
+    if context.is_cluster_member() {
+        let brokers = context.image.borrow().brokers.len();
+        for topic in &mut topics {
+            let factor = context.config.replication_factor_in_cluster(&topic.name, brokers);
+            topic.replication_factor = factor.unwrap_or(topic.replication_factor);
+        }
+    }
     CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..CreateTopicsRequest::default() }
 }
 
@@ -101,7 +108,7 @@ impl AutoCreation {
             return;
         }
         let names = topics.iter().map(|topic| topic.name.clone()).collect();
-        let request = creation_request(topics);
+        let request = creation_request(&self.context, topics);
         let response: Response = if self.context.is_cluster_member() {
             let forwarded = self.controller.forward_creation(&request, &creator.client, creator.client_id);
             Box::pin(async move { forwarded.await.map_err(|code| code.to_string()) })
@@ -116,7 +123,7 @@ impl AutoCreation {
     pub(crate) fn create_internal_topic(self: &Rc<Self>, topic: &CreatableTopic) -> LocalFuture<'static, ()> {
         let pending = self.pending.borrow().get(&topic.name).cloned();
         let completed = pending.unwrap_or_else(|| {
-            let response = self.decide_creation(creation_request(vec![topic.clone()]), None);
+            let response = self.decide_creation(creation_request(&self.context, vec![topic.clone()]), None);
             self.track_creation(vec![topic.name.clone()], response)
         });
         Box::pin(async move { _ = completed.acquire().await })

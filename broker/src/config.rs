@@ -9,6 +9,7 @@ pub(crate) mod access;
 mod bitnami;
 pub(crate) mod broker_settings;
 pub(crate) mod connections;
+mod controller_listeners;
 mod cores;
 pub(crate) mod describe;
 mod file;
@@ -16,7 +17,7 @@ pub(crate) mod groups;
 mod kafka_file;
 pub(crate) mod kafka_variables;
 mod layers;
-mod listeners;
+pub(crate) mod listeners;
 pub(crate) mod membership;
 pub(crate) mod metadata_log;
 pub(crate) mod own_settings;
@@ -27,6 +28,7 @@ pub(crate) mod quotas;
 mod reference;
 pub(crate) mod replication;
 mod restrictions;
+pub(crate) mod roles;
 pub(crate) mod sasl;
 pub(crate) mod secrets;
 pub(crate) mod transactions;
@@ -63,6 +65,7 @@ pub(crate) struct Config {
     /// The directory of the metadata log. Defaults to the first of `log_dirs`.
     pub(crate) metadata_log_dir: Option<PathBuf>,
     pub(crate) metadata_log: metadata_log::MetadataLog,
+    /// The listeners to open: those for clients, then those for controllers.
     pub(crate) listeners: Vec<Listener>,
     /// The SASL settings of each SASL listener, by listener name.
     pub(crate) sasl: BTreeMap<String, security::sasl::settings::Sasl>,
@@ -70,8 +73,12 @@ pub(crate) struct Config {
     /// The maximum size of a message before authentication completes.
     pub(crate) sasl_receive_max_bytes: usize,
     pub(crate) failed_authentication_delay: Duration,
-    /// `None` for a standalone node, which is its own controller.
+    /// How this node's broker takes part in a cluster. `None` on a controller-only node, and on a node that
+    /// must stay a single node.
     pub(crate) membership: Option<membership::Membership>,
+    /// Why this node must stay a single node, with its controller listeners closed.
+    pub(crate) growth_obstacle: Option<String>,
+    pub(crate) other_controllers: roles::OtherControllers,
     pub(crate) quorum: quorum::QuorumConfig,
     pub(crate) replication: replication::Replication,
     pub(crate) quotas: quotas::Windows,
@@ -244,6 +251,38 @@ impl Config {
         self.values.has_role("controller")
     }
 
+    /// Whether this node is a single node unless its metadata log shows other nodes.
+    pub(crate) fn may_be_single_node(&self) -> bool {
+        !roles::is_cluster_configuration(&self.values)
+    }
+
+    /// Keeps this node a single node. Returns the notes to log.
+    pub(crate) fn close_controller_listeners(&mut self, why: String) -> Vec<String> {
+        assert!(self.may_be_single_node(), "a controller of a cluster needs its listeners");
+        for listener in self.listeners.extract_if(.., |it| it.is_controller) {
+            self.sasl.remove(&listener.name);
+        }
+        self.membership = None;
+        let notes = closed_listener_notes(&self.values, &why);
+        self.growth_obstacle = Some(why);
+        notes
+    }
+
+    /// Returns the replication factor of an internal topic that is created in a cluster of `brokers`; `None`
+    /// for other topics. A node with the single-node default of 1 uses Kafka's default if it can.
+    pub(crate) fn replication_factor_in_cluster(&self, topic: &str, brokers: usize) -> Option<i16> {
+        let setting = match topic {
+            groups::OFFSETS_TOPIC => "offsets.topic.replication.factor",
+            transactions::TRANSACTIONS_TOPIC => "transaction.state.log.replication.factor",
+            _ => return None,
+        };
+        let factor = match self.values.given(setting).is_some_and(|it| it.origin == Origin::SingleNode) {
+            true => Values::default().size(setting).min(brokers).max(1),
+            false => self.values.size(setting),
+        };
+        i16::try_from(factor).ok()
+    }
+
     pub(crate) fn runtime_plan(&self) -> Plan {
         Plan {
             kind: self.reactor,
@@ -258,7 +297,7 @@ impl Config {
         controller::Settings {
             node_id: self.node_id,
             num_partitions: self.num_partitions,
-            default_replication_factor: STANDALONE_REPLICATION_FACTOR,
+            default_replication_factor: replication_factor(&self.values, "default.replication.factor"),
             delete_topic_enable: self.delete_topic_enable,
             statics: self.statics.clone(),
         }
@@ -316,25 +355,44 @@ struct Parts {
     sasl: BTreeMap<String, security::sasl::settings::Sasl>,
     cores: Vec<Core>,
     membership: Option<membership::Membership>,
+    growth_obstacle: Option<String>,
     http: Option<HttpListener>,
     authorizer: Option<Authorizer>,
+}
+
+/// What a node needs only to be part of a cluster.
+#[derive(Default)]
+struct ClusterParts {
+    controller_listeners: Vec<Listener>,
+    sasl: BTreeMap<String, security::sasl::settings::Sasl>,
+    membership: Option<membership::Membership>,
 }
 
 /// Validates the combinations of settings, and adds to the problems and warnings of `layers`.
 fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     let Layers { values, cores, kafka_findings, problems, warnings, unresolved, .. } = layers;
+    warnings.extend(replication_factor_warnings(values, sources.host_name));
     warnings.extend(kafka_findings.iter().flat_map(kafka_file::Findings::warnings));
     warnings.extend(log_dirs(values).iter().filter_map(|dir| literal_path_warning(&dir.to_string_lossy())));
-    problems.extend(check_roles(values));
+    problems.extend(roles::check(values));
     problems.extend(groups::check(values));
     problems.extend(replication::check(values));
     let (mut listeners, unopened) =
         or_record_all(listeners::read(values, cores, sources.host_name), problems);
     warnings.extend(unopened);
-    let sasl = or_record_all(sasl_settings(values, sources, &mut listeners, warnings), problems);
+    let mut sasl = or_record_all(sasl_settings(values, sources, &mut listeners, warnings), problems);
     let cores = planned_cores(values, cores, sources.cpus, &listeners, problems);
     warnings.extend(cores::warnings(&cores, pinning(values)));
-    let membership = or_record(membership::read(values, &listeners), problems);
+    // After an error, listeners that merely failed to parse would be reported as missing.
+    let cluster = problems.is_empty().then(|| cluster_parts(values, sources, &listeners));
+    let (cluster, growth_obstacle) = match cluster.transpose() {
+        Err(found) if !roles::is_cluster_configuration(values) => {
+            (ClusterParts::default(), found.into_iter().next().map(|it| it.message))
+        }
+        cluster => (or_record_all(cluster, problems).unwrap_or_default(), None),
+    };
+    listeners.extend(cluster.controller_listeners);
+    sasl.extend(cluster.sasl);
     let http = or_record(http(values), problems);
     let authorizer = or_record(access::authorizer(values, warnings), problems);
     if !problems.is_empty() && !unresolved.is_empty() {
@@ -344,11 +402,46 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
         );
         problems.push(Problem { origin: Origin::CommandLine("--offline".to_owned()), message });
     }
-    Parts { listeners, sasl, cores, membership, http, authorizer }
+    Parts { listeners, sasl, cores, membership: cluster.membership, growth_obstacle, http, authorizer }
+}
+
+/// `clients` are the client listeners.
+fn cluster_parts(
+    values: &Values,
+    sources: &Sources<'_>,
+    clients: &[Listener],
+) -> Result<ClusterParts, Vec<Problem>> {
+    let one = |problem| vec![problem];
+    let mut parts = ClusterParts::default();
+    if values.has_role("controller") {
+        let mut problems = Vec::new();
+        let quorum = quorum::read(values, &mut problems);
+        if !problems.is_empty() {
+            return Err(problems);
+        }
+        if !values.has_role("broker") {
+            controller_listeners::check_without_broker(values, clients).map_err(one)?;
+        }
+        let opened = controller_listeners::read(values, clients, &quorum, sources.host_name).map_err(one)?;
+        match roles::is_cluster_configuration(values) {
+            true => controller_listeners::check_required(values).map_err(one)?,
+            false => controller_listeners::check_optional(values, &opened, clients).map_err(one)?,
+        }
+        // One at a time, so that a misconfigured listener is an error rather than left out.
+        for listener in &opened {
+            parts.sasl.extend(sasl_settings(values, sources, &mut vec![listener.clone()], &mut Vec::new())?);
+        }
+        parts.controller_listeners = opened;
+    }
+    if values.has_role("broker") {
+        parts.membership = Some(membership::read(values, clients).map_err(one)?);
+    }
+    Ok(parts)
 }
 
 fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
-    let Parts { listeners, sasl, cores, membership, http, authorizer } = validate(&mut layers, sources);
+    let Parts { listeners, sasl, cores, membership, growth_obstacle, http, authorizer } =
+        validate(&mut layers, sources);
     let Layers { values, cores: tables, kafka_findings, problems, warnings, unresolved, .. } = layers;
     if !problems.is_empty() {
         return Err(ConfigError(problems));
@@ -367,6 +460,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         sasl_receive_max_bytes: values.size("sasl.server.max.receive.size"),
         failed_authentication_delay: sasl::failed_authentication_delay(&values),
         membership,
+        other_controllers: roles::other_controllers(&values, sources.host_name),
         quorum: quorum::read(&values, &mut Vec::new()),
         replication: replication::Replication::of(&values),
         quotas: quotas::Windows::of(&values),
@@ -403,7 +497,8 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         statics: values.statics(),
         authorizer,
         audit_log: access::AuditLog::of(&values),
-        notes: notes(&values, &kafka_findings),
+        notes: notes(&values, &kafka_findings, growth_obstacle.as_deref()),
+        growth_obstacle,
         values,
         warnings,
         unresolved,
@@ -427,9 +522,19 @@ fn sasl_settings(
     sasl::read(&values, &JavaOptions::new(&[], sources.read), listeners, warnings)
 }
 
-fn notes(values: &Values, kafka_findings: &[kafka_file::Findings]) -> Vec<String> {
-    let of_files = kafka_findings.iter().flat_map(kafka_file::Findings::notes);
-    of_files.chain(listeners::controller_notes(values)).collect()
+fn notes(values: &Values, kafka_findings: &[kafka_file::Findings], obstacle: Option<&str>) -> Vec<String> {
+    let closed = match obstacle {
+        Some(why) => closed_listener_notes(values, why),
+        None if values.has_role("controller") => Vec::new(),
+        None => {
+            controller_listeners::notes(values, ": it is for controllers, and this node is only a broker")
+        }
+    };
+    kafka_findings.iter().flat_map(kafka_file::Findings::notes).chain(closed).collect()
+}
+
+fn closed_listener_notes(values: &Values, why: &str) -> Vec<String> {
+    controller_listeners::notes(values, &format!(", so no other node can join this one: {why}"))
 }
 
 /// Kafka: -1 means "no limit". No broker can honor that, so a default limit applies.
@@ -437,15 +542,22 @@ fn queued_max_request_bytes(values: &Values) -> usize {
     usize::try_from(values.long("queued.max.request.bytes")).unwrap_or(QUEUED_REQUEST_BYTES)
 }
 
-/// Returns the replication factor of an internal topic: the configured one in a cluster, and 1 on a
-/// standalone node.
-fn internal_replication_factor(values: &Values, setting: &str) -> i16 {
-    let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
-    if is_member {
-        i16::try_from(values.int(setting)).unwrap_or(STANDALONE_REPLICATION_FACTOR)
-    } else {
-        STANDALONE_REPLICATION_FACTOR
-    }
+/// Returns a configured replication factor, or 1 for a single-node configuration.
+fn replication_factor(values: &Values, setting: &str) -> i16 {
+    let configured = i16::try_from(values.int(setting)).unwrap_or(i16::MAX);
+    if roles::is_cluster_configuration(values) { configured } else { STANDALONE_REPLICATION_FACTOR }
+}
+
+fn replication_factor_warnings(values: &Values, host_name: &str) -> Vec<String> {
+    let is_alone = !roles::is_cluster_configuration(values)
+        && roles::other_controllers(values, host_name) == roles::OtherControllers::None;
+    let factors = broker_settings::REPLICATION_FACTORS.map(|name| (name, values.int(name)));
+    let unused = factors.into_iter().filter(|it| is_alone && it.1 > i32::from(STANDALONE_REPLICATION_FACTOR));
+    unused
+        .map(|(name, factor)| {
+            format!("`{name}` is {factor}, but this is a single node: topics get one replica")
+        })
+        .collect()
 }
 
 /// Like [`or_record`], for a result with several problems.
@@ -504,52 +616,6 @@ fn log_cleaner(values: &Values) -> LogCleaner {
         io_buffer_load_factor: values.double("log.cleaner.io.buffer.load.factor"),
         io_max_bytes_per_second: values.double("log.cleaner.io.max.bytes.per.second").max(1.0),
     }
-}
-
-/// Validates `process.roles`. A node is either a standalone combined broker and controller, or a broker with
-/// external controllers.
-fn check_roles(values: &Values) -> Vec<Problem> {
-    let mut problems = Vec::new();
-    let mut roles = values.list("process.roles").unwrap_or_default();
-    roles.sort();
-    if values.given("node.id").is_none() {
-        problems.push(values.problem("process.roles", "a broker in a cluster needs an explicit `node.id`"));
-        return problems;
-    }
-    let node_id = values.int("node.id");
-    let broker_id = values.int("broker.id");
-    if broker_id != node_id && broker_id != -1 {
-        problems.push(
-            values.problem("broker.id", format!("`broker.id` is {broker_id}, but `node.id` is {node_id}")),
-        );
-    }
-    if roles == ["broker"] {
-        return problems;
-    }
-    if roles != ["broker", "controller"] {
-        let message = "a controller-only node is not supported yet: run Apache Kafka on this node";
-        problems.push(values.problem("process.roles", message));
-        return problems;
-    }
-    let quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
-    if let Some(name) = quorum.iter().find(|name| values.list(name).is_some_and(|list| list.len() > 1)) {
-        let message = format!(
-            "a quorum of several controllers is not supported yet. For a cluster, run Apache Kafka with \
-             `process.roles=controller` as the controllers, and give this node `process.roles=broker` and a \
-             `node.id` that no controller has (see \"Join a cluster\" in docs/replication.md). For a single \
-             node, remove the other nodes from `{name}`"
-        );
-        problems.push(values.problem(name, message));
-        return problems;
-    }
-    let voters = values.list("controller.quorum.voters").unwrap_or_default();
-    if let Some(voter) = voters.first()
-        && voter.split('@').next() != Some(node_id.to_string().as_str())
-    {
-        let message = format!("the voter `{voter}` is not this node, whose `node.id` is {node_id}");
-        problems.push(values.problem("controller.quorum.voters", message));
-    }
-    problems
 }
 
 fn log_dirs(values: &Values) -> Vec<PathBuf> {

@@ -47,7 +47,7 @@ impl CoreContext {
             live: Cell::new(config.dynamic),
             image: Rc::new(RefCell::new(Image::new(cluster_id))),
             kraft_version: Cell::new(0),
-            is_single_node: Cell::new(config.membership.is_none()),
+            is_single_node: Cell::new(config.may_be_single_node()),
             mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone())),
             metrics,
             closing: Signal::default(),

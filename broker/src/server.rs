@@ -41,6 +41,7 @@ pub(crate) mod banner;
 pub(crate) mod data_dirs;
 mod dir_access;
 pub(crate) mod dir_lock;
+pub(crate) mod initial_quorum;
 mod keys;
 mod membership;
 mod placement;
@@ -80,6 +81,8 @@ struct Startup {
     /// What was found in the data directories. Core 0 takes it.
     dirs: Mutex<Vec<DataDir>>,
     locations: Vec<DirLocation>,
+    /// See [`Node::is_founder`].
+    is_founder: bool,
     /// The index of the directory with the metadata log.
     metadata_log: usize,
     /// Creates or releases the ballast file in the metadata log's directory.
@@ -120,6 +123,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
         dirs: Mutex::new(std::mem::take(&mut dirs.found)),
         locations,
         metadata_log: dirs.metadata_log,
+        is_founder: dirs.is_founder,
         config: config.clone(),
         keys,
         is_open: is_open.clone(),
@@ -201,6 +205,7 @@ async fn start_standalone(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<Boun
         (&shard.partitions.log_dirs[start.metadata_log], &dirs[start.metadata_log]);
     let metadata_dir = found.id.unwrap_or(found.fresh_id);
     let mut node = Node::new(&start.config, &ports, &start.cluster_id, metadata_dir);
+    node.is_founder = start.is_founder;
     let found = ReplayedMetadata::read(metadata_log_dir, &node).await.map_err(metadata)?;
     tracing::info!(topics = found.image().topics.len(), "loaded the metadata");
     let log_dirs = shard.partitions.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count();
@@ -333,6 +338,9 @@ async fn bind(shard: &Rc<Shard>) -> Result<Vec<BoundListener>, ServerError> {
 /// Starts accepting clients on this core's sockets.
 fn accept(shard: &Rc<Shard>) {
     for (index, socket) in shard.connections.bound_listeners.take() {
+        if shard.context.config.listeners[index].is_controller {
+            continue;
+        }
         host().spawn(Class::Append, Box::pin(accept_all(shard.clone(), socket, index)));
     }
 }

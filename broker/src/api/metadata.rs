@@ -356,7 +356,7 @@ fn auto_create(shard: &Rc<Shard>, caller: &Caller, client_id: &[u8], mut names: 
     if names.is_empty() {
         return;
     }
-    let topics = names.into_iter().map(|name| default_topic(config, name)).collect();
+    let topics = names.into_iter().map(|name| default_topic(&shard.context, name)).collect();
     let mutation_quota = shard.quotas.mutation_quota(&caller.quota_client(client_id), true);
     shard
         .auto_creation

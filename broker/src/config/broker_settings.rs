@@ -143,8 +143,9 @@ pub(crate) const REPLICATION_FACTORS: [&str; 2] =
 pub(crate) const AUTHORIZER_SETTINGS: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 // Reasons why a setting is accepted but has no effect.
-const EMBEDDED: &str =
-    "the embedded controller has no quorum, and external controllers have their own configuration";
+const NO_LINGER: &str = "the active controller writes each decision at once";
+const CONTROLLERS_FIRST: &str =
+    "controller listeners always open first, and the others once the broker is ready";
 const PER_SECOND_THROTTLE: &str = "replication throttles are enforced per second";
 const PER_REQUEST_TIMEOUT: &str = "each request to another node has its own timeout";
 const CORES: &str = "the broker runs one thread per core and has no thread pools or request queue";

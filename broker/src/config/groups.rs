@@ -3,7 +3,7 @@
 use cluster::groups::{Bounds, GroupSettings, MigrationPolicy};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use super::internal_replication_factor;
+use super::replication_factor;
 use super::values::{Problem, Values};
 
 /// The topic that stores groups and their committed offsets.
@@ -91,7 +91,7 @@ pub(super) fn offsets_topic(values: &Values) -> CreatableTopic {
     CreatableTopic {
         name: OFFSETS_TOPIC.to_owned(),
         num_partitions: values.int("offsets.topic.num.partitions"),
-        replication_factor: internal_replication_factor(values, "offsets.topic.replication.factor"),
+        replication_factor: replication_factor(values, "offsets.topic.replication.factor"),
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),
             config("compression.type", "producer".to_owned()),

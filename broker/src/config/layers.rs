@@ -11,8 +11,7 @@ use super::restrictions::Restrictions;
 use super::values::{self, Origin, Problem, SettingError, Values};
 use super::variables::{self, VariableTarget};
 use super::{
-    CommandLine, ConfigError, STANDALONE_REPLICATION_FACTOR, Sources, bitnami, broker_settings,
-    kafka_variables, listeners, secrets,
+    CommandLine, ConfigError, Sources, bitnami, broker_settings, kafka_variables, listeners, roles, secrets,
 };
 
 /// The result of applying all layers.
@@ -30,6 +29,10 @@ pub(super) struct Layers {
     /// `MILLSTREAM_` variables that match no setting.
     unknown_variables: Vec<Entry>,
 }
+
+/// The defaults of a controller-only node.
+const CONTROLLER_ONLY: [(&str, &str); 3] =
+    [("tail_cache_bytes", "4194304"), ("registered_buffer_bytes", "4194304"), ("commit_log_bytes", "0")];
 
 /// The settings from one source, not yet interpreted.
 struct Source {
@@ -85,10 +88,11 @@ impl Layers {
             layers.warnings.extend(kafka_variables::unused_volume(&external, &dirs.text));
         }
         layers.default_node_id();
-        match layers.is_member() {
-            true => layers.default_broker_id(),
+        match roles::is_cluster_configuration(&layers.values) {
+            true => layers.apply_cluster_defaults(),
             false => layers.apply_single_node_defaults(),
         }
+        layers.default_broker_id();
         Ok(layers)
     }
 
@@ -272,12 +276,6 @@ impl Layers {
         }
     }
 
-    /// Whether this node is a broker with external controllers.
-    fn is_member(&self) -> bool {
-        self.values.given("process.roles").is_some()
-            && self.values.list("process.roles").is_some_and(|roles| roles == ["broker"])
-    }
-
     /// Sets `node.id` from the older `broker.id`, unless it is set.
     fn default_node_id(&mut self) {
         let broker_id = self.values.int("broker.id");
@@ -291,14 +289,24 @@ impl Layers {
         for (name, text) in broker_settings::SINGLE_NODE {
             self.values.set_if_absent(name, text);
         }
-        for name in broker_settings::REPLICATION_FACTORS {
-            let factor = self.values.int(name);
-            if factor > i32::from(STANDALONE_REPLICATION_FACTOR) {
-                self.warnings
-                    .push(format!("`{name}` is {factor}, but this is a single node: topics get one replica"));
-            }
+    }
+
+    /// Applies the defaults of a controller in a cluster. One without a broker holds no partitions, so it needs
+    /// one core and little memory.
+    fn apply_cluster_defaults(&mut self) {
+        self.values.set_if_absent("process.roles", "broker,controller");
+        if self.values.has_role("controller") {
+            self.values.set_if_absent("controller.listener.names", "CONTROLLER");
         }
-        self.default_broker_id();
+        if self.values.has_role("broker") {
+            return;
+        }
+        for (name, text) in CONTROLLER_ONLY {
+            self.values.set_if_absent(name, text);
+        }
+        if self.cores.is_empty() {
+            self.values.set_if_absent("cores", "1");
+        }
     }
 
     fn default_broker_id(&mut self) {

@@ -47,14 +47,14 @@ const CORE_LISTENER: &str = "listener";
 
 /// `NAME://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Endpoint {
-    name: String,
-    host: String,
-    port: u16,
+pub(super) struct Endpoint {
+    pub(super) name: String,
+    pub(super) host: String,
+    pub(super) port: u16,
 }
 
-/// Returns the listeners to open, and a warning for each that has no key. `cores` has the values of the
-/// `[[core]]` tables.
+/// Returns the client listeners to open, and a warning for each that has no key. `cores` has the values of
+/// the `[[core]]` tables.
 pub(super) fn read(
     values: &Values,
     cores: &[Values],
@@ -67,7 +67,7 @@ pub(super) fn read(
     let controllers = controller_names(values);
     let is_controller = |endpoint: &Endpoint| controllers.contains(&endpoint.name);
     let (for_controllers, mut for_clients): (Vec<_>, Vec<_>) = all.into_iter().partition(is_controller);
-    if for_clients.is_empty() {
+    if for_clients.is_empty() && values.has_role("broker") {
         return Err(one("listeners", "no listener for clients".to_owned()));
     }
     if for_controllers.is_empty() {
@@ -106,15 +106,6 @@ pub(super) fn read(
     if problems.is_empty() { Ok((listeners, unopened)) } else { Err(problems) }
 }
 
-/// Returns a note for each controller listener, which is never opened.
-pub(super) fn controller_notes(values: &Values) -> Vec<String> {
-    let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
-    let why = if is_member { "this node is only a broker" } else { "the controller is part of this process" };
-    let (all, controllers) = (endpoints(values, "listeners").unwrap_or_default(), controller_names(values));
-    let closed = all.iter().filter(|it| controllers.contains(&it.name));
-    closed.map(|it| format!("listener {} is not opened: it is for controllers, and {why}", it.name)).collect()
-}
-
 /// Returns all configured listeners. Malformed ones are reported by [`read`].
 pub(super) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
     let (map, controllers) = (protocols(values).unwrap_or_default(), controller_names(values));
@@ -143,7 +134,7 @@ pub(super) fn names(values: &Values) -> Vec<String> {
 }
 
 /// Returns `controller.listener.names` in upper case, like all listener names.
-pub(super) fn controller_names(values: &Values) -> Vec<String> {
+pub(crate) fn controller_names(values: &Values) -> Vec<String> {
     values.list(CONTROLLERS).unwrap_or_default().iter().map(|name| name.to_uppercase()).collect()
 }
 
@@ -155,8 +146,7 @@ fn check_controller_port(
     map: &BTreeMap<String, SecurityProtocol>,
 ) -> Result<(), String> {
     let is_plain = |it: &&Endpoint| map.get(&it.name) == Some(&SecurityProtocol::Plaintext);
-    let is_member = values.list("process.roles").is_some_and(|roles| roles == ["broker"]);
-    if is_member || endpoints.iter().all(|it| is_plain(&it)) {
+    if !values.has_role("controller") || endpoints.iter().all(|it| is_plain(&it)) {
         return Ok(());
     }
     let quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
@@ -223,7 +213,7 @@ fn core_listeners<'a>(
 
 /// Builds one listener from its settings. An error names the setting at fault, unless that is the one that
 /// defines the listener.
-fn listener(
+pub(super) fn listener(
     values: &Values,
     endpoint: Endpoint,
     core: Option<usize>,
@@ -255,7 +245,7 @@ fn listener(
 }
 
 /// Parses a list of endpoints. Returns an empty list if the setting is not set.
-fn endpoints(values: &Values, setting: &str) -> Result<Vec<Endpoint>, String> {
+pub(super) fn endpoints(values: &Values, setting: &str) -> Result<Vec<Endpoint>, String> {
     let list = values.list(setting).unwrap_or_default();
     let endpoints = list.iter().map(|text| endpoint(text)).collect::<Result<Vec<_>, _>>()?;
     check_names(&endpoints)?;
@@ -337,7 +327,18 @@ impl Listener {
     }
 }
 
-fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+/// Whether a host to bind stands for all interfaces.
+pub(crate) fn is_wildcard(host: &str) -> bool {
+    host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
+}
+
+pub(super) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// Resolves a host. An empty one stands for all interfaces.
+pub(crate) fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if host.is_empty() {
         return Ok(vec![SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))]);
     }
@@ -416,7 +417,6 @@ mod tests {
                     .map(|it| format!("{it} advertised {}:{}", it.advertised_host, it.advertised_port))
                     .collect();
                 lines.extend(unopened);
-                lines.extend(controller_notes(&values));
                 lines.join(", ")
             }
             Err(problems) => problems.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
@@ -439,8 +439,7 @@ mod tests {
                 ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
                 ("advertised.listeners", "PLAINTEXT://a.b:1")
             ]),
-            "PLAINTEXT://:9092 advertised a.b:1, listener CONTROLLER is not opened: it is for \
-             controllers, and the controller is part of this process"
+            "PLAINTEXT://:9092 advertised a.b:1"
         );
         assert_eq!(
             shown(&[

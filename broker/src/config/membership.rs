@@ -1,10 +1,11 @@
-//! The settings for `process.roles=broker`: a broker in a cluster with external controllers.
+//! The settings of a broker in a cluster.
 
 use client::peer::Address;
 
 use cluster::metadata::SecurityProtocol;
 
 use super::listeners::{PROTOCOLS, protocols};
+use super::quorum::{BOOTSTRAP, VOTERS, address};
 use super::values::{Problem, Values};
 
 /// The settings for joining a cluster.
@@ -23,15 +24,8 @@ pub(crate) struct Membership {
     pub(crate) controlled_shutdown: bool,
 }
 
-const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
-const VOTERS: &str = "controller.quorum.voters";
-
-/// Returns `None` for a standalone node, which is its own controller.
-pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Option<Membership>, Problem> {
-    // If there are no listeners, that error has already been reported.
-    if values.list("process.roles").unwrap_or_default() != ["broker"] || listeners.is_empty() {
-        return Ok(None);
-    }
+/// `listeners` are the client listeners.
+pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Membership, Problem> {
     let mut controllers = Vec::new();
     for (setting, text) in configured_controllers(values) {
         let address = address(&text).ok_or_else(|| {
@@ -39,12 +33,12 @@ pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Opt
         })?;
         controllers.push(address);
     }
-    if controllers.is_empty() {
+    if controllers.is_empty() && !values.has_role("controller") {
         let message = "a broker-only node needs the addresses of its controllers: set \
              `controller.quorum.bootstrap.servers` to host:port";
         return Err(values.problem("process.roles", message));
     }
-    Ok(Some(Membership {
+    Ok(Membership {
         controllers,
         inter_broker_listener: inter_broker_listener(values, listeners)?,
         controller_listener: controller_listener(values)?,
@@ -56,7 +50,7 @@ pub(super) fn read(values: &Values, listeners: &[super::Listener]) -> Result<Opt
             .unsigned_abs()
             .into(),
         controlled_shutdown: values.boolean("controlled.shutdown.enable"),
-    }))
+    })
 }
 
 /// Returns the configured controller addresses, each with the setting that it came from.
@@ -68,13 +62,6 @@ fn configured_controllers(values: &Values) -> Vec<(&'static str, String)> {
     let voters = values.list(VOTERS).unwrap_or_default();
     let address = |voter: String| voter.split_once('@').map_or(voter.clone(), |(_, it)| it.to_owned());
     voters.into_iter().map(|voter| (VOTERS, address(voter))).collect()
-}
-
-fn address(text: &str) -> Option<Address> {
-    let (host, port) = text.rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let port = port.parse().ok().filter(|port| *port > 0)?;
-    (!host.is_empty()).then(|| Address { host: host.to_owned(), port })
 }
 
 /// Kafka: the first name in `controller.listener.names` is used, with PLAINTEXT if the protocol map has no

@@ -42,6 +42,9 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
          deletions continue."),
     node("shutdown_timeout_ms", Long, Text("30000"), AtLeast(1), Medium, Honoured,
         "How long a shutdown may take before the remaining work is abandoned."),
+    node("open_controller_listener", String, Text("auto"), OneOf(&["auto", "on", "off"]), Medium, Honoured,
+        "Whether a single node opens its controller listener, through which other nodes join it. `auto` \
+         opens it unless it would admit connections that no client listener admits."),
     node("fast_failover", Boolean, Text("true"), Any, Medium, Honoured,
         "Whether a controller treats a node that refuses connections as down at once. If false, it waits \
          for `broker.session.timeout.ms` or `controller.quorum.fetch.timeout.ms`, as Apache Kafka does."),

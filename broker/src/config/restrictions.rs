@@ -8,9 +8,9 @@ use cluster::metadata::SecurityProtocol;
 use security::java_options::JavaOptions;
 
 use super::access::AUTHORIZER;
-use super::broker_settings;
 use super::listeners::{self, Declared, HTTP};
 use super::values::{Origin, Problem, Scoped, Values, edit_distance};
+use super::{broker_settings, roles};
 
 /// The listeners that a setting applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,7 +147,7 @@ impl<'a> Restrictions<'a> {
     fn listener_without(&self, name: &str, mechanism: Option<&str>, text: &str) -> Option<&Declared> {
         let (_, subject, stricter) = RESTRICTING.iter().find(|(restricting, ..)| *restricting == name)?;
         let subject_listeners = self.listeners.iter().filter(|it| {
-            !it.is_controller
+            self.is_checked(it)
                 && self.includes(*subject, it)
                 && mechanism.is_none_or(|own| self.offers(it, own))
         });
@@ -160,7 +160,7 @@ impl<'a> Restrictions<'a> {
         match subject {
             Subject::All => true,
             Subject::Tls => listener.protocol.is_encrypted(),
-            // A broker in a cluster also verifies the other nodes.
+            // A node of a cluster also verifies the other nodes.
             Subject::Verifying => {
                 let requests_certificates =
                     self.in_force(listener, None, CLIENT_AUTH).is_some_and(|it| it != "none");
@@ -177,7 +177,13 @@ impl<'a> Restrictions<'a> {
     }
 
     fn is_member(&self) -> bool {
-        self.values.list("process.roles").is_some_and(|roles| roles == ["broker"])
+        roles::is_cluster_configuration(self.values)
+    }
+
+    /// A broker-only node does not open a controller listener, and a single node opens it only if it admits no
+    /// more than a client listener does.
+    fn is_checked(&self, listener: &Declared) -> bool {
+        !listener.is_controller || (self.is_member() && self.values.has_role("controller"))
     }
 
     fn in_force(&self, listener: &Declared, mechanism: Option<&str>, name: &str) -> Option<String> {
@@ -222,7 +228,7 @@ impl<'a> Restrictions<'a> {
         let is_sasl_setting = name.starts_with("sasl.") || name == REAUTH;
         let default = broker_settings::find(name).and_then(|row| row.setting.default_value());
         let restricts = restricts(name) && default.as_ref() != Some(&given.value);
-        if declared.is_controller {
+        if !self.is_checked(declared) {
             None
         } else if name == RECEIVE_SIZE {
             let is_lower = given.value.as_i64() < Some(self.values.long(name));

@@ -239,13 +239,6 @@ fn unsupported_setting_is_rejected_unless_it_is_disabled() {
     for (name, text) in SINGLE_NODE {
         load(&format!("{name} = '{text}'"));
     }
-    for file in [
-        "process.roles = 'controller'",
-        "controller.quorum.voters = '1@a:1,2@b:1'",
-        "controller.quorum.bootstrap.servers = 'a:1,b:1'",
-    ] {
-        assert!(rejected(file).contains("is not supported yet"), "{file}");
-    }
     assert_eq!(
         rejected("controller.quorum.voters = '2@a:1'"),
         "broker.toml:1:28: the voter `2@a:1` is not this node, whose `node.id` is 1"
@@ -272,15 +265,10 @@ fn kafkas_single_node_configuration_is_accepted() {
          transaction.state.log.min.isr = 1\nlog.retention.hours = 168\nlog.segment.bytes = 1073741824\n\
          log.retention.check.interval.ms = 300000\n",
     );
-    assert_eq!(config.listeners.len(), 1);
-    assert_eq!(config.listeners[0].advertised_host, "localhost");
+    let listeners: Vec<_> =
+        config.listeners.iter().map(|it| (&*it.advertised_host, it.is_controller)).collect();
+    assert_eq!(listeners, [("localhost", false), ("localhost", true)]);
     assert_eq!(config.warnings, [""; 0]);
-}
-
-#[test]
-fn combined_node_of_a_quorum_gets_one_error_with_a_way_out() {
-    let error = rejected("node.id = 2\ncontroller.quorum.voters = '1@a:1,2@b:1,3@c:1'");
-    assert!(error.contains("give this node `process.roles=broker`") && error.lines().count() == 1, "{error}");
 }
 
 #[test]
@@ -553,6 +541,12 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             ("listeners", _) => "'PLAINTEXT://:1'",
             ("advertised.listeners", _) => "'PLAINTEXT://h:1'",
             ("segment_write_bytes", _) => "0",
+            ("controller.quorum.auto.join.enable", _) => "true",
+            ("open_controller_listener", _) => {
+                let both = "listeners = 'PLAINTEXT://:1,CONTROLLER://:2'";
+                assert_ne!(shown(&format!("{both}\n{name} = 'off'")), shown(both));
+                continue;
+            }
             ("listener.security.protocol.map", _) => {
                 let with_map = "listeners = 'A://:1'\nlistener.security.protocol.map = 'A:PLAINTEXT'";
                 assert_ne!(shown(with_map), before);
@@ -597,7 +591,7 @@ fn cluster_settings_change_the_configuration() {
     let text = MEMBER.replace("'c:9093'", "'other:9093'");
     assert_ne!(shown(&text), shown(MEMBER));
     let voters = "process.roles = 'broker'\nnode.id = 2\ncontroller.quorum.voters = '1@other:9093'";
-    assert_eq!(shown(voters), shown(&text), "both settings specify the controllers");
+    assert_eq!(load(voters).membership, load(&text).membership, "both settings specify the controllers");
     for line in [
         "controlled.shutdown.enable = false",
         "controller.listener.names = 'QUORUM'",
@@ -627,7 +621,6 @@ fn broker_only_node_needs_a_node_id_and_controllers() {
             "process.roles = 'broker'\ncontroller.quorum.bootstrap.servers = 'c:1'",
             "needs an explicit `node.id`",
         ),
-        ("process.roles = 'controller'", "a controller-only node is not supported yet"),
         (&MEMBER.replace("c:9093", "c"), "`c` is not the address of a controller: host:port"),
         (
             &format!("{MEMBER}\ninter.broker.listener.name = 'B'"),

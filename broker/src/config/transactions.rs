@@ -4,7 +4,7 @@ pub(crate) use cluster::transactions::TRANSACTIONS_TOPIC;
 use cluster::transactions::TransactionSettings;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use super::internal_replication_factor;
+use super::replication_factor;
 use super::values::Values;
 
 pub(super) fn settings(values: &Values) -> TransactionSettings {
@@ -23,7 +23,7 @@ pub(super) fn topic(values: &Values) -> CreatableTopic {
     CreatableTopic {
         name: TRANSACTIONS_TOPIC.to_owned(),
         num_partitions: values.int("transaction.state.log.num.partitions"),
-        replication_factor: internal_replication_factor(values, "transaction.state.log.replication.factor"),
+        replication_factor: replication_factor(values, "transaction.state.log.replication.factor"),
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),
             config("compression.type", "uncompressed".to_owned()),

@@ -147,7 +147,9 @@ impl CoreContext {
 
     /// Returns the leader of a partition if that is another broker.
     pub(crate) fn remote_leader(&self, id: PartitionId) -> Option<i32> {
-        self.config.membership.as_ref()?;
+        if self.is_single_node() {
+            return None;
+        }
         let image = self.image.borrow();
         let leader = image.topics.by_id(id.topic)?.partition(id.index)?.leader;
         (leader != self.config.node_id && leader != NO_LEADER).then_some(leader)

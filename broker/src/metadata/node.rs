@@ -28,6 +28,9 @@ pub(crate) struct Node {
     /// The endpoints of the open controller listeners, in the order of `controller.listener.names`. A single
     /// node may have none.
     pub(crate) controller_endpoints: Vec<Endpoint>,
+    /// Whether this controller is the only voter of a metadata log that names no voters. Otherwise it needs
+    /// static voters, or waits to be added to a quorum.
+    pub(crate) is_founder: bool,
     rack: Option<String>,
     /// The id of the directory that holds the metadata log.
     pub(crate) metadata_dir: Uuid,
@@ -55,6 +58,7 @@ impl Node {
             quorum: config.quorum.clone(),
             endpoints: endpoints(false),
             controller_endpoints: endpoints(true),
+            is_founder: false,
             rack: config.rack.clone(),
             metadata_dir,
             directory_ids: Vec::new(),

@@ -39,6 +39,8 @@ pub(crate) struct DataDirs {
     log_dirs: usize,
     /// The index of the directory with the metadata log.
     pub(crate) metadata_log: usize,
+    /// Whether this node may start a new cluster as its only voter.
+    pub(crate) is_founder: bool,
     _locks: Vec<DirLock>,
 }
 
@@ -76,6 +78,8 @@ pub(super) struct Survey {
     dirs: DataDirs,
     /// Whether there is no metadata log yet.
     pub(super) is_new: bool,
+    /// Whether a new cluster is started although the configuration names another controller.
+    is_separate: bool,
     /// The directories whose metadata logs are set aside.
     duplicate_logs: Vec<PathBuf>,
     /// A message for each directory that the broker would run without.
@@ -87,8 +91,9 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Lists every data directory and validates its identity.
-    pub(super) fn of(config: &Config, access: Access) -> Result<Self, ServerError> {
+    /// Lists every data directory and validates its identity. `is_only_controller` is whether the configuration
+    /// names no controller but this node.
+    pub(super) fn of(config: &Config, access: Access, is_only_controller: bool) -> Result<Self, ServerError> {
         let mut opener = Opener { access, locks: Vec::new(), in_use: Vec::new() };
         let (mut opened, mut failures) = (Vec::new(), Vec::new());
         for path in &config.log_dirs {
@@ -109,7 +114,15 @@ impl Survey {
         if (log_dirs == 0 || !has_metadata_log) && !failures.is_empty() {
             return Err(failures.remove(0).into());
         }
-        let cluster_id = cluster_id(config, &opened)?;
+        let known_id = cluster_id(config, &opened)?;
+        // A cluster with a random id cannot be mistaken for the one that the configuration names.
+        let is_separate = known_id.is_none() && !is_only_controller && config.may_be_single_node();
+        let is_founder = is_only_controller || is_separate;
+        let cluster_id = match known_id {
+            Some(id) => id,
+            None if is_founder => random_id()?.to_string(),
+            None => return Err(unknown_cluster(config, &opened)),
+        };
         for dir in &opened {
             check(dir, &cluster_id, config.node_id)?;
         }
@@ -119,19 +132,28 @@ impl Survey {
         let other_owner = opened.iter().find_map(|dir| other_owner_note(&dir.path));
         let mut found: Vec<DataDir> = opened.into_iter().map(|dir| dir.found).collect();
         let duplicate_logs =
-            if config.membership.is_some() { take_duplicate_logs(&mut found) } else { Vec::new() };
-        let located =
-            find_metadata_log(config, &found, log_dirs, configured).map_err(ServerError::DataDir)?;
+            if config.has_controller_role() { Vec::new() } else { take_duplicate_logs(&mut found) };
+        let located = find_metadata_log(config, is_founder, &found, log_dirs, configured)
+            .map_err(ServerError::DataDir)?;
         let (MetadataLog::Found(metadata_log) | MetadataLog::New(metadata_log)) = located;
         let offline = |it: &DirError| format!("{}; its partitions are offline until the next start", it.text);
         Ok(Self {
-            dirs: DataDirs { cluster_id, found, log_dirs, metadata_log, _locks: opener.locks },
+            dirs: DataDirs { cluster_id, found, log_dirs, metadata_log, is_founder, _locks: opener.locks },
+            is_separate,
             is_new: matches!(located, MetadataLog::New(_)),
             duplicate_logs,
             offline: failures.iter().map(offline).collect(),
             in_use: opener.in_use,
             other_owner,
         })
+    }
+
+    pub(super) fn separate_cluster_warning(&self, config: &Config) -> Option<String> {
+        let other = config.quorum.bootstrap.first().filter(|_| self.is_separate)?;
+        Some(format!(
+            "this node starts a cluster of its own, although {other} in `controller.quorum.bootstrap.servers` \
+             seems to be another node. To join that node, set `cluster_id` and start with empty data directories"
+        ))
     }
 
     /// Formats the directories of a new cluster. Others are formatted only after they are validated against
@@ -152,15 +174,24 @@ impl Survey {
     }
 }
 
+/// A missing metadata log is fetched again, unless this node would start a new one in its place.
 pub(super) fn find_metadata_log(
     config: &Config,
+    is_founder: bool,
     dirs: &[DataDir],
     log_dirs: usize,
     configured: Option<usize>,
 ) -> Result<MetadataLog, String> {
-    match config.membership {
-        Some(_) => member::metadata_log(dirs, log_dirs, configured),
-        None => metadata_log(dirs, configured),
+    if is_founder {
+        return metadata_log(dirs, configured);
+    }
+    let located = member::metadata_log(dirs, log_dirs, configured)?;
+    match (&config.growth_obstacle, config.quorum.bootstrap.first()) {
+        (Some(why), Some(other)) if !dirs.iter().any(|dir| dir.has_metadata_log) => Err(format!(
+            "this node cannot join the controller at {other}, because its own controller listener is not \
+             opened: {why}. To start a new cluster instead, remove `controller.quorum.bootstrap.servers`"
+        )),
+        _ => Ok(located),
     }
 }
 
@@ -344,23 +375,33 @@ fn find_or_add(metadata: OpenedDir, opened: &mut Vec<OpenedDir>) -> usize {
     })
 }
 
-fn cluster_id(config: &Config, opened: &[OpenedDir]) -> Result<String, ServerError> {
+/// Returns the cluster id of the directories or of the configuration, if there is one.
+fn cluster_id(config: &Config, opened: &[OpenedDir]) -> Result<Option<String>, ServerError> {
     let known = opened.iter().find_map(|dir| dir.properties.as_ref());
     match (known, &config.cluster_id) {
         (Some(known), Some(wanted)) if known.cluster_id != *wanted => {
             let text = format!("the data directory belongs to cluster {}, not {wanted}", known.cluster_id);
             Err(ServerError::DataDir(text))
         }
-        (Some(known), _) => Ok(known.cluster_id.clone()),
-        (None, Some(wanted)) => Ok(wanted.clone()),
-        (None, None) if config.membership.is_some() => Err(ServerError::DataDir(format!(
-            "no data directory is formatted, so the cluster to join is unknown. If the disk is not mounted, mount it; \
-             else run: millstream format {} --cluster-id ID --node-id {}",
-            opened.iter().map(|dir| &*dir.found.path).collect::<Vec<_>>().join(" "),
-            config.node_id
-        ))),
-        (None, None) => Ok(random_id()?.to_string()),
+        (Some(known), _) => Ok(Some(known.cluster_id.clone())),
+        (None, wanted) => Ok(wanted.clone()),
     }
+}
+
+fn unknown_cluster(config: &Config, opened: &[OpenedDir]) -> ServerError {
+    let dirs = opened.iter().map(|dir| &*dir.found.path).collect::<Vec<_>>().join(" ");
+    let remedy = match config.has_controller_role() && config.quorum.static_voters.is_empty() {
+        true => {
+            "millstream format --config FILE --cluster-id ID, with --standalone or --initial-controllers for \
+                 a new cluster, or --no-initial-controllers to join one"
+                .to_owned()
+        }
+        false => format!("millstream format {dirs} --cluster-id ID --node-id {}", config.node_id),
+    };
+    ServerError::DataDir(format!(
+        "no data directory is formatted, so the cluster to join is unknown. If the disk is not mounted, mount it; \
+         else run: {remedy}"
+    ))
 }
 
 fn check(dir: &OpenedDir, cluster_id: &str, node_id: i32) -> Result<(), ServerError> {

@@ -42,19 +42,24 @@ impl AllKeys {
                 web::check(&settings.jwks_url, &settings.https).map_err(key_error)?;
             }
         }
-        let Some(membership) = &config.membership else {
-            return Ok(Self { of_listeners, ..Self::default() });
+        let to_brokers = match &config.membership {
+            Some(membership) => {
+                let listener = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
+                let Listener { name, protocol, .. } =
+                    listener.expect("the inter-broker listener is never skipped");
+                credentials(config, name, *protocol, "sasl.mechanism.inter.broker.protocol")?
+            }
+            None => Credentials::default(),
         };
-        let inter_broker = config.listeners.iter().find(|it| it.name == membership.inter_broker_listener);
-        let inter_broker = inter_broker.expect("the inter-broker listener is never skipped");
-        let to_brokers = credentials(
-            config,
-            &inter_broker.name,
-            inter_broker.protocol,
-            "sasl.mechanism.inter.broker.protocol",
-        )?;
-        let (listener, protocol) = &membership.controller_listener;
-        let to_controllers = credentials(config, listener, *protocol, "sasl.mechanism.controller.protocol")?;
+        let own =
+            config.listeners.iter().find(|it| it.is_controller).map(|it| (it.name.clone(), it.protocol));
+        let to_controllers =
+            match own.or_else(|| Some(config.membership.as_ref()?.controller_listener.clone())) {
+                Some((name, protocol)) => {
+                    credentials(config, &name, protocol, "sasl.mechanism.controller.protocol")?
+                }
+                None => Credentials::default(),
+            };
         Ok(Self { of_listeners, to_brokers, to_controllers })
     }
 }
@@ -69,9 +74,10 @@ pub(super) fn check_http(config: &Config) -> Result<(), ServerError> {
 }
 
 /// Loads the listeners' keys. A listener with a JCEKS key is skipped if a plaintext listener exists and
-/// brokers do not need it.
+/// other nodes do not need it.
 fn of_listeners(config: &mut Config, warnings: &mut Vec<String>) -> Result<TlsKeys, ServerError> {
-    let has_plaintext = config.listeners.iter().any(|it| it.protocol == SecurityProtocol::Plaintext);
+    let has_plaintext =
+        config.listeners.iter().any(|it| !it.is_controller && it.protocol == SecurityProtocol::Plaintext);
     let between_brokers = config.membership.as_ref().map(|it| &it.inter_broker_listener);
     let mut keys = TlsKeys::new();
     let mut index = 0;
@@ -84,7 +90,7 @@ fn of_listeners(config: &mut Config, warnings: &mut Vec<String>) -> Result<TlsKe
                 index += 1;
             }
             Err(error @ StoreError::Jceks(..))
-                if has_plaintext && between_brokers != Some(&listener.name) =>
+                if has_plaintext && !listener.is_controller && between_brokers != Some(&listener.name) =>
             {
                 warnings.push(format!("listener {} is not opened: {error}", listener.name));
                 config.listeners.remove(index);

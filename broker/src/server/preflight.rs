@@ -4,6 +4,7 @@
 
 mod addresses;
 mod cores;
+mod founder;
 
 use std::fs::File;
 use std::path::Path;
@@ -67,17 +68,40 @@ pub(crate) fn check(config: &mut Config, findings: &mut Findings) -> Result<Envi
 }
 
 fn run(config: &mut Config, access: Access, findings: &mut Findings) -> Result<Preflight, ServerError> {
-    let keys = AllKeys::read(config, &mut findings.warnings)?;
+    let keys = check_listeners(config, findings)?;
     check_other_files(config, &mut findings.warnings);
     let host = reactor::runtime::inspect_host(&Plan { data_dirs: Vec::new(), ..config.runtime_plan() })?;
     cores::check(config, &host, findings);
-    addresses::check(config)?;
-    let dirs = Survey::of(config, access)?;
+    let dirs = Survey::of(config, access, founder::is_only_controller(config))?;
+    findings.warnings.extend(dirs.separate_cluster_warning(config));
     // A dynamic setting may replace this key, which only a start finds out by loading the metadata.
-    if access == Access::ReadOnly || (dirs.is_new && config.membership.is_none()) {
+    if access == Access::ReadOnly || (dirs.is_new && config.may_be_single_node()) {
         keys::check_http(config)?;
     }
     Ok(Preflight { keys, host, dirs })
+}
+
+/// Loads the keys and checks the addresses. A node that may be a single node closes its controller listeners if
+/// they, or its connections to other nodes, are what fails.
+fn check_listeners(config: &mut Config, findings: &mut Findings) -> Result<AllKeys, ServerError> {
+    let check = |config: &mut Config, warnings: &mut Vec<String>| {
+        let keys = AllKeys::read(config, warnings)?;
+        addresses::check(config).map(|()| keys)
+    };
+    if config.may_be_single_node() && config.membership.is_some() {
+        let (mut tried, mut warnings) = (config.clone(), Vec::new());
+        let why = match check(&mut tried, &mut warnings) {
+            Ok(keys) => {
+                *config = tried;
+                findings.warnings.extend(warnings);
+                return Ok(keys);
+            }
+            Err(error) => error.to_string(),
+        };
+        let notes = config.close_controller_listeners(why);
+        return check(config, &mut findings.warnings).inspect(|_| findings.notes.extend(notes));
+    }
+    check(config, &mut findings.warnings)
 }
 
 fn space_warning(dir: &Path, reserve_bytes: u64) -> Option<String> {

@@ -16,12 +16,15 @@ use storage::disk::LocalFuture;
 use storage::disk::memory::{MemoryDisk, Random};
 use storage::format::{META_PROPERTIES, PARTITION_METADATA};
 
+use super::initial_quorum::InitialQuorum;
 use super::keys::AllKeys;
 use super::{BoundListener, ServerError, Startup, data_dirs, membership, run_core};
 use crate::admin::prometheus;
 use crate::admin::scrape::Scrape;
+use crate::config::roles::OtherControllers;
 use crate::config::{CommandLine, Config, Sources};
 use crate::mailbox::{self, Components};
+use crate::metadata::snapshot::BOOTSTRAP_SNAPSHOT;
 use crate::metrics::groups::Position;
 use crate::metrics::topics::TopicSeries;
 use crate::partition::log_dir::DirLocation;
@@ -52,6 +55,7 @@ impl Broker {
             locations: vec![DirLocation { path: PathBuf::from(&found.path), is_log_dir: true }],
             dirs: Mutex::new(vec![found]),
             metadata_log: 0,
+            is_founder: is_founder(&config),
             keys: AllKeys::default(),
             ballast: |_| {},
             cores_ready: AtomicUsize::new(0),
@@ -77,6 +81,21 @@ impl Broker {
         let result = self.started.try_recv().ok()?;
         Some(result.map(drop).map_err(|error| error.to_string()))
     }
+}
+
+/// Formats the disk of one of the first voters, as `millstream format --initial-controllers` does. `settings`
+/// must include `cluster_id`.
+pub fn format(settings: Vec<String>, disk: &MemoryDisk, initial_controllers: &str) -> Result<(), String> {
+    let config = load_config(settings, 1)?;
+    let quorum = InitialQuorum::parse(initial_controllers, &config)?;
+    let properties = MetaProperties {
+        cluster_id: config.cluster_id.ok_or("`cluster_id` is not set")?,
+        node_id: config.node_id,
+        directory_id: Some(quorum.directory_of(config.node_id).ok_or("this node is not among the voters")?),
+    };
+    disk.put(&BOOTSTRAP_SNAPSHOT.path(), &quorum.snapshot(&[], 0));
+    disk.put(META_PROPERTIES, &print_meta_properties(&properties));
+    Ok(())
 }
 
 /// Starts the shutdown of the core whose [`Here`] is installed.
@@ -165,6 +184,11 @@ fn load_config(settings: Vec<String>, cores: usize) -> Result<Config, String> {
     Config::load(&sources).map_err(|error| error.to_string())
 }
 
+/// Simulated hosts have no names to resolve.
+fn is_founder(config: &Config) -> bool {
+    config.other_controllers == OtherControllers::None
+}
+
 /// The equivalent of [`data_dirs::Survey::prepare`] for an in-memory disk.
 fn prepare_disk(
     disk: &MemoryDisk,
@@ -197,7 +221,8 @@ fn prepare_disk(
             directory.owner = owner(&partition_dir_name(&directory.topic, directory.partition));
         }
     }
-    let located = data_dirs::find_metadata_log(config, std::slice::from_ref(&found), 1, None)?;
+    let located =
+        data_dirs::find_metadata_log(config, is_founder(config), std::slice::from_ref(&found), 1, None)?;
     let is_new = matches!(located, MetadataLog::New(_));
     if is_new && found.id.is_none() {
         let (directory_id, node_id) = (Some(found.fresh_id), config.node_id);

@@ -48,7 +48,12 @@ pub struct Quorum {
 impl Quorum {
     /// The quorum of a new single-node cluster.
     pub fn of(voter: &Voter) -> Self {
-        Self { kraft_version: Some(kraft_version()), voters: Some(voters(voter)) }
+        Self::dynamic(std::slice::from_ref(voter))
+    }
+
+    /// A dynamic quorum as a bootstrap snapshot records it. A node that joins an existing one knows no voters.
+    pub fn dynamic(initial: &[Voter]) -> Self {
+        Self { kraft_version: Some(kraft_version()), voters: (!initial.is_empty()).then(|| voters(initial)) }
     }
 
     /// Applies a control record from the log or a snapshot, if it concerns the quorum.
@@ -119,20 +124,22 @@ fn kraft_version() -> ControlRecord {
     control(KRAFT_VERSION_TYPE, &KRaftVersionRecord { version: 0, kraft_version: KRAFT_VERSION })
 }
 
-fn voters(voter: &Voter) -> ControlRecord {
+fn voters(all: &[Voter]) -> ControlRecord {
     let endpoint = |it: &Endpoint| voters_record::Endpoint {
         name: it.listener.clone(),
         host: it.host.clone(),
         port: it.port,
     };
-    let range = KRaftVersionFeature { min_supported_version: 0, max_supported_version: KRAFT_VERSION };
-    let voter = voters_record::Voter {
+    let voter = |voter: &Voter| voters_record::Voter {
         voter_id: voter.id,
         voter_directory_id: voter.directory_id,
         endpoints: voter.endpoints.iter().map(endpoint).collect(),
-        kraft_version_feature: range,
+        kraft_version_feature: KRaftVersionFeature {
+            min_supported_version: 0,
+            max_supported_version: KRAFT_VERSION,
+        },
     };
-    control(KRAFT_VOTERS, &VotersRecord { version: 0, voters: vec![voter] })
+    control(KRAFT_VOTERS, &VotersRecord { version: 0, voters: all.iter().map(voter).collect() })
 }
 
 fn control<M: Message>(kind: i16, message: &M) -> ControlRecord {

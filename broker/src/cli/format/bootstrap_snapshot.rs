@@ -1,5 +1,5 @@
-//! Writes a new cluster's bootstrap metadata snapshot, with SCRAM users that can authenticate from the first
-//! start.
+//! Writes a new cluster's bootstrap metadata snapshot, with its first voters and with SCRAM users that can
+//! authenticate from the first start.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and write plain files")]
 
 use std::fs::{DirBuilder, File};
@@ -14,17 +14,14 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use cli::failure::Failure;
 use cluster::metadata::MetadataRecord;
-use cluster::metadata::control::{ControlRecord, Quorum, snapshot_footer, snapshot_header};
-use cluster::metadata::features::{FEATURES, METADATA_VERSION, level_record};
 use protocol::messages::UserScramCredentialRecord;
-use protocol::records::batch::BatchHeader;
-use protocol::records::builder::BatchBuilder;
 use rustix::rand::{GetRandomFlags, getrandom};
 use security::sasl::scram::{Credential, Hash, ITERATIONS_MIN, salt};
 use storage::format::METADATA_LOG;
 
 use crate::metadata::snapshot::BOOTSTRAP_SNAPSHOT;
 use crate::server::data_dirs::OWNER_ONLY;
+use crate::server::initial_quorum::InitialQuorum;
 
 /// A user from `--add-scram`, such as `SCRAM-SHA-256=[name=alice,password=secret]`.
 #[derive(Clone)]
@@ -84,13 +81,13 @@ impl User {
 }
 
 /// Writes the snapshot durably.
-pub(super) fn write(dir: &Path, users: &[User]) -> Result<(), Failure> {
+pub(super) fn write(dir: &Path, quorum: &InitialQuorum, users: &[User]) -> Result<(), Failure> {
     let metadata_dir = dir.join(METADATA_LOG);
     let failed =
         |error: io::Error| Failure::failed(format!("cannot write {}: {error}", metadata_dir.display()));
     let now_ms =
         SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |it| it.as_millis() as i64);
-    let bytes = snapshot(users, now_ms);
+    let bytes = quorum.snapshot(&users.iter().map(User::record).collect::<Vec<_>>(), now_ms);
     let created = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(&metadata_dir);
     let written = created.and_then(|()| {
         let mut file = File::create(dir.join(BOOTSTRAP_SNAPSHOT.path()))?;
@@ -99,30 +96,4 @@ pub(super) fn write(dir: &Path, users: &[User]) -> Result<(), Failure> {
         File::open(&metadata_dir)?.sync_all()
     });
     written.map_err(failed)
-}
-
-fn snapshot(users: &[User], now_ms: i64) -> Vec<u8> {
-    let present = FEATURES.iter().filter(|feature| feature.initial > 0);
-    let version = FEATURES.iter().find(|it| it.name == METADATA_VERSION).map_or(0, |it| it.initial);
-    let levels = present.map(|feature| level_record(feature.name, feature.initial));
-    let records: Vec<_> = levels.chain(users.iter().map(User::record)).collect();
-    let values = records.iter().map(|record| (None, record.to_bytes_of(version))).collect();
-    let control = |records: Vec<ControlRecord>| -> Vec<(Option<Bytes>, Bytes)> {
-        records.into_iter().map(|it| (Some(it.key), it.value)).collect()
-    };
-    let batches = [
-        (true, control(snapshot_header(now_ms, &Quorum::default()))),
-        (false, values),
-        (true, control(vec![snapshot_footer()])),
-    ];
-    let (mut bytes, mut base_offset) = (Vec::new(), 0);
-    for (control, records) in batches {
-        let mut batch = BatchBuilder::new(BatchHeader { base_offset, control, ..BatchHeader::default() });
-        for (key, value) in &records {
-            batch.append(now_ms, key.as_deref(), Some(value), &[]).expect("a few records fit in one batch");
-        }
-        base_offset += i64::from(batch.count());
-        bytes.extend(batch.build().expect("a few records fit in one batch"));
-    }
-    bytes
 }

@@ -10,7 +10,7 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Addresses that clients are given to connect to; defaults to listeners."),
     row("listener.security.protocol.map", String, Text("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), Any, Low, PerBroker, Honoured,
         "The security protocol of each listener name."),
-    row("early.start.listeners", List, Null, Elements { may_be_empty: true }, High, ReadOnly, Accepted(EMBEDDED),
+    row("early.start.listeners", List, Null, Elements { may_be_empty: true }, High, ReadOnly, Accepted(CONTROLLERS_FIRST),
         "Listeners that open before the broker is ready."),
     row("inter.broker.listener.name", String, Null, Any, Medium, ReadOnly, Honoured,
         "Listener for traffic between brokers."),

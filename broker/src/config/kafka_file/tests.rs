@@ -31,10 +31,10 @@ fn rejected(text: &str) -> String {
 fn single_node_file_is_accepted_unchanged() {
     let config = accepted(SINGLE_NODE);
     assert_eq!((config.node_id, config.log_dirs), (1, vec!["/tmp/kraft-combined-logs".into()]));
-    assert_eq!(config.listeners.len(), 1);
+    assert_eq!(config.listeners.iter().map(|it| it.is_controller).collect::<Vec<_>>(), [false, true]);
     assert_eq!((config.listeners[0].port, &*config.listeners[0].advertised_host), (9092, "localhost"));
     assert_eq!(config.warnings, [""; 0]);
-    assert!(config.notes.iter().any(|note| note.starts_with("listener CONTROLLER is not opened")));
+    assert!(config.may_be_single_node() && config.growth_obstacle.is_none());
     let threads = "server.properties: these settings have no effect because the broker runs one thread per \
                    core and has no thread pools or request queue: \
                    num.network.threads, num.io.threads, num.recovery.threads.per.data.dir";

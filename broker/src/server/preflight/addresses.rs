@@ -56,6 +56,11 @@ fn failures(config: &Config) -> impl Iterator<Item = (ErrorKind, ServerError)> +
     of_listeners.chain(of_http)
 }
 
+/// Whether an interface of this host has the address.
+pub(super) fn is_local(address: SocketAddr) -> bool {
+    bind(SocketAddr::new(address.ip(), 0)).is_ok()
+}
+
 /// One address is enough: a name may resolve to an address family that this host lacks.
 fn bind_any(addresses: Vec<SocketAddr>) -> io::Result<()> {
     let mut first_error = None;

@@ -1,0 +1,118 @@
+//! The listeners in `controller.listener.names`, which a node with the controller role serves.
+
+use cluster::metadata::SecurityProtocol;
+
+use super::listeners::{self, Endpoint, Listener, PROTOCOLS, is_loopback, is_wildcard};
+use super::quorum::QuorumConfig;
+use super::values::{Problem, Values};
+
+const NAMES: &str = "controller.listener.names";
+const OPEN: &str = "open_controller_listener";
+
+/// Returns the controller listeners in the order of their names. `clients` are the other listeners.
+pub(super) fn read(
+    values: &Values,
+    clients: &[Listener],
+    quorum: &QuorumConfig,
+    host_name: &str,
+) -> Result<Vec<Listener>, Problem> {
+    let endpoints =
+        |setting| listeners::endpoints(values, setting).map_err(|why| values.problem(setting, why));
+    let (bound, advertised) = (endpoints("listeners")?, endpoints("advertised.listeners")?);
+    let mut map = listeners::protocols(values).map_err(|why| values.problem(PROTOCOLS, why))?;
+    let own_voter = quorum.static_voters.iter().find(|(id, _)| *id == values.int("node.id"));
+    let mut opened = Vec::new();
+    for name in listeners::controller_names(values) {
+        let Some(endpoint) = bound.iter().find(|it| it.name == name).cloned() else {
+            let message = format!("a controller needs a listener: add {name}://HOST:PORT to `listeners`");
+            return Err(values.problem("listeners", message));
+        };
+        if !map.contains_key(&name) {
+            check_default_protocol(values, &name, clients)?;
+            map.insert(name.clone(), SecurityProtocol::Plaintext);
+        }
+        // Kafka: a listener on all interfaces is advertised as its static voter, or else with the host name.
+        let default = is_wildcard(&endpoint.host).then(|| match own_voter.filter(|_| opened.is_empty()) {
+            Some((_, it)) => Endpoint { name: name.clone(), host: it.host.clone(), port: it.port },
+            None => Endpoint { host: String::new(), ..endpoint.clone() },
+        });
+        let advertised = advertised.iter().find(|it| it.name == name).or(default.as_ref());
+        let listener = listeners::listener(values, endpoint, None, advertised, &map, host_name);
+        opened.push(listener.map_err(|(setting, why)| values.problem(setting.unwrap_or("listeners"), why))?);
+    }
+    Ok(opened)
+}
+
+/// Kafka: a controller listener without a protocol is plaintext only if no listener is secured.
+fn check_default_protocol(values: &Values, name: &str, clients: &[Listener]) -> Result<(), Problem> {
+    if clients.iter().all(|it| it.protocol == SecurityProtocol::Plaintext) {
+        return Ok(());
+    }
+    let message = format!("no security protocol is defined for listener {name}: add it to `{PROTOCOLS}`");
+    Err(values.problem(NAMES, message))
+}
+
+/// Validates the listeners of a controller-only node.
+pub(super) fn check_without_broker(values: &Values, clients: &[Listener]) -> Result<(), Problem> {
+    let Some(Listener { name, .. }) = clients.first() else { return Ok(()) };
+    let message = format!(
+        "listener {name} is not in `{NAMES}`, but a controller-only node serves no clients: set `listeners` \
+         to {}://HOST:PORT",
+        listeners::controller_names(values).first().map_or("CONTROLLER", String::as_str)
+    );
+    Err(values.problem("listeners", message))
+}
+
+/// Decides whether a single-node configuration opens its controller listeners. Whoever reaches one can change
+/// all metadata, so by default each must admit nobody that a client listener does not admit already.
+pub(super) fn check_optional(
+    values: &Values,
+    controllers: &[Listener],
+    clients: &[Listener],
+) -> Result<(), Problem> {
+    let http = values.text("http_listen").unwrap_or_default();
+    if controllers.iter().any(|it| it.port != 0 && http.ends_with(&format!(":{}", it.port))) {
+        return Err(values.problem("http_listen", "`http_listen` has the same port"));
+    }
+    let is_covered = |controller: &Listener| {
+        clients.iter().any(|client| {
+            let is_as_reachable =
+                is_loopback(&controller.host) || is_wildcard(&client.host) || client.host == controller.host;
+            is_as_reachable && (authenticates(values, controller) || !authenticates(values, client))
+        })
+    };
+    let message = match values.text(OPEN).as_deref() {
+        Some("off") => format!("`{OPEN}` is off"),
+        Some("auto") if !controllers.iter().all(is_covered) => format!(
+            "it would admit connections that no client listener admits. Secure it or bind it like those, or \
+             set `{OPEN}=on`"
+        ),
+        _ => return Ok(()),
+    };
+    Err(values.problem(OPEN, message))
+}
+
+fn authenticates(values: &Values, listener: &Listener) -> bool {
+    let client_auth = values.narrowed_to(&listener.name).text("ssl.client.auth");
+    listener.protocol.uses_sasl()
+        || (listener.protocol.is_encrypted() && client_auth.as_deref() == Some("required"))
+}
+
+/// Rejects `open_controller_listener=off` on a controller of a cluster.
+pub(super) fn check_required(values: &Values) -> Result<(), Problem> {
+    match values.text(OPEN).as_deref() {
+        Some("off") => {
+            Err(values
+                .problem(OPEN, format!("a controller of a cluster needs its listener: remove `{OPEN}`")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns a note for each controller listener in `listeners`, saying why it is not opened.
+pub(super) fn notes(values: &Values, why: &str) -> Vec<String> {
+    let all = listeners::endpoints(values, "listeners").unwrap_or_default();
+    let names = listeners::controller_names(values);
+    let closed = all.iter().filter(|it| names.contains(&it.name));
+    closed.map(|it| format!("listener {} is not opened{why}", it.name)).collect()
+}
