@@ -18,7 +18,6 @@ mod interrupts;
 mod move_partitions;
 mod moves;
 mod outcome;
-mod plan;
 mod quorum;
 mod reassign;
 mod releases;

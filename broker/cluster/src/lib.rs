@@ -1,6 +1,7 @@
 //! The cluster's logic as pure state machines, with no I/O, clock or randomness of their own.
 //!
 //! - [`access`]: principals, ACLs and authorization.
+//! - [`balance`]: plans for an even load across brokers, and the automatic balancer.
 //! - [`machine`]: the state machine contract. Deciding reads the state and yields records; applying records
 //!   changes it.
 //! - [`controller`]: the metadata state machine: topics, partitions, brokers, producer ids.
@@ -16,6 +17,7 @@
 //! - [`units`]: sizes, durations and rates with units.
 
 pub mod access;
+pub mod balance;
 pub mod client_metrics;
 mod compat;
 pub mod controller;

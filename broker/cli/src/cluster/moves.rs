@@ -6,10 +6,10 @@ use std::path::PathBuf;
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
+use cluster::balance::plan::{self, UNASSIGNED};
 use serde::Serialize;
 
 use super::assignment_file::{AssignmentFile, Entry};
-use super::plan::{self, UNASSIGNED};
 use super::survey::Survey;
 use super::{format_partition, format_size, ids, note};
 use crate::failure::Failure;

@@ -28,34 +28,34 @@ mod tests;
 
 /// A broker that may host replicas.
 #[derive(Clone, Debug)]
-pub(super) struct Broker {
-    pub(super) id: i32,
-    pub(super) rack: Option<String>,
+pub struct Broker {
+    pub id: i32,
+    pub rack: Option<String>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Partition {
+pub struct Partition {
     /// A number that the partitions of one topic share.
-    pub(super) topic: usize,
+    pub topic: usize,
     /// The first replica is the preferred leader. There is at least one.
-    pub(super) replicas: Vec<i32>,
+    pub replicas: Vec<i32>,
     /// The size of one replica.
-    pub(super) bytes: u64,
+    pub bytes: u64,
     /// The write rate in bytes per second.
-    pub(super) traffic: u64,
+    pub traffic: u64,
 }
 
 /// The placeholder broker ID for a replica that has yet to be assigned.
-pub(super) const UNASSIGNED: i32 = -1;
+pub const UNASSIGNED: i32 = -1;
 
 /// There are fewer brokers than this partition has replicas.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct TooFewBrokers {
-    pub(super) partition: usize,
+pub struct TooFewBrokers {
+    pub partition: usize,
 }
 
 /// Returns the target replicas of each partition.
-pub(super) fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
+pub fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
     if let Some(partition) = partitions.iter().position(|it| it.replicas.len() > brokers.len()) {
         return Err(TooFewBrokers { partition });
     }

@@ -1,0 +1,3 @@
+//! Balancing of replicas and leaders across brokers.
+
+pub mod plan;
