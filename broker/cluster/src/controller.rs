@@ -2,6 +2,7 @@
 //!
 //! Each submodule implements one command. Responses, error codes and messages are Apache Kafka's.
 
+mod activity;
 mod allocate_producer_ids;
 mod alter_client_quotas;
 mod alter_configs;
@@ -78,6 +79,7 @@ pub use update_features::UpdateFeatures;
 pub struct Controller {
     settings: Settings,
     image: Image,
+    activity: activity::Activity,
     /// Existing topic names that contain `.` or `_`, keyed by the name with dots replaced by underscores.
     /// Used to detect collisions.
     colliding_names: BTreeMap<Box<str>, Vec<Arc<str>>>,
@@ -203,6 +205,7 @@ impl Controller {
         Self {
             settings,
             image: Image::new(cluster_id),
+            activity: activity::Activity::default(),
             colliding_names: BTreeMap::new(),
             registration_offsets: BTreeMap::new(),
             kraft_version: 0,
@@ -239,6 +242,10 @@ impl Controller {
         &self.image
     }
 
+    pub(crate) fn activity(&self) -> activity::Activity {
+        self.activity
+    }
+
     pub fn into_image(self) -> Image {
         self.image
     }
@@ -253,6 +260,7 @@ impl Controller {
             self.remove_colliding_name(&name);
         }
         self.image.apply(record, offset)?;
+        self.activity.observe(record, offset);
         match record {
             MetadataRecord::RegisterBroker(it) => _ = self.registration_offsets.insert(it.broker_id, offset),
             MetadataRecord::UnregisterBroker(it) => _ = self.registration_offsets.remove(&it.broker_id),

@@ -10,6 +10,7 @@
 //! - [`metadata`]: the metadata image that every broker has, and its records.
 //! - [`quota`]: client quotas and throttle times.
 //! - [`replication`]: follower progress, the high watermark and the ISR.
+//! - [`restart`]: whether a node can be stopped without a loss of availability.
 //! - [`transactions`]: the transaction coordinator.
 //! - [`setting`]: parsing and validation of settings. [`topic_settings`] and [`group_settings`] list topic
 //!   and group configs, [`live_settings`] the dynamic broker settings, and [`client_metrics`] the metrics
@@ -29,6 +30,7 @@ pub mod machine;
 pub mod metadata;
 pub mod quota;
 pub mod replication;
+pub mod restart;
 pub mod setting;
 pub mod topic_settings;
 pub mod transactions;

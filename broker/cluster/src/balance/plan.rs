@@ -56,20 +56,44 @@ pub struct TooFewBrokers {
 
 /// Returns the target replicas of each partition.
 pub fn plan(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
-    if let Some(partition) = partitions.iter().position(|it| it.replicas.len() > brokers.len()) {
-        return Err(TooFewBrokers { partition });
-    }
+    check_broker_count(brokers, partitions)?;
     let workload = Workload::of(partitions, brokers.len());
-    let mut replicas = place_replicas(&workload, brokers, partitions);
+    let mut replicas = place_replicas(&workload, brokers, partitions, |layout| {
+        counts::even_out(layout)
+            || exchanges::even_out(layout, Dimension::Traffic)
+            || exchanges::even_out(layout, Dimension::Bytes)
+    });
     let leaders = choose_leaders(&workload, &replicas);
     for (on, leader) in replicas.iter_mut().zip(leaders) {
         let position = on.iter().position(|broker| *broker == leader[0]);
         on.swap(0, position.expect("a leader is one of the partition's replicas"));
     }
-    Ok(replicas.iter().map(|on| on.iter().map(|broker| brokers[*broker].id).collect()).collect())
+    Ok(to_ids(brokers, &replicas))
 }
 
-fn place_replicas(workload: &Workload, brokers: &[Broker], partitions: &[Partition]) -> Vec<Vec<usize>> {
+/// Like [`plan`], but only replaces the replicas that are unassigned or on other brokers than `brokers`.
+pub fn drain(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, TooFewBrokers> {
+    check_broker_count(brokers, partitions)?;
+    let workload = Workload::of(partitions, brokers.len());
+    Ok(to_ids(brokers, &place_replicas(&workload, brokers, partitions, |_| false)))
+}
+
+fn check_broker_count(brokers: &[Broker], partitions: &[Partition]) -> Result<(), TooFewBrokers> {
+    let partition = partitions.iter().position(|it| it.replicas.len() > brokers.len());
+    partition.map_or(Ok(()), |partition| Err(TooFewBrokers { partition }))
+}
+
+fn to_ids(brokers: &[Broker], replicas: &[Vec<usize>]) -> Vec<Vec<i32>> {
+    replicas.iter().map(|on| on.iter().map(|broker| brokers[*broker].id).collect()).collect()
+}
+
+/// Gives every replica a broker, and then repeats `improve` until it returns false.
+fn place_replicas(
+    workload: &Workload,
+    brokers: &[Broker],
+    partitions: &[Partition],
+    improve: fn(&mut Layout<'_>) -> bool,
+) -> Vec<Vec<usize>> {
     let indexes: BTreeMap<i32, usize> = brokers.iter().enumerate().map(|(at, it)| (it.id, at)).collect();
     let index = |id: &i32| indexes.get(id).copied().unwrap_or(EXCLUDED);
     let current = partitions.iter().map(|it| it.replicas.iter().map(index).collect()).collect();
@@ -77,11 +101,7 @@ fn place_replicas(workload: &Workload, brokers: &[Broker], partitions: &[Partiti
     let racks: Vec<usize> = brokers.iter().map(|it| racks[&it.rack]).collect();
     let mut layout = Layout::new(workload, current, Rule::KeepRacks(&racks));
     drain_excluded_brokers(&mut layout);
-    repeat(|| {
-        counts::even_out(&mut layout)
-            || exchanges::even_out(&mut layout, Dimension::Traffic)
-            || exchanges::even_out(&mut layout, Dimension::Bytes)
-    });
+    repeat(|| improve(&mut layout));
     layout.into_assignment()
 }
 

@@ -199,3 +199,15 @@ fn ten_thousand_partitions_are_planned_within_a_second() {
     let took = now() - started;
     assert!(took.tv_sec < 1, "{took:?}");
 }
+
+#[test]
+fn draining_moves_only_the_replicas_of_the_excluded_broker() {
+    let before = partitions(&mut Rng(3), 5, 200, 2);
+    let after = drain(&brokers(4, 2), &before).unwrap();
+    for (it, after) in before.iter().zip(&after) {
+        let is_replaced = |(old, new): (&i32, &i32)| if *old == 5 { *new < 5 } else { old == new };
+        assert!(it.replicas.iter().zip(after).all(is_replaced), "{it:?} {after:?}");
+        assert!(!it.replicas.contains(&5) || after[0] % 2 != after[1] % 2, "{it:?} {after:?}");
+    }
+    assert!(before.iter().any(|it| it.replicas.contains(&5)));
+}
