@@ -32,7 +32,7 @@ pub(crate) struct ClientFlags {
     /// Bootstrap brokers, separated by commas. Without this flag, commands use MILLSTREAM_BOOTSTRAP, the
     /// client settings, or 127.0.0.1:9092
     #[arg(short, long, value_name = "HOST:PORT", help_heading = HEADING)]
-    #[arg(visible_aliases = ["bootstrap-server", "brokers"], aliases = ["bootstrap-servers", "broker-list"])]
+    #[arg(visible_aliases = ["bootstrap-server", "brokers"], aliases = ["bootstrap-servers", "broker-list", "bootstrap-controller"])]
     bootstrap: Vec<String>,
     /// The settings file of a Java or librdkafka client. Without this flag, commands use
     /// MILLSTREAM_COMMAND_CONFIG

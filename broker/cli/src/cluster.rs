@@ -11,9 +11,11 @@ mod api_versions;
 mod assignment_file;
 mod balance;
 mod cancel;
+mod decommission;
 mod directories;
 mod elect_leaders;
 mod features;
+mod grow;
 mod interrupts;
 mod move_partitions;
 mod moves;
@@ -21,12 +23,15 @@ mod outcome;
 mod quorum;
 mod reassign;
 mod releases;
+mod restart_check;
+mod stall;
 mod status;
 mod steps;
 mod survey;
 mod throttle;
 mod traffic;
 mod unregister;
+mod voters;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -45,6 +50,12 @@ enum Command {
     Reassign(reassign::Arguments),
     /// Balance replicas and leaders across the brokers, or drain a broker
     Balance(balance::Arguments),
+    /// Make new controllers voters and raise the replication factor of all topics, after nodes have joined
+    Grow(grow::Arguments),
+    /// Move all replicas off a node, remove its vote and unregister it
+    Decommission(decommission::Arguments),
+    /// Check whether a node can be stopped without a loss of availability; exits with 1 if not
+    RestartCheck(restart_check::Arguments),
     /// Elect the preferred leaders of partitions, or any replica of those without a leader
     ElectLeaders(elect_leaders::Arguments),
     /// Remove the registration of a broker that was shut down permanently
@@ -63,6 +74,9 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         Command::Move(arguments) => move_partitions::run(arguments),
         Command::Reassign(arguments) => reassign::run(arguments),
         Command::Balance(arguments) => balance::run(arguments),
+        Command::Grow(arguments) => grow::run(arguments),
+        Command::Decommission(arguments) => decommission::run(arguments),
+        Command::RestartCheck(arguments) => restart_check::run(arguments),
         Command::ElectLeaders(arguments) => elect_leaders::run(arguments),
         Command::Unregister(arguments) => unregister::run(arguments),
         Command::Features(arguments) => features::run(arguments),

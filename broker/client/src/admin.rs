@@ -85,6 +85,12 @@ impl Client {
         Ok(client)
     }
 
+    /// Opens another client with the same settings. It fails early if the address drops packets.
+    pub fn connect_to(&self, address: &str) -> Result<Self, ClientError> {
+        let timeout = self.timeout.min(ADVERTISED_CONNECT_TIMEOUT);
+        Self::connect(&[address.to_owned()], timeout, self.settings.clone())
+    }
+
     pub fn timeout(&self) -> Duration {
         self.timeout
     }

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
+use cluster::balance::CORDONED_LOG_DIRS;
 use serde::Serialize;
 
-use super::moves::{self, Confirmation, Move, PlanOutput};
+use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
 use super::steps::{self, Execution};
 use super::survey::Survey;
 use super::{format_partition, format_size, note, throttle, traffic, with_details};
@@ -87,7 +88,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         survey.traffic = traffic;
     }
     let topic_partitions: Vec<TopicPartition> = survey.partitions.keys().cloned().collect();
-    let planned = moves::plan_moves(&survey, &topic_partitions, &brokers, None)?;
+    let planned = moves::plan_moves(&survey, &topic_partitions, &brokers, Goal::Balance(None))?;
     let non_preferred = with_non_preferred_leader(&survey, &planned);
     let changes = planned.len() + non_preferred.len();
     let brokers = if changes == 0 { Vec::new() } else { broker_changes(&survey, &planned) };
@@ -118,7 +119,11 @@ fn measuring_time(text: &str) -> Result<Duration, String> {
     if time > MEASURING_TIME_MAX { Err("the limit is 24 hours".to_owned()) } else { Ok(time) }
 }
 
-fn elect(client: &mut Client, topic_partitions: &[TopicPartition], moved: usize) -> Result<(), Failure> {
+pub(super) fn elect(
+    client: &mut Client,
+    topic_partitions: &[TopicPartition],
+    moved: usize,
+) -> Result<(), Failure> {
     if topic_partitions.is_empty() {
         return Ok(());
     }
@@ -143,9 +148,9 @@ fn survey_cluster(client: &mut Client, without: &[i32]) -> Result<(Survey, Vec<i
     Ok((survey, brokers))
 }
 
-/// Returns the brokers to balance across. Fails if a broker with replicas is down, unless it is listed in
-/// `without`.
-fn target_brokers(survey: &Survey, without: &[i32]) -> Result<Vec<i32>, Failure> {
+/// Returns the brokers to balance across. Fails if a broker with replicas is down or cordoned, unless it is
+/// listed in `without`.
+pub(super) fn target_brokers(survey: &Survey, without: &[i32]) -> Result<Vec<i32>, Failure> {
     let holders: BTreeSet<i32> = survey.partitions.values().flat_map(|it| &it.replicas).copied().collect();
     let known = |id: &i32| holders.contains(id) || survey.broker(*id).is_some();
     if let Some(id) = without.iter().find(|id| !known(id)) {
@@ -156,12 +161,20 @@ fn target_brokers(survey: &Survey, without: &[i32]) -> Result<Vec<i32>, Failure>
         let hint = format!("start it, or move its partitions to the other brokers with --without {id}");
         return Err(Failure::failed(format!("broker {id} is down")).hint(hint));
     }
-    let ids = survey.brokers.iter().map(|broker| broker.node.id);
+    let mut cordoned = survey.brokers.iter().filter(|it| it.is_cordoned).map(|it| it.node.id);
+    if let Some(id) = cordoned.find(|id| holders.contains(id) && !without.contains(id)) {
+        let hint = format!(
+            "move its partitions to the other brokers with --without {id}, or run `millstream config unset \
+             broker {id} {CORDONED_LOG_DIRS}`"
+        );
+        return Err(Failure::failed(format!("broker {id} is cordoned")).hint(hint));
+    }
+    let ids = survey.brokers.iter().filter(|it| !it.is_cordoned).map(|broker| broker.node.id);
     Ok(ids.filter(|id| is_up(*id) && !without.contains(id)).collect())
 }
 
 /// Returns the partitions that are not being moved and whose leader is not their preferred replica.
-fn with_non_preferred_leader(survey: &Survey, planned: &[Move]) -> Vec<TopicPartition> {
+pub(super) fn with_non_preferred_leader(survey: &Survey, planned: &[Move]) -> Vec<TopicPartition> {
     let moved: BTreeSet<TopicPartition> = planned.iter().map(Move::topic_partition).collect();
     let stay = survey.partitions.iter().filter(|(topic_partition, _)| !moved.contains(*topic_partition));
     let with_non_preferred_leader =

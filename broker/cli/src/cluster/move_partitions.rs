@@ -3,7 +3,7 @@
 use client::admin::cluster::TopicPartition;
 use client::error::ClientError;
 
-use super::moves::{self, Confirmation, Move, PlanOutput};
+use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
 use super::steps::{self, Execution};
 use super::survey::Survey;
 use super::{cancel, format_size, throttle};
@@ -60,8 +60,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return cancel::run(&mut client, &survey, &selected, &arguments.consent, false);
     }
     moves::check_not_in_progress(&survey, topic_partitions.iter().cloned())?;
-    let planned =
-        moves::plan_moves(&survey, &topic_partitions, &arguments.to, arguments.replicas.map(usize::from))?;
+    let planned = moves::plan_moves(
+        &survey,
+        &topic_partitions,
+        &arguments.to,
+        Goal::Balance(arguments.replicas.map(usize::from)),
+    )?;
     moves::warn_of_eligible_leaders(&mut client, &planned);
     if arguments.plan_output.is_requested() {
         return arguments.plan_output.write(&arguments.consent, &planned, &());

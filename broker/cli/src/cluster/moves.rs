@@ -30,6 +30,17 @@ pub(super) struct Move {
     pub(super) log_dirs: BTreeMap<i32, String>,
 }
 
+/// What a plan achieves. All but `Drain` also balance the partitions.
+#[derive(Clone, Copy)]
+pub(super) enum Goal {
+    /// With this replication factor, or else the current one.
+    Balance(Option<usize>),
+    /// With at least this replication factor.
+    AtLeast(usize),
+    /// Only moves the replicas off the other brokers.
+    Drain,
+}
+
 #[derive(Serialize)]
 struct Listing<'a, D> {
     version: u32,
@@ -95,13 +106,13 @@ impl Move {
     }
 }
 
-/// Distributes partitions across `brokers`, each with `replicas` replicas or its current number. Returns only
-/// the partitions that change. `topic_partitions` is sorted.
+/// Distributes partitions across `brokers`. Returns only the partitions that change. `topic_partitions` is
+/// sorted.
 pub(super) fn plan_moves(
     survey: &Survey,
     topic_partitions: &[TopicPartition],
     brokers: &[i32],
-    replicas: Option<usize>,
+    goal: Goal,
 ) -> Result<Vec<Move>, Failure> {
     // Ignore duplicate broker IDs.
     let brokers: BTreeSet<i32> = brokers.iter().copied().collect();
@@ -109,7 +120,11 @@ pub(super) fn plan_moves(
         brokers.iter().map(|id| target_broker(survey, *id)).collect::<Result<_, _>>()?;
     let partition = |topic: usize, topic_partition: &TopicPartition| {
         let mut on = survey.partitions[topic_partition].replicas.clone();
-        let factor = replicas.unwrap_or(on.len());
+        let factor = match goal {
+            Goal::Balance(Some(replicas)) => replicas,
+            Goal::AtLeast(replicas) => replicas.max(on.len()),
+            Goal::Balance(None) | Goal::Drain => on.len(),
+        };
         if factor < on.len() {
             // Drop the replicas that would have to move anyway.
             on.sort_by_key(|id| !brokers.contains(id));
@@ -121,7 +136,8 @@ pub(super) fn plan_moves(
     let topics = topic_partitions.chunk_by(|a, b| a.0 == b.0).enumerate();
     let before: Vec<plan::Partition> =
         topics.flat_map(|(topic, all)| all.iter().map(move |it| partition(topic, it))).collect();
-    let after = plan::plan(&hosts, &before).map_err(|too_few| {
+    let planner = if matches!(goal, Goal::Drain) { plan::drain } else { plan::plan };
+    let after = planner(&hosts, &before).map_err(|too_few| {
         let (topic_partition, needed) =
             (&topic_partitions[too_few.partition], before[too_few.partition].replicas.len());
         let s = if needed == 1 { "" } else { "s" };

@@ -6,6 +6,7 @@ use protocol::ids::Uuid;
 use protocol::messages::add_raft_voter_request::Listener;
 use serde::Serialize;
 
+use super::voters::{self, Candidate};
 use crate::brokers::Brokers;
 use crate::consent::Consent;
 use crate::failure::Failure;
@@ -47,16 +48,21 @@ struct Describe {
 #[command(after_help = "The controller must be running, and listed as an observer.
 
 Examples:
+  millstream cluster quorum add-controller 102
   millstream cluster quorum add-controller 102 --listener CONTROLLER://controller-2:9093")]
 struct AddController {
     /// The controller's node.id
     id: i32,
-    /// A listener at which the other nodes reach the controller; may be repeated
-    #[arg(long = "listener", value_name = "NAME://HOST:PORT", required = true, value_parser = listener)]
+    /// A listener at which the other nodes reach the controller; may be repeated [default: the one that
+    /// it has registered]
+    #[arg(long = "listener", value_name = "NAME://HOST:PORT", value_parser = voters::listener)]
     listeners: Vec<Listener>,
     /// The controller's directory ID; needed only if several observers have its node ID
     #[arg(long, value_name = "ID")]
     directory_id: Option<Uuid>,
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     brokers: Brokers,
 }
@@ -67,6 +73,9 @@ struct AddController {
 struct RemoveController {
     /// The controller's node.id
     id: i32,
+    /// Remove it even if the other voters have no caught-up majority, which stops the quorum
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -152,11 +161,18 @@ fn row<'a>(replica: &'a QuorumReplica, role: &'static str) -> Row<'a> {
 }
 
 fn add(arguments: &AddController) -> Result<(), Failure> {
-    let id = arguments.id;
-    let mut client = arguments.brokers.connect()?;
-    let mut observers = client.retry(Client::quorum)?.observers;
-    observers
-        .retain(|it| it.id == id && arguments.directory_id.is_none_or(|wanted| wanted == it.directory_id));
+    let (id, mut client) = (arguments.id, arguments.brokers.connect()?);
+    let quorum = client.retry(Client::quorum)?;
+    let is_named = |it: &&QuorumReplica| {
+        it.id == id && arguments.directory_id.is_none_or(|wanted| wanted == it.directory_id)
+    };
+    let mut observers: Vec<&QuorumReplica> = voters::running_observers(&quorum).filter(is_named).collect();
+    if observers.is_empty() {
+        if quorum.voters.iter().any(|it| is_named(&it)) {
+            return print_message(&format!("controller {id} is already a voter"));
+        }
+        observers.extend(quorum.observers.iter().filter(is_named));
+    }
     let directory_id = match observers.as_slice() {
         [observer] => observer.directory_id,
         [] => return Err(not_in_quorum(id, "an observer")),
@@ -165,33 +181,48 @@ fn add(arguments: &AddController) -> Result<(), Failure> {
             return Err(failure.hint("select one with --directory-id"));
         }
     };
-    client.retry(|client| client.add_voter(id, directory_id, &arguments.listeners))?;
+    voters::check_dynamic(&quorum)?;
+    if voters::is_voter(&quorum, id) {
+        let failure = Failure::failed(format!("controller {id} is a voter with another directory ID"));
+        return Err(failure.hint(format!("run `millstream cluster quorum remove-controller {id}` first")));
+    }
+    let listeners = match arguments.listeners.as_slice() {
+        [] => vec![registered_listener(&client, &quorum, id)?],
+        given => given.to_vec(),
+    };
+    if arguments.dry_run {
+        return print_message(&format!("controller {id} would be added"));
+    }
+    voters::add(&mut client, &Candidate { id, directory_id, listeners })?;
     print_message(&format!("controller {id} added"))
 }
 
+fn registered_listener(client: &Client, quorum: &Quorum, id: i32) -> Result<Listener, Failure> {
+    let registered = voters::registered_controllers(client, quorum).map_err(|why| {
+        Failure::failed(format!("cannot look up the listener of controller {id}: {why}"))
+            .hint("name it with --listener")
+    })?;
+    registered.into_iter().find(|it| it.0 == id).map(|it| it.1).ok_or_else(|| {
+        Failure::failed(format!("node {id} is not registered as a controller"))
+            .hint("start it with `controller` in its process.roles")
+    })
+}
+
 fn remove(arguments: &RemoveController) -> Result<(), Failure> {
-    let id = arguments.id;
-    let mut client = arguments.brokers.connect()?;
-    let voters = client.retry(Client::quorum)?.voters;
-    let voter = voters.iter().find(|it| it.id == id).ok_or_else(|| not_in_quorum(id, "a voter"))?;
+    let (id, mut client) = (arguments.id, arguments.brokers.connect()?);
+    let quorum = client.retry(Client::quorum)?;
+    let voter = quorum.voters.iter().find(|it| it.id == id).ok_or_else(|| not_in_quorum(id, "a voter"))?;
+    if !arguments.force {
+        voters::check_removable(&mut client, &quorum, id)?;
+    }
     if !arguments.consent.confirm(&format!("removing controller {id}"), &id.to_string())? {
         return print_message(&format!("controller {id} would be removed"));
     }
-    client.retry(|client| client.remove_voter(id, voter.directory_id))?;
+    voters::remove(&mut client, voter)?;
     print_message(&format!("controller {id} removed"))
 }
 
 fn not_in_quorum(id: i32, role: &str) -> Failure {
     Failure::failed(format!("node {id} is not {role} of the quorum"))
         .hint("list the nodes with `millstream cluster quorum describe`")
-}
-
-fn listener(text: &str) -> Result<Listener, &'static str> {
-    let parsed = text.split_once("://").and_then(|(name, address)| {
-        let (host, port) = address.rsplit_once(':')?;
-        let host = host.trim_matches(['[', ']']).to_owned();
-        Some(Listener { name: name.to_ascii_uppercase(), host, port: port.parse().ok()? })
-    });
-    let is_complete = |it: &Listener| !it.name.is_empty() && !it.host.is_empty();
-    parsed.filter(is_complete).ok_or("expected NAME://HOST:PORT, such as CONTROLLER://controller-2:9093")
 }

@@ -7,6 +7,7 @@ use client::admin::cluster::{Quorum, QuorumReplica};
 use serde::Serialize;
 
 use super::survey::{Broker, Survey};
+use super::voters::FETCH_AGE_MAX_MS;
 use super::{format_size, ids};
 use crate::brokers::Brokers;
 use crate::failure::Failure;
@@ -57,6 +58,7 @@ struct Row {
     address: String,
     rack: Option<String>,
     is_fenced: bool,
+    is_cordoned: bool,
     leads: usize,
     holds: usize,
     /// Null if the broker did not report its log directories.
@@ -81,9 +83,6 @@ struct Controller {
     /// The time since this node last fetched from the leader. Null if it never did.
     silent_ms: Option<i64>,
 }
-
-/// A controller that has not fetched for this long is reported. A healthy one fetches every half second.
-const FETCH_AGE_MAX_MS: i64 = 10_000;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
@@ -124,6 +123,7 @@ fn row(client: &mut Client, survey: &Survey, broker: &Broker) -> Row {
         address: broker.node.address.clone(),
         rack: broker.node.rack.clone(),
         is_fenced: broker.node.is_fenced,
+        is_cordoned: broker.is_cordoned,
         leads: partitions.clone().filter(|partition| partition.leader == Some(id)).count(),
         holds: partitions.filter(|partition| partition.replicas.contains(&id)).count(),
         bytes: broker.free_bytes.map(|_| broker.replica_bytes.values().sum()),
@@ -184,6 +184,7 @@ fn print(output: &mut Output<'_>, listing: &Listing) -> Result<(), Failure> {
         let state = match (broker.is_fenced, &broker.trouble) {
             (true, _) => "fenced",
             (_, Some(_)) => "in trouble",
+            _ if broker.is_cordoned => "cordoned",
             _ => "up",
         };
         table.row(vec![

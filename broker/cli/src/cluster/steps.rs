@@ -15,6 +15,7 @@ use super::directories::{self, Directories};
 use super::interrupts::Interrupts;
 use super::moves::Move;
 use super::outcome::{Outcome, State};
+use super::stall::StallWatch;
 use super::survey::Survey;
 use super::throttle::Throttle;
 use super::{format_partition, ids, note, with_details};
@@ -42,6 +43,7 @@ struct Mover<'a> {
     client: &'a mut Client,
     interrupts: Interrupts,
     outcome: Outcome,
+    throttle: Option<u64>,
     /// The completed moves whose first replica did not become the leader.
     failed_elections: usize,
     progress: Progress,
@@ -59,7 +61,7 @@ pub(super) fn execute(
     execution: Execution,
 ) -> Result<(), Failure> {
     let limits = Throttle::for_topics(survey, moves.iter().map(|it| it.topic.clone()));
-    let mut mover = Mover::new(client, moves)?;
+    let mut mover = Mover::new(client, moves, execution.throttle)?;
     let throttled = execution.throttle.map_or(Ok(()), |rate| limits.set(mover.client, moves, rate));
     let mut result = throttled.map_err(Failure::from).and_then(|()| match execution.no_wait {
         true => mover.start(moves),
@@ -81,6 +83,42 @@ pub(super) fn execute(
         }
     }
     result.map_err(|failure| with_details(failure, &details))
+}
+
+/// Waits for the reassignments that are in progress, such as those of an interrupted run, and returns the
+/// cluster's state without any.
+pub(super) fn await_reassignments(client: &mut Client, throttle: Option<u64>) -> Result<Survey, Failure> {
+    let mut survey = Survey::collect_with_reassignments(client)?;
+    if survey.reassignments.is_empty() {
+        return Ok(survey);
+    }
+    note(format_args!("waiting for {} reassignments that are in progress", survey.reassignments.len()));
+    let mut stall = StallWatch::new(client.timeout(), throttle);
+    let mut ended = Vec::new();
+    while !survey.reassignments.is_empty() {
+        ended = survey.reassignments.keys().filter_map(|it| Move::in_progress(&survey, it)).collect();
+        stall.sample(client, &ended, ended.len())?;
+        thread::sleep(POLL_INTERVAL);
+        let in_progress = client.retry(Client::reassignments)?;
+        if in_progress.keys().any(|it| !survey.reassignments.contains_key(it)) {
+            survey = Survey::collect(client, BTreeMap::new())?;
+        }
+        survey.reassignments = in_progress;
+    }
+    // The broker's metadata may still show the old and the new replicas together.
+    let mut backoff = Backoff::new(METADATA_PROPAGATION_TIMEOUT);
+    loop {
+        let survey = Survey::collect(client, BTreeMap::new())?;
+        let is_behind = |it: &Move| {
+            survey
+                .partitions
+                .get(&it.topic_partition())
+                .is_some_and(|now| now.replicas.len() > it.before.len().max(it.after.len()))
+        };
+        if !ended.iter().any(is_behind) || !backoff.wait() {
+            return Ok(survey);
+        }
+    }
 }
 
 /// Cancels the reassignments, and the moves between log directories. Returns the partitions for which there
@@ -118,11 +156,20 @@ pub(super) fn cancel(
 }
 
 impl<'a> Mover<'a> {
-    fn new(client: &'a mut Client, moves: &[Move]) -> Result<Self, Failure> {
+    fn new(client: &'a mut Client, moves: &[Move], throttle: Option<u64>) -> Result<Self, Failure> {
         let progress = Progress::new(Unit::Bytes);
         progress.set_total(moves.iter().map(Move::copied_bytes).sum());
         let (interrupts, outcome) = (Interrupts::watch()?, Outcome::new(moves.len()));
-        Ok(Self { client, interrupts, outcome, failed_elections: 0, progress, done_bytes: 0, shown_bytes: 0 })
+        Ok(Self {
+            client,
+            interrupts,
+            outcome,
+            throttle,
+            failed_elections: 0,
+            progress,
+            done_bytes: 0,
+            shown_bytes: 0,
+        })
     }
 
     fn start(&mut self, moves: &[Move]) -> Result<(), Failure> {
@@ -188,7 +235,7 @@ impl<'a> Mover<'a> {
 
     /// Waits until none of the moves is in progress. Returns whether the user canceled any.
     fn wait(&mut self, started: &[Move]) -> Result<bool, Failure> {
-        let mut is_warned = false;
+        let (mut is_warned, mut stall) = (false, StallWatch::new(self.client.timeout(), self.throttle));
         loop {
             let in_progress = self.client.retry(Client::reassignments)?;
             let directories = Directories::query(self.client, started)?;
@@ -214,7 +261,8 @@ impl<'a> Mover<'a> {
                 }
                 _ => return self.cancel(started),
             }
-            let copied = self.copied(started);
+            let copied =
+                stall.sample(self.client, started, started.iter().filter(|it| is_running(it)).count())?;
             self.show(self.done_bytes + copied);
             thread::sleep(POLL_INTERVAL);
         }
@@ -224,29 +272,6 @@ impl<'a> Mover<'a> {
         let (canceled, errors) = cancel(self.client, started)?;
         canceled.iter().for_each(|it| self.outcome.set(it.clone(), State::Canceled));
         report_all(errors).map(|()| !canceled.is_empty())
-    }
-
-    /// Returns the total size of the new replicas. It only drives the progress bar, so a broker that does not
-    /// respond counts as zero.
-    fn copied(&mut self, started: &[Move]) -> u64 {
-        let mut arriving: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-        for it in started {
-            it.added_brokers().for_each(|id| arriving.entry(id).or_default().push(it.topic_partition()));
-        }
-        let bytes: BTreeMap<TopicPartition, u64> =
-            started.iter().map(|it| (it.topic_partition(), it.bytes)).collect();
-        let mut copied = 0;
-        for (broker, topic_partitions) in arriving {
-            let dirs = self.client.log_dirs_of(broker, Some(&topic_partitions)).unwrap_or_default();
-            for topic in dirs.into_iter().flat_map(|dir| dir.topics) {
-                copied += topic.partitions.iter().fold(0, |sum, it| {
-                    let full_size =
-                        bytes.get(&(topic.name.clone(), it.partition_index)).copied().unwrap_or(0);
-                    sum + full_size.min(it.partition_size.try_into().unwrap_or(0))
-                });
-            }
-        }
-        copied
     }
 
     fn show(&mut self, bytes: u64) {

@@ -25,6 +25,8 @@ pub(super) struct Broker {
     pub(super) replica_bytes: BTreeMap<TopicPartition, u64>,
     /// The free space in all log directories. `None` if the broker did not report it.
     pub(super) free_bytes: Option<u64>,
+    /// Whether none of its log directories accepts new replicas.
+    pub(super) is_cordoned: bool,
     /// Why the broker, or one of its log directories, is unusable.
     pub(super) trouble: Option<String>,
 }
@@ -34,6 +36,17 @@ impl Survey {
     pub(super) fn collect_with_reassignments(client: &mut Client) -> Result<Self, ClientError> {
         let reassignments = client.retry(Client::reassignments)?;
         Self::collect(client, reassignments)
+    }
+
+    /// Takes a snapshot in which partitions that are being reassigned already have their target replicas.
+    pub(super) fn collect_settled(client: &mut Client) -> Result<Self, ClientError> {
+        let mut survey = Self::collect_with_reassignments(client)?;
+        for (topic_partition, reassignment) in &survey.reassignments {
+            if let Some(partition) = survey.partitions.get_mut(topic_partition) {
+                partition.replicas.retain(|id| !reassignment.removing.contains(id));
+            }
+        }
+        Ok(survey)
     }
 
     /// Takes a snapshot with the given reassignments. Listing them requires the controllers, so the caller
@@ -74,12 +87,20 @@ impl Broker {
     /// Queries the broker's log directories. A failure is recorded in `trouble`, so that the other brokers
     /// can still be shown.
     fn query(client: &mut Client, node: Node) -> Self {
-        let mut broker = Self { node, replica_bytes: BTreeMap::new(), free_bytes: None, trouble: None };
+        let mut broker = Self {
+            node,
+            replica_bytes: BTreeMap::new(),
+            free_bytes: None,
+            is_cordoned: false,
+            trouble: None,
+        };
         if broker.node.is_fenced {
             return broker;
         }
         match client.log_dirs_of(broker.node.id, None) {
             Ok(dirs) => {
+                broker.is_cordoned = dirs.iter().any(|dir| dir.is_cordoned)
+                    && dirs.iter().all(|dir| dir.is_cordoned || dir.error_code != 0);
                 broker.free_bytes = free_bytes(&dirs);
                 dirs.into_iter().for_each(|dir| broker.add(dir));
             }

@@ -4,16 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
 use client::error::ClientError;
+use cluster::balance::{THROTTLED_RATES, THROTTLED_REPLICAS};
 
 use super::moves::Move;
 use super::survey::Survey;
 use super::{ids, note, with_details};
 use crate::failure::Failure;
-
-/// Kafka's throttle settings: the rates are set per broker, and the throttled replicas per topic.
-const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const REPLICAS: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// The brokers and topics whose settings are changed during the reassignment.
 #[derive(Default)]
@@ -34,11 +30,25 @@ pub(super) fn rate(text: &str) -> Result<u64, String> {
 pub(super) fn throttled_topics(client: &mut Client, survey: &Survey) -> Result<Vec<String>, ClientError> {
     let topics: BTreeSet<&String> = survey.partitions.keys().map(|(topic, _)| topic).collect();
     let mut throttled = Vec::new();
-    for setting in REPLICAS {
+    for setting in THROTTLED_REPLICAS {
         let values = client.retry(|client| client.topic_setting(setting, topics.iter().copied().cloned()))?;
         throttled.extend(values.into_iter().filter(|(_, value)| !value.is_empty()).map(|(topic, _)| topic));
     }
     Ok(throttled)
+}
+
+/// Removes what an interrupted run of a command with `--throttle` has left.
+pub(super) fn clear_leftovers(
+    client: &mut Client,
+    survey: &Survey,
+    rate: Option<u64>,
+) -> Result<(), Failure> {
+    let topics = if rate.is_some() { throttled_topics(client, survey)? } else { Vec::new() };
+    if topics.is_empty() {
+        Ok(())
+    } else {
+        Throttle::for_topics(survey, topics.into_iter()).clear(client, survey)
+    }
 }
 
 impl Throttle {
@@ -118,7 +128,7 @@ fn alter(
     name: String,
     values: [Option<String>; 2],
 ) -> Result<(), ClientError> {
-    let names = if kind == ResourceKind::Broker { RATES } else { REPLICAS };
+    let names = if kind == ResourceKind::Broker { THROTTLED_RATES } else { THROTTLED_REPLICAS };
     let changes = names.iter().zip(values).map(|(name, value)| Alteration {
         name: (*name).to_owned(),
         operation: if value.is_some() { Operation::Set } else { Operation::Delete },

@@ -9,11 +9,13 @@ use crate::output::{count, print_message};
 
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("which").args(["node", "id"]).required(true)))]
-#[command(after_help = "First drain the broker with `millstream cluster balance --without ID`, and stop it.
+#[command(
+    after_help = "The broker must be empty and stopped. `millstream cluster decommission` also empties it.
 
 Examples:
   millstream cluster unregister 3
-  millstream cluster unregister 102 --controller --yes")]
+  millstream cluster unregister 102 --controller --yes"
+)]
 pub(crate) struct Arguments {
     /// The ID of the broker
     #[arg(value_name = "ID")]

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
+use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_quorum_request::{self, TopicData};
 use protocol::messages::describe_quorum_response::{self, PartitionData, ReplicaState};
@@ -55,6 +57,7 @@ pub struct QuorumReplica {
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 const BROKER_ENDPOINT_TYPE: i8 = 1;
+const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
 /// The last DescribeCluster version that cannot include fenced brokers.
 const WITHOUT_FENCED: i16 = 1;
 // Kafka: followers also respond to a ListOffsets request with this replica ID.
@@ -80,28 +83,53 @@ impl Client {
         ClientError::check(response.error_code, response.error_message.as_deref(), || {
             "cannot list the brokers".to_owned()
         })?;
-        let brokers = response.brokers.into_iter().map(|broker| Node {
-            id: broker.broker_id,
-            address: address_of(&broker.host, broker.port),
-            rack: broker.rack,
-            is_fenced: broker.is_fenced,
-        });
-        let mut nodes: Vec<Node> = brokers.collect();
-        nodes.sort_by_key(|node| node.id);
-        Ok((response.cluster_id, nodes))
+        Ok((response.cluster_id, to_nodes(response.brokers)))
+    }
+
+    /// Returns the ID of the active controller, and the registered controllers sorted by ID. The client must be
+    /// connected to a controller listener.
+    pub fn controllers(&mut self) -> Result<(i32, Vec<Node>), ClientError> {
+        let request =
+            DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINT_TYPE, ..Default::default() };
+        let response: DescribeClusterResponse = self.request(Target::Any, &request, i16::MAX)?;
+        let what = || "cannot list the controllers".to_owned();
+        ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        Ok((response.controller_id, to_nodes(response.brokers)))
     }
 
     pub fn quorum(&mut self) -> Result<Quorum, ClientError> {
-        let partition = describe_quorum_request::PartitionData { partition_index: 0 };
-        let topic = TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions: vec![partition] };
-        let request = DescribeQuorumRequest { topics: vec![topic] };
-        let response: DescribeQuorumResponse = self.request(Target::Any, &request, i16::MAX)?;
+        self.describe_quorum().map(|(log, nodes)| Quorum::of(&log, &nodes))
+    }
+
+    /// Returns the progress of the metadata log's replicas, as the leader reports it.
+    pub fn quorum_progress(&mut self) -> Result<PartitionData, ClientError> {
+        self.describe_quorum().map(|(log, _)| log)
+    }
+
+    fn describe_quorum(
+        &mut self,
+    ) -> Result<(PartitionData, Vec<describe_quorum_response::Node>), ClientError> {
+        let response: DescribeQuorumResponse =
+            self.request(Target::Any, &describe_quorum_request(), i16::MAX)?;
         let what = || "cannot describe the controllers".to_owned();
         ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
         let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let partition = partition.unwrap_or_default();
+        if partition.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER.0 {
+            self.follow_active_controller();
+        }
         ClientError::check(partition.error_code, partition.error_message.as_deref(), what)?;
-        Ok(Quorum::of(&partition, &response.nodes))
+        Ok((partition, response.nodes))
+    }
+
+    /// Unlike a broker, a standby controller forwards nothing. If this client is connected to one, its next
+    /// request goes to the active controller.
+    fn follow_active_controller(&mut self) {
+        let Ok((active, nodes)) = self.controllers() else { return };
+        let Some(node) = nodes.into_iter().find(|it| it.id == active) else { return };
+        self.connections.clear();
+        self.bootstrap.retain(|it| *it != node.address);
+        self.bootstrap.insert(0, node.address);
     }
 
     /// Returns the log end offset of each partition that `node` hosts, as leader or follower.
@@ -164,6 +192,24 @@ impl Client {
         }
         Ok(values)
     }
+}
+
+pub fn describe_quorum_request() -> DescribeQuorumRequest {
+    let partition = describe_quorum_request::PartitionData { partition_index: 0 };
+    let topic = TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions: vec![partition] };
+    DescribeQuorumRequest { topics: vec![topic] }
+}
+
+fn to_nodes(described: Vec<DescribeClusterBroker>) -> Vec<Node> {
+    let node = |it: DescribeClusterBroker| Node {
+        id: it.broker_id,
+        address: address_of(&it.host, it.port),
+        rack: it.rack,
+        is_fenced: it.is_fenced,
+    };
+    let mut nodes: Vec<Node> = described.into_iter().map(node).collect();
+    nodes.sort_by_key(|node| node.id);
+    nodes
 }
 
 impl Quorum {

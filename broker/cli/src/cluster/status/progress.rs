@@ -7,14 +7,13 @@ use std::time::Duration;
 use client::admin::cluster::TopicPartition;
 use client::admin::{Backoff, Client};
 use client::error::ClientError;
+use cluster::balance::THROTTLED_REPLICAS;
 use serde::Serialize;
 
 use crate::cluster::survey::Survey;
 
 /// Several rounds of a follower's fetch and its backoff. Only a move without progress takes this long.
 const WATCH_MAX: Duration = Duration::from_secs(6);
-const THROTTLES: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// From best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -60,7 +59,7 @@ pub(super) fn watch(
 fn throttled_topics(client: &mut Client, survey: &Survey) -> BTreeSet<String> {
     let topics: BTreeSet<&String> = survey.reassignments.keys().map(|(topic, _)| topic).collect();
     let mut throttled = BTreeSet::new();
-    for setting in THROTTLES.into_iter().filter(|_| !topics.is_empty()) {
+    for setting in THROTTLED_REPLICAS.into_iter().filter(|_| !topics.is_empty()) {
         // Without permission to describe configs, no topic is treated as throttled.
         let values = client.topic_setting(setting, topics.iter().copied().cloned()).unwrap_or_default();
         throttled.extend(values.into_iter().filter(|(_, value)| !value.is_empty()).map(|(topic, _)| topic));

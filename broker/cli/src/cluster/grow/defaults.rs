@@ -1,0 +1,130 @@
+//! The settings that a grown cluster needs: `min.insync.replicas`, which is dynamic, and the replication factors
+//! of new topics, which are not.
+
+use std::collections::BTreeMap;
+
+use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
+use client::error::ClientError;
+use cluster::transactions::TRANSACTIONS_TOPIC;
+use serde::Serialize;
+
+use crate::cluster::ids;
+use crate::cluster::survey::Survey;
+use crate::failure::Failure;
+use crate::output::Output;
+
+const MIN_ISR: &str = "min.insync.replicas";
+const DEFAULT_FACTOR: &str = "default.replication.factor";
+/// Each applies only when its topic is created.
+const INTERNAL_FACTORS: [(&str, &str); 2] = [
+    ("offsets.topic.replication.factor", "__consumer_offsets"),
+    ("transaction.state.log.replication.factor", TRANSACTIONS_TOPIC),
+];
+
+#[derive(Serialize)]
+pub(super) struct MinIsrChange {
+    value: usize,
+    is_cluster_wide: bool,
+    /// The transaction state topic is created with a value of its own. Other topics' own values are their
+    /// owners' choice.
+    includes_transaction_state: bool,
+}
+
+/// A static setting whose value is too low on some brokers.
+#[derive(Serialize)]
+pub(super) struct StaticSetting {
+    name: &'static str,
+    value: usize,
+    brokers: Vec<i32>,
+}
+
+impl MinIsrChange {
+    /// Returns `None` if the values are high enough.
+    pub(super) fn plan(
+        client: &mut Client,
+        survey: &Survey,
+        replicas: usize,
+        wanted: Option<u8>,
+    ) -> Result<Option<Self>, Failure> {
+        let value = wanted.map_or(if replicas >= 3 { 2 } else { 1 }, usize::from);
+        if value > replicas {
+            return Err(Failure::usage(format!(
+                "--min-insync-replicas {value} is more than the {replicas} replicas"
+            )));
+        }
+        let mut is_cluster_wide = false;
+        for broker in &survey.brokers {
+            is_cluster_wide |= numbers(client, broker.node.id, &[MIN_ISR])?.values().any(|it| *it < value);
+        }
+        let topics = has_topic(survey, TRANSACTIONS_TOPIC).then(|| TRANSACTIONS_TOPIC.to_owned());
+        let current = client.retry(|client| client.min_insync_replicas(topics.iter().cloned()))?;
+        let includes_transaction_state = current.values().any(|it| *it < value);
+        let change = Self { value, is_cluster_wide, includes_transaction_state };
+        Ok((is_cluster_wide || includes_transaction_state).then_some(change))
+    }
+
+    pub(super) fn describe(&self) -> String {
+        let names =
+            self.resources().map(|it| if it.name.is_empty() { "the cluster".to_owned() } else { it.name });
+        format!("raise {MIN_ISR} to {} for {}", self.value, names.collect::<Vec<_>>().join(" and "))
+    }
+
+    pub(super) fn apply(&self, client: &mut Client) -> Result<(), Failure> {
+        let value = Some(self.value.to_string());
+        let change = [Alteration { name: MIN_ISR.to_owned(), operation: Operation::Set, value }];
+        Ok(self.resources().try_for_each(|it| client.alter_configs(&it, &change, false))?)
+    }
+
+    fn resources(&self) -> impl Iterator<Item = Resource> {
+        let all = [
+            (self.is_cluster_wide, ResourceKind::Broker, ""),
+            (self.includes_transaction_state, ResourceKind::Topic, TRANSACTIONS_TOPIC),
+        ];
+        all.into_iter().filter(|it| it.0).map(|(_, kind, name)| Resource { kind, name: name.to_owned() })
+    }
+}
+
+/// Returns the settings that would give a topic fewer than `replicas` replicas.
+pub(super) fn static_settings(
+    client: &mut Client,
+    survey: &Survey,
+    replicas: usize,
+) -> Result<Vec<StaticSetting>, ClientError> {
+    let internal = INTERNAL_FACTORS.iter().filter(|(_, topic)| !has_topic(survey, topic)).map(|it| it.0);
+    let names: Vec<&'static str> = [DEFAULT_FACTOR].into_iter().chain(internal).collect();
+    let mut settings: Vec<StaticSetting> =
+        names.iter().map(|name| StaticSetting { name, value: replicas, brokers: Vec::new() }).collect();
+    for id in survey.brokers.iter().map(|it| it.node.id) {
+        let values = numbers(client, id, &names)?;
+        let too_low =
+            settings.iter_mut().filter(|it| values.get(it.name).is_some_and(|value| *value < replicas));
+        too_low.for_each(|it| it.brokers.push(id));
+    }
+    settings.retain(|it| !it.brokers.is_empty());
+    Ok(settings)
+}
+
+pub(super) fn print(output: &mut Output<'_>, settings: &[StaticSetting]) -> Result<(), Failure> {
+    if settings.is_empty() {
+        return Ok(());
+    }
+    output.line(
+        "\nNew topics still get fewer replicas by default. Set this in the configuration of these brokers and of \
+         all controllers,\nand restart them one at a time, each after `millstream cluster restart-check`:",
+    )?;
+    settings
+        .iter()
+        .try_for_each(|it| output.line(&format!("  brokers {}: {}={}", ids(&it.brokers), it.name, it.value)))
+}
+
+fn has_topic(survey: &Survey, name: &str) -> bool {
+    survey.partitions.contains_key(&(name.to_owned(), 0))
+}
+
+/// Returns the effective values of a broker's numeric settings.
+fn numbers(client: &mut Client, id: i32, names: &[&str]) -> Result<BTreeMap<String, usize>, ClientError> {
+    let broker = Resource { kind: ResourceKind::Broker, name: id.to_string() };
+    let names: Vec<String> = names.iter().map(|it| (*it).to_owned()).collect();
+    let settings = client.describe_configs(&broker, &names)?;
+    Ok(settings.into_iter().filter_map(|it| Some((it.name, it.value?.parse().ok()?))).collect())
+}
