@@ -8,6 +8,7 @@
 //! - [`data_dirs`]: startup validation of the data directories and the location of each partition.
 //! - [`groups`]: consumer groups and their offsets.
 //! - [`metadata`]: the metadata image that every broker has, and its records.
+//! - [`quorum`]: KRaft, which replicates the metadata log among the controllers.
 //! - [`quota`]: client quotas and throttle times.
 //! - [`replication`]: follower progress, the high watermark and the ISR.
 //! - [`restart`]: whether a node can be stopped without a loss of availability.
@@ -28,6 +29,7 @@ pub mod groups;
 pub mod live_settings;
 pub mod machine;
 pub mod metadata;
+pub mod quorum;
 pub mod quota;
 pub mod replication;
 pub mod restart;

@@ -9,6 +9,7 @@ use protocol::messages::{
     KRaftVersionRecord, LeaderChangeMessage, Message, SnapshotFooterRecord, SnapshotHeaderRecord,
     VotersRecord, leader_change_message,
 };
+use protocol::primitives::DecodeError;
 
 use super::brokers::Endpoint;
 pub use crate::compat::metadata_control::*;
@@ -84,6 +85,10 @@ impl Quorum {
         let voter = recorded.voters.iter_mut().find(|voter| voter.voter_id == id)?;
         let before = std::mem::replace(&mut voter.voter_directory_id, directory_id);
         (before != directory_id).then(|| control(KRAFT_VOTERS, &recorded))
+    }
+
+    pub(crate) fn voters_record(&self) -> Option<Result<VotersRecord, DecodeError>> {
+        self.voters.as_ref().map(|record| VotersRecord::from_bytes(&record.value, 0))
     }
 
     fn records(&self) -> impl Iterator<Item = ControlRecord> {
