@@ -90,8 +90,6 @@ const TIMESTAMPS: Validator = OneOf(&["CreateTime", "LogAppendTime"]);
 const ALWAYS_PREALLOCATED: SupportLevel =
     Accepted("segments are always preallocated; appends never extend a file");
 const ALWAYS_SYNCED: SupportLevel = Accepted("the broker's `durability` setting applies to every write");
-const CONTROLLER_ONLY: SupportLevel =
-    Accepted("only the controller uses it, and a single node's replica cannot be out of sync");
 
 topic_table! {
     topic("segment.bytes", Int, Text("1073741824"), AtLeast(1_048_576), Honoured,
@@ -164,7 +162,7 @@ topic_table! {
         "What happens to old records: delete them by age and size, compact them by key, both, or (empty) \
          nothing.")
         => cleanup_delete: bool = "delete", cleanup_compact: bool = "compact";
-    topic("unclean.leader.election.enable", Boolean, Text("false"), Any, CONTROLLER_ONLY,
+    topic("unclean.leader.election.enable", Boolean, Text("false"), Any, Honoured,
         &[same("unclean.leader.election.enable", "false")],
         "Whether a replica that lacks acknowledged records may lead when no other is left.")
         => unclean_leader_election_enable: bool;

@@ -75,7 +75,7 @@ impl Reassigner<'_> {
         let elector = self.defaults.for_topic(topic);
         let proposal = match &requested.replicas {
             Some(target) => {
-                self.controller.check_replica_list(target)?;
+                self.controller.check_replica_list(target, &partition.replicas)?;
                 if !self.allows_factor_change {
                     check_same_factor(partition, target)?;
                 }

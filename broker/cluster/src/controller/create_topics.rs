@@ -293,8 +293,9 @@ impl Controller {
         Ok(assignments.into_iter().map(|it| it.broker_ids).collect())
     }
 
-    /// Checks that a manual assignment lists distinct, registered brokers.
-    pub(super) fn check_replica_list(&self, replicas: &[i32]) -> Result<(), ApiError> {
+    /// Checks that a manual assignment lists distinct, registered brokers, and that those without a `current`
+    /// replica accept one.
+    pub(super) fn check_replica_list(&self, replicas: &[i32], current: &[i32]) -> Result<(), ApiError> {
         let rejected = |message: String| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         if replicas.is_empty() {
             return rejected("The manual partition assignment includes an empty replica list.".to_owned());
@@ -305,6 +306,11 @@ impl Controller {
             if !self.image.brokers.contains_key(id) {
                 return rejected(format!(
                     "The manual partition assignment includes broker {id}, but no such broker is registered."
+                ));
+            }
+            if !current.contains(id) && !self.image.brokers[id].has_uncordoned_dir() {
+                return rejected(format!(
+                    "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
                 ));
             }
             if at > 0 && sorted[at - 1] == *id {
@@ -324,7 +330,7 @@ impl Controller {
         factor: Option<usize>,
     ) -> Result<(), ApiError> {
         let rejected = |message: String| Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
-        self.check_replica_list(replicas)?;
+        self.check_replica_list(replicas, &[])?;
         if let Some(factor) = factor.filter(|&factor| factor != replicas.len()) {
             return rejected(format!(
                 "The manual partition assignment includes a partition with {} replica(s), but this is not consistent \

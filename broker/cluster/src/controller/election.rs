@@ -167,6 +167,7 @@ impl Elector<'_> {
             (NO_LEADER, _) if self.is_elr_enabled => std::slice::from_ref(&before.leader),
             _ => &[],
         };
+        let last_known_elr = if lacks(&next.replicas, last_known_elr) { &[] } else { last_known_elr };
         let changed = |now: &[i32], before: &[i32]| (now != before).then(|| now.to_vec());
         let replicas = changed(&next.replicas, &before.replicas);
         let has_moved = self.names_directories && (replicas.is_some() || !next.placed.is_empty());

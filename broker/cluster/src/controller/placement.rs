@@ -170,6 +170,17 @@ mod tests {
     }
 
     #[test]
+    fn equal_racks_give_every_broker_the_same_replica_count() {
+        for (racks, size, factor) in [(2, 2, 2), (3, 2, 3), (3, 3, 2), (3, 3, 3), (1, 5, 3)] {
+            let shape: Vec<_> = ["a", "b", "c"][..racks].iter().map(|rack| (Some(*rack), size)).collect();
+            let brokers = cluster(&shape);
+            let placed = place(brokers.iter(), brokers.len(), factor, 5).unwrap().concat();
+            let count = |broker: &Broker| placed.iter().filter(|id| **id == broker.id).count();
+            assert!(brokers.iter().all(|broker| count(broker) == factor as usize), "{placed:?}");
+        }
+    }
+
+    #[test]
     fn followers_of_a_leader_change() {
         let brokers = cluster(&[(None, 6)]);
         let placed = place(brokers.iter(), 36, 3, 7).unwrap();
@@ -198,6 +209,8 @@ mod tests {
         let few = "The target replication factor of 2 cannot be reached because only 1 broker(s) are registered or \
                    some brokers have all their log directories cordoned.";
         assert_eq!(place(brokers.iter(), 2, 2, 1), Err(few.to_owned()));
+        brokers[0].is_fenced = true;
+        assert_eq!(place(brokers.iter(), 1, 2, 1), Ok(vec![vec![2, 0]]), "a stopped broker follows");
         let none = "Invalid replication factor 0: the replication factor must be positive.";
         assert_eq!(place(brokers.iter(), 2, 0, 1), Err(none.to_owned()));
     }

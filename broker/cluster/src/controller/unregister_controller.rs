@@ -14,6 +14,10 @@ impl Controller {
             let message = format!("Controller ID {id} is not currently registered");
             return reject(ApiError::new(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message));
         }
+        if id == self.settings.node_id && !self.is_single_node() {
+            let message = "Controller cannot unregister itself while it is active.";
+            return reject(ApiError::new(ErrorCode::INVALID_REQUEST, message));
+        }
         if id == self.settings.node_id {
             let message =
                 format!("Controller {id} is running. Stop it, then send the request to another node.");

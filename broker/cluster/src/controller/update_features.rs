@@ -25,7 +25,8 @@ use crate::metadata::{Broker, MetadataRecord, ResourceKind};
 #[derive(Clone, Debug)]
 pub struct UpdateFeatures {
     pub request: UpdateFeaturesRequest,
-    /// The current kraft.version, which is not stored in a metadata record.
+    /// The quorum's kraft.version, which is not stored in a metadata record. To validate an upgrade before
+    /// the quorum performs it, pass the new level.
     pub kraft_version: i16,
 }
 
@@ -115,10 +116,7 @@ impl Controller {
             METADATA_VERSION => Ok(level_record(feature, *level)),
             name if name == KRAFT_VERSION.name => match level - current {
                 0 => Ok(MetadataRecord::NoOp(NoOpRecord {})),
-                1.. => invalid(
-                    "The voters are fixed by the configuration; only Apache Kafka can upgrade this feature."
-                        .to_owned(),
-                ),
+                1.. => invalid("The quorum has not stored this level.".to_owned()),
                 _ => invalid("Can't downgrade the version of this feature.".to_owned()),
             },
             name if !supported().any(|it| it.name == name) => invalid(format!("Feature {name} not found.")),

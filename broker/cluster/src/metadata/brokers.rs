@@ -74,7 +74,7 @@ impl Broker {
     pub fn has_uncordoned_dir(&self) -> bool {
         match &self.cordoned_log_dirs {
             None => true,
-            Some(cordoned) => self.log_dirs.iter().any(|dir| !cordoned.contains(dir)),
+            Some(cordoned) => cordoned.is_empty() || self.log_dirs.iter().any(|dir| !cordoned.contains(dir)),
         }
     }
 

@@ -33,7 +33,7 @@ pub(crate) const REGISTER_CONTROLLER_SINCE: i16 = 15;
 
 /// The levels that changed the metadata format, from Kafka's list. A downgrade below one of them may lose
 /// metadata.
-const METADATA_CHANGED: [i16; 10] = [7, 8, 11, 13, 14, 17, 23, 30, 32, 33];
+const METADATA_CHANGED: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
 /// Whether a downgrade from `from` to `to` loses no metadata.
 pub(crate) fn is_lossless(from: i16, to: i16) -> bool {

@@ -4,6 +4,7 @@
 mod compat;
 mod groups;
 mod groups_log;
+mod leadership;
 mod metadata_log;
 mod properties;
 mod scripts;
