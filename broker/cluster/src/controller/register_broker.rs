@@ -1,7 +1,7 @@
 //! BrokerRegistration: registers a broker's incarnation and assigns its epoch. The broker starts fenced.
 //!
 //! A cluster member's new incarnation first leaves its ISRs, and after an unclean shutdown also its ELRs. A
-//! single node keeps both and its leaderships: it acknowledges only durable records, and has the only replica.
+//! single node keeps both and its leaderships: it has the only replica, and acknowledges only durable data.
 
 use std::collections::BTreeSet;
 
