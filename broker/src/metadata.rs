@@ -1,8 +1,8 @@
 //! The metadata log, Kafka's `__cluster_metadata-0`, and a broker's contact with the controller.
 //!
-//! - [`MetadataService`] owns the log, on core 0. It is a [`Voter`] on a single node, which is a quorum of
-//!   one, and an [`Observer`](observer::Observer) of remote controllers otherwise. It knows nothing of
-//!   partitions or listeners, and hands committed records to one subscriber.
+//! - A [`Voter`] owns the log on a controller node, and an [`Observer`](observer::Observer) on a node that is
+//!   only a broker. Both run on core 0, and queue committed records in a [`MetadataFeed`].
+//! - [`MetadataService`] hands those records to one subscriber. It knows nothing of partitions or listeners.
 //! - [`ControllerClient`] sends commands from any core to the active controller, local or remote.
 //! - [`BrokerLifecycle`] registers a cluster member and sends its heartbeats.
 
@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use cluster::controller::ApiError;
 use cluster::metadata::{ApplyError, MetadataRecord};
+use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 
 use crate::partition::records::ReadError;
@@ -18,7 +19,10 @@ use crate::partition::records::ReadError;
 mod active;
 pub(crate) mod client;
 pub(crate) mod command;
+pub(crate) mod feed;
 mod lifecycle;
+mod local;
+mod lock;
 mod maintenance;
 pub(crate) mod mutation_quota;
 mod node;
@@ -32,6 +36,8 @@ pub(crate) mod snapshot;
 mod voter;
 
 pub(crate) use self::client::ControllerClient;
+pub(crate) use cluster::quorum::Status as QuorumStatus;
+pub(crate) use feed::MetadataFeed;
 pub(crate) use lifecycle::BrokerLifecycle;
 pub(crate) use node::Node;
 pub(crate) use quorum_state::Epochs;
@@ -71,18 +77,6 @@ pub(crate) fn removed_topics<'a>(
     removed
 }
 
-/// The status of the metadata quorum, in which this node is the only voter.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct QuorumStatus {
-    pub(crate) epoch: i32,
-    pub(crate) end_offset: i64,
-    pub(crate) high_watermark: i64,
-    /// The id of the directory that holds the metadata log; zero with a static quorum.
-    pub(crate) directory_id: Uuid,
-    /// The level of the `kraft.version` feature; 0 with a static quorum.
-    pub(crate) kraft_version: i16,
-}
-
 /// A failure to read or write the metadata log, or to execute a controller command.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ControllerError {
@@ -105,12 +99,28 @@ pub(crate) enum ControllerError {
     VersionTooOld,
     #[error("the broker is shutting down")]
     Closed,
+    #[error("this node is not the active controller")]
+    NotController,
+    #[error("the metadata quorum did not commit the operation in time; it may still take effect")]
+    TimedOut,
     #[error("this broker cannot register with the cluster: {0}")]
     Registration(String),
     #[error("this operation must be handled by the cluster's controllers: {0}")]
     Forwarded(String),
     #[error("{} {}", .0.code.name(), .0.message.as_deref().unwrap_or(""))]
     Rejected(ApiError),
+}
+
+impl ControllerError {
+    /// The error code for a client whose request failed with this error.
+    pub(crate) fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotController => ErrorCode::NOT_CONTROLLER,
+            Self::TimedOut => ErrorCode::REQUEST_TIMED_OUT,
+            Self::Rejected(rejection) => rejection.code,
+            _ => ErrorCode::KAFKA_STORAGE_ERROR,
+        }
+    }
 }
 
 impl From<ApiError> for ControllerError {

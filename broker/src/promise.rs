@@ -1,6 +1,7 @@
-//! A one-shot channel between tasks of one core, and a way to await the result of another task.
+//! Waiting between the tasks of one core: a one-shot channel, the result of another task, and notifications.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -57,5 +58,66 @@ impl<T> Future for Promised<T> {
                 Poll::Pending
             }
         }
+    }
+}
+
+/// Wakes any number of tasks that wait for some state to change.
+#[derive(Default)]
+pub(crate) struct Notifier(Rc<RefCell<Waiters>>);
+
+#[derive(Default)]
+struct Waiters {
+    next_id: u64,
+    /// The waits that have not been notified yet.
+    wakers: BTreeMap<u64, Option<Waker>>,
+}
+
+/// Resolves at the first notification after its creation, even if it is first polled later.
+pub(crate) struct Notified {
+    waiters: Rc<RefCell<Waiters>>,
+    id: u64,
+}
+
+impl Notifier {
+    pub(crate) fn notified(&self) -> Notified {
+        let mut waiters = self.0.borrow_mut();
+        let id = waiters.next_id;
+        waiters.next_id += 1;
+        waiters.wakers.insert(id, None);
+        Notified { waiters: self.0.clone(), id }
+    }
+
+    /// Checks now and after each notification, until `check` returns a value.
+    pub(crate) async fn until<T>(&self, mut check: impl FnMut() -> Option<T>) -> T {
+        loop {
+            if let Some(value) = check() {
+                return value;
+            }
+            self.notified().await;
+        }
+    }
+
+    pub(crate) fn notify_all(&self) {
+        let wakers = std::mem::take(&mut self.0.borrow_mut().wakers);
+        wakers.into_values().flatten().for_each(Waker::wake);
+    }
+}
+
+impl Future for Notified {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let mut waiters = self.waiters.borrow_mut();
+        let Some(waker) = waiters.wakers.get_mut(&self.id) else { return Poll::Ready(()) };
+        *waker = Some(context.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl Drop for Notified {
+    fn drop(&mut self) {
+        let waker = self.waiters.borrow_mut().wakers.remove(&self.id);
+        // Order: a waker may own a task, so it is dropped after the borrow has ended.
+        drop(waker);
     }
 }

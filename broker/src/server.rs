@@ -217,7 +217,8 @@ async fn start_standalone(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<Boun
     node.metadata_dir = metadata_log_dir.directory_id.get();
     node.directory_ids = placement.ids;
     let stops = take_shutdown_markers(shard).await.map_err(storage)?;
-    let (voter, replayed) = Voter::become_leader(found, &node).await.map_err(metadata)?;
+    let (voter, replayed) =
+        Voter::become_leader(found, &node, start.keys.to_controllers.clone()).await.map_err(metadata)?;
     let epochs = voter.epochs();
     tracing::info!(
         epoch = epochs.current,
@@ -264,7 +265,7 @@ async fn register(
     assignments: Vec<Assignment>,
     new_leader_epochs: bool,
 ) -> Result<(), ControllerError> {
-    let subscriber = publisher::for_voter(shard.context.clone());
+    let subscriber = publisher::subscriber(shard);
     shard.controller.connect_local(MetadataService::new(
         shard.context.clone(),
         Role::Voter(voter),

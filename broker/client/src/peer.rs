@@ -30,12 +30,17 @@ pub use client_key::ClientKey;
 pub enum PeerError {
     #[error("{address} cannot be reached: {why}")]
     Unreachable { address: Address, why: String },
+    /// Every address of the node refused the TCP connection, so no process listens there.
+    #[error("{address} cannot be reached: {why}")]
+    Refused { address: Address, why: String },
     #[error("{address} has not responded to {api} within {} ms", .timeout.as_millis())]
     TimedOut { address: Address, api: &'static str, timeout: Duration },
     #[error("authentication to {address} failed: {why}")]
     AuthenticationFailed { address: Address, why: String },
     #[error("{address} does not serve {api}")]
     UnsupportedApi { address: Address, api: &'static str },
+    #[error("{address} has no version of {api} that can express the request: {why}")]
+    UnsupportedVersion { address: Address, api: &'static str, why: String },
     #[error("{address} sent an invalid {api} response: {why}")]
     Malformed { address: Address, api: &'static str, why: String },
     #[error(
@@ -90,6 +95,11 @@ impl Peer {
         &self.address
     }
 
+    /// Whether the next request reuses a connection, which the node may have closed meanwhile.
+    pub fn is_connected(&self) -> bool {
+        self.open.is_some()
+    }
+
     /// Sends a request in the highest version that both sides support, and waits for the response.
     pub async fn send<Q: Message, A: Message>(
         &mut self,
@@ -124,7 +134,12 @@ impl Peer {
             };
             let version = open.connection.version(api, i16::MAX).map_err(|error| self.failed(error))?;
             let (frame, pending) =
-                open.connection.encode(request, version).map_err(|error| self.failed(error))?;
+                open.connection.encode(request, version).map_err(|error| match self.failed(error) {
+                    PeerError::Malformed { address, api, why } => {
+                        PeerError::UnsupportedVersion { address, api, why }
+                    }
+                    other => other,
+                })?;
             let response = self.exchange(&mut open, frame, &pending).await?;
             Ok((open, response))
         };
@@ -164,18 +179,27 @@ impl Peer {
             return Err(self.unreachable("the host name resolves to no address".to_owned()));
         };
         let share = (timeout / addresses.len() as u32).max(CONNECT_TIMEOUT_MIN);
-        let mut failures = Vec::new();
+        let (mut failures, mut all_refused) = (Vec::new(), true);
         for &address in others {
-            match with_timeout(share, self.connect_to(address)).await {
+            let connected = with_timeout(share, self.connect_to(address)).await;
+            all_refused &= matches!(connected, Some(Err(PeerError::Refused { .. })));
+            match connected {
                 Some(Ok(open)) => return Ok(open),
-                Some(Err(PeerError::Unreachable { why, .. })) => failures.push(format!("{address}: {why}")),
+                Some(Err(PeerError::Unreachable { why, .. } | PeerError::Refused { why, .. })) => {
+                    failures.push(format!("{address}: {why}"));
+                }
                 Some(Err(error)) => failures.push(format!("{address}: {error}")),
                 None => failures.push(format!("{address}: timed out")),
             }
         }
+        let with_others = |why| format!("{}; {last}: {why}", failures.join("; "));
         self.connect_to(*last).await.map_err(|error| match error {
-            PeerError::Unreachable { why, .. } if !failures.is_empty() => {
-                self.unreachable(format!("{}; {last}: {why}", failures.join("; ")))
+            error if failures.is_empty() => error,
+            PeerError::Refused { address, why } if all_refused => {
+                PeerError::Refused { address, why: with_others(why) }
+            }
+            PeerError::Unreachable { why, .. } | PeerError::Refused { why, .. } => {
+                self.unreachable(with_others(why))
             }
             error => error,
         })
@@ -183,7 +207,12 @@ impl Peer {
 
     async fn connect_to(&self, address: SocketAddr) -> Result<OpenConnection, PeerError> {
         let unreachable = |error: io::Error| self.unreachable(error.to_string());
-        let socket = host().connect(address).await.map_err(unreachable)?;
+        let socket = host().connect(address).await.map_err(|error| match error.kind() {
+            io::ErrorKind::ConnectionRefused => {
+                PeerError::Refused { address: self.address.clone(), why: error.to_string() }
+            }
+            _ => unreachable(error),
+        })?;
         let socket = self.wrap_in_tls(socket).await.map_err(unreachable)?;
         let connection = Connection::new(self.client_id.clone(), RESPONSE_BYTES_MAX);
         let mut open = OpenConnection { socket, connection };

@@ -74,14 +74,14 @@ fn build_response(shard: &Shard, quorum: &QuorumStatus) -> DescribeQuorumRespons
     let (node_id, now_ms) = (shard.context.config.node_id, host().wall_ms());
     let voter = ReplicaState {
         replica_id: node_id,
-        replica_directory_id: quorum.directory_id,
+        replica_directory_id: quorum.voters.first().map_or(Uuid::ZERO, |voter| voter.key.directory_id),
         log_end_offset: quorum.end_offset,
         last_fetch_timestamp: now_ms,
         last_caught_up_timestamp: now_ms,
     };
     let partition = PartitionData {
         leader_id: node_id,
-        leader_epoch: quorum.epoch,
+        leader_epoch: quorum.leadership.epoch,
         high_watermark: quorum.high_watermark,
         current_voters: vec![voter],
         ..PartitionData::default()

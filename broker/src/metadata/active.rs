@@ -1,19 +1,23 @@
-//! Tracks the active controller of a remote quorum: discovers it through the configured controllers and
-//! switches to the new one after an election.
+//! Tracks the active controller, and switches to the new one after an election. A broker discovers it through
+//! the configured controllers; a controller node learns it from its own part in the quorum.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use reactor::host;
 
 use protocol::messages::Message;
 
+use crate::promise::{Notified, Notifier};
 use client::peer::Address;
 use client::peer::{Credentials, Peer, PeerError};
 use reactor::timeout::with_deadline;
 
-/// What this node knows about the quorum's leader. The metadata log observer updates it, and every other
+/// What this node knows about the quorum's leader. The owner of the metadata log updates it, and every other
 /// request to the controller is routed by it.
 pub(crate) struct ActiveController {
     /// The configured controllers, tried round-robin while the leader is unknown.
@@ -23,6 +27,7 @@ pub(crate) struct ActiveController {
     /// The leader that was last logged, so that losing and rediscovering it does not repeat the log line.
     last_logged: RefCell<Option<Leader>>,
     epoch: Cell<i32>,
+    changes: Notifier,
     pub(super) credentials: Credentials,
 }
 
@@ -32,18 +37,16 @@ struct Leader {
     address: Address,
 }
 
-/// How often a task that waits for an election checks for a leader.
-const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 impl ActiveController {
     pub(super) fn new(bootstrap: Vec<Address>, credentials: Credentials, epoch: i32) -> Rc<Self> {
-        let first = host().random() as usize % bootstrap.len();
+        let first = host().random() as usize % bootstrap.len().max(1);
         Rc::new(Self {
             bootstrap,
             next_bootstrap: Cell::new(first),
             leader: RefCell::default(),
             last_logged: RefCell::default(),
             epoch: Cell::new(epoch),
+            changes: Notifier::default(),
             credentials,
         })
     }
@@ -55,6 +58,11 @@ impl ActiveController {
 
     pub(crate) fn leader_id(&self) -> Option<i32> {
         self.leader.borrow().as_ref().map(|leader| leader.id)
+    }
+
+    /// Resolves when a leader becomes known, or another one than before.
+    pub(crate) fn changed(&self) -> Notified {
+        self.changes.notified()
     }
 
     /// The address to fetch metadata from: the leader if known, otherwise the next bootstrap controller.
@@ -75,10 +83,15 @@ impl ActiveController {
         let is_new = epoch > self.epoch.replace(epoch);
         let leader = address.filter(|_| id >= 0).map(|address| Leader { id, address });
         if let Some(leader) = leader {
-            if self.last_logged.replace(Some(leader.clone())).as_ref() != Some(&leader) {
+            // A controller has no need to discover the leader, and logs its own role instead.
+            if !self.bootstrap.is_empty()
+                && self.last_logged.replace(Some(leader.clone())).as_ref() != Some(&leader)
+            {
                 tracing::info!(controller = id, address = %leader.address, epoch, "discovered the cluster's controller");
             }
-            *self.leader.borrow_mut() = Some(leader);
+            if self.leader.replace(Some(leader.clone())) != Some(leader) || is_new {
+                self.changes.notify_all();
+            }
         } else if is_new {
             self.forget_leader();
         }
@@ -91,12 +104,16 @@ impl ActiveController {
 
     /// Waits until the leader's address is known.
     async fn wait_for_leader(&self) -> Address {
-        loop {
-            if let Some(leader) = &*self.leader.borrow() {
-                return leader.address.clone();
-            }
-            host().sleep(LEADER_POLL_INTERVAL).await;
-        }
+        self.changes.until(|| self.leader_address()).await
+    }
+
+    /// Waits until the leader is known to be somewhere other than at `address`.
+    async fn wait_for_successor(&self, address: &Address) {
+        self.changes.until(|| self.leader_address().filter(|leader| leader != address)).await;
+    }
+
+    fn leader_address(&self) -> Option<Address> {
+        self.leader.borrow().as_ref().map(|leader| leader.address.clone())
     }
 }
 
@@ -125,8 +142,21 @@ impl ControllerChannel {
             with_deadline(deadline_ns, self.active.wait_for_leader()).await.ok_or(PeerError::NoController)?;
         let remaining = Duration::from_nanos(deadline_ns.saturating_sub(host().now_ns()));
         let peer = self.peer.take().filter(|peer| *peer.address() == address);
-        let mut peer = peer.unwrap_or_else(|| Peer::new(address, &*self.client_id, &self.active.credentials));
-        let response = peer.send(request, remaining).await?;
+        let mut peer =
+            peer.unwrap_or_else(|| Peer::new(address.clone(), &*self.client_id, &self.active.credentials));
+        let response = {
+            // A frozen controller does not hold up the request once another one has replaced it.
+            let mut sending = pin!(peer.send(request, remaining));
+            let mut replaced = pin!(self.active.wait_for_successor(&address));
+            poll_fn(|context| match sending.as_mut().poll(context) {
+                Poll::Pending => replaced.as_mut().poll(context).map(|()| {
+                    let why = "it has not responded, and another controller is active now".to_owned();
+                    Err(PeerError::Unreachable { address: address.clone(), why })
+                }),
+                response @ Poll::Ready(_) => response,
+            })
+            .await?
+        };
         self.peer = Some(peer);
         Ok(response)
     }

@@ -10,10 +10,12 @@ use cluster::controller::{
 };
 use protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, CreateAclsResponse, CreatePartitionsResponse,
-    CreateTopicsResponse, DelegationTokenRecord, DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsResponse,
-    ElectLeadersRequest, ElectLeadersResponse, UpdateFeaturesResponse,
+    AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AssignReplicasToDirsRequest,
+    AssignReplicasToDirsResponse, ControllerRegistrationRequest, CreateAclsResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DelegationTokenRecord, DeleteAclsRequest,
+    DeleteAclsResponse, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
+    UpdateFeaturesResponse,
 };
 
 use super::ControllerError;
@@ -69,6 +71,7 @@ commands! {
     AllocateProducerIds(AllocateProducerIds) -> Result<Range<i64>, ApiError>;
     AlterClientQuotas(AlterClientQuotasRequest) -> AlterClientQuotasResponse;
     AlterConfigs(AlterConfigs) -> Outcomes;
+    AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse;
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse;
     AlterUserScramCredentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse;
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse;
@@ -80,6 +83,7 @@ commands! {
     DeleteTopics(DeleteTopics) -> DeleteTopicsResponse;
     ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse;
     RegisterBroker(RegisterBroker) -> Result<i64, ApiError>;
+    RegisterController(ControllerRegistrationRequest) -> Result<(), ApiError>;
     RenewDelegationToken(RenewDelegationToken) -> Result<i64, ApiError>;
     StartLeaderEpoch(StartLeaderEpoch) -> Result<(), ApiError>;
     TakeDirsOffline(TakeDirsOffline) -> Result<(), ApiError>;

@@ -16,7 +16,8 @@ use storage::disk::Class;
 
 use super::ControllerError;
 use super::active::ControllerChannel;
-use super::observer::{Observer, advice};
+use super::feed::MetadataFeed;
+use super::observer::advice;
 use crate::config::membership::Membership;
 use crate::promise::{Promise, promise};
 use reactor::log_limit::FailureStreak;
@@ -31,7 +32,7 @@ use heartbeats::HeartbeatHealth;
 pub(crate) struct BrokerLifecycle {
     node_id: i32,
     config: Membership,
-    pub(super) observer: Rc<Observer>,
+    pub(super) feed: Rc<MetadataFeed>,
     broker_epoch: Cell<i64>,
     /// The state that the next heartbeat requests.
     target: Cell<TargetState>,
@@ -64,7 +65,7 @@ pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const SLOW_RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 impl BrokerLifecycle {
-    pub(crate) fn new(node_id: i32, config: Membership, observer: Rc<Observer>) -> Rc<Self> {
+    pub(crate) fn new(node_id: i32, config: Membership, feed: Rc<MetadataFeed>) -> Rc<Self> {
         Rc::new(Self {
             node_id,
             config,
@@ -74,8 +75,7 @@ impl BrokerLifecycle {
             health: HeartbeatHealth::default(),
             offline_dirs: RefCell::default(),
             heartbeat_waker: RefCell::default(),
-
-            observer,
+            feed,
         })
     }
 
@@ -122,7 +122,7 @@ impl BrokerLifecycle {
 
     /// Returns a channel to the active controller, which connects on first use.
     pub(super) fn new_channel(&self) -> ControllerChannel {
-        ControllerChannel::new(self.observer.active().clone(), self.node_id.to_string())
+        ControllerChannel::new(self.feed.active().clone(), self.node_id.to_string())
     }
 
     /// The epoch that the controller returned for this run's registration.
@@ -150,15 +150,14 @@ impl BrokerLifecycle {
             });
             delay = match accepted {
                 Ok(response) => {
-                    let is_delayed =
-                        target == TargetState::Serving && self.observer.staleness_reason().is_some();
+                    let is_delayed = target == TargetState::Serving && self.feed.staleness_reason().is_some();
                     self.health.succeeded(
                         request.current_metadata_offset,
                         is_delayed,
                         delay,
                         host().now_ns(),
                     );
-                    self.observer.metrics().membership.is_fenced.set(response.is_fenced);
+                    self.feed.metrics().membership.is_fenced.set(response.is_fenced);
                     let is_settled =
                         target != TargetState::ShutDown && response.is_fenced == request.want_fence;
                     *self.last_response.borrow_mut() = response;
@@ -166,7 +165,7 @@ impl BrokerLifecycle {
                 }
                 Err(cause) => {
                     let is_lasting =
-                        self.health.failed(cause, &self.observer.metrics().membership, host().now_ns());
+                        self.health.failed(cause, &self.feed.metrics().membership, host().now_ns());
                     if is_lasting { short_delay.max(interval / 4) } else { short_delay }
                 }
             };
@@ -183,7 +182,7 @@ impl BrokerLifecycle {
         let want_fence = match target {
             TargetState::Fenced => true,
             TargetState::Serving => self.health.wants_fence(
-                self.observer.staleness_reason().as_deref(),
+                self.feed.staleness_reason().as_deref(),
                 session_timeout,
                 host().now_ns(),
             ),
@@ -192,7 +191,7 @@ impl BrokerLifecycle {
         BrokerHeartbeatRequest {
             broker_id: self.node_id,
             broker_epoch: self.broker_epoch.get(),
-            current_metadata_offset: self.observer.applied_offset(),
+            current_metadata_offset: self.feed.applied_offset(),
             want_fence,
             want_shut_down: target == TargetState::ShutDown,
             offline_log_dirs: self.offline_dirs.borrow().clone(),
@@ -203,7 +202,7 @@ impl BrokerLifecycle {
     /// Records whether the applied metadata shows this broker as fenced.
     pub(crate) fn record_fenced(&self, is_fenced: bool) {
         if self.target.get() == TargetState::Serving {
-            self.health.record_fenced(is_fenced, &self.observer.metrics().membership, host().now_ns());
+            self.health.record_fenced(is_fenced, &self.feed.metrics().membership, host().now_ns());
         }
     }
 
@@ -237,7 +236,7 @@ impl BrokerLifecycle {
         let deadline_ns = host().now_ns() + self.config.registration_timeout_ms * 1_000_000;
         while !is_reached() {
             if host().now_ns() > deadline_ns {
-                let cause = self.health.failure().or_else(|| self.observer.staleness_reason());
+                let cause = self.health.failure().or_else(|| self.feed.staleness_reason());
                 let default_cause = match target {
                     TargetState::Fenced => {
                         "the controller has not revoked the leaderships of the previous run"

@@ -111,8 +111,9 @@ impl MetadataMaintenance {
         if self.is_due() {
             let (last_snapshot, new_bytes, offset) =
                 (self.last_snapshot.get(), self.new_bytes.get(), snapshot_offset().await);
-            if last_snapshot.is_none_or(|last_snapshot| last_snapshot.offset < offset) {
-                let id = self.take_snapshot(offset).await?;
+            if last_snapshot.map_or(0, |last_snapshot| last_snapshot.offset) < offset
+                && let Some(id) = self.take_snapshot(offset).await?
+            {
                 // A newer snapshot may have been fetched meanwhile.
                 if self.last_snapshot.get() == last_snapshot {
                     self.last_snapshot.set(Some(id));
@@ -136,7 +137,8 @@ impl MetadataMaintenance {
         Ok(())
     }
 
-    async fn take_snapshot(&self, offset: i64) -> Result<SnapshotId, ControllerError> {
+    /// Takes none if `offset` is inside a metadata transaction, whose records the snapshot would lose.
+    async fn take_snapshot(&self, offset: i64) -> Result<Option<SnapshotId>, ControllerError> {
         let (disk, last_snapshot) = (&*self.disk, self.last_snapshot.get());
         let epoch = self.log.epoch_at(offset - 1).or_else(|| self.log.latest_epoch());
         let id = SnapshotId { offset, epoch: epoch.unwrap_or(0) };
@@ -151,6 +153,10 @@ impl MetadataMaintenance {
             reader.log(&self.log, from, offset).await?;
             (reader.quorum, reader.last_timestamp_ms)
         };
+        // A fetched snapshot may have replaced the log while it was being read.
+        if image.is_in_transaction() || self.last_snapshot.get() != last_snapshot {
+            return Ok(None);
+        }
         remove_unfinished(disk).await?;
         let written = write(disk, id, &image, &quorum, last_timestamp_ms).await;
         // Dropping a large image is slow, so a helper thread does it.
@@ -159,7 +165,7 @@ impl MetadataMaintenance {
             // The partial file may be what filled the disk.
             remove_unfinished(disk).await?;
         }
-        written.map(|()| id)
+        written.map(|()| Some(id))
     }
 
     /// Deletes old snapshots and segments that exceed the retention size or age. The newest snapshot and the

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 
 use cluster::controller::{RegisterBroker, Settings, UnfenceBroker};
-use cluster::metadata::control::{Quorum, Voter, leader_change, log_header};
+use cluster::metadata::control::{Quorum, Voter};
 use cluster::metadata::features::{FEATURES, KRAFT_VERSION};
 use cluster::metadata::{Endpoint, Image};
 use protocol::ids::Uuid;
 use protocol::messages::BrokerRegistrationRequest;
 use protocol::messages::broker_registration_request::{Feature, Listener};
-use protocol::records::batch::BatchHeader;
-use protocol::records::builder::BatchBuilder;
 
 use crate::config::Config;
 use crate::config::metadata_log::MetadataLog;
@@ -70,22 +68,17 @@ impl Node {
         Quorum::of(&Voter {
             id: self.settings.node_id,
             directory_id: self.metadata_dir,
-            endpoints: self.endpoints.clone(),
+            endpoints: self.voter_endpoints().to_vec(),
         })
     }
 
-    /// Builds the control batch that starts an epoch of a single-voter quorum. The first batch of a log also
-    /// lists the voters.
-    pub(super) fn epoch_start_batch(&self, quorum: &Quorum, is_first: bool, now_ms: i64) -> Vec<u8> {
-        let id = self.settings.node_id;
-        let mut records = if is_first { log_header(id, quorum) } else { vec![leader_change(id)] };
-        records.extend(quorum.moved(id, self.metadata_dir));
-        let mut batch = BatchBuilder::new(BatchHeader { control: true, ..BatchHeader::default() });
-        let small = "three small records fit into a batch";
-        for record in records {
-            batch.append(now_ms, Some(&record.key), Some(&record.value), &[]).expect(small);
-        }
-        batch.build().expect(small)
+    /// Where other controllers reach this one. A voter needs an endpoint even if it has opened no listener.
+    pub(super) fn voter_endpoints(&self) -> &[Endpoint] {
+        if self.controller_endpoints.is_empty() { &self.endpoints } else { &self.controller_endpoints }
+    }
+
+    pub(super) fn is_broker(&self) -> bool {
+        !self.endpoints.is_empty()
     }
 
     /// Builds the command that registers this broker. `epoch` is the offset that the registration record will

@@ -1,7 +1,8 @@
-//! Replays the metadata at startup. Nothing is appended before
-//! [`Voter::become_leader`](super::Voter::become_leader).
+//! Reads the metadata at startup, without changing it. Like Kafka, it reads the newest valid snapshot and then
+//! the log after it.
 //!
-//! Like Kafka, it reads the newest valid snapshot and then the log after it.
+//! Only the snapshot is known to be committed: the log's tail may yet be truncated, and is applied when the
+//! quorum commits it. The exception is a sole voter, whose log nobody can overrule.
 
 use std::rc::Rc;
 
@@ -9,6 +10,7 @@ use cluster::controller::Controller as Metadata;
 use cluster::metadata::control::Quorum;
 use cluster::metadata::features::{FEATURES, METADATA_VERSION};
 use cluster::metadata::{Image, METADATA_VERSION_MIN, MetadataRecord, bootstrap};
+use cluster::quorum::{self, LogIndex, Recovered};
 use protocol::records::batch::BatchView;
 use reactor::host;
 use storage::Error;
@@ -19,71 +21,128 @@ use storage::log::{Durability, Log, LogConfig, LogIdentity};
 
 use super::maintenance::NewestSnapshot;
 use super::node::was_registered_by_millstream;
-use super::quorum_state::{KnownEpoch, QuorumState};
+use super::quorum_state::{self, KnownEpoch, QuorumState, Writer};
 use super::reader::MetadataReader;
 use super::snapshot::{BOOTSTRAP_SNAPSHOT, MetadataDirListing, SnapshotId};
 use super::{ControllerError, METADATA_NAME, METADATA_TOPIC, Node};
+use crate::metrics::Metrics;
 use crate::partition::log_dir::LogDir;
 use crate::partition::records::for_each_batch;
 use crate::partition::recovery_report;
 
-/// All metadata committed by earlier runs.
+mod electorate;
+
+/// The metadata that earlier runs of a controller node left.
 pub(crate) struct ReplayedMetadata {
     pub(super) disk: Rc<dyn Disk>,
     pub(super) log: Rc<Log>,
-    pub(super) state_machine: Metadata,
-    pub(super) records: Vec<(i64, MetadataRecord)>,
-    pub(super) quorum: Quorum,
-    /// The records that bootstrap a new cluster; empty for an existing one.
+    pub(super) metrics: Rc<Metrics>,
+    /// The committed state.
+    pub(super) contents: ReplayState,
+    /// The records that bootstrap a new cluster; empty if it is known to exist.
     pub(super) bootstrap_records: Vec<MetadataRecord>,
-    /// The latest epoch.
     pub(super) quorum_state: QuorumState,
-    pub(super) newest: NewestSnapshot,
+    index: LogIndex,
+    node_id: i32,
+    is_joining: bool,
+    is_voter: bool,
+    is_sole_voter: bool,
 }
 
 impl ReplayedMetadata {
     /// Opens and reads the metadata log in a log directory. The catalogue is not consulted: Apache Kafka may
     /// have run since it was written, and this log is small.
     pub(crate) async fn read(log_dir: &LogDir, node: &Node) -> Result<Self, ControllerError> {
-        let disk = log_dir.disk.clone();
+        let (disk, node_id) = (log_dir.disk.clone(), node.settings.node_id);
         let directory = MetadataDirListing::read(&*disk).await?;
-        let mut contents = ReplayState::newest_snapshot(&*disk, &directory, node).await?;
+        let mut contents = ReplayState::newest_snapshot(&*disk, &directory, node, node.is_broker()).await?;
         let log = open(log_dir, node, contents.snapshot, Durability::Synced).await?;
-        contents.read_log(&log).await?;
-        let image = contents.state_machine.image();
-        let is_bootstrapped = !contents.records.is_empty() && !image.is_in_transaction();
-        let (is_new, is_millstream) = (
-            !is_bootstrapped && !has_writable_version(image),
-            was_registered_by_millstream(image, node.settings.node_id),
-        );
-        if is_bootstrapped && !has_writable_version(image) {
-            return Err(ControllerError::VersionTooOld);
-        }
-        let mut bootstrap_records = Vec::new();
-        if is_new {
-            let formatted = BootstrapMetadata::read(&*disk, &directory).await?;
-            if log.end_offset() == 0 {
-                contents.quorum = formatted
-                    .as_ref()
-                    .map_or_else(|| node.initial_quorum(), |bootstrapped| bootstrapped.quorum.clone());
-            }
-            bootstrap_records = formatted
-                .map(|bootstrapped| bootstrapped.records)
-                .filter(|bootstrapped| !bootstrapped.is_empty())
-                .unwrap_or_else(default_bootstrap_records);
-        }
+        // The first batch of a log repeats the initial voters, so they matter only while it is empty.
+        let initial = match log.end_offset() {
+            0 => initial_quorum(&*disk, &directory, node).await?,
+            _ => contents.quorum.clone(),
+        };
+        // `--no-initial-controllers` writes a `kraft.version`, but no voters.
+        let is_joining = initial != Quorum::default() && !initial.names_voters() && log.end_offset() == 0;
+        let index = contents.index_log(&log, &initial).await?;
         let epochs = directory.snapshots.iter().map(|snapshot| snapshot.id.epoch).chain(log.latest_epoch());
-        let epoch = epochs.max().unwrap_or(0);
-        let known = KnownEpoch { epoch, is_millstream, lists_voters: contents.quorum.names_voters() };
-        let quorum_state = QuorumState::read(&*disk, known).await?;
-        let ReplayState { snapshot: id, corrupt_ids, new_bytes, state_machine, records, quorum } = contents;
-        let newest = NewestSnapshot { id, corrupt_ids, new_bytes };
-        Ok(Self { disk, log, state_machine, records, quorum, bootstrap_records, quorum_state, newest })
+        let (epoch, lists_voters) = (epochs.max().unwrap_or(0), index.voters().is_some());
+        let file = quorum_state::read_file(&*disk).await?;
+        let parse = |image: &Image| {
+            let is_millstream = was_registered_by_millstream(image, node_id);
+            QuorumState::of_file(file.as_deref(), KnownEpoch { epoch, is_millstream, lists_voters })
+        };
+        let mut quorum_state = parse(contents.state_machine.image())?;
+        let (settings, recovered) =
+            electorate::starting_point(node, index.clone(), is_joining, &quorum_state);
+        let quorum = quorum::Quorum::new(settings, recovered);
+        let (is_voter, is_sole_voter) = (quorum.status().is_voter, quorum.is_sole_voter());
+        quorum_state.check_usable(is_sole_voter)?;
+        // Only a broker needs the metadata before its quorum runs, to learn whether it is a single node.
+        if is_sole_voter && node.is_broker() {
+            contents.read_log(&log).await?;
+            quorum_state = parse(contents.state_machine.image())?;
+        }
+        let is_single_node = is_sole_voter && node.is_broker();
+        let bootstrap_records = contents.bootstrap_records(&*disk, &directory, node, is_single_node).await?;
+        let metrics = log_dir.metrics.clone();
+        Ok(Self {
+            disk,
+            log,
+            metrics,
+            contents,
+            bootstrap_records,
+            quorum_state,
+            index,
+            node_id,
+            is_joining,
+            is_voter,
+            is_sole_voter,
+        })
     }
 
+    /// The committed metadata. It is complete only if this node is a broker and the sole voter.
     pub(crate) fn image(&self) -> &Image {
-        self.state_machine.image()
+        self.contents.state_machine.image()
     }
+
+    pub(crate) fn is_voter(&self) -> bool {
+        self.is_voter
+    }
+
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.is_sole_voter
+    }
+
+    /// Whether this node is the only voter and the only broker.
+    pub(crate) fn is_single_node(&self) -> bool {
+        let is_broker = self.contents.records.is_some();
+        self.is_sole_voter && is_broker && self.image().brokers.keys().all(|id| *id == self.node_id)
+    }
+
+    /// Whether Apache Kafka has not run on this data since Millstream last did.
+    pub(crate) fn millstream_ran_last(&self) -> bool {
+        let QuorumState { millstream_since, epoch, writer, .. } = self.quorum_state;
+        // Without Millstream's mark, only the whole log can tell.
+        millstream_since <= epoch && (writer != Writer::Other || self.is_sole_voter)
+    }
+
+    pub(super) fn starting_point(&self, node: &Node) -> (quorum::Settings, Recovered) {
+        electorate::starting_point(node, self.index.clone(), self.is_joining, &self.quorum_state)
+    }
+}
+
+/// The voters of a directory that has no records yet.
+async fn initial_quorum(
+    disk: &dyn Disk,
+    directory: &MetadataDirListing,
+    node: &Node,
+) -> Result<Quorum, ControllerError> {
+    Ok(match BootstrapMetadata::read(disk, directory).await? {
+        Some(formatted) => formatted.quorum,
+        None if node.is_founder && node.quorum.static_voters.len() <= 1 => node.initial_quorum(),
+        None => Quorum::default(),
+    })
 }
 
 /// Whether `metadata.version` is new enough to be written. A version that is too new is rejected as soon as
@@ -92,17 +151,16 @@ fn has_writable_version(image: &Image) -> bool {
     image.feature(METADATA_VERSION) >= METADATA_VERSION_MIN
 }
 
-fn default_bootstrap_records() -> Vec<MetadataRecord> {
-    bootstrap::records(FEATURES)
-}
-
 /// The metadata read so far.
 pub(super) struct ReplayState {
     pub(super) snapshot: Option<SnapshotId>,
     pub(super) corrupt_ids: Vec<SnapshotId>,
     new_bytes: u64,
     pub(super) state_machine: Metadata,
-    records: Vec<(i64, MetadataRecord)>,
+    /// The offset after the last record in the state machine.
+    pub(super) end_offset: i64,
+    /// Those records, if they are kept.
+    pub(super) records: Option<Vec<(i64, MetadataRecord)>>,
     pub(super) quorum: Quorum,
 }
 
@@ -113,12 +171,13 @@ impl ReplayState {
         disk: &dyn Disk,
         directory: &MetadataDirListing,
         node: &Node,
+        keeps_records: bool,
     ) -> Result<Self, ControllerError> {
         let start_offset = directory.log_start_offset.unwrap_or(0);
         let (mut corrupt_snapshots, mut corrupt_ids) = (Vec::new(), Vec::new());
         let reaches = |id: &SnapshotId| id.offset > 0 && id.offset >= start_offset;
         for id in directory.snapshots.iter().rev().map(|snapshot| snapshot.id).filter(reaches) {
-            let mut contents = Self::empty(node);
+            let mut contents = Self::empty(node, keeps_records);
             match contents.read_snapshot(disk, id).await {
                 Ok(()) => return Ok(Self { corrupt_ids, ..contents }),
                 Err(error @ ControllerError::CorruptSnapshot { .. }) => {
@@ -130,27 +189,30 @@ impl ReplayState {
             }
         }
         if start_offset == 0 && (corrupt_snapshots.is_empty() || directory.log_start_offset.is_some()) {
-            return Ok(Self { corrupt_ids, ..Self::empty(node) });
+            return Ok(Self { corrupt_ids, ..Self::empty(node, keeps_records) });
         }
         Err(ControllerError::MissingRecords { start_offset, corrupt_snapshots })
     }
 
-    pub(super) fn empty(node: &Node) -> Self {
+    fn empty(node: &Node, keeps_records: bool) -> Self {
         Self {
             snapshot: None,
             corrupt_ids: Vec::new(),
             new_bytes: 0,
             state_machine: Metadata::new(node.cluster_id.as_str(), node.settings.clone()),
-            records: Vec::new(),
+            end_offset: 0,
+            records: keeps_records.then(Vec::new),
             quorum: Quorum::default(),
         }
     }
 
     fn reader(&mut self) -> MetadataReader<impl FnMut(MetadataRecord, i64) -> Result<(), ControllerError>> {
         let (state_machine, records) = (&mut self.state_machine, &mut self.records);
-        MetadataReader::new(|record, offset| {
+        MetadataReader::new(move |record, offset| {
             state_machine.replay(&record, offset)?;
-            records.push((offset, record));
+            if let Some(records) = records {
+                records.push((offset, record));
+            }
             Ok(())
         })
     }
@@ -162,21 +224,62 @@ impl ReplayState {
             reader.quorum
         };
         self.quorum = quorum;
-        self.snapshot = Some(snapshot);
+        (self.snapshot, self.end_offset) = (Some(snapshot), snapshot.offset);
         Ok(())
     }
 
+    pub(super) fn newest(&self) -> NewestSnapshot {
+        NewestSnapshot { id: self.snapshot, corrupt_ids: self.corrupt_ids.clone(), new_bytes: self.new_bytes }
+    }
+
+    /// Reads the epochs and control records of the log after the snapshot.
+    async fn index_log(&mut self, log: &Rc<Log>, initial: &Quorum) -> Result<LogIndex, ControllerError> {
+        let invalid = |offset| move |why| ControllerError::Record { offset, why };
+        let mut index =
+            LogIndex::new(self.snapshot.map(Into::into), initial).map_err(invalid(self.end_offset))?;
+        let from = self.end_offset;
+        let each = async |batch: &BatchView<'_>| {
+            self.new_bytes += batch.batch_len() as u64;
+            index.push(batch).map_err(invalid(batch.base_offset()))
+        };
+        for_each_batch(log, from, i64::MAX, each).await?;
+        Ok(index)
+    }
+
     async fn read_log(&mut self, log: &Rc<Log>) -> Result<(), ControllerError> {
-        let from = self.snapshot.map_or(0, |snapshot| snapshot.offset).max(log.start_offset());
-        let known = std::mem::take(&mut self.quorum);
-        let (quorum, new_bytes) = {
+        let (from, known) = (self.end_offset, std::mem::take(&mut self.quorum));
+        let quorum = {
             let mut reader = self.reader();
             reader.quorum = known;
             reader.log(log, from, log.durable_offset()).await?;
-            (reader.quorum, reader.bytes)
+            reader.quorum
         };
-        (self.quorum, self.new_bytes) = (quorum, new_bytes);
+        (self.quorum, self.end_offset) = (quorum, log.durable_offset());
         Ok(())
+    }
+
+    /// Returns the records with which this node would found the cluster, unless that is known to exist.
+    async fn bootstrap_records(
+        &self,
+        disk: &dyn Disk,
+        directory: &MetadataDirListing,
+        node: &Node,
+        is_single_node: bool,
+    ) -> Result<Vec<MetadataRecord>, ControllerError> {
+        let image = self.state_machine.image();
+        if has_writable_version(image) {
+            return Ok(Vec::new());
+        }
+        if image.offset >= 0 && !image.is_in_transaction() {
+            return Err(ControllerError::VersionTooOld);
+        }
+        let formatted = BootstrapMetadata::read(disk, directory).await?.map(|formatted| formatted.records);
+        let mut records =
+            formatted.filter(|it| !it.is_empty()).unwrap_or_else(|| bootstrap::records(FEATURES));
+        if !is_single_node || node.quorum.auto_join {
+            bootstrap::set_min_insync_replicas(&mut records, &node.settings.statics);
+        }
+        Ok(records)
     }
 }
 

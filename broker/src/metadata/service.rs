@@ -1,18 +1,18 @@
-//! The owner of the metadata log. It hands committed records, in order, to one subscriber.
+//! Hands the committed records of the metadata log, in order, to one subscriber.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::controller::{Command, Reply};
 use cluster::data_dirs::reassigned::missed_removals;
-use cluster::metadata::MetadataRecord;
+use cluster::metadata::{Image, MetadataRecord};
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
 
-use super::mutation_quota::{MutationBudgets, MutationQuota};
-use super::observer::{CatchUpError, MetadataUpdate, Observer};
+use super::CommittedRecords;
+use super::feed::{CatchUpError, MetadataFeed, MetadataUpdate};
+use super::observer::Observer;
 use super::voter::Voter;
-use super::{CommittedRecords, ControllerError};
 use crate::context::CoreContext;
 
 /// Applies committed records. The future resolves when they are in effect.
@@ -20,7 +20,7 @@ pub(crate) type Subscriber = Box<dyn Fn(CommittedRecords) -> LocalFuture<'static
 
 /// This node's part in the metadata quorum.
 pub(crate) enum Role {
-    /// It decides commands and writes the log.
+    /// It is a controller.
     Voter(Rc<Voter>),
     /// It fetches the log from remote controllers.
     Observer(Rc<Observer>),
@@ -31,61 +31,74 @@ pub(crate) struct MetadataService {
     context: Rc<CoreContext>,
     role: Role,
     subscriber: Subscriber,
-    pub(super) mutation_budgets: MutationBudgets,
+    is_started: Cell<bool>,
 }
 
+/// A node without partitions gets its first image in parts of this many records, to bound its memory.
+const PART_RECORDS: usize = 1024;
+
 impl MetadataService {
-    /// The subscriber must already have the records that `role` replayed at startup.
+    /// The subscriber must already have the records that the feed has handed out.
     pub(crate) fn new(context: Rc<CoreContext>, role: Role, subscriber: Subscriber) -> Rc<Self> {
-        let mutation_budgets = MutationBudgets::new(context.config.quotas.mutations);
-        Rc::new(Self { context, role, subscriber, mutation_budgets })
+        Rc::new(Self { context, role, subscriber, is_started: Cell::new(false) })
     }
 
-    /// Spawns the role's background task: a voter's log maintenance, or the delivery of fetched records.
+    /// Spawns the task that delivers records, unless it is running.
     pub(crate) fn start(self: &Rc<Self>) {
+        if !self.is_started.replace(true) {
+            host().spawn(Class::Append, Box::pin(self.clone().deliver()));
+        }
+    }
+
+    pub(super) fn is_started(&self) -> bool {
+        self.is_started.get()
+    }
+
+    async fn deliver(self: Rc<Self>) {
+        let (context, feed) = (&self.context, self.feed());
+        // A single node decides the commands that are in flight at shutdown, and replies once they are
+        // applied.
+        while context.is_single_node() || !context.is_closing() {
+            let is_new_controller = !context.config.has_broker_role() && feed.applied_end_offset() == 0;
+            let next_offset = match feed.next().await {
+                MetadataUpdate::Snapshot(image, next_offset) if is_new_controller => {
+                    self.publish_in_parts(&image, next_offset - 1).await;
+                    next_offset
+                }
+                update => {
+                    let (records, next_offset) = records_of_update(context, update);
+                    self.publish(records).await;
+                    next_offset
+                }
+            };
+            feed.set_applied(next_offset);
+        }
+    }
+
+    async fn publish_in_parts(&self, image: &Image, offset: i64) {
+        let mut records = image.records().map(|record| (offset, record)).peekable();
+        while records.peek().is_some() {
+            self.publish(records.by_ref().take(PART_RECORDS).collect()).await;
+            host().breathe().await;
+        }
+    }
+
+    async fn publish(&self, records: Vec<(i64, MetadataRecord)>) {
+        let kraft_version = self.feed().kraft_version();
+        (self.subscriber)(CommittedRecords { records: records.into(), kraft_version }).await;
+    }
+
+    pub(crate) fn feed(&self) -> &Rc<MetadataFeed> {
         match &self.role {
-            Role::Voter(voter) => voter.start_maintenance(),
-            Role::Observer(observer) => {
-                host().spawn(Class::Append, Box::pin(self.clone().deliver_fetched(observer.clone())));
-            }
+            Role::Voter(voter) => voter.feed(),
+            Role::Observer(observer) => observer.feed(),
         }
     }
 
-    async fn deliver_fetched(self: Rc<Self>, observer: Rc<Observer>) {
-        while !self.context.is_closing() {
-            let (records, next_offset) = records_of_update(&self.context, observer.next().await);
-            let committed =
-                CommittedRecords { records: records.into(), kraft_version: observer.kraft_version() };
-            (self.subscriber)(committed).await;
-            observer.set_applied(next_offset);
-        }
-    }
-
-    /// Decides a command, and resolves when the subscriber has applied its records. The future must not be
-    /// canceled.
-    pub(super) async fn decide(
-        &self,
-        command: Command,
-        mutation_quota: Option<MutationQuota>,
-    ) -> Result<Reply, ControllerError> {
-        let voter = self.voter()?;
-        // Hold the lock until all cores have applied the records, so that a recreated topic never finds
-        // directories that are being deleted.
-        let _guard = voter.lock().await;
-        let mut mutations = self.mutation_budgets.take(mutation_quota.as_ref());
-        let decided = voter.decide(command, &mut mutations).await;
-        self.mutation_budgets.store(mutation_quota, mutations);
-        let (reply, committed) = decided?;
-        if let Some(committed) = committed {
-            (self.subscriber)(committed).await;
-        }
-        Ok(reply)
-    }
-
-    pub(super) fn voter(&self) -> Result<&Rc<Voter>, ControllerError> {
+    pub(super) fn voter(&self) -> Option<&Rc<Voter>> {
         match &self.role {
-            Role::Voter(voter) => Ok(voter),
-            Role::Observer(_) => Err(ControllerError::Closed),
+            Role::Voter(voter) => Some(voter),
+            Role::Observer(_) => None,
         }
     }
 
@@ -114,17 +127,17 @@ impl MetadataService {
 /// `offset`. Returns the records that bring the image up to date, and the offset after them.
 pub(crate) async fn catch_up(
     context: &CoreContext,
-    observer: &Observer,
+    feed: &MetadataFeed,
     offset: i64,
     timeout: Duration,
 ) -> Result<(CommittedRecords, i64), CatchUpError> {
-    observer.catch_up(offset, timeout).await?;
+    feed.catch_up(offset, timeout).await?;
     let mut all = Vec::new();
-    while let Some(update) = observer.try_next() {
+    while let Some(update) = feed.try_next() {
         all.extend(records_of_update(context, update).0);
     }
-    let committed = CommittedRecords { records: all.into(), kraft_version: observer.kraft_version() };
-    Ok((committed, observer.delivered_offset()))
+    let committed = CommittedRecords { records: all.into(), kraft_version: feed.kraft_version() };
+    Ok((committed, feed.delivered_offset()))
 }
 
 /// Returns the records that bring this core's image up to the returned offset.

@@ -38,6 +38,18 @@ impl SnapshotId {
     }
 }
 
+impl From<cluster::quorum::SnapshotId> for SnapshotId {
+    fn from(id: cluster::quorum::SnapshotId) -> Self {
+        Self { epoch: id.epoch, offset: id.end_offset }
+    }
+}
+
+impl From<SnapshotId> for cluster::quorum::SnapshotId {
+    fn from(id: SnapshotId) -> Self {
+        Self { end_offset: id.offset, epoch: id.epoch }
+    }
+}
+
 /// A snapshot file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Snapshot {

@@ -1,254 +1,269 @@
-//! The only voter of a quorum of one, and so its active controller. It drives the metadata state machine:
-//! decide a command, append its records, wait until they are durable, apply them.
+//! A controller node's part in the metadata quorum, whether it leads, follows or waits to be added. A single
+//! node is a quorum of one.
 //!
-//! The metadata log is Kafka's own `__cluster_metadata-0`. Commands are decided one at a time, each on the
-//! state that the previous one left. Every run of the broker leads the log in a new epoch, as Kafka's
-//! controllers do.
+//! - `driver.rs` steps the pure [`Quorum`] and executes its effects: on the disk through `store.rs`, and on
+//!   the network through `peers.rs`. It waits for nothing else.
+//! - `committed.rs` reads committed records back from the log, applies them to the [`Controller`] and passes
+//!   them to the feed. Leaders and followers take the same path, so nothing is ever undone.
+//! - `decide.rs` decides commands, one at a time, while this node is the active controller.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::cell::{Cell, Ref};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::controller::{Command, Controller as Metadata, Reply};
+use client::peer::Credentials;
+use cluster::controller::Controller;
 use cluster::metadata::MetadataRecord;
-use cluster::quota::Mutations;
-use protocol::ids::Uuid;
-use protocol::messages::AbortTransactionRecord;
-use protocol::records::batch::BatchHeader;
-use protocol::records::builder::BatchBuilder;
+use cluster::quorum::{Input, Quorum, Request, Response};
 use reactor::host;
-use storage::disk::{Class, Disk, LocalFuture};
-use storage::format::BALLAST;
-use storage::log::{AppendError, Log, Offsets, Stamp};
+use reactor::timeout::with_timeout;
+use storage::disk::{Class, LocalFuture};
 
+use super::active::ActiveController;
+use super::feed::{MetadataFeed, MetadataUpdate};
+use super::lock::Lock;
 use super::maintenance::MetadataMaintenance;
-use super::quorum_state::QuorumState;
 use super::{CommittedRecords, ControllerError, Epochs, Node, QuorumStatus, ReplayedMetadata};
-use crate::promise::{Promise, promise};
+use crate::promise::{Notified, Notifier};
 
-/// The metadata state machine and the metadata log.
+mod committed;
+mod decide;
+mod driver;
+mod peers;
+mod report;
+mod store;
+mod upgrade;
+
+use committed::CommittedState;
+use driver::QuorumDriver;
+use peers::Peers;
+use store::MetadataStore;
+
+/// The metadata log, the quorum and the controller's state machine of one node. Exists only on core 0.
 pub(crate) struct Voter {
-    disk: Rc<dyn Disk>,
-    log: Rc<Log>,
-    quorum_state: QuorumState,
-    maintenance: MetadataMaintenance,
-    /// See [`QuorumStatus`].
-    directory_id: Uuid,
-    kraft_version: i16,
-    state_machine: RefCell<Metadata>,
-    is_locked: Cell<bool>,
-    lock_waiters: RefCell<VecDeque<Promise<()>>>,
+    driver: Rc<QuorumDriver>,
+    store: Rc<MetadataStore>,
+    committed: Rc<CommittedState>,
+    /// Notified when the leadership or the committed state changes, and when the driver stops.
+    changes: Rc<Notifier>,
+    /// Held from deciding a command until its records are applied.
+    decisions: Lock,
+    /// The last epoch in which this node became the active controller.
+    activated_epoch: Cell<Option<i32>>,
+    /// What this node writes if it becomes the first leader of a new cluster.
+    bootstrap_records: Vec<MetadataRecord>,
+    epochs: Cell<Epochs>,
+    millstream_ran_last: bool,
 }
 
-/// Holds the controller's lock: no other command is decided until the guard is dropped.
-pub(crate) struct VoterGuard(Rc<Voter>);
-
-impl Drop for VoterGuard {
-    fn drop(&mut self) {
-        self.0.is_locked.set(false);
-        let next = self.0.lock_waiters.borrow_mut().pop_front();
-        if let Some(next) = next {
-            next.fulfil(());
-        }
-    }
-}
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Long enough for one election.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Voter {
-    /// Becomes the leader of the metadata log in a new epoch; this is the first write of a startup. Returns
-    /// all metadata records. A new cluster gets the same bootstrap records as in Kafka.
+    /// Joins the quorum as a member of a cluster; this is the first write of a startup. If Apache Kafka ran
+    /// last, the caller must have deleted the catalogues, because this erases the evidence.
+    pub(crate) async fn start(
+        mut replayed: ReplayedMetadata,
+        node: &Node,
+        credentials: Credentials,
+    ) -> Result<Rc<Self>, ControllerError> {
+        let epochs = Epochs::of_member(replayed.millstream_ran_last() || replayed.log.end_offset() == 0);
+        let (millstream_ran_last, is_marked) = (replayed.millstream_ran_last(), replayed.quorum_state.join());
+        let voter = Rc::new(Self { millstream_ran_last, ..Self::open(replayed, node, credentials).await? });
+        voter.epochs.set(epochs);
+        if !is_marked {
+            voter.driver.rewrite_election().await?;
+        }
+        voter.spawn_tasks();
+        Ok(voter)
+    }
+
+    /// Starts the only voter of a single node, and waits until it is the active controller of a new epoch.
+    /// Returns all metadata records.
     pub(crate) async fn become_leader(
         replayed: ReplayedMetadata,
         node: &Node,
+        credentials: Credentials,
     ) -> Result<(Rc<Self>, CommittedRecords), ControllerError> {
-        let ReplayedMetadata {
-            disk,
-            log,
-            state_machine,
-            mut records,
-            quorum,
-            bootstrap_records,
-            quorum_state,
-            newest,
-        } = replayed;
-        if let Some(other) = quorum_state.leader_id.filter(|id| *id != node.settings.node_id) {
+        assert!(replayed.is_sole_voter(), "only a sole voter is certain to become the leader");
+        let voter = Rc::new(Self::open(replayed, node, credentials).await?);
+        voter.spawn_tasks();
+        let outcome = || match voter.active_epoch() {
+            Some(_) => Some(Ok(())),
+            None => voter.driver.failure().map(Err),
+        };
+        voter.changes.until(outcome).await.inspect_err(|error| voter.driver.stop(error.clone()))?;
+        voter.epochs.set(voter.store.epochs());
+        let Some(MetadataUpdate::Records(records, _)) = voter.feed().try_next() else {
+            unreachable!("a broker's feed starts with records, and the new epoch has committed one");
+        };
+        let kraft_version = voter.feed().kraft_version();
+        Ok((voter, CommittedRecords { records: records.into(), kraft_version }))
+    }
+
+    async fn open(
+        replayed: ReplayedMetadata,
+        node: &Node,
+        credentials: Credentials,
+    ) -> Result<Self, ControllerError> {
+        let (millstream_ran_last, (settings, recovered)) =
+            (replayed.millstream_ran_last(), replayed.starting_point(node));
+        let ReplayedMetadata { disk, log, metrics, contents, quorum_state, bootstrap_records, .. } = replayed;
+        let takes_over = recovered.takes_over;
+        let quorum = Quorum::new(settings, recovered);
+        let is_other = |id: &i32| *id != node.settings.node_id;
+        if let Some(other) = quorum_state.leader_id.filter(|id| quorum.is_sole_voter() && is_other(id)) {
             tracing::warn!(
                 "node {other} led the metadata log until now; it will not receive metadata changes made \
                  here, so its Apache Kafka cannot continue with this data"
             );
         }
-        let quorum_state = quorum_state.next();
-        // Order: `quorum-state` is written first, so the next leader knows of this epoch even if none of its
-        // records reach the log.
-        quorum_state.write(&*disk, node.settings.node_id).await?;
-        let leader_change_batch = node.epoch_start_batch(&quorum, log.end_offset() == 0, host().wall_ms());
-        let in_transaction = state_machine.image().is_in_transaction();
-        let controller = Self {
-            disk: disk.clone(),
-            log: log.clone(),
-            quorum_state,
-            maintenance: MetadataMaintenance::new(disk, log, node.metadata_log, newest).await?,
-            directory_id: if quorum.names_voters() { node.metadata_dir } else { Uuid::ZERO },
-            kraft_version: quorum.level(),
-            state_machine: RefCell::new(state_machine),
-            is_locked: Cell::new(false),
-            lock_waiters: RefCell::default(),
-        };
-        controller.append_batch(&leader_change_batch)?;
-        let mut missing = Vec::new();
-        if in_transaction {
-            // Kafka: a new leader aborts the metadata transaction that its predecessor left open.
-            let reason = Some("failover".to_owned());
-            missing.push(MetadataRecord::AbortTransaction(AbortTransactionRecord { reason }));
-        }
-        missing.extend(bootstrap_records);
-        if !missing.is_empty() {
-            records.extend(controller.commit(missing).await?.records.iter().cloned());
-        }
-        Ok((Rc::new(controller), CommittedRecords { records: records.into(), kraft_version: quorum.level() }))
+        let maintenance =
+            MetadataMaintenance::new(disk.clone(), log.clone(), node.metadata_log, contents.newest()).await?;
+        let store = Rc::new(MetadataStore::new(disk, log.clone(), maintenance, quorum_state, node));
+        let active = ActiveController::new(Vec::new(), credentials.clone(), 0);
+        let changes = Rc::<Notifier>::default();
+        let committed = Rc::new(CommittedState::new(contents, log, active, metrics, changes.clone()));
+        let peers = Peers::new(node.settings.node_id, credentials);
+        let driver =
+            QuorumDriver::new(quorum, takes_over, store.clone(), peers, committed.clone(), changes.clone());
+        Ok(Self {
+            driver: Rc::new(driver),
+            store,
+            committed,
+            changes,
+            decisions: Lock::default(),
+            activated_epoch: Cell::new(None),
+            bootstrap_records,
+            epochs: Cell::new(quorum_state.epochs()),
+            millstream_ran_last,
+        })
     }
 
-    /// The epoch in which this run leads the log. It is higher than that of every earlier leader.
-    fn epoch(&self) -> i32 {
-        self.quorum_state.epoch
+    /// Each of the tasks ends when the driver stops.
+    fn spawn_tasks(self: &Rc<Self>) {
+        host().spawn(Class::Append, Box::pin(self.driver.clone().run()));
+        host().spawn(Class::Append, Box::pin(self.clone().apply_committed()));
+        host().spawn(Class::Append, Box::pin(self.clone().activate_when_elected()));
+        host().spawn(Class::Background, Box::pin(self.clone().maintain_log()));
+    }
+
+    async fn apply_committed(self: Rc<Self>) {
+        while self.wait_for(|| self.committed.is_behind().then_some(Ok(()))).await.is_ok() {
+            if let Err(error) = self.committed.advance().await {
+                self.driver.stop(error);
+            }
+        }
+    }
+
+    async fn maintain_log(self: Rc<Self>) {
+        let maintenance = &self.store.maintenance;
+        while self.driver.stop_cause().is_none() {
+            // Order: startup must act on the existing records before a new snapshot replaces them.
+            if self.feed().applied_end_offset() > 0 {
+                let (snapshot, start_offset) = (maintenance.newest(), self.store.log.start_offset());
+                maintenance.run_due(async || self.committed.snapshot_offset().await).await;
+                if let Some(taken) = maintenance.newest().filter(|newest| Some(*newest) != snapshot) {
+                    self.driver.submit(Input::SnapshotTaken(taken.into()));
+                }
+                if self.store.log.start_offset() > start_offset {
+                    self.driver.submit(Input::LogTrimmed { start_offset: self.store.log.start_offset() });
+                }
+            }
+            host().sleep(MAINTENANCE_INTERVAL).await;
+        }
+    }
+
+    /// Waits until `check` has an outcome or the driver has stopped.
+    async fn wait_for<T>(
+        &self,
+        mut check: impl FnMut() -> Option<Result<T, ControllerError>>,
+    ) -> Result<T, ControllerError> {
+        self.changes.until(|| self.driver.stop_cause().map(Err).or_else(&mut check)).await
+    }
+
+    pub(crate) fn feed(&self) -> &Rc<MetadataFeed> {
+        self.committed.feed()
+    }
+
+    /// The epoch in which this node is the active controller, if it is.
+    pub(crate) fn active_epoch(&self) -> Option<i32> {
+        self.driver.led_epoch().filter(|epoch| self.activated_epoch.get() == Some(*epoch))
+    }
+
+    pub(crate) fn status(&self) -> QuorumStatus {
+        self.driver.quorum().status()
+    }
+
+    /// Resolves at the next change of the leadership or of the committed state.
+    pub(crate) fn changed(&self) -> Notified {
+        self.changes.notified()
+    }
+
+    /// The committed state. Do not hold it across an await.
+    pub(crate) fn state(&self) -> Ref<'_, Controller> {
+        self.committed.controller()
+    }
+
+    /// The offset after the last record in [`Self::state`].
+    pub(crate) fn applied_end_offset(&self) -> i64 {
+        self.committed.end_offset()
+    }
+
+    /// Whether [`Self::state`] holds all that was committed when this node started. It then stays true.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        let first = self.feed().first_high_watermark();
+        self.activated_epoch.get().is_some() || first.is_some_and(|it| self.applied_end_offset() >= it)
+    }
+
+    /// Whether the log is closed or has failed.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.driver.stop_cause().is_some()
     }
 
     pub(crate) fn epochs(&self) -> Epochs {
-        self.quorum_state.epochs()
+        self.epochs.get()
     }
 
-    /// Resolves if the metadata log fails and stops accepting writes without having been closed.
-    pub(crate) fn failed(&self) -> LocalFuture<'static, Option<storage::Error>> {
-        self.log.failed()
+    pub(crate) fn millstream_ran_last(&self) -> bool {
+        self.millstream_ran_last
     }
 
-    pub(crate) fn quorum(&self) -> QuorumStatus {
-        QuorumStatus {
-            epoch: self.epoch(),
-            end_offset: self.log.end_offset(),
-            high_watermark: self.log.durable_offset(),
-            directory_id: self.directory_id,
-            kraft_version: self.kraft_version,
-        }
-    }
-
-    /// The offset of the next metadata record.
-    pub(crate) fn end_offset(&self) -> i64 {
-        self.log.end_offset()
-    }
-
-    /// Decides a command, makes its records durable and applies them. Returns the records, to be published to
-    /// every core. The caller must hold the guard from [`Self::lock`] and must not cancel the future.
-    pub(crate) async fn decide(
+    /// Handles a KRaft request that arrived at the named listener.
+    pub(crate) async fn handle(
         &self,
-        command: Command,
-        mutations: &mut Mutations,
-    ) -> Result<(Reply, Option<CommittedRecords>), ControllerError> {
-        let decision = self.state_machine.borrow().decide(command, mutations);
-        if decision.records.is_empty() {
-            return Ok((decision.reply, None));
-        }
-        Ok((decision.reply, Some(self.commit(decision.records).await?)))
+        listener: String,
+        request: Request,
+    ) -> Result<Response, ControllerError> {
+        self.driver.request(listener, request).await
     }
 
-    /// Waits until no other command is being decided or published, then takes the lock.
-    pub(crate) async fn lock(self: &Rc<Self>) -> VoterGuard {
-        while self.is_locked.get() {
-            let (promise, promised) = promise();
-            self.lock_waiters.borrow_mut().push_back(promise);
-            promised.await;
+    /// At shutdown: gives up the leadership, and waits a short time for a successor.
+    pub(crate) async fn resign(&self) {
+        self.driver.submit(Input::Shutdown);
+        let handing_over = self.wait_for(|| self.driver.has_handed_over().then_some(Ok(())));
+        if with_timeout(HANDOVER_TIMEOUT, handing_over).await.is_none() {
+            tracing::info!("no other controller has taken over the metadata quorum yet; stopping anyway");
         }
-        self.is_locked.set(true);
-        VoterGuard(self.clone())
     }
 
-    /// Makes records durable, then applies them.
-    async fn commit(&self, records: Vec<MetadataRecord>) -> Result<CommittedRecords, ControllerError> {
-        let first_offset = match self.append(&records).await {
-            Err(ControllerError::Log(error))
-                if error.is_full() && self.free_ballast_for_deletion(&records).await =>
-            {
-                self.append(&records).await?
+    /// Resolves with the cause if this controller cannot go on, or with `None` when it is closed.
+    pub(crate) fn failed(&self) -> LocalFuture<'static, Option<storage::Error>> {
+        let (driver, changes) = (self.driver.clone(), self.changes.clone());
+        Box::pin(async move {
+            match changes.until(|| driver.stop_cause()).await {
+                ControllerError::Closed => None,
+                ControllerError::Log(error) => Some(error),
+                other => Some(storage::Error::Fenced(other.to_string())),
             }
-            appended => appended?,
-        };
-        let records: Arc<[_]> = (first_offset..).zip(records).collect();
-        let mut state_machine = self.state_machine.borrow_mut();
-        for (offset, record) in records.iter() {
-            state_machine.apply(record, *offset);
-        }
-        Ok(CommittedRecords { records, kraft_version: self.kraft_version })
-    }
-
-    /// Frees the ballast, the disk space reserved for the next startup, if `records` delete a topic: deleting
-    /// topics is the way out of a full disk. Returns whether space was freed.
-    async fn free_ballast_for_deletion(&self, records: &[MetadataRecord]) -> bool {
-        let is_deletion = records.iter().any(|record| matches!(record, MetadataRecord::RemoveTopic(_)));
-        is_deletion && self.disk.remove(BALLAST).await.is_ok()
-    }
-
-    /// Appends records as one batch and waits until they are durable.
-    async fn append(&self, records: &[MetadataRecord]) -> Result<i64, ControllerError> {
-        let now_ms = host().wall_ms();
-        let mut batch = BatchBuilder::new(BatchHeader::default());
-        let too_large = "the records of one request fit into a batch";
-        let metadata_version = self.state_machine.borrow().image().metadata_version();
-        for record in records {
-            batch.append(now_ms, None, Some(&record.to_bytes_of(metadata_version)), &[]).expect(too_large);
-        }
-        let base_offset = self.append_batch(&batch.build().expect(too_large))?;
-        // Order: the wait is registered before the flush. If the disk is full, the flush rolls the batch back
-        // and its offsets become unassigned.
-        let durable = self.log.durable(base_offset + records.len() as i64);
-        while self.log.needs_flush() {
-            self.log.flush().await;
-        }
-        durable.await?;
-        Ok(base_offset)
-    }
-
-    fn append_batch(&self, batch: &[u8]) -> Result<i64, ControllerError> {
-        let stamp = Stamp { leader_epoch: self.epoch(), log_append_time: None, offsets: Offsets::Assign };
-        let appended = self.log.append(batch, stamp, host().wall_ms());
-        match appended {
-            Ok(appended) => {
-                self.maintenance.record_appended(batch.len());
-                Ok(appended.base_offset)
-            }
-            Err(AppendError::Storage(error)) => Err(error.into()),
-            Err(other) => unreachable!("the metadata log has no idempotent producers: {other:?}"),
-        }
+        })
     }
 
     /// Closes the metadata log, leaving its files as Kafka would.
     pub(crate) async fn close(&self) -> Result<(), ControllerError> {
-        self.log.close().await?;
+        self.driver.close().await;
+        self.store.log.close().await?;
         Ok(())
     }
-
-    /// Spawns the maintenance task, which runs as long as the controller exists.
-    pub(crate) fn start_maintenance(self: &Rc<Self>) {
-        let this = Rc::downgrade(self);
-        host().spawn(
-            Class::Background,
-            Box::pin(async move {
-                while let Some(controller) = this.upgrade()
-                    && controller.log.fenced().is_none()
-                {
-                    // Order: taking the lock waits until the topics that earlier records deleted are removed.
-                    // A startup only sees deletions that come after the snapshot.
-                    let snapshot_offset = async || {
-                        let _guard = controller.lock().await;
-                        controller.log.durable_offset()
-                    };
-                    controller.maintenance.run_due(snapshot_offset).await;
-                    drop(controller);
-                    host().sleep(CHECK_INTERVAL).await;
-                }
-            }),
-        );
-    }
 }
-
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);

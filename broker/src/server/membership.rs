@@ -24,10 +24,12 @@ use super::{
 use crate::config::membership::Membership;
 use crate::context::CoreContext;
 use crate::maintenance::catalogues::LastShutdown;
-use crate::metadata::observer::{CatchUpError, Observer};
+use crate::metadata::feed::CatchUpError;
+use crate::metadata::observer::Observer;
 use crate::metadata::service::{self, Role};
 use crate::metadata::{
-    BrokerLifecycle, CommittedRecords, ControllerError, Epochs, MetadataService, Node, removed_topics,
+    BrokerLifecycle, CommittedRecords, ControllerError, Epochs, MetadataFeed, MetadataService, Node,
+    removed_topics,
 };
 use crate::shard::{Shard, publisher};
 
@@ -47,18 +49,18 @@ pub(super) async fn join(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<Bound
     let placement = locate_replicas(shard, start, &mut dirs).await?;
     node.directory_ids = placement.ids;
     let stops = take_shutdown_markers(shard).await.map_err(storage)?;
-    let lifecycle = BrokerLifecycle::new(shard.context.config.node_id, settings, observer.clone());
+    let lifecycle = BrokerLifecycle::new(shard.context.config.node_id, settings, observer.feed().clone());
     let incarnation = Uuid::from_u64_pair(host().random(), host().random());
     let registration = node.registration_request(incarnation, previous_epoch(&stops));
     let broker_epoch = lifecycle.register(registration).await.map_err(membership)?;
     // Order: discard no replica before the metadata contains this registration. That proves the metadata to
     // be current, and the previous run can no longer join an ISR.
     let (newer, next_offset) =
-        catch_up(&shard.context, &observer, broker_epoch + 1, timeout).await.map_err(membership)?;
-    let obsolete = obsolete(shard, [replayed, newer], observer.has_gap());
+        catch_up(&shard.context, observer.feed(), broker_epoch + 1, timeout).await.map_err(membership)?;
+    let obsolete = obsolete(shard, [replayed, newer], observer.feed().has_gap());
     load_logs(shard, stops, observer.epochs(), &obsolete).await?;
-    observer.set_applied(next_offset);
-    let subscriber = publisher::for_observer(shard.context.clone(), lifecycle.clone());
+    observer.feed().set_applied(next_offset);
+    let subscriber = publisher::subscriber(shard);
     let service = MetadataService::new(shard.context.clone(), Role::Observer(observer), subscriber);
     shard.controller.connect_remote(service.clone(), lifecycle.clone());
     shard.coordinators.producer_ids.allocate_producer_ids();
@@ -99,7 +101,7 @@ async fn fetch_metadata(
         }
         observer.start();
         tracing::info!(controllers = ?settings.controllers.len(), "fetching the cluster's metadata from the controllers");
-        match catch_up(&shard.context, &observer, 0, timeout).await {
+        match catch_up(&shard.context, observer.feed(), 0, timeout).await {
             Ok((replayed, _)) => return Ok((observer, replayed)),
             Err(CatchUpError::Diverged(why)) if !std::mem::replace(&mut is_replaced, true) => {
                 observer.discard(&why).await.map_err(metadata)?;
@@ -113,11 +115,11 @@ async fn fetch_metadata(
 /// Returns the applied records and the offset after them.
 async fn catch_up(
     context: &CoreContext,
-    observer: &Observer,
+    feed: &MetadataFeed,
     offset: i64,
     timeout: Duration,
 ) -> Result<(CommittedRecords, i64), CatchUpError> {
-    let (committed, next_offset) = service::catch_up(context, observer, offset, timeout).await?;
+    let (committed, next_offset) = service::catch_up(context, feed, offset, timeout).await?;
     publisher::publish_replayed(&context.mailbox, committed.clone()).await;
     Ok((committed, next_offset))
 }

@@ -2,7 +2,7 @@
 //! applies the same records in the same order to its own image.
 
 use std::cell::Cell;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use cluster::metadata::MetadataRecord;
 
@@ -11,20 +11,27 @@ use crate::context::CoreContext;
 use crate::mailbox::Mailbox;
 use crate::maintenance::Maintenance;
 use crate::metadata::service::Subscriber;
-use crate::metadata::{BrokerLifecycle, CommittedRecords};
+use crate::metadata::{CommittedRecords, ControllerClient};
 
-/// The subscriber on a single node, whose voter commits the records of one command at a time.
-pub(crate) fn for_voter(context: Rc<CoreContext>) -> Subscriber {
+/// Returns the subscriber for any kind of node. It follows a single node's change into a cluster member.
+pub(crate) fn subscriber(shard: &Shard) -> Subscriber {
+    let (context, controller) = (shard.context.clone(), Rc::downgrade(&shard.controller));
+    let stepwise = Rc::new(StepwisePublisher { context, controller, has_removed: Cell::new(false) });
     Box::new(move |committed| {
-        let context = context.clone();
-        Box::pin(async move { publish(&context.mailbox, committed).await })
+        let stepwise = stepwise.clone();
+        Box::pin(async move {
+            let context = &stepwise.context;
+            if !context.config.has_broker_role() {
+                // A node without replicas has nothing to carry out.
+                publish_replayed(&context.mailbox, committed).await;
+            } else if context.is_single_node() {
+                // A single node commits no command before the previous one is applied.
+                publish(&context.mailbox, committed).await;
+            } else {
+                stepwise.publish(committed).await;
+            }
+        })
     })
-}
-
-/// The subscriber on a cluster member, whose observer may deliver the records of many commands at once.
-pub(crate) fn for_observer(context: Rc<CoreContext>, lifecycle: Rc<BrokerLifecycle>) -> Subscriber {
-    let publisher = Rc::new(StepwisePublisher { context, lifecycle, has_removed: Cell::new(false) });
-    Box::new(move |committed| Box::pin(publisher.clone().publish(committed)))
 }
 
 /// Publishes records whose effects an earlier run has already carried out.
@@ -49,17 +56,21 @@ async fn publish(mailbox: &Mailbox, committed: CommittedRecords) {
     applying.await;
 }
 
-/// Publishes records in steps, each of which ends at an apply barrier.
+/// Publishes the records of many commands in steps, each of which ends at an apply barrier.
 struct StepwisePublisher {
     context: Rc<CoreContext>,
-    lifecycle: Rc<BrokerLifecycle>,
+    controller: Weak<ControllerClient>,
     /// A replica was removed, and the catalogues may still describe it.
     has_removed: Cell<bool>,
 }
 
 impl StepwisePublisher {
-    async fn publish(self: Rc<Self>, CommittedRecords { records, kraft_version }: CommittedRecords) {
+    async fn publish(&self, CommittedRecords { records, kraft_version }: CommittedRecords) {
         let (context, node_id) = (&self.context, self.context.config.node_id);
+        if records.is_empty() && kraft_version != context.kraft_version.get() {
+            // Control records may have changed `kraft.version`.
+            return publish(&context.mailbox, CommittedRecords { records, kraft_version }).await;
+        }
         // Order: a removed partition's directory is moved away before a later record creates another with the
         // same name.
         for records in records.split_inclusive(|(_, record)| is_apply_barrier(record, node_id)) {
@@ -75,7 +86,9 @@ impl StepwisePublisher {
                 self.has_removed.set(true);
             }
             let is_fenced = context.image.borrow().brokers.get(&node_id).is_none_or(|it| it.is_fenced);
-            self.lifecycle.record_fenced(is_fenced);
+            if let Some(lifecycle) = self.controller.upgrade().and_then(|it| it.lifecycle()) {
+                lifecycle.record_fenced(is_fenced);
+            }
         }
     }
 }

@@ -59,6 +59,8 @@ impl LogIndex {
     pub fn push(&mut self, batch: &BatchView<'_>) -> Result<(), String> {
         if batch.next_offset() > self.start.end_offset {
             let mut extension = self.extension();
+            // Early versions of Millstream wrote in the first epoch, even after later ones of Apache Kafka.
+            extension.last_epoch = extension.last_epoch.min(batch.leader_epoch());
             extension.push(batch)?;
             self.extend(extension);
         }

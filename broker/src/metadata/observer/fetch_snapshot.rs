@@ -3,8 +3,6 @@
 
 use std::rc::Rc;
 
-use reactor::host;
-
 use cluster::metadata::Image;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
@@ -43,7 +41,7 @@ impl Observer {
         let mut image = Image::new(&*self.cluster_id);
         let mut reader = MetadataReader::new(|record, offset| Ok(image.apply(&record, offset)?));
         reader.read_snapshot(&*self.disk, id).await?;
-        self.kraft_version.set(reader.quorum.level());
+        self.feed.raise_kraft_version(reader.quorum.level());
         drop(reader);
         // Order: the snapshot is durable before the log that it replaces is dropped.
         let restarted = self.log.restart_at(id.offset).await;
@@ -53,13 +51,7 @@ impl Observer {
             restarted?;
         }
         self.maintenance.record_snapshot(id);
-        let mut state = self.state.borrow_mut();
-        state.pending.clear();
-        (state.delivered_offset, state.high_watermark) = (id.offset, id.offset.max(state.high_watermark));
-        state.snapshot = Some(Box::new(image));
-        (state.is_caught_up, state.has_gap) = (false, true);
-        drop(state);
-        self.wake_waiter();
+        self.feed.skip_to(image, id.offset);
         Ok(())
     }
 
@@ -90,7 +82,7 @@ impl Observer {
                 file.write_at(position as u64, chunk.unaligned_records, Sync::Later, Class::Background).await;
             written.map_err(|error| Error::io(&id.path(), error))?;
             position += bytes;
-            self.progress_ns.set(host().now_ns());
+            self.feed.record_progress();
             if position >= chunk.size {
                 return Ok(());
             }
@@ -100,7 +92,7 @@ impl Observer {
     fn chunk_request(&self, id: SnapshotId, position: i64) -> FetchSnapshotRequest {
         let partition = PartitionSnapshot {
             partition: 0,
-            current_leader_epoch: self.active.epoch(),
+            current_leader_epoch: self.feed.active().epoch(),
             snapshot_id: RequestedSnapshotId { end_offset: id.offset, epoch: id.epoch },
             position,
             replica_directory_id: Uuid::ZERO,

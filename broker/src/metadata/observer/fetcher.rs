@@ -16,6 +16,7 @@ use storage::Error;
 use super::backlog::Backlog;
 use super::{FETCH_MAX_BYTES, FETCH_TIMEOUT, FetchError, Observer};
 use crate::metadata::METADATA_TOPIC;
+use crate::metadata::feed::CatchUpError;
 use crate::metadata::quorum_state::QuorumState;
 use crate::metadata::reader::MetadataReader;
 use crate::metadata::snapshot::SnapshotId;
@@ -63,13 +64,13 @@ impl Fetcher {
         let observer = self.observer.clone();
         let mut cached_peer: Option<Peer> = None;
         while observer.log.fenced().is_none() {
-            let address = observer.active.fetch_address();
+            let address = observer.feed.active().fetch_address();
             let mut peer =
                 cached_peer.take().filter(|peer| *peer.address() == address).unwrap_or_else(|| {
                     Peer::new(
                         address,
                         format!("raft-client-{}", observer.node_id),
-                        &observer.active.credentials,
+                        &observer.feed.active().credentials,
                     )
                 });
             let fetched = self.fetch(&mut peer).await;
@@ -78,19 +79,21 @@ impl Fetcher {
             match fetched {
                 Ok(FetchOutcome::FromLeader) => self.record_success(),
                 Ok(FetchOutcome::Redirect) => {}
-                Err(error @ FetchError::Diverged(_)) if !observer.state.borrow().is_in_use => {
-                    observer.state.borrow_mut().divergence = Some(error.to_string());
-                    return;
+                Err(error @ FetchError::Diverged(_)) if !observer.feed.is_in_use() => {
+                    return observer.feed.end(CatchUpError::Diverged(error.to_string()));
                 }
                 Err(error) => host().sleep(self.record_failure(&error)).await,
             }
+        }
+        if let Some(error) = observer.log.fenced() {
+            observer.feed.end(CatchUpError::Log(error));
         }
     }
 
     fn record_success(&mut self) {
         self.failing_since_ns = None;
-        self.observer.state.borrow_mut().failure = None;
-        self.observer.metrics.membership.metadata_fetch_failing.set(false);
+        self.observer.feed.set_failure(None);
+        self.observer.feed.metrics().membership.metadata_fetch_failing.set(false);
         if let Some(lasted) = self.fetch_failures.succeeded(host().now_ns()) {
             tracing::info!(?lasted, "fetching metadata from the controllers works again");
         }
@@ -100,13 +103,13 @@ impl Fetcher {
     fn record_failure(&mut self, error: &FetchError) -> Duration {
         let (observer, now_ns) = (&self.observer, host().now_ns());
         if matches!(error, FetchError::Peer(_) | FetchError::OtherCluster(_) | FetchError::Snapshot(_)) {
-            observer.active.forget_leader();
+            observer.feed.active().forget_leader();
         }
-        observer.state.borrow_mut().failure = Some(error.to_string());
-        observer.metrics.membership.metadata_fetch_failures.add(1);
+        observer.feed.set_failure(Some(error.to_string()));
+        observer.feed.metrics().membership.metadata_fetch_failures.add(1);
         match self.fetch_failures.failed(now_ns) {
             Some(failing_for) => {
-                observer.metrics.membership.metadata_fetch_failing.set(true);
+                observer.feed.metrics().membership.metadata_fetch_failing.set(true);
                 tracing::warn!(%error, ?failing_for, "failed to fetch metadata from the controllers; retrying");
             }
             None => tracing::debug!(%error, "failed to fetch metadata"),
@@ -120,7 +123,7 @@ impl Fetcher {
         let written = self.backlog.write_to(&observer.log).await;
         let unwritten_bytes = self.backlog.bytes();
         observer.maintenance.record_appended(before - unwritten_bytes);
-        observer.metrics.membership.metadata_unwritten_bytes.set(unwritten_bytes as u64);
+        observer.feed.metrics().membership.metadata_unwritten_bytes.set(unwritten_bytes as u64);
         match written {
             Ok(()) => {
                 if let Some(lasted) = self.write_failures.succeeded(host().now_ns()) {
@@ -142,7 +145,7 @@ impl Fetcher {
         if self.backlog.is_full() {
             return Err(FetchError::BacklogFull);
         }
-        let (active, address) = (self.observer.active.clone(), peer.address().clone());
+        let (active, address) = (self.observer.feed.active().clone(), peer.address().clone());
         let (request_epoch, sent_ns) = (active.epoch(), host().now_ns());
         let response: FetchResponse = peer.send(&self.request(), FETCH_TIMEOUT).await?;
         let rejected = |code| FetchError::Rejected { address: address.clone(), code: ErrorCode(code) };
@@ -179,7 +182,7 @@ impl Fetcher {
         partition: &PartitionData,
         sent_ns: u64,
     ) -> Result<(), FetchError> {
-        let (epoch, last_epoch) = (self.observer.active.epoch(), self.end().1);
+        let (epoch, last_epoch) = (self.observer.feed.active().epoch(), self.end().1);
         if epoch < last_epoch {
             return Err(FetchError::Diverged(format!(
                 "the local log has epoch {last_epoch}, but the controllers are in epoch {epoch}"
@@ -195,13 +198,15 @@ impl Fetcher {
         } else if partition.diverging_epoch.end_offset >= 0 {
             self.truncate(partition.diverging_epoch.epoch, partition.diverging_epoch.end_offset).await
         } else {
-            self.append_records(partition).await.inspect(|()| self.observer.record_fetch(sent_ns))
+            self.append_records(partition).await?;
+            self.observer.feed.record_high_watermark(partition.high_watermark, sent_ns);
+            Ok(())
         }
     }
 
     fn request(&self) -> FetchRequest {
         let observer = &self.observer;
-        let ((end_offset, last_epoch), epoch) = (self.end(), observer.active.epoch());
+        let ((end_offset, last_epoch), epoch) = (self.end(), observer.feed.active().epoch());
         let partition = FetchPartition {
             partition: 0,
             current_leader_epoch: epoch,
@@ -211,7 +216,7 @@ impl Fetcher {
             last_fetched_epoch: last_epoch.min(epoch),
             partition_max_bytes: 0,
             replica_directory_id: observer.metadata_dir,
-            high_watermark: observer.state.borrow().high_watermark,
+            high_watermark: observer.feed.committed_offset(),
             ..FetchPartition::default()
         };
         let topic =
@@ -238,9 +243,9 @@ impl Fetcher {
     /// Writes the current epoch to Kafka's `quorum-state` file, for the next process that starts on this
     /// data.
     async fn persist_epoch(&mut self) -> Result<(), Error> {
-        let epoch = self.observer.active.epoch();
+        let epoch = self.observer.feed.active().epoch();
         if self.persisted_epoch != Some(epoch) {
-            let leader_id = self.observer.active.leader_id().unwrap_or(NO_LEADER);
+            let leader_id = self.observer.feed.active().leader_id().unwrap_or(NO_LEADER);
             match QuorumState::of_follower(epoch).write(&*self.observer.disk, leader_id).await {
                 Ok(()) => self.persisted_epoch = Some(epoch),
                 Err(error) if error.is_transient() => {}
@@ -256,7 +261,8 @@ impl Fetcher {
         let end_offset = self.end().0;
         // Invariant: pending records belong to complete batches, even if decoding failed partway.
         decoded.retain(|(offset, _)| *offset < end_offset);
-        self.observer.enqueue_records(decoded, end_offset, partition.high_watermark);
+        self.observer.feed.append(decoded);
+        self.observer.feed.commit(partition.high_watermark.min(end_offset));
         result
     }
 
@@ -282,9 +288,8 @@ impl Fetcher {
             }
             reader.batch(&batch, None).await?;
             self.backlog.push(&batch);
-            let observer = &self.observer;
-            observer.kraft_version.set(observer.kraft_version.get().max(reader.quorum.level()));
-            observer.progress_ns.set(host().now_ns());
+            self.observer.feed.raise_kraft_version(reader.quorum.level());
+            self.observer.feed.record_progress();
         }
         Ok(())
     }
@@ -293,10 +298,7 @@ impl Fetcher {
     /// committed.
     async fn truncate(&mut self, epoch: i32, end_offset: i64) -> Result<(), FetchError> {
         let observer = self.observer.clone();
-        let (high_watermark, is_in_use) = {
-            let state = observer.state.borrow();
-            (state.high_watermark, state.is_in_use)
-        };
+        let (high_watermark, is_in_use) = (observer.feed.committed_offset(), observer.feed.is_in_use());
         let diverged =
             || FetchError::Diverged(format!("the controllers' epoch {epoch} ends at offset {end_offset}"));
         // A log from an earlier run may diverge anywhere if the controllers were restored from a backup
@@ -323,8 +325,7 @@ impl Fetcher {
         }
         // Drop pending records even after an error, because truncation can fail after removing them from the
         // log.
-        let end_offset = self.end().0;
-        observer.state.borrow_mut().pending.retain(|(record_offset, _)| *record_offset < end_offset);
+        observer.feed.truncate(self.end().0);
         Ok(truncated?)
     }
 }

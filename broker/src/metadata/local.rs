@@ -1,0 +1,63 @@
+//! The commands that this node's own controller decides for its request handlers. Runs on core 0.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::controller::{Command, Controller, Reply};
+use reactor::timeout::with_timeout;
+
+use super::lock::Lock;
+use super::mutation_quota::{MutationBudgets, MutationQuota};
+use super::{ControllerError, Voter};
+use crate::context::CoreContext;
+
+pub(super) struct LocalController {
+    context: Rc<CoreContext>,
+    pub(super) voter: Rc<Voter>,
+    pub(super) mutation_budgets: MutationBudgets,
+    /// On a single node, held until all cores have applied a command's records, so that a recreated topic
+    /// never finds directories that are being deleted.
+    commands: Lock,
+}
+
+/// In a cluster, a slow broker on the controller's node delays a reply by at most this long.
+const PUBLISH_TIMEOUT: Duration = Duration::from_millis(200);
+
+impl LocalController {
+    pub(super) fn new(context: Rc<CoreContext>, voter: Rc<Voter>) -> Self {
+        let mutation_budgets = MutationBudgets::new(context.config.quotas.mutations);
+        Self { context, voter, mutation_budgets, commands: Lock::default() }
+    }
+
+    /// Decides a command. If records are being published to this node's cores, resolves when they have applied
+    /// the command's. The future must not be canceled.
+    pub(super) async fn decide(
+        &self,
+        command: Command,
+        mutation_quota: Option<MutationQuota>,
+        is_published: bool,
+    ) -> Result<Reply, ControllerError> {
+        let guard = if self.context.is_single_node() { Some(self.commands.acquire().await) } else { None };
+        let reply = match command {
+            Command::UpdateFeatures(it) => {
+                Reply::UpdateFeatures(self.voter.update_features(it.request).await?)
+            }
+            command => {
+                let decide = |controller: &Controller, _| {
+                    let mut mutations = self.mutation_budgets.take(mutation_quota.as_ref());
+                    let decision = controller.decide(command, &mut mutations);
+                    self.mutation_budgets.store(mutation_quota, mutations);
+                    decision
+                };
+                self.voter.decide_with(decide).await?
+            }
+        };
+        let applied = self.voter.feed().applied(self.voter.applied_end_offset());
+        match guard {
+            _ if !is_published => {}
+            Some(_guard) => applied.await,
+            None => _ = with_timeout(PUBLISH_TIMEOUT, applied).await,
+        }
+        Ok(reply)
+    }
+}

@@ -1,0 +1,190 @@
+//! The committed state of a controller node. It follows the high watermark at its own pace, reading records
+//! back from the log, so that no uncommitted or unapplied record is held in memory.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::controller::Controller;
+use cluster::metadata::MetadataRecord;
+use cluster::quorum::Quorum;
+use protocol::records::batch::BatchView;
+use reactor::host;
+use reactor::log_limit::FailureStreak;
+use storage::log::Log;
+
+use crate::metadata::ControllerError;
+use crate::metadata::active::ActiveController;
+use crate::metadata::feed::MetadataFeed;
+use crate::metadata::reader::MetadataReader;
+use crate::metadata::replay::ReplayState;
+use crate::metrics::Metrics;
+use crate::partition::records::for_each_batch;
+use crate::promise::Notifier;
+
+pub(super) struct CommittedState {
+    log: Rc<Log>,
+    feed: Rc<MetadataFeed>,
+    changes: Rc<Notifier>,
+    controller: RefCell<Controller>,
+    /// The offset after the last applied record.
+    end_offset: Cell<i64>,
+    high_watermark: Cell<i64>,
+    /// The last applied offset that ends a batch outside a metadata transaction.
+    snapshot_offset: Cell<i64>,
+    read_failures: FailureStreak,
+}
+
+/// A long run of partition changes is applied in parts of this many records.
+const PART_RECORDS: usize = 1024;
+const READ_BACKOFF: Duration = Duration::from_millis(100);
+
+impl CommittedState {
+    pub(super) fn new(
+        contents: ReplayState,
+        log: Rc<Log>,
+        active: Rc<ActiveController>,
+        metrics: Rc<Metrics>,
+        changes: Rc<Notifier>,
+    ) -> Self {
+        let ReplayState { state_machine, records, end_offset, quorum, .. } = contents;
+        // A broker needs the history, to learn which of its stored replicas are obsolete.
+        let feed = MetadataFeed::new(active, metrics, if records.is_some() { 0 } else { end_offset });
+        match records {
+            Some(records) => feed.append(records),
+            None if end_offset > 0 => feed.start_with(state_machine.image().clone()),
+            None => {}
+        }
+        feed.raise_kraft_version(quorum.level());
+        feed.commit(end_offset);
+        Self {
+            log,
+            feed,
+            changes,
+            snapshot_offset: Cell::new(if state_machine.image().is_in_transaction() {
+                0
+            } else {
+                end_offset
+            }),
+            controller: RefCell::new(state_machine),
+            end_offset: Cell::new(end_offset),
+            high_watermark: Cell::new(end_offset),
+            read_failures: FailureStreak::default(),
+        }
+    }
+
+    pub(super) fn feed(&self) -> &Rc<MetadataFeed> {
+        &self.feed
+    }
+
+    pub(super) fn controller(&self) -> Ref<'_, Controller> {
+        self.controller.borrow()
+    }
+
+    pub(super) fn end_offset(&self) -> i64 {
+        self.end_offset.get()
+    }
+
+    pub(super) fn high_watermark(&self) -> i64 {
+        self.high_watermark.get()
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.end_offset() < self.high_watermark()
+    }
+
+    pub(super) fn commit(&self, high_watermark: i64) {
+        self.high_watermark.set(self.high_watermark().max(high_watermark));
+        self.changes.notify_all();
+    }
+
+    /// Tells the state machine what the quorum's control records say. They must all be committed.
+    pub(super) fn set_quorum(&self, quorum: &Quorum) {
+        let voter_ids = quorum.voters().iter().map(|voter| voter.voter_id);
+        self.controller.borrow_mut().set_quorum(quorum.kraft_version(), voter_ids);
+    }
+
+    /// Replaces the state with that of a fetched snapshot.
+    pub(super) fn replace(&self, controller: Controller, end_offset: i64, kraft_version: i16) {
+        self.feed.raise_kraft_version(kraft_version);
+        self.feed.skip_to(controller.image().clone(), end_offset);
+        self.controller.replace(controller);
+        self.end_offset.set(end_offset);
+        self.snapshot_offset.set(end_offset);
+        self.commit(end_offset);
+    }
+
+    /// Returns an offset that a snapshot may cover.
+    pub(super) async fn snapshot_offset(&self) -> i64 {
+        let offset = self.snapshot_offset.get();
+        // Order: the topics that these records delete are removed first. A startup only sees the deletions
+        // that come after the snapshot.
+        self.feed.applied(offset).await;
+        offset
+    }
+
+    /// Applies records towards the high watermark. After an error the state must not be used.
+    pub(super) async fn advance(&self) -> Result<(), ControllerError> {
+        // The end of what this call has applied. If the state's differs, a snapshot has overtaken it.
+        let position = Cell::new(self.end_offset());
+        let each = async |batch: &BatchView<'_>| self.apply_batch(batch, &position).await;
+        match for_each_batch(&self.log, position.get(), self.high_watermark(), each).await {
+            _ if position.get() != self.end_offset() => {}
+            Ok(()) => _ = self.read_failures.succeeded(host().now_ns()),
+            Err(ControllerError::Log(error)) if error.is_transient() => {
+                if let Some(failing_for) = self.read_failures.failed(host().now_ns()) {
+                    tracing::warn!(%error, ?failing_for, "failed to read committed metadata; retrying");
+                }
+                host().sleep(READ_BACKOFF).await;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Decodes a batch, yielding often. Nobody sees part of it, except of a run of partition changes.
+    async fn apply_batch(&self, batch: &BatchView<'_>, position: &Cell<i64>) -> Result<(), ControllerError> {
+        let mut part: Vec<(i64, MetadataRecord)> = Vec::new();
+        let mut reader = MetadataReader::new(|record, offset| {
+            if part.len() >= PART_RECORDS && part.last().is_some_and(|(_, last)| may_split(last, &record)) {
+                self.apply(std::mem::take(&mut part), offset, position)?;
+            }
+            part.push((offset, record));
+            Ok(())
+        });
+        reader.batch(batch, None).await?;
+        self.feed.raise_kraft_version(reader.quorum.level());
+        drop(reader);
+        self.apply(part, batch.next_offset(), position)?;
+        if !self.controller().image().is_in_transaction() {
+            self.snapshot_offset.set(batch.next_offset());
+        }
+        Ok(())
+    }
+
+    fn apply(
+        &self,
+        records: Vec<(i64, MetadataRecord)>,
+        end_offset: i64,
+        position: &Cell<i64>,
+    ) -> Result<(), ControllerError> {
+        if position.get() != self.end_offset() {
+            return Err(ControllerError::Record { offset: position.get(), why: "replaced".to_owned() });
+        }
+        for (offset, record) in &records {
+            self.controller.borrow_mut().replay(record, *offset)?;
+        }
+        position.set(end_offset);
+        self.end_offset.set(end_offset);
+        self.feed.append(records);
+        self.feed.commit(end_offset);
+        self.feed.record_progress();
+        self.changes.notify_all();
+        Ok(())
+    }
+}
+
+/// Whether the metadata is consistent between two records of one decision. Partitions change independently.
+pub(super) fn may_split(before: &MetadataRecord, after: &MetadataRecord) -> bool {
+    matches!((before, after), (MetadataRecord::PartitionChange(_), MetadataRecord::PartitionChange(_)))
+}

@@ -1,0 +1,181 @@
+//! The active controller: it decides one command at a time on the committed state, appends the records, and
+//! replies once they are committed and applied.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::controller::Controller;
+use cluster::machine::Decision;
+use cluster::metadata::features::METADATA_VERSION;
+use cluster::metadata::{Image, METADATA_VERSION_MIN, MetadataRecord};
+use cluster::quorum::Input;
+use protocol::messages::AbortTransactionRecord;
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
+use reactor::host;
+use reactor::timeout::with_deadline;
+
+use super::Voter;
+use super::committed::may_split;
+use crate::metadata::ControllerError;
+use crate::partition::records::STEP_NS;
+
+/// A quorum that commits nothing replaces its leader much sooner, so this only ends the wait for a slow one.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Half of the largest batch that Apache Kafka writes and fetches.
+const BATCH_BYTES: usize = 4 << 20;
+const ACTIVATION_BACKOFF: Duration = Duration::from_secs(1);
+
+impl Voter {
+    /// Decides a command, and resolves when its records are committed and in [`Self::state`]. `decide` also
+    /// gets the log's end offset, which is above that of every earlier record and at most that of its first.
+    /// After an error the records may still be committed. The future must not be canceled.
+    pub(crate) async fn decide_with<R>(
+        self: &Rc<Self>,
+        decide: impl FnOnce(&Controller, i64) -> Decision<MetadataRecord, R>,
+    ) -> Result<R, ControllerError> {
+        // Waiting for the lock needs no deadline of its own: those who hold it first have earlier ones.
+        let deadline_ns = self.deadline_ns();
+        let _guard = self.decisions.acquire().await;
+        let epoch = self.wait_until_ready(deadline_ns).await?;
+        let Decision { records, reply } = decide(&self.state(), self.applied_end_offset());
+        self.commit(epoch, records, deadline_ns).await?;
+        Ok(reply)
+    }
+
+    /// A sole voter only waits for its own disk, and a command that times out would be committed anyway.
+    pub(super) fn deadline_ns(&self) -> Option<u64> {
+        let is_alone = self.driver.quorum().is_sole_voter();
+        (!is_alone).then(|| host().now_ns() + DECISION_TIMEOUT.as_nanos() as u64)
+    }
+
+    /// Waits until this node is active and has applied its whole log. Returns its epoch.
+    pub(super) async fn wait_until_ready(&self, deadline_ns: Option<u64>) -> Result<i32, ControllerError> {
+        let check = || match self.driver.led_epoch() {
+            None => Some(Err(ControllerError::NotController)),
+            Some(_) if deadline_ns.is_some_and(|it| it <= host().now_ns()) => {
+                Some(Err(ControllerError::TimedOut))
+            }
+            Some(_) => self.active_epoch().filter(|_| self.has_applied_log()).map(Ok),
+        };
+        let epoch = within(deadline_ns, self.wait_for(check)).await?;
+        self.committed.set_quorum(&self.driver.quorum());
+        Ok(epoch)
+    }
+
+    fn has_applied_log(&self) -> bool {
+        self.applied_end_offset() >= self.driver.quorum().end_offset()
+    }
+
+    async fn commit(
+        &self,
+        epoch: i32,
+        records: Vec<MetadataRecord>,
+        deadline_ns: Option<u64>,
+    ) -> Result<(), ControllerError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        let (base_offset, metadata_version) =
+            (self.applied_end_offset(), self.state().image().metadata_version());
+        let batches = encode(records, metadata_version).await;
+        // Order: this wait has no deadline, because the next decision must know where the log ends.
+        let proposing = self.driver.propose(|token| Input::Propose { token, epoch, base_offset, batches });
+        self.wait_until_applied(epoch, proposing.await?, deadline_ns).await
+    }
+
+    /// Waits for the records below `end_offset`, which this node appended as the leader of `epoch`.
+    pub(super) async fn wait_until_applied(
+        &self,
+        epoch: i32,
+        end_offset: i64,
+        deadline_ns: Option<u64>,
+    ) -> Result<(), ControllerError> {
+        let check = || {
+            let is_committed = self.committed.high_watermark() >= end_offset
+                && self.store.log.epoch_at(end_offset - 1) == Some(epoch);
+            if !is_committed && self.driver.led_epoch() != Some(epoch) {
+                return Some(Err(ControllerError::NotController));
+            }
+            (self.applied_end_offset() >= end_offset).then_some(Ok(()))
+        };
+        within(deadline_ns, self.wait_for(check)).await
+    }
+
+    /// Makes this node the active controller whenever it leads an epoch whose first record it has applied.
+    pub(super) async fn activate_when_elected(self: Rc<Self>) {
+        let check = || {
+            let (epoch, _) = self.driver.quorum().established_epoch()?;
+            let is_new = self.driver.led_epoch() == Some(epoch) && self.active_epoch().is_none();
+            (is_new && self.has_applied_log()).then_some(Ok(epoch))
+        };
+        while let Ok(epoch) = self.wait_for(check).await {
+            let missing = missing_records(self.state().image(), &self.bootstrap_records);
+            let committed = match missing {
+                Ok(records) => self.commit(epoch, records, None).await,
+                Err(error) => return self.driver.stop(error),
+            };
+            match committed {
+                Ok(()) => {
+                    self.activated_epoch.set(Some(epoch));
+                    self.changes.notify_all();
+                }
+                Err(ControllerError::NotController) if self.driver.led_epoch() != Some(epoch) => {}
+                // The driver reports a failed write.
+                Err(_) => host().sleep(ACTIVATION_BACKOFF).await,
+            }
+        }
+    }
+}
+
+/// The records that a new leader writes before it decides any command.
+fn missing_records(
+    image: &Image,
+    bootstrap_records: &[MetadataRecord],
+) -> Result<Vec<MetadataRecord>, ControllerError> {
+    let mut missing = Vec::new();
+    if image.is_in_transaction() {
+        // Kafka: a new leader aborts the metadata transaction that its predecessor left open.
+        let reason = Some("failover".to_owned());
+        missing.push(MetadataRecord::AbortTransaction(AbortTransactionRecord { reason }));
+    }
+    match image.feature(METADATA_VERSION) {
+        METADATA_VERSION_MIN.. => {}
+        0 if image.brokers.is_empty() && !bootstrap_records.is_empty() => {
+            missing.extend_from_slice(bootstrap_records);
+        }
+        _ => return Err(ControllerError::VersionTooOld),
+    }
+    Ok(missing)
+}
+
+/// Encodes records as one batch, or as several if they are very many. The quorum assigns the offsets.
+async fn encode(records: Vec<MetadataRecord>, metadata_version: i16) -> Vec<u8> {
+    const FITS: &str = "the records of one request fit into a batch";
+    let (now_ms, mut started_ns) = (host().wall_ms(), host().now_ns());
+    let (mut bytes, mut batch) = (Vec::new(), BatchBuilder::new(BatchHeader::default()));
+    let mut records = records.into_iter().peekable();
+    while let Some(mut record) = records.next() {
+        record.lower_to(metadata_version);
+        batch.append(now_ms, None, Some(&record.to_bytes_of(metadata_version)), &[]).expect(FITS);
+        let is_full = batch.uncompressed_bytes() >= BATCH_BYTES;
+        if records.peek().is_none_or(|next| is_full && may_split(&record, next)) {
+            let full = std::mem::replace(&mut batch, BatchBuilder::new(BatchHeader::default()));
+            bytes.extend(full.build().expect(FITS));
+        } else if host().now_ns() - started_ns > STEP_NS {
+            host().breathe().await;
+            started_ns = host().now_ns();
+        }
+    }
+    bytes
+}
+
+async fn within<T>(
+    deadline_ns: Option<u64>,
+    waiting: impl Future<Output = Result<T, ControllerError>>,
+) -> Result<T, ControllerError> {
+    match deadline_ns {
+        Some(deadline_ns) => with_deadline(deadline_ns, waiting).await.ok_or(ControllerError::TimedOut)?,
+        None => waiting.await,
+    }
+}
