@@ -12,6 +12,7 @@
 //! - [`quota`]: client quotas and throttle times.
 //! - [`replication`]: follower progress, the high watermark and the ISR.
 //! - [`restart`]: whether a node can be stopped without a loss of availability.
+//! - [`sessions`]: broker heartbeats, sessions and failure detection.
 //! - [`transactions`]: the transaction coordinator.
 //! - [`setting`]: parsing and validation of settings. [`topic_settings`] and [`group_settings`] list topic
 //!   and group configs, [`live_settings`] the dynamic broker settings, and [`client_metrics`] the metrics
@@ -33,6 +34,7 @@ pub mod quorum;
 pub mod quota;
 pub mod replication;
 pub mod restart;
+pub mod sessions;
 pub mod setting;
 pub mod topic_settings;
 pub mod transactions;
