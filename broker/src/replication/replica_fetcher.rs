@@ -25,12 +25,14 @@ use client::peer::Peer;
 use reactor::log_limit::FailureStreak;
 
 mod failures;
+mod handover;
 mod next_fetch;
 mod out_of_range;
 mod session;
 mod tiered;
 
 use failures::{FailureReporter, FetchError, FollowerHealth};
+use handover::Handover;
 use session::Session;
 use tiered::TieredTopics;
 
@@ -53,10 +55,13 @@ struct ReplicaFetcher {
     changed: RefCell<BTreeSet<PartitionId>>,
     /// Failures of entire fetch requests.
     failures: FailureStreak,
+    handover: Handover,
 }
 
 struct FollowerState {
     partition: Rc<Partition>,
+    /// The partition's leader epoch as of the last metadata change.
+    leader_epoch: Cell<Option<i32>>,
     /// After an error, the partition is not fetched until this time.
     backoff_until_ns: Cell<u64>,
     /// Opening or syncing the log is slow, so the other partitions no longer wait for it.
@@ -71,6 +76,11 @@ impl ReplicaFetcher {
         let follower = self.partitions.borrow_mut().remove(&leader_id)?;
         self.changed.borrow_mut().insert(leader_id);
         Some(follower)
+    }
+
+    /// Shortens a wait or a backoff during a handover.
+    fn pace(&self, usual: Duration) -> Duration {
+        self.handover.shorten(usual, self.partitions.borrow().len())
     }
 
     fn mark_unreported(&self) {
@@ -105,16 +115,22 @@ impl Replication {
             .or_insert_with(|| Rc::new(ReplicaFetcher { leader_id: leader, ..ReplicaFetcher::default() }))
             .clone();
         drop(fetchers);
-        let partition = partition.clone();
-        fetcher.partitions.borrow_mut().entry(id).or_insert_with(|| {
+        let new_follower = || {
             Rc::new(FollowerState {
-                partition,
+                partition: partition.clone(),
+                leader_epoch: Cell::new(None),
                 backoff_until_ns: Cell::new(0),
                 is_slow: Cell::new(false),
                 health: RefCell::new(health),
                 reported: Cell::new(None),
             })
-        });
+        };
+        let follower = fetcher.partitions.borrow_mut().entry(id).or_insert_with(new_follower).clone();
+        let leader_epoch = Some(partition.leader_epoch.get());
+        if follower.leader_epoch.replace(leader_epoch) != leader_epoch {
+            follower.backoff_until_ns.set(0);
+            fetcher.handover.start();
+        }
         fetcher.changed.borrow_mut().insert(id);
         if is_new {
             host().spawn(Class::Append, Box::pin(self.clone().run_replica_fetcher(fetcher)));
@@ -144,14 +160,11 @@ impl Replication {
             connection = None;
             self.context.metrics.replication.fetch_failures.add(1);
             failures::fetch_failed(&fetcher.failures, fetcher.leader_id, started_ns, &error);
-            let is_unknown = matches!(error, FetchError::NoEndpoint);
-            host()
-                .sleep(if is_unknown {
-                    IDLE_POLL_INTERVAL
-                } else {
-                    self.context.config.replication.fetch_backoff
-                })
-                .await;
+            let backoff = match error {
+                FetchError::NoEndpoint => IDLE_POLL_INTERVAL,
+                _ => self.context.config.replication.fetch_backoff,
+            };
+            fetcher.handover.interrupt(host().sleep(fetcher.pace(backoff)), 0).await;
         }
         if fetcher.failures.is_lasting() && !self.context.is_closing() {
             tracing::info!(
@@ -217,12 +230,21 @@ impl Replication {
         let failing = self.update_session(fetcher, session, peer).await?;
         if session.is_empty() {
             session.reset();
-            host().sleep(IDLE_POLL_INTERVAL).await;
+            fetcher.handover.interrupt(host().sleep(fetcher.pace(IDLE_POLL_INTERVAL)), 0).await;
             return Ok(());
         }
-        let request = session.request(self.context.config.node_id, self.context.broker_epoch(), replication);
-        let timeout = replication.fetch_wait_max + replication.socket_timeout;
-        let (version, body) = peer.send_raw(&request, timeout).await?;
+        let mut request =
+            session.request(self.context.config.node_id, self.context.broker_epoch(), replication);
+        request.max_wait_ms =
+            i32::try_from(fetcher.pace(replication.fetch_wait_max).as_millis()).unwrap_or(i32::MAX);
+        let sending = peer.send_raw(&request, replication.fetch_wait_max + replication.socket_timeout);
+        let partitions = fetcher.partitions.borrow().len();
+        let Some(sent) = fetcher.handover.interrupt(sending, partitions).await else {
+            // The connection is closed, and it is unknown what the leader's session has sent.
+            session.reset();
+            return Ok(());
+        };
+        let (version, body) = sent?;
         let response = FetchResponseView::parse(&body, version)
             .map_err(|error| FetchError::Malformed(error.to_string()))?;
         if response.error_code.is_err() {
@@ -344,8 +366,9 @@ impl Replication {
             fetcher.leader_id,
             error,
         );
-        let backoff_ns = self.context.config.replication.fetch_backoff.as_nanos() as u64;
-        follower.backoff_until_ns.set(host().now_ns() + backoff_ns);
+        let usual = self.context.config.replication.fetch_backoff;
+        let backoff = if error.is_metadata_lag() { fetcher.pace(usual) } else { usual };
+        follower.backoff_until_ns.set(host().now_ns() + backoff.as_nanos() as u64);
     }
 }
 

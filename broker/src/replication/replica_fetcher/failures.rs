@@ -60,6 +60,20 @@ impl FetchError {
         }
     }
 
+    /// Whether the leader or this broker may just not have applied a metadata change yet.
+    pub(super) fn is_metadata_lag(&self) -> bool {
+        matches!(
+            self,
+            Self::Rejected(
+                ErrorCode::NOT_LEADER_OR_FOLLOWER
+                    | ErrorCode::UNKNOWN_LEADER_EPOCH
+                    | ErrorCode::FENCED_LEADER_EPOCH
+                    | ErrorCode::UNKNOWN_TOPIC_ID
+                    | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            )
+        )
+    }
+
     /// Whether the leader has evicted the fetch session or is out of step with it. A full fetch fixes that.
     pub(super) fn is_lost_session(&self) -> bool {
         matches!(

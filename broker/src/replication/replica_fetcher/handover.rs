@@ -1,0 +1,71 @@
+//! Keeps a replica fetcher from delaying writes after a leader change.
+//!
+//! The new leader acknowledges nothing until its followers fetch in the new epoch. But the fetcher may be in
+//! a long poll without that partition, or may ask a moment before the leader knows and then back off. So for
+//! a short time after the change all its waits are short, and a long one that is under way is abandoned.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use reactor::host;
+
+#[derive(Default)]
+pub(super) struct Handover {
+    until_ns: Cell<u64>,
+    waker: RefCell<Option<Waker>>,
+}
+
+const DURATION: Duration = Duration::from_secs(1);
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// A retry may name every partition, so retries are spaced in proportion.
+const PAUSE_PER_PARTITION: Duration = Duration::from_micros(5);
+
+impl Handover {
+    /// Call when the fetcher gets a partition, or one of its partitions a new leader epoch.
+    pub(super) fn start(&self) {
+        self.until_ns.set(host().now_ns() + DURATION.as_nanos() as u64);
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+
+    fn is_under_way(&self) -> bool {
+        host().now_ns() < self.until_ns.get()
+    }
+
+    pub(super) fn shorten(&self, usual: Duration, partitions: usize) -> Duration {
+        if self.is_under_way() { usual.min(pause(partitions)) } else { usual }
+    }
+
+    /// Awaits `waiting`, or returns `None` shortly after a handover has started. A wait that starts during a
+    /// handover is short already, so a fetcher loses at most one response per handover, and only a slow one.
+    pub(super) async fn interrupt<T>(
+        &self,
+        waiting: impl Future<Output = T>,
+        partitions: usize,
+    ) -> Option<T> {
+        let (mut waiting, mut grace) = (pin!(waiting), None);
+        let (is_short, until_ns) = (self.is_under_way(), self.until_ns.get());
+        poll_fn(|context| {
+            if let Poll::Ready(output) = waiting.as_mut().poll(context) {
+                return Poll::Ready(Some(output));
+            }
+            if is_short {
+                return Poll::Pending;
+            }
+            if self.until_ns.get() == until_ns {
+                self.waker.replace(Some(context.waker().clone()));
+                return Poll::Pending;
+            }
+            grace.get_or_insert_with(|| host().sleep(pause(partitions))).as_mut().poll(context).map(|()| None)
+        })
+        .await
+    }
+}
+
+fn pause(partitions: usize) -> Duration {
+    PAUSE_MIN + PAUSE_PER_PARTITION * partitions as u32
+}
