@@ -232,7 +232,8 @@ async fn handshake_and_serve(
     match handshake {
         Ok(tls) if !shard.context.is_closing() => serve(&shard, peer, tls.clone(), Some(tls), client),
         handshake => {
-            if let Err(error) = handshake {
+            // Controllers and load balancers connect only to check that the port is open.
+            if let Some(error) = handshake.err().filter(|it| it.kind() != io::ErrorKind::NotConnected) {
                 shard.context.metrics.handshakes_failed.add(1);
                 shard.connections.handshake_log.failed(&listener, peer, &error, host().now_ns());
             }

@@ -52,10 +52,13 @@ pub struct Session {
 }
 
 impl Tls {
-    /// Performs the server side of the handshake.
+    /// Performs the server side of the handshake. Fails with `NotConnected` if the peer only checked that the
+    /// port is open.
     pub async fn accept(inner: Rc<dyn Conn>, configs: Arc<ServerConfigs>) -> io::Result<Rc<Self>> {
         let mut received = BytesMut::new();
-        read_more(&*inner, &mut received).await?;
+        if inner.read(&mut received).await? == 0 {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
         if ContentType::from(received[0]) != ContentType::Handshake {
             return Err(io::Error::other(
                 "the client does not speak TLS: set its `security.protocol` to SSL or SASL_SSL",
