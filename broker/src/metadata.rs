@@ -5,6 +5,7 @@
 //! - [`MetadataService`] hands those records to one subscriber. It knows nothing of partitions or listeners.
 //! - [`ControllerClient`] sends commands from any core to the active controller, local or remote.
 //! - [`BrokerLifecycle`] registers a cluster member and sends its heartbeats.
+//! - [`start_controller`] starts the controller's side of that, and its periodic duties.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,11 +20,13 @@ use crate::partition::records::ReadError;
 mod active;
 pub(crate) mod client;
 pub(crate) mod command;
+mod duties;
 pub(crate) mod feed;
 mod lifecycle;
 mod local;
 mod lock;
 mod maintenance;
+mod monitor;
 pub(crate) mod mutation_quota;
 mod node;
 pub(crate) mod observer;
@@ -37,6 +40,7 @@ mod voter;
 
 pub(crate) use self::client::ControllerClient;
 pub(crate) use cluster::quorum::Status as QuorumStatus;
+pub(crate) use duties::start_controller;
 pub(crate) use feed::MetadataFeed;
 pub(crate) use lifecycle::BrokerLifecycle;
 pub(crate) use node::Node;

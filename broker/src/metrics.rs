@@ -10,6 +10,7 @@ use storage::log::Flushed;
 
 pub(crate) mod auth;
 pub(crate) mod clients;
+pub(crate) mod controller;
 pub(crate) mod coordinators;
 pub(crate) mod exposition;
 pub(crate) mod groups;
@@ -26,6 +27,7 @@ pub(crate) mod state;
 pub(crate) mod topics;
 
 use auth::AuthMetrics;
+use controller::ControllerMetrics;
 use coordinators::CoordinatorMetrics;
 use histogram::{BATCHES, BYTES, Histogram, LATENCY};
 use membership::MembershipMetrics;
@@ -95,6 +97,7 @@ pub(crate) struct Metrics {
     pub(crate) topics: TopicTable,
     pub(crate) coordinators: CoordinatorMetrics,
     pub(crate) auth: AuthMetrics,
+    pub(crate) controller: ControllerMetrics,
     pub(crate) membership: MembershipMetrics,
     pub(crate) replication: ReplicationMetrics,
     /// Time from appending a batch until it is durable.

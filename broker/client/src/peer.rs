@@ -309,7 +309,7 @@ impl Peer {
 }
 
 /// Resolves a host name on a helper thread, because DNS lookups block.
-async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
+pub async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
     if let Ok(ip) = address.host.parse() {
         return Ok(vec![SocketAddr::new(ip, address.port)]);
     }

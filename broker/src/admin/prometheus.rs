@@ -8,6 +8,7 @@ use protocol::api_key::ApiKey;
 
 use super::scrape::Scrape;
 use crate::metrics::clients::Series;
+use crate::metrics::controller::ControllerState;
 use crate::metrics::exposition::escape_label_value;
 use crate::metrics::groups::CommittedOffset;
 use crate::metrics::histogram::{Buckets, Histogram};
@@ -90,8 +91,31 @@ impl FamilyWriter<'_> {
                     scrape.cores.iter().all(|core| core.as_ref().is_some_and(|it| it.state.is_ready));
                 self.write_sample(&[], Some(Integer(is_ready.into())));
             }
+            Source::Controller(_)
+            | Source::ControllerHistogram(..)
+            | Source::QuorumRole
+            | Source::VoterLag => {
+                let controllers =
+                    scrape.responsive_cores().filter_map(|(_, it)| it.state.controller.as_ref());
+                controllers.for_each(|controller| self.write_controller(controller));
+            }
             Source::Process(read) => self.write_sample(&[], read(&scrape.process)),
             _ => scrape.responsive_cores().for_each(|(core, it)| self.write_core(&core.to_string(), it)),
+        }
+    }
+
+    fn write_controller(&mut self, controller: &ControllerState) {
+        match self.metric.source {
+            Source::Controller(read) => self.write_sample(&[], read(controller)),
+            Source::ControllerHistogram(buckets, read) => {
+                self.write_histogram(&[], buckets, read(controller))
+            }
+            Source::QuorumRole => self.write_sample(&[controller.role], Some(Integer(1))),
+            _ => {
+                for (voter, lag) in &controller.voter_lags {
+                    self.write_sample(&[&voter.to_string()], Some(Integer(*lag)));
+                }
+            }
         }
     }
 
@@ -147,13 +171,15 @@ impl FamilyWriter<'_> {
         let labels = self.format_labels(label_values);
         let Self { out, name, .. } = self;
         let scaled = |value: u64| format_float(value as f64 / buckets.scale);
+        let (separator, braced) =
+            if labels.is_empty() { ("", String::new()) } else { (",", format!("{{{labels}}}")) };
         for (bound, count) in histogram.cumulative(buckets) {
             let le = scaled(bound);
-            let _ = writeln!(out, "{name}_bucket{{{labels},le=\"{le}\"}} {count}");
+            let _ = writeln!(out, "{name}_bucket{{{labels}{separator}le=\"{le}\"}} {count}");
         }
-        let _ = writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {}", histogram.count());
-        let _ = writeln!(out, "{name}_count{{{labels}}} {}", histogram.count());
-        let _ = writeln!(out, "{name}_sum{{{labels}}} {}", scaled(histogram.sum()));
+        let _ = writeln!(out, "{name}_bucket{{{labels}{separator}le=\"+Inf\"}} {}", histogram.count());
+        let _ = writeln!(out, "{name}_count{braced} {}", histogram.count());
+        let _ = writeln!(out, "{name}_sum{braced} {}", scaled(histogram.sum()));
     }
 
     /// Pairs the values with the metric's label names, and escapes them, because clients choose some of them.

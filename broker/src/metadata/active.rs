@@ -60,6 +60,11 @@ impl ActiveController {
         self.leader.borrow().as_ref().map(|leader| leader.id)
     }
 
+    /// Whether this node is a controller itself, and so has no others to ask.
+    pub(super) fn is_tracked_by_voter(&self) -> bool {
+        self.bootstrap.is_empty()
+    }
+
     /// Resolves when a leader becomes known, or another one than before.
     pub(crate) fn changed(&self) -> Notified {
         self.changes.notified()

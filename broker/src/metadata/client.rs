@@ -13,6 +13,7 @@ use storage::disk::LocalFuture;
 
 use super::command::{Command, CommandResult};
 use super::local::LocalController;
+use super::monitor::BrokerMonitor;
 use super::mutation_quota::MutationQuota;
 use super::remote::RemoteController;
 use super::{BrokerLifecycle, ControllerError, MetadataService, Node, QuorumStatus, Voter};
@@ -20,6 +21,7 @@ use crate::context::CoreContext;
 use crate::placement::PartitionId;
 use crate::promise::spawn_task;
 
+mod brokers;
 pub(crate) mod forward;
 
 /// One core's handle to the active controller.
@@ -29,6 +31,8 @@ pub(crate) struct ControllerClient {
     service: RefCell<Option<Rc<MetadataService>>>,
     /// Core 0 of a controller node only.
     local: OnceCell<LocalController>,
+    /// Core 0 only, if a controller listener is open.
+    monitor: OnceCell<Rc<BrokerMonitor>>,
     /// Core 0 only, once this broker has registered with remote controllers.
     remote: OnceCell<Rc<RemoteController>>,
     is_registered: Cell<bool>,
@@ -42,8 +46,8 @@ enum Route {
 
 impl ControllerClient {
     pub(crate) fn new(context: Rc<CoreContext>) -> Self {
-        let (service, local, remote, is_registered) = Default::default();
-        Self { context, service, local, remote, is_registered }
+        let (service, local, monitor, remote, is_registered) = Default::default();
+        Self { context, service, local, monitor, remote, is_registered }
     }
 
     /// Core 0 only: routes local commands and KRaft requests to `voter`. They work before this node's broker

@@ -1,5 +1,5 @@
-//! The broker lifecycle in a cluster with remote controllers: registration, heartbeats, fencing and
-//! controlled shutdown. Runs on core 0.
+//! The lifecycle of a cluster member's broker: registration, heartbeats, fencing and controlled shutdown.
+//! Runs on core 0.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use reactor::host;
 
+use cluster::metadata::{Broker, Image};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::{
@@ -19,16 +20,16 @@ use super::active::ControllerChannel;
 use super::feed::MetadataFeed;
 use super::observer::advice;
 use crate::config::membership::Membership;
-use crate::promise::{Promise, promise};
+use crate::promise::{Notifier, either};
 use reactor::log_limit::FailureStreak;
+use reactor::timeout::with_timeout;
 
 mod heartbeats;
 mod inherited;
 
 use heartbeats::HeartbeatHealth;
 
-/// This broker as a member of a cluster with remote controllers. Corresponds to Kafka's
-/// `BrokerLifecycleManager`.
+/// This broker as a member of a cluster. Corresponds to Kafka's `BrokerLifecycleManager`.
 pub(crate) struct BrokerLifecycle {
     node_id: i32,
     config: Membership,
@@ -41,8 +42,8 @@ pub(crate) struct BrokerLifecycle {
     health: HeartbeatHealth,
     /// The ids of the failed log directories.
     offline_dirs: RefCell<Vec<Uuid>>,
-    /// Wakes the heartbeat task before its next heartbeat is due.
-    heartbeat_waker: RefCell<Option<Promise<()>>>,
+    /// Notified when the controller should hear from this broker before the next heartbeat is due.
+    news: Notifier,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +64,9 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The backoff after a failure that an election does not fix.
 const SLOW_RETRY_BACKOFF: Duration = Duration::from_millis(500);
+/// How long a controlled shutdown waits for a controller to appear. It covers the election of Apache Kafka's
+/// controllers, and is over soon for the last node of a cluster that is being stopped.
+const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(4);
 
 impl BrokerLifecycle {
     pub(crate) fn new(node_id: i32, config: Membership, feed: Rc<MetadataFeed>) -> Rc<Self> {
@@ -74,7 +78,7 @@ impl BrokerLifecycle {
             last_response: RefCell::new(BrokerHeartbeatResponse { is_fenced: true, ..Default::default() }),
             health: HeartbeatHealth::default(),
             offline_dirs: RefCell::default(),
-            heartbeat_waker: RefCell::default(),
+            news: Notifier::default(),
             feed,
         })
     }
@@ -85,7 +89,7 @@ impl BrokerLifecycle {
         request: BrokerRegistrationRequest,
     ) -> Result<i64, ControllerError> {
         let mut channel = self.new_channel();
-        let (started_ns, failures) = (host().now_ns(), FailureStreak::default());
+        let (mut started_ns, failures) = (host().now_ns(), FailureStreak::default());
         let mut has_logged = false;
         let broker_epoch = loop {
             let result: Result<BrokerRegistrationResponse, _> = channel.send(&request, REQUEST_TIMEOUT).await;
@@ -98,6 +102,9 @@ impl BrokerLifecycle {
             if !is_duplicate && !matches!(error, ErrorCode::NOT_CONTROLLER | ErrorCode::REQUEST_TIMED_OUT) {
                 return Err(ControllerError::Registration(cause));
             }
+            if self.awaits_own_quorum() {
+                started_ns = host().now_ns();
+            }
             let waited_ms = (host().now_ns() - started_ns) / 1_000_000;
             if waited_ms >= self.config.registration_timeout_ms {
                 return Err(self.registration_timeout(&cause));
@@ -105,19 +112,36 @@ impl BrokerLifecycle {
             if !std::mem::replace(&mut has_logged, true) {
                 tracing::info!(why = cause, "broker is not registered yet; trying again");
             }
-            // After a crash, the last run's session has to expire first.
+            // After a crash, Apache Kafka's controller waits for the last run's session to expire.
             let is_routine = is_duplicate && waited_ms < self.config.session_timeout_ms;
             if !is_routine && failures.failed(host().now_ns()).is_some() {
                 tracing::warn!(cause, waited_ms, "failed to register with the controller; retrying");
             }
-            host()
-                .sleep(if is_duplicate || failures.is_lasting() { SLOW_RETRY_BACKOFF } else { RETRY_BACKOFF })
-                .await;
+            let is_lasting = failures.is_lasting() || Duration::from_millis(waited_ms) >= SLOW_RETRY_BACKOFF;
+            let backoff = if is_lasting { SLOW_RETRY_BACKOFF } else { RETRY_BACKOFF };
+            with_timeout(backoff, self.feed.active().changed()).await;
         };
         self.broker_epoch.set(broker_epoch);
         tracing::info!(broker_epoch, "registered with the cluster");
-        host().spawn(Class::Append, Box::pin(self.clone().run_heartbeats()));
+        host().spawn(Class::Append, Box::pin(self.clone().run_heartbeats(channel)));
         Ok(broker_epoch)
+    }
+
+    /// Starts sending heartbeats for a broker that is registered and serving: that of a single node that
+    /// has grown into a cluster.
+    pub(crate) fn adopt(self: &Rc<Self>, broker_epoch: i64) {
+        self.broker_epoch.set(broker_epoch);
+        self.target.set(TargetState::Serving);
+        let serving = BrokerHeartbeatResponse { is_fenced: false, is_caught_up: true, ..Default::default() };
+        self.last_response.replace(serving);
+        self.health.record_fenced(false, &self.feed.metrics().membership, host().now_ns());
+        host().spawn(Class::Append, Box::pin(self.clone().run_heartbeats(self.new_channel())));
+    }
+
+    /// Whether this node is a controller whose quorum has no leader. Startup has no deadline meanwhile,
+    /// because the quorum would lose a voter if the node gave up.
+    fn awaits_own_quorum(&self) -> bool {
+        self.feed.active().is_tracked_by_voter() && self.feed.active().leader_id().is_none()
     }
 
     /// Returns a channel to the active controller, which connects on first use.
@@ -138,30 +162,21 @@ impl BrokerLifecycle {
     }
 
     /// Sends heartbeats until the controller allows the broker to shut down.
-    async fn run_heartbeats(self: Rc<Self>) {
-        let mut channel = self.new_channel();
+    async fn run_heartbeats(self: Rc<Self>, mut channel: ControllerChannel) {
         let interval = Duration::from_millis(self.config.heartbeat_interval_ms);
-        let (short_delay, mut delay) = (FAST_POLL_INTERVAL.max(interval / 20), Duration::ZERO);
+        let short_delay = FAST_POLL_INTERVAL.max(interval / 20);
+        let (mut pause, mut poll_delay) = (Duration::ZERO, FAST_POLL_INTERVAL);
         while !self.may_shut_down() {
-            let (target, request) = (self.target.get(), self.heartbeat_request());
-            let result: Result<BrokerHeartbeatResponse, _> = channel.send(&request, REQUEST_TIMEOUT).await;
-            let accepted = result.map_err(|error| error.to_string()).and_then(|response| {
-                if response.error_code == 0 { Ok(response) } else { Err(describe_error(response.error_code)) }
-            });
-            delay = match accepted {
-                Ok(response) => {
-                    let is_delayed = target == TargetState::Serving && self.feed.staleness_reason().is_some();
-                    self.health.succeeded(
-                        request.current_metadata_offset,
-                        is_delayed,
-                        delay,
-                        host().now_ns(),
-                    );
-                    self.feed.metrics().membership.is_fenced.set(response.is_fenced);
-                    let is_settled =
-                        target != TargetState::ShutDown && response.is_fenced == request.want_fence;
-                    *self.last_response.borrow_mut() = response;
-                    if is_settled { interval } else { short_delay }
+            // Order: before the request is built, so that nothing is missed while it is in flight.
+            let (news, new_controller) = (self.news.notified(), self.feed.active().changed());
+            let delay = match self.send_heartbeat(&mut channel, pause).await {
+                Ok(is_settled) if is_settled => {
+                    poll_delay = FAST_POLL_INTERVAL;
+                    interval
+                }
+                Ok(_) => {
+                    let doubled = (2 * poll_delay).min(short_delay);
+                    std::mem::replace(&mut poll_delay, doubled)
                 }
                 Err(cause) => {
                     let is_lasting =
@@ -169,11 +184,27 @@ impl BrokerLifecycle {
                     if is_lasting { short_delay.max(interval / 4) } else { short_delay }
                 }
             };
-            // The target state may have changed while the heartbeat was in flight.
-            if self.target.get() == target {
-                self.sleep(delay).await;
-            }
+            let paused_ns = host().now_ns();
+            with_timeout(delay, either(news, new_controller)).await;
+            pause = Duration::from_nanos(host().now_ns() - paused_ns).min(delay);
         }
+    }
+
+    /// Sends a heartbeat, `pause` after the previous one. Returns whether the broker is in the requested
+    /// state.
+    async fn send_heartbeat(&self, channel: &mut ControllerChannel, pause: Duration) -> Result<bool, String> {
+        let (target, request) = (self.target.get(), self.heartbeat_request());
+        let response: BrokerHeartbeatResponse =
+            channel.send(&request, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
+        if response.error_code != 0 {
+            return Err(describe_error(response.error_code));
+        }
+        let is_delayed = target == TargetState::Serving && self.feed.staleness_reason().is_some();
+        self.health.succeeded(request.current_metadata_offset, is_delayed, pause, host().now_ns());
+        self.feed.metrics().membership.is_fenced.set(response.is_fenced);
+        let is_settled = target != TargetState::ShutDown && response.is_fenced == request.want_fence;
+        self.last_response.replace(response);
+        Ok(is_settled)
     }
 
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
@@ -199,24 +230,18 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Records whether the applied metadata shows this broker as fenced.
-    pub(crate) fn record_fenced(&self, is_fenced: bool) {
-        if self.target.get() == TargetState::Serving {
-            self.health.record_fenced(is_fenced, &self.feed.metrics().membership, host().now_ns());
+    /// Call after metadata has been applied. The controller hears at once from a broker that it has fenced,
+    /// and from every broker while another one waits for them in order to shut down.
+    pub(crate) fn record_applied(&self, image: &Image) {
+        if self.target.get() != TargetState::Serving {
+            return;
         }
-    }
-
-    async fn sleep(&self, duration: Duration) {
-        let (promise, promised) = promise();
-        *self.heartbeat_waker.borrow_mut() = Some(promise);
-        reactor::timeout::with_timeout(duration, promised).await;
-    }
-
-    /// Makes the next heartbeat due now.
-    fn wake_heartbeats(&self) {
-        let waker = self.heartbeat_waker.borrow_mut().take();
-        if let Some(waker) = waker {
-            waker.fulfil(());
+        let is_fenced = image.brokers.get(&self.node_id).is_none_or(|it| it.is_fenced);
+        let is_newly_fenced =
+            self.health.record_fenced(is_fenced, &self.feed.metrics().membership, host().now_ns());
+        let is_leaving = |it: &Broker| it.is_in_controlled_shutdown && !it.is_fenced;
+        if is_newly_fenced || image.brokers.values().any(is_leaving) {
+            self.news.notify_all();
         }
     }
 
@@ -232,10 +257,13 @@ impl BrokerLifecycle {
         is_reached: impl Fn() -> bool,
     ) -> Result<(), ControllerError> {
         self.target.set(target);
-        self.wake_heartbeats();
-        let deadline_ns = host().now_ns() + self.config.registration_timeout_ms * 1_000_000;
+        self.news.notify_all();
+        let mut started_ns = host().now_ns();
         while !is_reached() {
-            if host().now_ns() > deadline_ns {
+            if self.awaits_own_quorum() {
+                started_ns = host().now_ns();
+            }
+            if (host().now_ns() - started_ns) / 1_000_000 > self.config.registration_timeout_ms {
                 let cause = self.health.failure().or_else(|| self.feed.staleness_reason());
                 let default_cause = match target {
                     TargetState::Fenced => {
@@ -261,9 +289,18 @@ impl BrokerLifecycle {
             return;
         }
         self.target.set(TargetState::ShutDown);
-        self.wake_heartbeats();
+        self.news.notify_all();
         let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+        let mut contact_ns = host().now_ns();
         while !self.may_shut_down() {
+            if self.feed.active().leader_id().is_some() && self.health.failure().is_none() {
+                contact_ns = host().now_ns();
+            } else if Duration::from_nanos(host().now_ns() - contact_ns) >= CONTROLLER_WAIT_MAX {
+                tracing::warn!(
+                    "no controller is available to move this broker's leaderships; stopping anyway"
+                );
+                return;
+            }
             if host().now_ns() >= deadline_ns {
                 tracing::warn!(
                     "controlled shutdown timed out before all leaderships were moved; stopping anyway"
@@ -277,7 +314,7 @@ impl BrokerLifecycle {
     /// Reports failed log directories with an immediate heartbeat.
     pub(super) fn report_offline_dirs(&self, dirs: &[Uuid]) {
         self.offline_dirs.borrow_mut().extend(dirs);
-        self.wake_heartbeats();
+        self.news.notify_all();
     }
 }
 

@@ -32,6 +32,7 @@ mod driver;
 mod peers;
 mod report;
 mod store;
+mod unclean;
 mod upgrade;
 
 use committed::CommittedState;
@@ -194,6 +195,13 @@ impl Voter {
 
     pub(crate) fn status(&self) -> QuorumStatus {
         self.driver.quorum().status()
+    }
+
+    /// Whether the cluster has a broker, a controller or a voter other than the node `node_id`.
+    pub(crate) fn knows_others_than(&self, node_id: i32) -> bool {
+        let (state, quorum) = (self.state(), self.driver.quorum());
+        let registered = state.image().brokers.keys().chain(state.image().controllers.keys()).copied();
+        registered.chain(quorum.voters().iter().map(|voter| voter.voter_id)).any(|id| id != node_id)
     }
 
     /// Resolves at the next change of the leadership or of the committed state.

@@ -1,5 +1,6 @@
 //! What a row of the [registry](super::registry) consists of.
 
+use super::controller::ControllerState;
 use super::groups::{CommittedOffset, Lag};
 use super::histogram::{Buckets, Histogram};
 use super::process::ProcessMetrics;
@@ -71,6 +72,11 @@ pub(crate) enum Source {
     /// Summed over the cores, to keep the number of series small.
     Topic(fn(&TopicUsage) -> Option<u64>),
     LogDir(fn(&LogDirMetrics) -> Option<u64>),
+    /// One number per node, and none on a node without the controller role.
+    Controller(fn(&ControllerState) -> Option<Number>),
+    ControllerHistogram(&'static Buckets, fn(&ControllerState) -> &Histogram),
+    QuorumRole,
+    VoterLag,
     /// Whether all cores respond and are ready.
     Readiness,
     Process(fn(&ProcessMetrics) -> Option<Number>),
@@ -87,7 +93,9 @@ impl Source {
             Self::Offset(_) => &["group", "topic", "partition"],
             Self::Topic(_) => &["topic"],
             Self::LogDir(_) => &["dir"],
-            Self::Readiness | Self::Process(_) => &[],
+            Self::QuorumRole => &["role"],
+            Self::VoterLag => &["voter"],
+            Self::Controller(_) | Self::ControllerHistogram(..) | Self::Readiness | Self::Process(_) => &[],
         }
     }
 }

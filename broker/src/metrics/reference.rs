@@ -54,7 +54,10 @@ fn rows_are_unique_and_need_no_escaping() {
         assert!(names.insert(name), "{name} is declared twice");
         assert_eq!(exposition::name(name), name);
         assert!(metric.help.ends_with('.') && !metric.help.contains(['"', '\\', '\n', '|']), "{name}");
-        let has_buckets = matches!(metric.source, Source::CoreHistogram(..) | Source::ApiHistogram(..));
+        let has_buckets = matches!(
+            metric.source,
+            Source::CoreHistogram(..) | Source::ApiHistogram(..) | Source::ControllerHistogram(..)
+        );
         assert_eq!(metric.kind == Kind::Histogram, has_buckets, "{name}");
     }
 }

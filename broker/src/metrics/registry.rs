@@ -6,8 +6,8 @@
 use super::histogram::{BATCHES, BYTES, LATENCY};
 use super::metric::Number::{Float, Integer, Signed};
 use super::metric::Source::{
-    self, Api, ApiErrors, ApiHistogram, Core, CoreHistogram, CoreIfKnown, GroupState, LogDir, Offset,
-    Process, Quota, Readiness, Topic,
+    self, Api, ApiErrors, ApiHistogram, Controller, ControllerHistogram, Core, CoreHistogram, CoreIfKnown,
+    GroupState, LogDir, Offset, Process, QuorumRole, Quota, Readiness, Topic, VoterLag,
 };
 use super::metric::{Kind, Metric, PREFIX};
 
@@ -22,6 +22,8 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Retention and compaction", CLEANUP),
     ("Replication", REPLICATION),
     ("Cluster membership", MEMBERSHIP),
+    ("Metadata quorum", QUORUM),
+    ("Controller", CONTROLLER),
     ("Consumer groups", GROUPS),
     ("Transactions", TRANSACTIONS),
     ("Group and transaction coordinators", COORDINATORS),
@@ -263,6 +265,49 @@ const MEMBERSHIP: &[Metric] = &[
         "Replicas whose log directory the controller has not recorded yet."),
     counter("full_disk_handovers", Core(|it| it.metrics.membership.full_disk_handovers.get()),
         "Requests to give up a leadership or leave an ISR because a disk is full."),
+];
+
+#[rustfmt::skip]
+const QUORUM: &[Metric] = &[
+    gauge("quorum_role", QuorumRole,
+        "1 for this controller's present role: `leader`, `follower`, `candidate`, `prospective`, \
+         `unattached`, `resigned`, or `observer` if it follows without a vote."),
+    gauge("quorum_leader_id", Controller(|it| Some(Signed(it.leader_id.unwrap_or(-1).into()))),
+        "The node id of the quorum's leader, or -1 while this controller knows of none."),
+    gauge("quorum_epoch", Controller(|it| Some(Signed(it.epoch.into()))),
+        "The quorum's epoch, which every election raises."),
+    counter("quorum_elections", Controller(|it| Some(Integer(it.elections))),
+        "Epochs in which this controller has known a leader, starting with the one that it found or won at \
+         its start."),
+    gauge("quorum_voters", Controller(|it| Some(Integer(it.voters as u64))),
+        "Voters in the quorum."),
+    gauge("quorum_log_end_offset", Controller(|it| Some(Signed(it.end_offset))),
+        "The end offset of this controller's metadata log."),
+    gauge("quorum_high_watermark", Controller(|it| Some(Signed(it.high_watermark))),
+        "The offset below which this controller knows the metadata log to be committed."),
+    gauge("quorum_voter_lag", VoterLag,
+        "Records of the leader's metadata log that a voter has not acknowledged; all of them if it has not \
+         fetched in this epoch. Only the leader exports it."),
+    histogram("quorum_commit_seconds", ControllerHistogram(&LATENCY, |it| &it.commit_ns),
+        "Time from a decision of this controller until its records are on the disks of a majority, and \
+         applied."),
+];
+
+#[rustfmt::skip]
+const CONTROLLER: &[Metric] = &[
+    gauge("controller_active", Controller(|it| Some(Integer(it.is_active.into()))),
+        "1 on the active controller (Apache Kafka's `ActiveControllerCount`)."),
+    gauge("controller_active_brokers", Controller(|it| Some(Integer(it.active_brokers as u64))),
+        "Registered brokers that are not fenced (Apache Kafka's `ActiveBrokerCount`)."),
+    gauge("controller_fenced_brokers", Controller(|it| Some(Integer(it.fenced_brokers as u64))),
+        "Registered brokers that are fenced: stopped, failed or still starting (Apache Kafka's \
+         `FencedBrokerCount`)."),
+    counter("controller_fast_failovers", Controller(|it| Some(Integer(it.fast_failovers))),
+        "Brokers that this controller fenced at once, because their process was gone."),
+    counter("controller_session_expirations", Controller(|it| Some(Integer(it.session_expirations))),
+        "Brokers that this controller fenced after `broker.session.timeout.ms` without a heartbeat."),
+    counter("controller_unclean_elections", Controller(|it| Some(Integer(it.unclean_elections))),
+        "Partition leaders that this controller elected although they may lack acknowledged records."),
 ];
 
 #[rustfmt::skip]

@@ -5,6 +5,7 @@ use reactor::Load;
 use storage::disk::Space;
 
 use super::clients::ClientMetrics;
+use super::controller::ControllerState;
 use super::groups::GroupMetrics;
 use super::quotas::QuotaMetrics;
 use super::topics::{TopicIdentity, TopicUsage};
@@ -31,6 +32,8 @@ pub(crate) struct CoreState {
     pub(crate) groups: GroupMetrics,
     pub(crate) clients: ClientMetrics,
     pub(crate) quotas: QuotaMetrics,
+    /// `None` except on core 0 of a controller node.
+    pub(crate) controller: Option<ControllerState>,
 }
 
 /// Counts of this broker's replicas by role and health.

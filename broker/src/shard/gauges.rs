@@ -2,11 +2,14 @@
 
 use std::rc::Rc;
 
+use cluster::quorum::{Leadership, ReplicaStatus, Role};
 use reactor::host;
 use storage::commit_log::CommitLog;
 
 use super::Shard;
+use crate::metadata::Voter;
 use crate::metrics::Snapshot;
+use crate::metrics::controller::ControllerState;
 use crate::metrics::state::{CommitLogMetrics, CoreState, LogDirMetrics};
 use crate::partition::log_dir::LogDir;
 
@@ -40,7 +43,42 @@ pub(crate) async fn collect_metrics(shard: Rc<Shard>) -> Snapshot {
         groups,
         clients: shard.telemetry.client_metrics(),
         quotas: shard.quotas.metrics(),
+        controller: shard.controller.voter().ok().map(|voter| controller_state(voter)),
     })
+}
+
+fn controller_state(voter: &Voter) -> ControllerState {
+    let (status, state, counted) = (voter.status(), voter.state(), &voter.feed().metrics().controller);
+    let Leadership { role, epoch, leader_id } = status.leadership;
+    let lag =
+        |it: &ReplicaStatus| (it.key.id, (status.end_offset - it.end_offset.max(0)).max(0).unsigned_abs());
+    let brokers = &state.image().brokers;
+    let fenced_brokers = brokers.values().filter(|broker| broker.is_fenced).count();
+    ControllerState {
+        role: match role {
+            Role::Unattached => "unattached",
+            Role::Prospective => "prospective",
+            Role::Candidate => "candidate",
+            Role::Leader => "leader",
+            Role::Follower if status.is_voter => "follower",
+            Role::Follower => "observer",
+            Role::Resigned => "resigned",
+        },
+        leader_id,
+        epoch,
+        end_offset: status.end_offset,
+        high_watermark: status.high_watermark,
+        voters: status.voters.len(),
+        voter_lags: status.voters.iter().filter(|_| role == Role::Leader).map(lag).collect(),
+        is_active: voter.active_epoch().is_some(),
+        active_brokers: brokers.len() - fenced_brokers,
+        fenced_brokers,
+        elections: counted.elections.get(),
+        unclean_elections: counted.unclean_elections.get(),
+        fast_failovers: counted.fast_failovers.get(),
+        session_expirations: counted.session_expirations.get(),
+        commit_ns: counted.commit_ns.borrow().clone(),
+    }
 }
 
 fn log_dir_metrics(log_dir: &LogDir, reserve_bytes: u64) -> LogDirMetrics {

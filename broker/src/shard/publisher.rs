@@ -85,9 +85,8 @@ impl StepwisePublisher {
             if records.last().is_some_and(|(_, it)| keeps_replica(it, node_id) == Some(false)) {
                 self.has_removed.set(true);
             }
-            let is_fenced = context.image.borrow().brokers.get(&node_id).is_none_or(|it| it.is_fenced);
             if let Some(lifecycle) = self.controller.upgrade().and_then(|it| it.lifecycle()) {
-                lifecycle.record_fenced(is_fenced);
+                lifecycle.record_applied(&context.image.borrow());
             }
         }
     }

@@ -75,11 +75,12 @@ impl HeartbeatHealth {
         true
     }
 
-    /// Records the fencing state that the metadata shows while this broker wants to serve.
-    pub(super) fn record_fenced(&self, is_fenced: bool, metrics: &MembershipMetrics, now_ns: u64) {
+    /// Records the fencing state that the metadata shows while this broker wants to serve. Returns whether
+    /// the broker has just been fenced.
+    pub(super) fn record_fenced(&self, is_fenced: bool, metrics: &MembershipMetrics, now_ns: u64) -> bool {
         let before = self.is_fenced.get();
         if before == Some(is_fenced) || (before.is_none() && is_fenced) {
-            return;
+            return false;
         }
         self.is_fenced.set(Some(is_fenced));
         metrics.is_fenced.set(is_fenced);
@@ -87,7 +88,7 @@ impl HeartbeatHealth {
             if self.has_logged_fence.take() {
                 tracing::info!("this broker is unfenced again");
             }
-            return;
+            return false;
         }
         metrics.fencings.add(1);
         if let Some(suppressed) = self.fence_log_limit.admit(now_ns) {
@@ -98,6 +99,7 @@ impl HeartbeatHealth {
                  not follow the metadata. Other brokers lead its partitions"
             );
         }
+        true
     }
 }
 

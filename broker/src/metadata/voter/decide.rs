@@ -17,6 +17,7 @@ use reactor::timeout::with_deadline;
 
 use super::Voter;
 use super::committed::may_split;
+use super::unclean::UncleanElections;
 use crate::metadata::ControllerError;
 use crate::partition::records::STEP_NS;
 
@@ -78,10 +79,16 @@ impl Voter {
         }
         let (base_offset, metadata_version) =
             (self.applied_end_offset(), self.state().image().metadata_version());
+        let (started_ns, unclean) =
+            (host().now_ns(), UncleanElections::among(&records, self.state().image()));
         let batches = encode(records, metadata_version).await;
         // Order: this wait has no deadline, because the next decision must know where the log ends.
         let proposing = self.driver.propose(|token| Input::Propose { token, epoch, base_offset, batches });
-        self.wait_until_applied(epoch, proposing.await?, deadline_ns).await
+        self.wait_until_applied(epoch, proposing.await?, deadline_ns).await?;
+        let metrics = &self.feed().metrics().controller;
+        metrics.record_commit(host().now_ns() - started_ns);
+        unclean.report(metrics);
+        Ok(())
     }
 
     /// Waits for the records below `end_offset`, which this node appended as the leader of `epoch`.

@@ -271,6 +271,9 @@ impl QuorumDriver {
             }
             Effect::LeadershipChanged(leadership) => {
                 self.leadership.set(Some(leadership));
+                if leadership.leader_id.is_some() {
+                    self.committed.feed().metrics().controller.record_leader(leadership.epoch);
+                }
                 if !self.quorum().is_sole_voter() {
                     self.report.leadership_changed(leadership);
                 }
