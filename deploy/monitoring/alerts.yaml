@@ -34,6 +34,59 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is fenced, and leads no partitions"
 
+      - alert: MillstreamQuorumWithoutLeader
+        expr: max by (instance) (millstream_quorum_leader_id) < 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows of no active controller"
+
+      # An idle cluster writes two records a second, so a stopped voter passes this lag within a minute.
+      - alert: MillstreamVoterBehind
+        expr: max by (instance, voter) (millstream_quorum_voter_lag) > 100
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: voter {{ $labels.voter }} is {{ $value }} records behind"
+
+      # A rolling restart causes at most one election per voter.
+      - alert: MillstreamQuorumUnstable
+        expr: max by (instance) (increase(millstream_quorum_elections_total[30m])) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the active controller keeps changing"
+
+      - alert: MillstreamMetadataCommitsSlow
+        expr: histogram_quantile(0.99, sum by (instance, le) (rate(millstream_quorum_commit_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the p99 latency of metadata commits is {{ $value | humanizeDuration }}"
+
+      # The controller's view, which includes brokers that Prometheus does not scrape.
+      - alert: MillstreamBrokersMissing
+        expr: max by (instance) (millstream_controller_fenced_brokers and millstream_controller_active == 1) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} registered brokers are fenced"
+
+      # A controlled shutdown is not a failover.
+      - alert: MillstreamFailoversFrequent
+        expr: |
+          max by (instance) (
+            increase(millstream_controller_fast_failovers_total[1h]) + increase(millstream_controller_session_expirations_total[1h])
+          ) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: brokers keep failing"
+
+      - alert: MillstreamUncleanElection
+        expr: max by (instance) (increase(millstream_controller_unclean_elections_total[30m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has elected a leader that may lack acknowledged records"
+
       - alert: MillstreamDiskLow
         expr: |
           min by (instance, dir) (

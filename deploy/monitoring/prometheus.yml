@@ -1,4 +1,4 @@
-# List your brokers in `targets`. The alerts and dashboards work with any job name.
+# List your brokers and controllers in `targets`. The alerts and dashboards work with any job name.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

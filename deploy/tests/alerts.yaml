@@ -107,6 +107,29 @@ tests:
       - {series: 'process_max_fds{job="pods", instance="b"}', values: 1000x480}
       - {series: 'process_open_fds{job="pods", instance="other"}', values: 990x480}
       - {series: 'process_max_fds{job="pods", instance="other"}', values: 1000x480}
+      - {series: 'millstream_quorum_leader_id{instance="a"}', values: 0x59 -1 2x420}
+      - {series: 'millstream_quorum_leader_id{instance="b"}', values: 1x59 -1x420}
+      - {series: 'millstream_quorum_voter_lag{instance="a", voter="2"}', values: 1x59 200x4 0x415}
+      - {series: 'millstream_quorum_voter_lag{instance="b", voter="2"}', values: 0x480}
+      - {series: 'millstream_quorum_voter_lag{instance="b", voter="3"}', values: 0x59 500x420}
+      - {series: 'millstream_quorum_elections_total{instance="a"}', values: 1x59 2+1x4 6x415}
+      - {series: 'millstream_quorum_elections_total{instance="b"}', values: 1x59 2+1x420}
+      - {series: 'millstream_quorum_commit_seconds_bucket{instance="a", le="0.5"}', values: 0+100x480}
+      - {series: 'millstream_quorum_commit_seconds_bucket{instance="a", le="1.0"}', values: 0+100x480}
+      - {series: 'millstream_quorum_commit_seconds_bucket{instance="a", le="+Inf"}', values: 0+100x480}
+      - {series: 'millstream_quorum_commit_seconds_bucket{instance="b", le="0.5"}', values: 0x480}
+      - {series: 'millstream_quorum_commit_seconds_bucket{instance="b", le="1.0"}', values: 0+100x480}
+      - {series: 'millstream_quorum_commit_seconds_bucket{instance="b", le="+Inf"}', values: 0+100x480}
+      - {series: 'millstream_controller_active{instance="a"}', values: 0x480}
+      - {series: 'millstream_controller_active{instance="b"}', values: 1x480}
+      - {series: 'millstream_controller_fenced_brokers{instance="a"}', values: 0x59 2x420}
+      - {series: 'millstream_controller_fenced_brokers{instance="b"}', values: 0x59 2x420}
+      - {series: 'millstream_controller_fast_failovers_total{instance="a"}', values: 0x59 1x420}
+      - {series: 'millstream_controller_session_expirations_total{instance="a"}', values: 0x59 1x420}
+      - {series: 'millstream_controller_fast_failovers_total{instance="b"}', values: 0x59 3x420}
+      - {series: 'millstream_controller_session_expirations_total{instance="b"}', values: 0x69 3x410}
+      - {series: 'millstream_controller_unclean_elections_total{instance="a"}', values: 4x480}
+      - {series: 'millstream_controller_unclean_elections_total{instance="b"}', values: 0x59 1x420}
     alert_rule_test:
       - {alertname: MillstreamDown, eval_time: 60m, exp_alerts: []}
       - alertname: MillstreamDown
@@ -132,6 +155,48 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, severity: critical}
             exp_annotations: {summary: "b is fenced, and leads no partitions"}
+      - {alertname: MillstreamQuorumWithoutLeader, eval_time: 60m, exp_alerts: []}
+      - alertname: MillstreamQuorumWithoutLeader
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: critical}
+            exp_annotations: {summary: "b knows of no active controller"}
+      - {alertname: MillstreamVoterBehind, eval_time: 66m, exp_alerts: []}
+      - alertname: MillstreamVoterBehind
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {instance: b, voter: "3", severity: warning}
+            exp_annotations: {summary: "b: voter 3 is 500 records behind"}
+      - {alertname: MillstreamQuorumUnstable, eval_time: 66m, exp_alerts: []}
+      - alertname: MillstreamQuorumUnstable
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: the active controller keeps changing"}
+      - {alertname: MillstreamMetadataCommitsSlow, eval_time: 5m, exp_alerts: []}
+      - alertname: MillstreamMetadataCommitsSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: the p99 latency of metadata commits is 995ms"}
+      - {alertname: MillstreamBrokersMissing, eval_time: 70m, exp_alerts: []}
+      - alertname: MillstreamBrokersMissing
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: 2 registered brokers are fenced"}
+      - {alertname: MillstreamFailoversFrequent, eval_time: 65m, exp_alerts: []}
+      - alertname: MillstreamFailoversFrequent
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "b: brokers keep failing"}
+      - {alertname: MillstreamUncleanElection, eval_time: 55m, exp_alerts: []}
+      - alertname: MillstreamUncleanElection
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {instance: b, severity: critical}
+            exp_annotations: {summary: "b has elected a leader that may lack acknowledged records"}
       - {alertname: MillstreamDiskLow, eval_time: 65m, exp_alerts: []}
       - alertname: MillstreamDiskLow
         eval_time: 75m

@@ -92,7 +92,7 @@ class Prometheus:
 
 
 def load(broker, done):
-    """Produces to a regular and a compacted topic, and moves the offsets of two groups."""
+    """Produces to a regular and a compacted topic, moves the offsets of two groups, and changes metadata."""
     number = 0
     while not done.is_set():
         lines = "".join(f"key-{n % 50}:{number}-{n}\n" for n in range(500))
@@ -101,6 +101,7 @@ def load(broker, done):
             broker.run("consume", topic, "-e", "-o", "-100")
         broker.run("group", "reset-offsets", "billing", "--topic", "orders", "--to", "-200", "--execute")
         broker.run("group", "reset-offsets", "search", "--topic", "users", "--to", "end", "--execute")
+        broker.run("config", "set", "topic", "orders", f"retention.ms={86_400_000 + number}")
         number += 1
 
 
@@ -137,6 +138,8 @@ def check_values(broker, prometheus):
     shown = lambda title: prometheus.values(filled(panels[title]["targets"][0]["expr"]))
     assert shown("Brokers up") == [1], shown("Brokers up")
     assert shown("Disk full") == shown("Partitions offline") == [0]
+    assert shown("Active controllers") == shown("Voters") == shown("Active brokers") == [1]
+    assert shown("Fenced brokers") == shown("Voter lag") == [0]
     status = pathlib.Path(f"/proc/{broker.process.pid}/status").read_text()
     resident = int(re.search(r"VmRSS:\s*(\d+) kB", status)[1]) * 1024
     [memory] = shown("Resident memory")
