@@ -14,16 +14,35 @@ use crate::core_context::CoreContext;
 use crate::dir_ops::{self, DirOps};
 use crate::fsyncs;
 use crate::plan::DataDir;
+use crate::pool::Priority;
+
+/// A core's access to the helper threads for files, at one priority.
+#[derive(Clone)]
+struct FileThreads {
+    ctx: Rc<CoreContext>,
+    priority: Priority,
+}
+
+impl FileThreads {
+    fn run<T, W>(&self, work: W) -> impl Future<Output = T> + use<T, W>
+    where
+        T: Send + 'static,
+        W: FnOnce() -> T + Send + 'static,
+    {
+        self.ctx.shared.files.run_with(self.priority, self.ctx.mailbox(), work)
+    }
+}
 
 pub(crate) struct BlockingDisk {
-    ctx: Rc<CoreContext>,
+    threads: FileThreads,
     ops: DirOps,
     direct: bool,
 }
 
 impl BlockingDisk {
     pub(crate) fn new(ctx: Rc<CoreContext>, dir: &DataDir) -> Self {
-        Self { ctx, ops: DirOps::new(dir.path.clone()), direct: dir.direct }
+        let threads = FileThreads { ctx, priority: Priority::Normal };
+        Self { threads, ops: DirOps::new(dir.path.clone()), direct: dir.direct }
     }
 
     pub(crate) fn ops(&self) -> &DirOps {
@@ -40,7 +59,7 @@ impl BlockingDisk {
         work: impl FnOnce(&DirOps) -> io::Result<T> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
         let ops = self.ops.clone();
-        Box::pin(self.ctx.blocking(move || work(&ops)))
+        Box::pin(self.threads.run(move || work(&ops)))
     }
 }
 
@@ -51,10 +70,10 @@ impl Disk for BlockingDisk {
 
     fn open(&self, path: &str, mode: Mode) -> LocalFuture<'_, io::Result<Rc<dyn File>>> {
         let (ops, path, direct) = (self.ops.clone(), path.to_owned(), self.direct);
-        let opening = self.ctx.blocking(move || ops.open(&path, mode, direct));
+        let opening = self.threads.run(move || ops.open(&path, mode, direct));
         Box::pin(async move {
             let direct = self.direct && dir_ops::is_direct(mode);
-            let file: Rc<dyn File> = Rc::new(BlockingFile::new(self.ctx.clone(), opening.await?, direct));
+            let file: Rc<dyn File> = Rc::new(BlockingFile::new(self.threads.clone(), opening.await?, direct));
             Ok(file)
         })
     }
@@ -81,26 +100,31 @@ impl Disk for BlockingDisk {
 
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>> {
         let (ops, path) = (self.ops.clone(), path.to_owned());
-        Box::pin(fsyncs::timed(self.ctx.blocking(move || ops.sync_dir(&path))))
+        Box::pin(fsyncs::timed(self.threads.run(move || ops.sync_dir(&path))))
     }
 
     fn space(&self) -> io::Result<Space> {
         self.ops.space()
     }
+
+    fn urgent(&self) -> Option<Rc<dyn Disk>> {
+        let threads = FileThreads { priority: Priority::Urgent, ..self.threads.clone() };
+        Some(Rc::new(Self { threads, ops: self.ops.clone(), direct: self.direct }))
+    }
 }
 
 /// A file whose operations run as blocking calls on helper threads.
-pub(crate) struct BlockingFile {
-    ctx: Rc<CoreContext>,
+struct BlockingFile {
+    threads: FileThreads,
     file: Arc<fs::File>,
     direct: bool,
     _open_token: Arc<()>,
 }
 
 impl BlockingFile {
-    pub(crate) fn new(ctx: Rc<CoreContext>, file: fs::File, direct: bool) -> Self {
-        let open_token = ctx.shared.files_open.clone();
-        Self { ctx, file: Arc::new(file), direct, _open_token: open_token }
+    fn new(threads: FileThreads, file: fs::File, direct: bool) -> Self {
+        let open_token = threads.ctx.shared.files_open.clone();
+        Self { threads, file: Arc::new(file), direct, _open_token: open_token }
     }
 
     fn on_file<T: Send + 'static>(
@@ -108,7 +132,7 @@ impl BlockingFile {
         work: impl FnOnce(&fs::File) -> io::Result<T> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<T>> {
         let file = self.file.clone();
-        Box::pin(self.ctx.blocking(move || work(&file)))
+        Box::pin(self.threads.run(move || work(&file)))
     }
 
     /// Like [`Self::on_file`], for work that ends with an fsync.
@@ -117,7 +141,7 @@ impl BlockingFile {
         work: impl FnOnce(&fs::File) -> io::Result<()> + Send + 'static,
     ) -> LocalFuture<'_, io::Result<()>> {
         let file = self.file.clone();
-        Box::pin(fsyncs::timed(self.ctx.blocking(move || work(&file))))
+        Box::pin(fsyncs::timed(self.threads.run(move || work(&file))))
     }
 }
 

@@ -23,6 +23,14 @@ pub(crate) struct Pool {
     shared: Arc<Shared>,
 }
 
+/// Where a job joins the queue.
+#[derive(Clone, Copy)]
+pub(crate) enum Priority {
+    Normal,
+    /// Ahead of all waiting jobs.
+    Urgent,
+}
+
 struct Shared {
     name: &'static str,
     threads_max: usize,
@@ -70,19 +78,36 @@ impl Pool {
         T: Send + 'static,
         W: FnOnce() -> T + Send + 'static,
     {
+        self.run_with(Priority::Normal, mailbox, work)
+    }
+
+    /// Like [`Self::run`], with a priority.
+    pub(crate) fn run_with<T, W>(
+        &self,
+        priority: Priority,
+        mailbox: &Arc<Mailbox>,
+        work: W,
+    ) -> impl Future<Output = T> + use<T, W>
+    where
+        T: Send + 'static,
+        W: FnOnce() -> T + Send + 'static,
+    {
         let slot: Arc<Mutex<Slot<T>>> = Arc::new(Mutex::new(Slot { result: None, waker: None }));
         let (worker_slot, mailbox) = (slot.clone(), mailbox.clone());
-        self.spawn(Box::new(move || {
-            let result = catch_unwind(AssertUnwindSafe(work));
-            let waker = {
-                let mut slot = lock(&worker_slot);
-                slot.result = Some(result);
-                slot.waker.take()
-            };
-            if let Some(waker) = waker {
-                mailbox.post(Box::new(move || waker.wake()));
-            }
-        }));
+        self.enqueue(
+            priority,
+            Box::new(move || {
+                let result = catch_unwind(AssertUnwindSafe(work));
+                let waker = {
+                    let mut slot = lock(&worker_slot);
+                    slot.result = Some(result);
+                    slot.waker.take()
+                };
+                if let Some(waker) = waker {
+                    mailbox.post(Box::new(move || waker.wake()));
+                }
+            }),
+        );
         poll_fn(move |context| {
             let mut slot = lock(&slot);
             match slot.result.take() {
@@ -107,8 +132,15 @@ impl Pool {
 
     /// Runs `job`, which must not panic, on a helper thread.
     pub(crate) fn spawn(&self, job: Job) {
+        self.enqueue(Priority::Normal, job);
+    }
+
+    fn enqueue(&self, priority: Priority, job: Job) {
         let mut state = lock(&self.shared.state);
-        state.queue.push_back(job);
+        match priority {
+            Priority::Normal => state.queue.push_back(job),
+            Priority::Urgent => state.queue.push_front(job),
+        }
         if state.idle >= state.queue.len() {
             self.shared.work.notify_one();
         } else if state.threads < self.shared.threads_max {
@@ -187,3 +219,31 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const NICEST: i32 = 19;
 /// How long an idle helper thread waits before it exits.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    fn an_urgent_job_overtakes_the_queue() {
+        let pool = Pool::new("test", 1, Vec::new());
+        let ((release, released), (report, reports)) = (mpsc::channel(), mpsc::channel());
+        let job = |name: &'static str| -> Job {
+            let report = report.clone();
+            Box::new(move || report.send(name).unwrap())
+        };
+        let started = job("running");
+        pool.spawn(Box::new(move || {
+            started();
+            released.recv().unwrap()
+        }));
+        assert_eq!(reports.recv(), Ok("running"));
+        pool.spawn(job("first"));
+        pool.spawn(job("second"));
+        pool.enqueue(Priority::Urgent, job("urgent"));
+        release.send(()).unwrap();
+        assert_eq!(reports.iter().take(3).collect::<Vec<_>>(), ["urgent", "first", "second"]);
+    }
+}

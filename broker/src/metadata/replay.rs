@@ -53,7 +53,7 @@ impl ReplayedMetadata {
     /// Opens and reads the metadata log in a log directory. The catalogue is not consulted: Apache Kafka may
     /// have run since it was written, and this log is small.
     pub(crate) async fn read(log_dir: &LogDir, node: &Node) -> Result<Self, ControllerError> {
-        let (disk, node_id) = (log_dir.disk.clone(), node.settings.node_id);
+        let (disk, node_id) = (log_dir.urgent_disk(), node.settings.node_id);
         let directory = MetadataDirListing::read(&*disk).await?;
         let mut contents = ReplayState::newest_snapshot(&*disk, &directory, node, node.is_broker()).await?;
         let log = open(log_dir, node, contents.snapshot, Durability::Synced).await?;
@@ -297,7 +297,7 @@ pub(super) async fn open(
     };
     let open = |known: Option<Entry>| {
         let dir = LogIdentity { topic: METADATA_NAME.to_owned(), partition: 0, topic_id: METADATA_TOPIC };
-        let (disk, cache) = (log_dir.disk.clone(), log_dir.cache.clone());
+        let (disk, cache) = (log_dir.urgent_disk(), log_dir.cache.clone());
         Log::open(disk, dir, config.clone(), known, cache, host().wall_ms())
     };
     let log = open(None).await?;

@@ -174,6 +174,12 @@ impl LogDir {
         disks.iter().zip(locations).map(|pair| Rc::new(log_dir(pair))).collect()
     }
 
+    /// The disk for the metadata log. Its I/O overtakes that of partitions, which could otherwise delay a vote
+    /// or an acknowledgement until the quorum times out.
+    pub(crate) fn urgent_disk(&self) -> Rc<dyn Disk> {
+        self.disk.urgent().unwrap_or_else(|| self.disk.clone())
+    }
+
     /// Installs the hooks. Called once, before any partition is created.
     pub(crate) fn set_cluster_hooks(&self, hooks: Weak<dyn ClusterHooks>) {
         assert!(self.cluster.set(hooks).is_ok(), "the cluster hooks are installed only once");

@@ -82,6 +82,11 @@ impl Disk for RingDisk {
     fn space(&self) -> io::Result<Space> {
         self.blocking.space()
     }
+
+    /// Urgent I/O runs on the helper threads, and so bypasses the ring's lanes.
+    fn urgent(&self) -> Option<Rc<dyn Disk>> {
+        self.blocking.urgent()
+    }
 }
 
 /// An open file and its slot in the ring's file table. It stays open while a transfer is in flight.
