@@ -1,4 +1,5 @@
-//! The API table and request dispatch. ApiVersions and docs/protocol-support.md are derived from the table.
+//! The API tables, one for each kind of listener, and request dispatch. ApiVersions and
+//! docs/protocol-support.md are derived from the tables.
 
 use std::rc::Rc;
 
@@ -16,14 +17,22 @@ use crate::shard::Shard;
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
+mod add_raft_voter;
+mod allocate_producer_ids;
 mod alter_client_quotas;
 mod alter_configs;
+mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_user_scram_credentials;
 mod api_versions;
+mod assign_replicas_to_dirs;
+mod begin_quorum_epoch;
+mod broker_heartbeat;
+mod broker_registration;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+mod controller_registration;
 mod create_acls;
 mod create_delegation_token;
 mod create_partitions;
@@ -45,11 +54,14 @@ mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
+mod end_quorum_epoch;
 mod end_txn;
 mod envelope;
 mod expire_delegation_token;
 mod fetch;
+mod fetch_snapshot;
 mod find_coordinator;
+mod forward;
 mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -62,12 +74,14 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
+mod metadata_fetch;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
 mod push_telemetry;
+mod remove_raft_voter;
 mod renew_delegation_token;
 mod sasl_authenticate;
 mod sasl_handshake;
@@ -76,17 +90,18 @@ mod txn_offset_commit;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;
+mod update_raft_voter;
+mod vote;
 mod write_txn_markers;
 
-/// A Kafka API that this broker implements in full, with its handler.
-pub(crate) struct Api {
-    pub(crate) key: ApiKey,
+/// A Kafka API that is implemented in full, with its handler.
+struct Api {
+    key: ApiKey,
     handle: fn(&Rc<Shard>, &Caller, Request<Bytes>) -> Reply,
 }
 
-/// Every API that this broker serves. The only others advertised are those that a cluster member forwards to
-/// the controllers.
-pub(crate) const APIS: &[Api] = &[
+/// The APIs of a broker listener. A cluster member forwards some of them to the active controller.
+const BROKER_APIS: &[Api] = &[
     Api { key: ApiKey::Produce, handle: produce::handle },
     Api { key: ApiKey::Fetch, handle: fetch::handle },
     Api { key: ApiKey::ListOffsets, handle: |s, c, r| decoded(s, c, r, list_offsets::handle) },
@@ -218,6 +233,34 @@ pub(crate) const APIS: &[Api] = &[
         key: ApiKey::ConsumerGroupDescribe,
         handle: |s, c, r| decoded(s, c, r, consumer_group_describe::handle),
     },
+    Api { key: ApiKey::AddRaftVoter, handle: |s, c, r| decoded(s, c, r, add_raft_voter::handle) },
+    Api { key: ApiKey::RemoveRaftVoter, handle: |s, c, r| decoded(s, c, r, remove_raft_voter::handle) },
+];
+
+/// The APIs of a controller listener. It also serves those of [`BROKER_APIS`] that Kafka's controllers serve.
+const CONTROLLER_APIS: &[Api] = &[
+    Api { key: ApiKey::Fetch, handle: |s, c, r| decoded(s, c, r, metadata_fetch::handle) },
+    Api { key: ApiKey::Vote, handle: |s, c, r| decoded(s, c, r, vote::handle) },
+    Api { key: ApiKey::BeginQuorumEpoch, handle: |s, c, r| decoded(s, c, r, begin_quorum_epoch::handle) },
+    Api { key: ApiKey::EndQuorumEpoch, handle: |s, c, r| decoded(s, c, r, end_quorum_epoch::handle) },
+    Api { key: ApiKey::FetchSnapshot, handle: |s, c, r| decoded(s, c, r, fetch_snapshot::handle) },
+    Api { key: ApiKey::UpdateRaftVoter, handle: |s, c, r| decoded(s, c, r, update_raft_voter::handle) },
+    Api { key: ApiKey::BrokerHeartbeat, handle: |s, c, r| decoded(s, c, r, broker_heartbeat::handle) },
+    Api { key: ApiKey::BrokerRegistration, handle: |s, c, r| decoded(s, c, r, broker_registration::handle) },
+    Api {
+        key: ApiKey::ControllerRegistration,
+        handle: |s, c, r| decoded(s, c, r, controller_registration::handle),
+    },
+    Api { key: ApiKey::AlterPartition, handle: |s, c, r| decoded(s, c, r, alter_partition::handle) },
+    Api {
+        key: ApiKey::AllocateProducerIds,
+        handle: |s, c, r| decoded(s, c, r, allocate_producer_ids::handle),
+    },
+    Api {
+        key: ApiKey::AssignReplicasToDirs,
+        handle: |s, c, r| decoded(s, c, r, assign_replicas_to_dirs::handle),
+    },
+    Api { key: ApiKey::Envelope, handle: |s, c, r| decoded(s, c, r, envelope::handle) },
 ];
 
 /// Passes one complete frame, without its length prefix, to the handler of its API.
@@ -225,7 +268,8 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
     if caller.identity.borrow().authentication.uses_raw_tokens() {
         return sasl_authenticate::handle_raw_token(shard, caller, frame);
     }
-    let raw_frame = shard.context.is_cluster_member().then(|| frame.clone());
+    let may_forward = caller.controller.is_none() && shard.context.is_cluster_member();
+    let raw_frame = may_forward.then(|| frame.clone());
     let request = match parse(frame, &shard.context.metrics) {
         Ok(request) => request,
         Err(reply) => return reply,
@@ -234,15 +278,49 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
     if !shard.auth.admits_request(caller, key) {
         return authentication_failed(&shard.context.config, Reply::Close(CloseReason::NotAuthenticated));
     }
+    // Close instead of denying, because clients retry after a disconnect but not after a denial.
+    if !shard.auth.can_authorize(caller) && !SESSION_APIS.contains(&key) {
+        return Reply::Close(CloseReason::AclsNotLoaded);
+    }
     if let Some(raw_frame) =
         raw_frame.filter(|_| is_forwarded(key) && !is_token_request_denied(shard, caller, key))
     {
-        return envelope::handle(shard, caller, request, raw_frame);
+        return forward::handle(shard, caller, request, raw_frame);
     }
-    match APIS.iter().find(|api| api.key == key) {
+    handle(shard, caller, request)
+}
+
+/// The APIs with which a client sets up its connection.
+const SESSION_APIS: [ApiKey; 3] = [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate];
+
+/// Calls the handler that the caller's listener has for the request.
+fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {
+    let key = request.header.key;
+    let api = match caller.controller {
+        Some(_) => controller_api(key),
+        None => broker_api(key).filter(|_| is_available(shard, key)),
+    };
+    match api {
         Some(api) => (api.handle)(shard, caller, request),
         None => unsupported(key.as_i16(), request.header.version, &request.client_id),
     }
+}
+
+fn broker_api(key: ApiKey) -> Option<&'static Api> {
+    BROKER_APIS.iter().find(|api| api.key == key)
+}
+
+fn controller_api(key: ApiKey) -> Option<&'static Api> {
+    let own = CONTROLLER_APIS.iter().find(|api| api.key == key);
+    own.or_else(|| broker_api(key).filter(|_| key.is_for_controller()))
+}
+
+/// Whether a broker listener offers one of its APIs. A single node can change its quorum only if other
+/// controllers can reach it.
+fn is_available(shard: &Shard, key: ApiKey) -> bool {
+    !matches!(key, ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter)
+        || shard.context.is_cluster_member()
+        || shard.context.config.listeners.iter().any(|listener| listener.is_controller)
 }
 
 /// Kafka: a delegation token request is not forwarded to the controller if the caller may not use tokens.
@@ -272,12 +350,13 @@ fn decoded<M: Message>(
 mod tests {
     use super::*;
     use crate::auth::authorization::permissions;
-    use crate::metadata::client::forward::CLUSTER_ONLY_APIS;
 
     #[test]
     fn every_api_declares_its_required_permissions() {
-        for api in APIS {
-            let needs_permission = permissions::REQUIRED_PERMISSIONS.iter().any(|(key, ..)| *key == api.key);
+        for api in BROKER_APIS.iter().chain(CONTROLLER_APIS) {
+            let mut required =
+                permissions::REQUIRED_PERMISSIONS.iter().chain(permissions::CONTROLLER_PERMISSIONS);
+            let needs_permission = required.any(|(key, ..)| *key == api.key);
             assert!(
                 needs_permission != permissions::UNRESTRICTED_APIS.contains(&api.key),
                 "{}",
@@ -286,28 +365,42 @@ mod tests {
         }
     }
 
-    /// Generates docs/protocol-support.md from the API table.
+    #[test]
+    fn each_listener_serves_the_apis_of_its_kind() {
+        for key in ApiKey::all() {
+            assert_eq!(controller_api(key).is_some(), key.is_for_controller(), "{}", key.name());
+            assert!(broker_api(key).is_none() || key.is_for_broker(), "{}", key.name());
+        }
+    }
+
+    /// Generates docs/protocol-support.md from the API tables.
     fn protocol_support_page() -> String {
         let mut text = String::from(
-            "# Protocol support\n\nApiVersions advertises exactly the APIs that are served. This page is \
-             generated from the table in\n`broker/src/api.rs`; `UPDATE_DOCS=1 cargo test -p broker` \
-             regenerates it.\n\n| API | key | versions | Apache Kafka 4.4 |\n|--|--|--|--|\n",
+            "# Protocol support\n\nApiVersions advertises exactly the APIs that a listener serves. This page \
+             is generated from the tables in\n`broker/src/api.rs`; `UPDATE_DOCS=1 cargo test -p broker` \
+             regenerates it.\n\n## Broker listeners\n\n",
         );
-        for key in ApiKey::all().filter(|key| key.is_for_broker()) {
-            let served = APIS.iter().any(|api| api.key == key) || CLUSTER_ONLY_APIS.contains(&key);
-            let (min, max) = key.versions();
-            let (low, high) = key.advertised_versions();
-            let ours = if served { format!("{low}-{high}") } else { "not yet".to_owned() };
-            let theirs = format!("{min}-{max}");
-            text.push_str(&format!("| {} | {} | {ours} | {theirs} |\n", key.name(), key as i16));
-        }
+        text.push_str(&table(ApiKey::is_for_broker, broker_api));
         text.push_str(
             "\nProduce is advertised from version 0 but served from version 3, as in Apache Kafka: some \
              clients compress only if 0 is offered.\nGetTelemetrySubscriptions and PushTelemetry are \
-             advertised if `http_listen` is set, because pushed metrics are exposed there.\nAddRaftVoter \
-             and RemoveRaftVoter are advertised by members of a cluster, which forward them to its \
-             controllers.\n",
+             advertised if `http_listen` is set, because pushed metrics are exposed there.\nA single node \
+             advertises AddRaftVoter and RemoveRaftVoter if its controller listener is open.\n\n\
+             ## Controller listeners\n\n",
         );
+        text.push_str(&table(ApiKey::is_for_controller, controller_api));
+        text.push_str("\nFetch reads only the metadata log here, and needs version 13 or newer.\n");
+        text
+    }
+
+    fn table(is_in_kafka: fn(ApiKey) -> bool, find: fn(ApiKey) -> Option<&'static Api>) -> String {
+        let mut text = String::from("| API | key | versions | Apache Kafka 4.4 |\n|--|--|--|--|\n");
+        for key in ApiKey::all().filter(|key| is_in_kafka(*key)) {
+            let (min, max) = key.versions();
+            let (low, high) = key.advertised_versions();
+            let ours = if find(key).is_some() { format!("{low}-{high}") } else { "not yet".to_owned() };
+            text.push_str(&format!("| {} | {} | {ours} | {min}-{max} |\n", key.name(), key as i16));
+        }
         text
     }
 

@@ -23,6 +23,7 @@ pub(crate) mod metadata_log;
 pub(crate) mod own_settings;
 pub(crate) mod providers;
 pub(crate) mod quorum;
+mod quorum_access;
 pub(crate) mod quotas;
 #[cfg(test)]
 mod reference;
@@ -256,6 +257,12 @@ impl Config {
         !roles::is_cluster_configuration(&self.values)
     }
 
+    /// Why this controller could not form a quorum with other voters, if it could not.
+    pub(crate) fn quorum_obstacle(&self) -> Option<String> {
+        let checked = quorum_access::check(&self.values, &self.listeners, self.authorizer.as_ref());
+        checked.err().map(|problem| problem.message)
+    }
+
     /// Keeps this node a single node. Returns the notes to log.
     pub(crate) fn close_controller_listeners(&mut self, why: String) -> Vec<String> {
         assert!(self.may_be_single_node(), "a controller of a cluster needs its listeners");
@@ -395,6 +402,9 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     sasl.extend(cluster.sasl);
     let http = or_record(http(values), problems);
     let authorizer = or_record(access::authorizer(values, warnings), problems);
+    if roles::names_several_controllers(values) {
+        problems.extend(quorum_access::check(values, &listeners, authorizer.as_ref()).err());
+    }
     if !problems.is_empty() && !unresolved.is_empty() {
         let names = unresolved.join(", ");
         let message = format!(

@@ -1,6 +1,6 @@
-//! The client connections that a core serves, and the limits on their number and memory.
+//! The connections that a core serves, and the limits on their number and memory.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -12,6 +12,7 @@ use reactor::{Conn, Listener, Socket, host};
 
 use cluster::access::Principal;
 use cluster::client_metrics::Client;
+use cluster::metadata::Image;
 use protocol::ids::Uuid;
 use storage::disk::Class;
 
@@ -28,10 +29,12 @@ use security::tls::conn::{Session, Tls};
 use security::tls::failure::HandshakeLog;
 
 pub(crate) mod balancer;
+mod controller_listener;
 mod expiry;
 mod read_budget;
 
 use balancer::ConnectionBalancer;
+use controller_listener::{ControllerConnection, ControllerListener};
 use read_budget::ReadBudget;
 
 /// One client's connection.
@@ -64,6 +67,8 @@ pub(crate) struct Caller {
     pub(crate) peer: SocketAddr,
     /// The listener that the client connected to. Responses give brokers' addresses on the same listener.
     pub(crate) listener: Arc<str>,
+    /// Set if that is a controller listener.
+    pub(crate) controller: Option<ControllerConnection>,
     /// What the connection keeps from its last fetch.
     pub(crate) fetch_state: Rc<ConnectionFetchState>,
     /// The number of this connection's requests in flight that change committed offsets.
@@ -111,6 +116,20 @@ impl Caller {
         self.identity.borrow().principal.clone()
     }
 
+    /// The metadata by which the caller is authenticated, authorized and served. On a controller listener it
+    /// is the controller's own, because the broker's lags while the broker starts or stops.
+    pub(crate) fn image<'a>(&'a self, context: &'a CoreContext) -> Ref<'a, Image> {
+        match &self.controller {
+            Some(connection) => Ref::map(connection.voter.state(), |controller| controller.image()),
+            None => context.image.borrow(),
+        }
+    }
+
+    /// False while a starting controller may still lack ACLs and credentials that the quorum has committed.
+    pub(crate) fn is_image_loaded(&self) -> bool {
+        self.controller.as_ref().is_none_or(|connection| connection.voter.is_caught_up())
+    }
+
     pub(crate) fn quota_client<'a>(&'a self, client_id: &'a [u8]) -> QuotaClient<'a> {
         QuotaClient { connection: &self.quota_state, principal: self.principal(), client_id }
     }
@@ -155,7 +174,8 @@ pub(crate) struct Connections {
     /// Distributes connections among the cores. This field and the next are used only on core 0.
     pub(crate) balancer: RefCell<ConnectionBalancer>,
     limits: RefCell<ConnectionLimits>,
-    pub(crate) read_budget: ReadBudget,
+    read_budget: ReadBudget,
+    pub(crate) controller_listener: ControllerListener,
     next_id: Cell<u64>,
     open: RefCell<BTreeMap<u64, Rc<Connection>>>,
     /// The number of throttled connections that are held open before being closed.
@@ -175,6 +195,7 @@ impl Connections {
             balancer: RefCell::new(ConnectionBalancer::new(context.cores)),
             limits: RefCell::new(context.config.connection_limits.clone()),
             read_budget: ReadBudget::new(context.config.queued_max_request_bytes / context.cores),
+            controller_listener: ControllerListener::new(&context),
             next_id: Cell::new(0),
             open: RefCell::default(),
             throttled: Rc::default(),
@@ -214,8 +235,18 @@ impl Connections {
         self.open.borrow_mut().remove(&id);
     }
 
+    /// The number of connections to broker listeners.
     pub(crate) fn len(&self) -> usize {
-        self.open.borrow().len()
+        self.open.borrow().values().filter(|connection| connection.caller.controller.is_none()).count()
+    }
+
+    /// Whether a kind of listener has stopped accepting connections and requests.
+    pub(crate) fn is_closing(&self, is_controller: bool) -> bool {
+        if is_controller { self.controller_listener.is_closed.get() } else { self.context.is_closing() }
+    }
+
+    pub(crate) fn read_budget(&self, is_controller: bool) -> &ReadBudget {
+        if is_controller { &self.controller_listener.read_budget } else { &self.read_budget }
     }
 
     /// Closes the connections that have been idle since `before_ns`.
@@ -251,12 +282,15 @@ impl Connections {
             .for_each(|connection| connection.caller.fetch_state.release_if_idle(now_ns));
     }
 
-    /// Whether any request is in flight.
+    /// Whether any request to a broker listener is in flight.
     fn are_busy(&self) -> bool {
-        self.open.borrow().values().any(|connection| connection.in_flight.get() > 0)
+        self.open.borrow().values().any(|it| it.in_flight.get() > 0 && it.caller.controller.is_none())
     }
 
-    fn close_all(&self) {
-        self.open.borrow().values().for_each(|connection| connection.conn.close());
+    /// Closes the connections of a kind of listener.
+    fn close_all(&self, is_controller: bool) {
+        let open = self.open.borrow();
+        let of_kind = open.values().filter(|it| it.caller.controller.is_some() == is_controller);
+        of_kind.for_each(|connection| connection.conn.close());
     }
 }

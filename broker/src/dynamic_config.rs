@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cluster::access::Operation;
-use cluster::controller::{AlterConfigs, ApiError, Outcomes};
+use cluster::access::{Operation, Resource};
+use cluster::controller::{AlterConfigs, ApiError, Outcomes, ResourceChanges};
 use cluster::metadata::ResourceKind;
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
@@ -13,7 +13,7 @@ use crate::auth::authorization::{Permissions, denial_message};
 use crate::connections::Caller;
 use crate::context::CoreContext;
 use crate::loggers;
-use crate::metadata::ControllerClient;
+use crate::metadata::{ControllerClient, ControllerError};
 
 pub(crate) mod broker_changes;
 
@@ -45,8 +45,8 @@ impl ConfigEditor {
         permissions: Permissions<'_>,
         mut command: AlterConfigs,
     ) -> LocalFuture<'static, Vec<AlterConfigResult>> {
-        let denied = remove_unauthorized(permissions, &mut command);
-        let checks = broker_changes::checks(&self.context.config, &self.context.image.borrow(), &command);
+        let denied = remove_unauthorized(permissions, caller.controller.is_some(), &mut command);
+        let checks = broker_changes::checks(&self.context, &caller.image(&self.context), &command);
         let altering: LocalFuture<'static, Vec<AlterConfigResult>> = if checks.is_empty() {
             self.alter_allowed_configs(caller, command)
         } else {
@@ -82,11 +82,14 @@ impl ConfigEditor {
         let is_logger = |kind| ResourceKind::from_code(kind) == Some(ResourceKind::BrokerLogger);
         let levels = command.resources.iter().map(|it| is_logger(it.kind).then(|| it.changes.clone()));
         let levels: Vec<_> = levels.collect();
-        let deciding: LocalFuture<'static, _> = if self.context.is_cluster_member() {
+        let deciding: LocalFuture<'static, _> = if caller.controller.is_some() {
+            let deciding = self.decide_on_controller(caller, command);
+            Box::pin(async move { Ok(deciding.await) })
+        } else if self.context.is_cluster_member() {
             let forwarding = self.validate_and_forward_configs(caller, command);
             Box::pin(async move { Ok(forwarding.await) })
         } else {
-            Box::pin(self.controller.send(command))
+            Box::pin(self.controller.send_local(command))
         };
         Box::pin(async move {
             let outcomes = match deciding.await {
@@ -94,11 +97,7 @@ impl ConfigEditor {
                 Err(error) => {
                     tracing::error!(%error, "failed to alter configs");
                     let altered = requested.into_iter().map(|requested| {
-                        AlterConfigResult::new(
-                            requested,
-                            ErrorCode::KAFKA_STORAGE_ERROR,
-                            Some(error.to_string()),
-                        )
+                        AlterConfigResult::new(requested, error.code(), Some(error.to_string()))
                     });
                     return altered.collect();
                 }
@@ -113,6 +112,33 @@ impl ConfigEditor {
                 Err(rejected) => AlterConfigResult::new(requested, rejected.code, rejected.message),
             });
             altered.collect()
+        })
+    }
+
+    /// Has this node's controller decide the changes. Logger levels need no decision, so they can also be
+    /// changed on a controller that is not active.
+    fn decide_on_controller(&self, caller: &Caller, command: AlterConfigs) -> LocalFuture<'static, Outcomes> {
+        let AlterConfigs { resources, validate_only } = command;
+        let is_logger = |it: &ResourceChanges| it.kind == ResourceKind::BrokerLogger.code();
+        let order: Vec<bool> = resources.iter().map(is_logger).collect();
+        let (loggers, stored): (Vec<_>, Vec<_>) = resources.into_iter().partition(is_logger);
+        let (config, image) = (&self.context.config, caller.image(&self.context));
+        let loggers = AlterConfigs { resources: loggers, validate_only };
+        let mut loggers = loggers.prevalidate(&image, config.node_id, &config.statics).into_iter();
+        drop(image);
+        let count = stored.len();
+        let deciding = (count > 0)
+            .then(|| self.controller.send_local(AlterConfigs { resources: stored, validate_only }));
+        Box::pin(async move {
+            let failed =
+                |error: ControllerError| vec![Err(ApiError::new(error.code(), error.to_string())); count];
+            let stored = match deciding {
+                Some(deciding) => deciding.await.unwrap_or_else(failed),
+                None => Vec::new(),
+            };
+            let mut stored = stored.into_iter();
+            let outcome = |is_logger| if is_logger { loggers.next() } else { stored.next() };
+            order.into_iter().filter_map(outcome).collect()
         })
     }
 
@@ -151,13 +177,22 @@ impl ConfigEditor {
 
 /// Removes the resources that the caller may not alter, and returns their results. Duplicates stay for the
 /// controller to reject.
-fn remove_unauthorized(permissions: Permissions<'_>, command: &mut AlterConfigs) -> Vec<AlterConfigResult> {
+fn remove_unauthorized(
+    permissions: Permissions<'_>,
+    is_controller: bool,
+    command: &mut AlterConfigs,
+) -> Vec<AlterConfigResult> {
     let mut counts: BTreeMap<(i8, String), usize> = BTreeMap::new();
     command.resources.iter().for_each(|it| *counts.entry((it.kind, it.name.clone())).or_default() += 1);
     let mut denied = Vec::new();
     command.resources.retain(|it| {
         let requested = (it.kind, it.name.clone());
         let rejected = match counts[&requested] {
+            // Kafka: a controller requires CLUSTER_ACTION for its loggers.
+            1 if is_controller && it.kind == ResourceKind::BrokerLogger.code() && !it.replaces_all => {
+                let is_allowed = permissions.allow(Operation::ClusterAction, Resource::CLUSTER);
+                (!is_allowed).then_some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+            }
             1 => permissions.allow_configs(Operation::AlterConfigs, it.kind, &it.name).err(),
             _ => None,
         };

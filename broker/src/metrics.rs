@@ -148,6 +148,11 @@ impl Metrics {
         }
     }
 
+    /// Whether any response of the API has had this error.
+    pub(crate) fn has_error(&self, api: ApiKey, error: ErrorCode) -> bool {
+        self.apis.borrow().get(&(api as i16)).is_some_and(|it| it.errors.contains_key(error.name()))
+    }
+
     pub(crate) fn record_durable_latency(&self, duration_ns: u64) {
         self.durable_ns.borrow_mut().record(&LATENCY, duration_ns);
     }

@@ -18,6 +18,7 @@ use crate::metrics::Metrics;
 
 pub(crate) mod group;
 pub(crate) mod offset_commit;
+pub(crate) mod quorum;
 pub(crate) mod response;
 
 use response::Response;
@@ -70,6 +71,10 @@ pub(crate) enum CloseReason {
     /// The client sent an ordinary request before authenticating, or after its session expired.
     NotAuthenticated,
     AuthenticationFailed,
+    /// A starting controller cannot authorize a caller that is not a super user.
+    AclsNotLoaded,
+    /// A starting controller cannot verify a SCRAM login.
+    CredentialsNotLoaded,
 }
 
 /// A request for an API or a version that this broker does not serve.

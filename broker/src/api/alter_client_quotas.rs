@@ -28,13 +28,12 @@ pub(crate) fn handle(
         let entries = entities.into_iter().map(denied).collect();
         return header.reply(&AlterClientQuotasResponse { entries, ..AlterClientQuotasResponse::default() });
     }
-    let decision = shard.controller.send(body);
+    let decision = shard.controller.send_local(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
             Ok(response) => header.reply(&response),
             Err(error) => {
-                let failed =
-                    |entity| error_response(entity, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string());
+                let failed = |entity| error_response(entity, error.code(), &error.to_string());
                 let entries = entities.into_iter().map(failed).collect();
                 header.reply(&AlterClientQuotasResponse { entries, ..AlterClientQuotasResponse::default() })
             }

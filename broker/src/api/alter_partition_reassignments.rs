@@ -25,12 +25,12 @@ pub(crate) fn handle(
     if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
         return header.reply(&unauthorized_response(body));
     }
-    let decision = shard.controller.send(body);
+    let decision = shard.controller.send_local(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
             Ok(response) => header.reply(&response),
             Err(error) => header.reply(&AlterPartitionReassignmentsResponse {
-                error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
+                error_code: error.code().0,
                 error_message: Some(error.to_string()),
                 ..Default::default()
             }),

@@ -30,13 +30,11 @@ pub(crate) fn handle(
             "Cluster authorization failed.",
         ));
     }
-    let decision = shard.controller.send(body);
+    let decision = shard.controller.send_local(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
             Ok(response) => header.reply(&response),
-            Err(error) => {
-                header.reply(&error_response(users, ErrorCode::KAFKA_STORAGE_ERROR, &error.to_string()))
-            }
+            Err(error) => header.reply(&error_response(users, error.code(), &error.to_string())),
         }
     }))
 }

@@ -15,9 +15,8 @@ use protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey,
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, Message};
 use protocol::primitives::Reader;
 
-use super::APIS;
+use super::{BROKER_APIS, controller_api, is_available};
 use crate::connections::Caller;
-use crate::metadata::client::forward::CLUSTER_ONLY_APIS;
 use crate::request::{CloseReason, Reply, Request};
 use crate::shard::Shard;
 
@@ -51,7 +50,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         let software = format!("{} {}", body.client_software_name, body.client_software_version);
         caller.client_info.borrow_mut().software = Some(software.into());
     }
-    header.reply(&build_response(shard, header.version))
+    header.reply(&build_response(shard, caller, header.version))
 }
 
 const NO_NODE: i32 = -1;
@@ -67,10 +66,20 @@ fn is_expected_node(shard: &Shard, caller: &Caller, request: &ApiVersionsRequest
         && (request.node_id == shard.context.config.node_id || is_core())
 }
 
-fn build_response(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
-    let image = shard.context.image.borrow();
+fn build_response(shard: &Shard, caller: &Caller, version: i16) -> ApiVersionsResponse {
+    let image = caller.image(&shard.context);
+    let (keys, kraft_version): (Vec<_>, _) = match &caller.controller {
+        Some(connection) => (
+            ApiKey::all().filter(|key| controller_api(*key).is_some()).collect(),
+            connection.voter.status().kraft_version,
+        ),
+        None => (
+            BROKER_APIS.iter().map(|api| api.key).filter(|key| is_advertised(shard, *key)).collect(),
+            shard.context.kraft_version.get(),
+        ),
+    };
     let levels = image.features.iter().map(|(name, level)| (name.as_str(), *level));
-    let kraft = Some((KRAFT_VERSION.name, shard.context.kraft_version.get())).filter(|(_, level)| *level > 0);
+    let kraft = Some((KRAFT_VERSION.name, kraft_version)).filter(|(_, level)| *level > 0);
     let finalized = levels.chain(kraft);
     let finalized = finalized.map(|(name, level)| FinalizedFeatureKey {
         name: name.to_owned(),
@@ -78,14 +87,8 @@ fn build_response(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
         min_version_level: level,
     });
     let supported = supported().filter(|feature| version >= 4 || feature.min > 0);
-    let forwarded = CLUSTER_ONLY_APIS.into_iter().filter(|_| shard.context.is_cluster_member());
     ApiVersionsResponse {
-        api_keys: APIS
-            .iter()
-            .filter(|api| is_advertised(shard, api.key))
-            .map(|api| range_of(api.key))
-            .chain(forwarded.map(range_of))
-            .collect(),
+        api_keys: keys.into_iter().map(range_of).collect(),
         supported_features: supported
             .map(|feature| SupportedFeatureKey {
                 name: feature.name.to_owned(),
@@ -103,7 +106,7 @@ fn build_response(shard: &Rc<Shard>, version: i16) -> ApiVersionsResponse {
 /// else.
 fn is_advertised(shard: &Shard, key: ApiKey) -> bool {
     let is_telemetry = matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry);
-    !is_telemetry || shard.context.config.http.is_some()
+    is_available(shard, key) && (!is_telemetry || shard.context.config.http.is_some())
 }
 
 fn range_of(key: ApiKey) -> ApiVersion {

@@ -48,13 +48,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
         return header.reply(&error_response(ErrorCode::UNKNOWN_SERVER_ERROR, None));
     }
     let ids = random_ids(count);
-    let decision = shard.controller.send(CreateAcls { request: body, ids });
+    let decision = shard.controller.send_local(CreateAcls { request: body, ids });
     Reply::Later(Box::pin(async move {
         match decision.await {
             Ok(response) => header.reply(&response),
-            Err(error) => {
-                header.reply(&error_response(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())))
-            }
+            Err(error) => header.reply(&error_response(error.code(), Some(error.to_string()))),
         }
     }))
 }

@@ -63,7 +63,7 @@ pub(crate) fn handle(
     }
     // Kafka: a lifetime that is not positive selects the default, which is also the maximum.
     let requested_ms = Some(body.max_lifetime_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX);
-    let decision = shard.controller.send(CreateDelegationToken {
+    let decision = shard.controller.send_local(CreateDelegationToken {
         owner,
         requester: (*requester).clone(),
         renewers: body.renewers.iter().map(renewer).collect(),
@@ -91,7 +91,7 @@ pub(crate) fn handle(
                 ..base_response
             },
             Ok(Err(error)) => error_response(error.code),
-            Err(_) => error_response(ErrorCode::KAFKA_STORAGE_ERROR),
+            Err(error) => error_response(error.code()),
         })
     }))
 }

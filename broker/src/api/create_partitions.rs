@@ -38,8 +38,18 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
                 header.reply(&response)
             }
             Err(error) => {
-                tracing::error!(%error, "failed to create partitions");
-                header.reply(&storage_error_response(names))
+                if error.code() != ErrorCode::NOT_CONTROLLER {
+                    tracing::error!(%error, "failed to create partitions");
+                }
+                let failed = names.into_iter().map(|name| CreatePartitionsTopicResult {
+                    name,
+                    error_code: error.code().0,
+                    error_message: Some(error.to_string()),
+                });
+                header.reply(&CreatePartitionsResponse {
+                    results: failed.chain(denied).collect(),
+                    ..Default::default()
+                })
             }
         }
     }))
@@ -62,10 +72,4 @@ fn remove_unauthorized(
         ..CreatePartitionsTopicResult::default()
     });
     denied.collect()
-}
-
-fn storage_error_response(names: Vec<String>) -> CreatePartitionsResponse {
-    let error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
-    let topic = |name| CreatePartitionsTopicResult { name, error_code, ..Default::default() };
-    CreatePartitionsResponse { results: names.into_iter().map(topic).collect(), ..Default::default() }
 }

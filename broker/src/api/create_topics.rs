@@ -45,8 +45,19 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Create
                 header.reply(&response)
             }
             Err(error) => {
-                tracing::error!(%error, "failed to create topics");
-                header.reply(&storage_error_response(names))
+                if error.code() != ErrorCode::NOT_CONTROLLER {
+                    tracing::error!(%error, "failed to create topics");
+                }
+                let failed = names.into_iter().map(|name| CreatableTopicResult {
+                    name,
+                    error_code: error.code().0,
+                    error_message: Some(error.to_string()),
+                    ..CreatableTopicResult::default()
+                });
+                header.reply(&CreateTopicsResponse {
+                    topics: failed.chain(denied).collect(),
+                    ..Default::default()
+                })
             }
         }
     }))
@@ -91,10 +102,4 @@ fn redact_configs(permissions: Permissions<'_>, response: &mut CreateTopicsRespo
             ..CreatableTopicResult::default()
         };
     }
-}
-
-fn storage_error_response(names: Vec<String>) -> CreateTopicsResponse {
-    let error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
-    let topic = |name| CreatableTopicResult { name, error_code, ..CreatableTopicResult::default() };
-    CreateTopicsResponse { topics: names.into_iter().map(topic).collect(), ..CreateTopicsResponse::default() }
 }

@@ -40,13 +40,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
     if shard.context.config.authorizer.is_none() {
         return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
-    let decision = shard.controller.send(body);
+    let decision = shard.controller.send_local(body);
     Reply::Later(Box::pin(async move {
         match decision.await {
             Ok(response) => header.reply(&response),
-            Err(error) => {
-                header.reply(&error_response(ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())))
-            }
+            Err(error) => header.reply(&error_response(error.code(), Some(error.to_string()))),
         }
     }))
 }

@@ -29,10 +29,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
     let (header, mut body) = (request.header, request.body);
     // Kafka: if topic deletion is disabled, every caller gets that error and authorization is skipped.
     let denied = match shard.context.config.delete_topic_enable {
-        true => remove_unauthorized(shard, shard.auth.permissions(caller, header.key), &mut body),
+        true => remove_unauthorized(
+            &caller.image(&shard.context),
+            shard.auth.permissions(caller, header.key),
+            &mut body,
+        ),
         false => Vec::new(),
     };
-    let error_response = storage_error_response(&body, header.version);
+    let mut failed = requested_topics(&body, header.version);
     let command = DeleteTopics { request: body, version: header.version };
     let decision = shard.controller.send_with_quota(command, mutation_quota);
     Reply::Later(Box::pin(async move {
@@ -42,8 +46,12 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
                 header.reply(&response)
             }
             Err(error) => {
-                tracing::error!(%error, "failed to delete topics");
-                header.reply(&error_response)
+                if error.code() != ErrorCode::NOT_CONTROLLER {
+                    tracing::error!(%error, "failed to delete topics");
+                }
+                failed.iter_mut().for_each(|topic| topic.error_code = error.code().0);
+                failed.extend(denied);
+                header.reply(&DeleteTopicsResponse { responses: failed, ..Default::default() })
             }
         }
     }))
@@ -53,7 +61,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
 /// The controller's image may be newer than this core's, so a topic is never passed on merely because it
 /// seems absent here.
 fn remove_unauthorized(
-    shard: &Shard,
+    image: &Image,
     permissions: Permissions<'_>,
     request: &mut DeleteTopicsRequest,
 ) -> Vec<DeletableTopicResult> {
@@ -64,7 +72,6 @@ fn remove_unauthorized(
     let mut count = |name, id| *counts.entry((name, id)).or_default() += 1;
     request.topic_names.iter().for_each(|name| count(Some(name.clone()), Uuid::ZERO));
     request.topics.iter().for_each(|topic| count(topic.name.clone(), topic.topic_id));
-    let image = shard.context.image.borrow();
     let mut denied = Vec::new();
     let mut is_passed_on = |name: &Option<String>, id: Uuid| {
         // The controller rejects these regardless of its image: duplicates, and entries with both or neither
@@ -72,7 +79,7 @@ fn remove_unauthorized(
         if counts[&(name.clone(), id)] > 1 || name.is_some() != id.is_zero() {
             return true;
         }
-        let error_response = authorize(&image, permissions, name.as_deref(), id).err();
+        let error_response = authorize(image, permissions, name.as_deref(), id).err();
         let is_allowed = error_response.is_none();
         denied.extend(error_response);
         is_allowed
@@ -113,15 +120,11 @@ fn authorize(
     Err(error_response(may_describe.then_some(topic).or(name), error, denial_message(error)))
 }
 
-/// Fails every requested topic; used if the controller cannot make its decision durable.
-fn storage_error_response(request: &DeleteTopicsRequest, version: i16) -> DeleteTopicsResponse {
-    let error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
+/// An empty result for each requested topic, in case the controller cannot decide.
+fn requested_topics(request: &DeleteTopicsRequest, version: i16) -> Vec<DeletableTopicResult> {
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Default::default()));
     let by_id = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
     let all: Vec<_> = if version >= 6 { by_id.collect() } else { by_name.collect() };
-    let topic = |(name, topic_id)| DeletableTopicResult { name, topic_id, error_code, ..Default::default() };
-    DeleteTopicsResponse {
-        responses: all.into_iter().map(topic).collect(),
-        ..DeleteTopicsResponse::default()
-    }
+    let topic = |(name, topic_id)| DeletableTopicResult { name, topic_id, ..Default::default() };
+    all.into_iter().map(topic).collect()
 }

@@ -38,7 +38,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         return header.reply(&error_response(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER.to_owned())));
     }
     let filter = AclFilter::from(body);
-    let image = shard.context.image.borrow();
+    let image = caller.image(&shard.context);
     let mut resources: BTreeMap<(i8, &str, i8), Vec<AclDescription>> = BTreeMap::new();
     for acl in image.security.acls.iter().filter(|acl| filter.matches(acl)) {
         let pattern = (acl.resource_type, acl.resource_name.as_str(), acl.pattern_type);

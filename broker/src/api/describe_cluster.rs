@@ -1,15 +1,19 @@
 //! DescribeCluster (60), versions 0-2.
 //!
-//! v1: the request selects brokers or controllers (KIP-919); a broker listener serves only brokers. v2:
+//! v1: the request selects brokers or controllers (KIP-919); a listener serves only its own kind. v2:
 //! optionally includes fenced brokers.
 
 use std::rc::Rc;
 
+use cluster::access::{Operation, Resource};
+use cluster::metadata::metadata_version::REGISTER_CONTROLLER_SINCE;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
+use crate::auth::authorization::denial_message;
 use crate::connections::Caller;
+use crate::metadata::Voter;
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
@@ -18,11 +22,29 @@ const CONTROLLERS: i8 = 2;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<DescribeClusterRequest>) -> Reply {
     let (header, body) = (request.header, request.body);
-    if body.endpoint_type != BROKERS {
-        return header.reply(&wrong_endpoint(body.endpoint_type));
+    let permissions = shard.auth.permissions(caller, header.key);
+    let mut response = match &caller.controller {
+        None if body.endpoint_type != BROKERS => wrong_endpoint(BROKERS, body.endpoint_type, header.version),
+        None => describe_brokers(shard, caller, body.include_fenced_brokers),
+        // Kafka: a controller requires ALTER, where a broker requires nothing.
+        Some(_) if !permissions.allow(Operation::Alter, Resource::CLUSTER) => {
+            let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+            error_response(error, denial_message(error))
+        }
+        Some(_) if body.endpoint_type != CONTROLLERS => {
+            wrong_endpoint(CONTROLLERS, body.endpoint_type, header.version)
+        }
+        Some(connection) => describe_controllers(&connection.voter, &caller.listener),
+    };
+    if body.include_cluster_authorized_operations && response.error_code == 0 {
+        response.cluster_authorized_operations = permissions.cluster_operations();
     }
+    header.reply(&response)
+}
+
+fn describe_brokers(shard: &Shard, caller: &Caller, includes_fenced: bool) -> DescribeClusterResponse {
     let image = shard.context.image.borrow();
-    let listed = image.brokers.values().filter(|broker| body.include_fenced_brokers || !broker.is_fenced);
+    let listed = image.brokers.values().filter(|broker| includes_fenced || !broker.is_fenced);
     let brokers = listed.filter_map(|broker| {
         let endpoint = broker.endpoint(&caller.listener)?;
         Some(DescribeClusterBroker {
@@ -52,20 +74,54 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
         }));
         response.controller_id = cores.id(0);
     }
-    if body.include_cluster_authorized_operations {
-        response.cluster_authorized_operations =
-            shard.auth.permissions(caller, header.key).cluster_operations();
-    }
-    header.reply(&response)
+    response
 }
 
-fn wrong_endpoint(endpoint_type: i8) -> DescribeClusterResponse {
-    let (error, message) = match endpoint_type {
-        CONTROLLERS => (
+fn describe_controllers(voter: &Voter, listener: &str) -> DescribeClusterResponse {
+    let (leader_id, state) = (voter.status().leadership.leader_id, voter.state());
+    let image = state.image();
+    if voter.is_caught_up() && image.metadata_version() < REGISTER_CONTROLLER_SINCE {
+        let message = "Direct-to-controller communication is not supported with the current MetadataVersion.";
+        return error_response(ErrorCode::UNSUPPORTED_VERSION, Some(message.to_owned()));
+    }
+    let controllers = image.controllers.values().filter_map(|controller| {
+        let endpoint = controller.end_points.iter().find(|endpoint| endpoint.name == listener)?;
+        Some(DescribeClusterBroker {
+            broker_id: controller.controller_id,
+            host: endpoint.host.clone(),
+            port: i32::from(endpoint.port),
+            ..Default::default()
+        })
+    });
+    let controllers: Vec<_> = controllers.collect();
+    // Kafka: a leader that has not registered yet is not named, because clients could not reach it.
+    let leader_id = leader_id.filter(|id| controllers.iter().any(|it| it.broker_id == *id));
+    DescribeClusterResponse {
+        endpoint_type: CONTROLLERS,
+        cluster_id: image.cluster_id.clone(),
+        controller_id: leader_id.unwrap_or(-1),
+        brokers: controllers,
+        ..Default::default()
+    }
+}
+
+fn wrong_endpoint(served: i8, requested: i8, version: i16) -> DescribeClusterResponse {
+    let name = |endpoint_type| if endpoint_type == BROKERS { "BROKER" } else { "CONTROLLER" };
+    let (error, message) = match requested {
+        BROKERS | CONTROLLERS => (
             ErrorCode::MISMATCHED_ENDPOINT_TYPE,
-            "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER".to_owned(),
+            format!(
+                "The request was sent to an endpoint of type {}, but we wanted an endpoint of type {}",
+                name(served),
+                name(requested)
+            ),
         ),
-        _ => (ErrorCode::UNSUPPORTED_ENDPOINT_TYPE, format!("Unsupported endpoint type {endpoint_type}")),
+        _ => (ErrorCode::UNSUPPORTED_ENDPOINT_TYPE, format!("Unsupported endpoint type {requested}")),
     };
-    DescribeClusterResponse { error_code: error.0, error_message: Some(message), ..Default::default() }
+    // Version 0 predates both error codes.
+    error_response(if version == 0 { ErrorCode::INVALID_REQUEST } else { error }, Some(message))
+}
+
+fn error_response(error: ErrorCode, error_message: Option<String>) -> DescribeClusterResponse {
+    DescribeClusterResponse { error_code: error.0, error_message, ..Default::default() }
 }

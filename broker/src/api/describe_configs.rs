@@ -37,8 +37,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
             permissions.allow_configs(Operation::DescribeConfigs, it.resource_type, &it.resource_name).err();
         denial.map_or(Ok(()), |error| Err((error, denial_message(error).unwrap_or_default())))
     };
-    let results =
-        unique.map(|resource| match may_describe(resource).and_then(|()| describe(shard, resource)) {
+    let results = unique.map(|resource| {
+        match may_describe(resource).and_then(|()| describe(shard, caller, resource)) {
             Ok(entries) => resource_result(&body, resource, entries),
             Err((error, message)) => DescribeConfigsResult {
                 error_code: error.0,
@@ -47,7 +47,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
                 resource_name: resource.resource_name.clone(),
                 configs: Vec::new(),
             },
-        });
+        }
+    });
     header
         .reply(&DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() })
 }
@@ -61,9 +62,10 @@ fn dedup_key(resource: &DescribeConfigsResource) -> (i8, Result<i32, &str>) {
 
 fn describe(
     shard: &Shard,
+    caller: &Caller,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribedConfig>, (ErrorCode, String)> {
-    let image = shard.context.image.borrow();
+    let image = caller.image(&shard.context);
     let (config, name) = (&shard.context.config, resource.resource_name.as_str());
     match ResourceKind::from_code(resource.resource_type) {
         Some(ResourceKind::Topic) => {

@@ -55,7 +55,7 @@ pub(crate) fn handle(
     let is_selected = |it: &&DelegationTokenRecord| {
         owners.as_ref().is_none_or(|owners| owners.iter().any(|one| involves(it, one))) && may_describe(it)
     };
-    let image = shard.context.image.borrow();
+    let image = caller.image(&shard.context);
     let tokens = image
         .security
         .tokens

@@ -26,7 +26,7 @@ pub(crate) fn handle(
     if !shard.auth.permissions(caller, request.header.key).allow(Operation::Describe, Resource::CLUSTER) {
         return request.header.reply(&unauthorized_response(request.body));
     }
-    let image = shard.context.image.borrow();
+    let image = caller.image(&shard.context);
     // How often each user is listed. An empty list selects all users.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.body.users.iter().flatten() {

@@ -21,27 +21,28 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ElectL
         return rejection;
     }
     if !shard.auth.permissions(caller, header.key).allow(Operation::Alter, Resource::CLUSTER) {
-        return header.reply(&unauthorized_response(body, header.version));
+        let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        return header.reply(&error_response(body, header.version, error, denial_message(error)));
     }
-    let decision = shard.controller.send(body);
+    let decision = shard.controller.send_local(body.clone());
     Reply::Later(Box::pin(async move {
         match decision.await {
             Ok(response) => header.reply(&response),
-            Err(_) => header.reply(&ElectLeadersResponse {
-                error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
-                ..ElectLeadersResponse::default()
-            }),
+            Err(error) => {
+                header.reply(&error_response(body, header.version, error.code(), Some(error.to_string())))
+            }
         }
     }))
 }
 
-fn unauthorized_response(request: ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
-    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-    let partition = |partition_id| PartitionResult {
-        partition_id,
-        error_code: error.0,
-        error_message: denial_message(error),
-    };
+fn error_response(
+    request: ElectLeadersRequest,
+    version: i16,
+    error: ErrorCode,
+    message: Option<String>,
+) -> ElectLeadersResponse {
+    let partition =
+        |partition_id| PartitionResult { partition_id, error_code: error.0, error_message: message.clone() };
     let topics = request.topic_partitions.unwrap_or_default().into_iter().map(|it| ReplicaElectionResult {
         topic: it.topic,
         partition_result: it.partitions.into_iter().map(partition).collect(),

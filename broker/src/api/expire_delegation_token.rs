@@ -25,20 +25,20 @@ pub(crate) fn handle(
         Ok(token_config) => token_config,
         Err(error) => return header.reply(&error_response(error)),
     };
-    let Some(id) = shard.auth.find_token_by_hmac(token_config, &body.hmac) else {
+    let Some(id) = shard.auth.find_token_by_hmac(caller, token_config, &body.hmac) else {
         return header.reply(&error_response(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
     };
     let lifetime_ms = body.expiry_time_period_ms;
     let by = (*caller.principal()).clone();
     let command = RenewDelegationToken { id, by, now_ms: host().wall_ms(), lifetime_ms };
-    let decision = shard.controller.send(command);
+    let decision = shard.controller.send_local(command);
     Reply::Later(Box::pin(async move {
         header.reply(&match decision.await {
             Ok(Ok(expiry_timestamp_ms)) => {
                 ExpireDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }
             }
             Ok(Err(error)) => error_response(error.code),
-            Err(_) => error_response(ErrorCode::KAFKA_STORAGE_ERROR),
+            Err(error) => error_response(error.code()),
         })
     }))
 }

@@ -1,11 +1,11 @@
 //! ListPartitionReassignments (46), version 0.
 //!
-//! Lists the reassignments in progress. A standalone broker has none; a cluster member forwards the request
-//! to the controller.
+//! Lists the reassignments in progress. A cluster member forwards the request to the controller.
 
 use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
+use cluster::controller::list_partition_reassignments;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
@@ -20,9 +20,10 @@ pub(crate) fn handle(
     request: Request<ListPartitionReassignmentsRequest>,
 ) -> Reply {
     let header = request.header;
-    let may_describe =
-        shard.auth.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER);
-    let error = if may_describe { ErrorCode::NONE } else { ErrorCode::CLUSTER_AUTHORIZATION_FAILED };
+    if shard.auth.permissions(caller, header.key).allow(Operation::Describe, Resource::CLUSTER) {
+        return header.reply(&list_partition_reassignments(&caller.image(&shard.context), &request.body));
+    }
+    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
     header.reply(&ListPartitionReassignmentsResponse {
         error_code: error.0,
         error_message: denial_message(error),

@@ -11,7 +11,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use crate::connections::Caller;
-use crate::request::{Reply, Request, authentication_failed};
+use crate::request::{CloseReason, Reply, Request, authentication_failed};
 use crate::shard::Shard;
 use security::sasl::Mechanism;
 use security::sasl::auth_state::HandshakeOutcome;
@@ -22,6 +22,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslHa
     let sasl = shard.auth.sasl(caller);
     let mechanism = Mechanism::from_name(&request.body.mechanism)
         .filter(|mechanism| sasl.is_some_and(|sasl| sasl.mechanisms.contains(mechanism)));
+    // Close instead of failing the login, which clients do not retry.
+    if mechanism.is_some_and(|it| it.name().starts_with("SCRAM")) && !caller.is_image_loaded() {
+        return Reply::Close(CloseReason::CredentialsNotLoaded);
+    }
     let uses_raw_tokens = header.version == 0;
     let outcome =
         caller.identity.borrow_mut().authentication.handshake(mechanism, uses_raw_tokens, host().now_ns());

@@ -25,12 +25,12 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Unregi
             ..Default::default()
         });
     }
-    let decision = shard.controller.send(UnregisterBroker { broker_id: body.broker_id });
+    let decision = shard.controller.send_local(UnregisterBroker { broker_id: body.broker_id });
     Reply::Later(Box::pin(async move {
         let (error, error_message) = match decision.await {
             Ok(Ok(())) => (ErrorCode::NONE, None),
             Ok(Err(rejection)) => (rejection.code, rejection.message),
-            Err(error) => (ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())),
+            Err(error) => (error.code(), Some(error.to_string())),
         };
         header.reply(&UnregisterBrokerResponse { error_code: error.0, error_message, ..Default::default() })
     }))

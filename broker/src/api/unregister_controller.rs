@@ -28,12 +28,12 @@ pub(crate) fn handle(
             ..Default::default()
         });
     }
-    let decision = shard.controller.send(UnregisterController { controller_id: body.controller_id });
+    let decision = shard.controller.send_local(UnregisterController { controller_id: body.controller_id });
     Reply::Later(Box::pin(async move {
         let (error, error_message) = match decision.await {
             Ok(Ok(())) => (ErrorCode::NONE, None),
             Ok(Err(rejection)) => (rejection.code, rejection.message),
-            Err(error) => (ErrorCode::KAFKA_STORAGE_ERROR, Some(error.to_string())),
+            Err(error) => (error.code(), Some(error.to_string())),
         };
         header.reply(&UnregisterControllerResponse {
             error_code: error.0,

@@ -29,14 +29,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Update
         let decided = match shard.controller.quorum_status().await {
             Ok(quorum) => {
                 let kraft_version = quorum.kraft_version;
-                shard.controller.send(UpdateFeatures { request, kraft_version }).await
+                shard.controller.send_local(UpdateFeatures { request, kraft_version }).await
             }
             Err(error) => Err(error),
         };
         match decided {
             Ok(response) => header.reply(&response),
             Err(error) => header.reply(&UpdateFeaturesResponse {
-                error_code: ErrorCode::KAFKA_STORAGE_ERROR.0,
+                error_code: error.code().0,
                 error_message: Some(error.to_string()),
                 ..UpdateFeaturesResponse::default()
             }),

@@ -25,6 +25,17 @@ impl Auth {
     pub(crate) fn permissions<'a>(&'a self, caller: &'a Caller, api: ApiKey) -> Permissions<'a> {
         Permissions { auth: self, caller, api }
     }
+
+    /// Whether the caller's requests can be authorized. Until a starting controller has the ACLs, that is
+    /// true only for super users: `allow.everyone.if.no.acl.found` would admit callers that an ACL denies.
+    pub(crate) fn can_authorize(&self, caller: &Caller) -> bool {
+        caller.is_image_loaded() || self.is_unrestricted(caller)
+    }
+
+    fn is_unrestricted(&self, caller: &Caller) -> bool {
+        let authorizer = self.context.config.authorizer.as_ref();
+        authorizer.is_none_or(|it| it.super_users.contains(&caller.identity.borrow().principal))
+    }
 }
 
 impl Permissions<'_> {
@@ -86,10 +97,18 @@ impl Permissions<'_> {
 
     fn matching_rule(&self, operation: Operation, resource: Resource<'_>) -> Rule {
         let Some(authorizer) = &self.auth.context.config.authorizer else { return Rule::DefaultAllow };
+        if !self.auth.can_authorize(self.caller) {
+            return Rule::DefaultDeny;
+        }
         let identity = self.caller.identity.borrow();
         let requester =
             RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
-        authorizer.decide(&self.auth.context.image.borrow().security.acls, requester, operation, resource)
+        authorizer.decide(
+            &self.caller.image(&self.auth.context).security.acls,
+            requester,
+            operation,
+            resource,
+        )
     }
 
     /// Whether the caller may perform the operation on at least one resource of this type.
@@ -103,8 +122,7 @@ impl Permissions<'_> {
 
     /// Whether the caller may do everything: it is a super user, or there is no authorizer.
     pub(crate) fn is_unrestricted(&self) -> bool {
-        let authorizer = self.auth.context.config.authorizer.as_ref();
-        authorizer.is_none_or(|it| it.super_users.contains(&self.caller.identity.borrow().principal))
+        self.auth.is_unrestricted(self.caller)
     }
 
     /// The caller's authorized operations on a resource, as the protocol's bit field.

@@ -36,16 +36,26 @@ impl Auth {
     }
 
     /// Returns the id of the token whose HMAC the caller presents.
-    pub(crate) fn find_token_by_hmac(&self, config: &DelegationTokens, hmac: &Bytes) -> Option<String> {
-        let image = self.context.image.borrow();
+    pub(crate) fn find_token_by_hmac(
+        &self,
+        caller: &Caller,
+        config: &DelegationTokens,
+        hmac: &Bytes,
+    ) -> Option<String> {
+        let image = caller.image(&self.context);
         let is_match = |id: &&String| bool::from(token_hmac(&config.secret, id).ct_eq(hmac));
         image.security.tokens.keys().find(is_match).cloned()
     }
 
     /// Returns the identity and the SCRAM credential of a token, unless it has expired.
-    pub(super) fn token_credential(&self, id: &str, hash: Hash) -> Option<(Authenticated, Credential)> {
+    pub(super) fn token_credential(
+        &self,
+        caller: &Caller,
+        id: &str,
+        hash: Hash,
+    ) -> Option<(Authenticated, Credential)> {
         let config = self.context.config.delegation_tokens.as_ref()?;
-        let image = self.context.image.borrow();
+        let image = caller.image(&self.context);
         let token = image.security.tokens.get(id).filter(|token| expiry_ms(token) > host().wall_ms())?;
         // Authentication always yields a user, so a token of `Group:admin` must not become `User:admin`.
         let owner = token.owner.parse::<Principal>().ok().filter(|owner| &*owner.kind == "User")?;

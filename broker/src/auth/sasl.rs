@@ -172,8 +172,8 @@ impl Auth {
         };
         let context = AuthContext {
             sasl: self.sasl(caller).ok_or_else(AuthFailure::generic)?,
-            security: &self.context.image.borrow().security,
-            token: &|id, hash| self.token_credential(id, hash),
+            security: &caller.image(&self.context).security,
+            token: &|id, hash| self.token_credential(caller, id, hash),
             jwks: jwks.as_deref(),
             on_invalid_token: &on_invalid_token,
             now_ms: host().wall_ms(),

@@ -27,6 +27,21 @@ pub(crate) struct Limit {
 }
 
 impl Limit {
+    const NONE: Self = Self { connections: usize::MAX, creation_rate: i32::MAX };
+
+    /// A controller listener does not inherit the broker-wide limits, which are meant for clients.
+    fn of_listener(values: &Values, listener: &Listener) -> Self {
+        let limit = Self::of(&values.narrowed_to(&listener.name));
+        let source = |name| match listener.is_controller && !values.is_given_for(&listener.name, name) {
+            true => Self::NONE,
+            false => limit,
+        };
+        Self {
+            connections: source("max.connections").connections,
+            creation_rate: source("max.connection.creation.rate").creation_rate,
+        }
+    }
+
     fn of(values: &Values) -> Self {
         Self {
             connections: values.size("max.connections"),
@@ -37,7 +52,7 @@ impl Limit {
 
 impl ConnectionLimits {
     pub(super) fn of(values: &Values, listeners: &[Listener]) -> Self {
-        let narrowed = |it: &Listener| (it.name.clone(), Limit::of(&values.narrowed_to(&it.name)));
+        let narrowed = |it: &Listener| (it.name.clone(), Limit::of_listener(values, it));
         let by_address = values.text("max.connections.per.ip.overrides").unwrap_or_default();
         let by_address = address_limits(&by_address).unwrap_or_default();
         Self {
@@ -45,6 +60,17 @@ impl ConnectionLimits {
             by_listener: listeners.iter().map(narrowed).collect(),
             per_address: values.size("max.connections.per.ip"),
             by_address: by_address.into_iter().map(|(address, it)| (address.to_canonical(), it)).collect(),
+        }
+    }
+
+    /// The limits of the controller listeners: their own, and the per-address limits of 0, which deny access.
+    pub(crate) fn for_controller_listeners(&self) -> Self {
+        let denial_only = |limit: usize| if limit == 0 { 0 } else { usize::MAX };
+        Self {
+            all: Limit::NONE,
+            by_listener: self.by_listener.clone(),
+            per_address: denial_only(self.per_address),
+            by_address: self.by_address.iter().map(|(address, it)| (*address, denial_only(*it))).collect(),
         }
     }
 

@@ -27,7 +27,11 @@ pub(crate) enum OtherControllers {
 /// Whether the configuration is one that no single node has.
 pub(super) fn is_cluster_configuration(values: &Values) -> bool {
     let is_combined = values.has_role("broker") && values.has_role("controller");
-    !is_combined || [VOTERS, BOOTSTRAP].iter().any(|name| values.list(name).is_some_and(|it| it.len() > 1))
+    !is_combined || names_several_controllers(values)
+}
+
+pub(super) fn names_several_controllers(values: &Values) -> bool {
+    [VOTERS, BOOTSTRAP].iter().any(|name| values.list(name).is_some_and(|it| it.len() > 1))
 }
 
 /// Validates the roles, the node id and the node's place among the static voters.

@@ -73,6 +73,10 @@ struct Rates {
 /// The maximum number of addresses whose rates are tracked at a time; IPv6 allows very many.
 const ADDRESSES_MAX: usize = 20_000;
 
+/// The controller listeners admit this many connections even if clients hold all available descriptors. They
+/// then come out of the reserve for files.
+const CONTROLLER_DESCRIPTORS_MIN: usize = 64;
+
 impl Limits<'_> {
     fn is_inter_broker(&self, listener: &str) -> bool {
         self.inter_broker_listener == Some(listener)
@@ -92,7 +96,8 @@ impl Connections {
         let connections = self.clone();
         Box::pin(async move {
             let window = connections.context.config.quotas.clients;
-            let delay_ms = connections.with_limits(|admission, limits| {
+            let is_controller = connections.is_controller(&connection.listener);
+            let delay_ms = connections.with_limits(is_controller, |admission, limits| {
                 admission.delay_ms(&connection.listener, limits, window, now())
             });
             if delay_ms > 0 {
@@ -102,62 +107,77 @@ impl Connections {
                 &connections.context.image.borrow().security.quotas,
                 connection.from.to_canonical(),
             );
-            if let Some(per_second) = per_second {
+            if let Some(per_second) = per_second.filter(|_| !is_controller) {
                 let from = connection.from;
-                let wait_ms = connections.with_limits(|admission, _| {
+                let wait_ms = connections.with_limits(is_controller, |admission, _| {
                     admission.address_throttle_ms(from, per_second, window, now())
                 });
                 if wait_ms > 0 {
                     return Admission::Throttled(wait_ms);
                 }
             }
-            let assignment =
-                connections.with_limits(|admission, limits| admission.assign_connection(connection, limits));
+            let assignment = connections.with_limits(is_controller, |admission, limits| {
+                admission.assign_connection(connection, limits)
+            });
             assignment.await
         })
     }
 
+    /// Core 0 only: counts a closed connection, and admits a waiting one in its place.
+    pub(crate) fn record_close(&self, core: usize, listener: &Arc<str>, from: IpAddr) {
+        self.with_limits(self.is_controller(listener), |balancer, _| {
+            balancer.record_close(core, listener, from)
+        });
+        self.admit_waiting();
+    }
+
     /// Core 0 only: admits waiting connections as far as the limits allow.
     pub(crate) fn admit_waiting(&self) {
-        self.with_limits(ConnectionBalancer::admit);
+        for is_controller in [true, false] {
+            self.with_limits(is_controller, ConnectionBalancer::admit);
+        }
     }
 
     /// Core 0 only: admits connections that waited for file descriptors, and logs when connections start or
     /// stop waiting.
     pub(crate) fn check_waiting_connections(&self) {
-        self.with_limits(|balancer, limits| {
-            balancer.admit(limits);
-            let limit =
-                if balancer.total >= limits.descriptor_limit { "open files" } else { "max.connections" };
-            match balancer.waiting_change() {
-                Some(true) => {
-                    tracing::warn!(
-                        limit,
-                        open = balancer.total,
-                        "connection limit reached; new connections wait until others end"
-                    );
-                }
-                Some(false) => tracing::info!(
-                    open = balancer.total,
-                    "below the connection limit again; new connections need not wait any more"
-                ),
-                None => {}
-            }
-        });
+        for is_controller in [true, false] {
+            self.with_limits(is_controller, ConnectionBalancer::check_waiting);
+        }
     }
 
-    fn with_limits<T>(&self, work: impl FnOnce(&mut ConnectionBalancer, Limits<'_>) -> T) -> T {
-        let configured = self.limits.borrow();
+    fn is_controller(&self, listener: &str) -> bool {
+        self.context.config.listeners.iter().any(|it| it.is_controller && it.name == listener)
+    }
+
+    /// Runs `work` on the balancer of the controller listeners, or on that of the broker listeners.
+    fn with_limits<T>(
+        &self,
+        is_controller: bool,
+        work: impl FnOnce(&mut ConnectionBalancer, Limits<'_>) -> T,
+    ) -> T {
+        let (config, configured) = (&self.context.config, self.limits.borrow());
+        let (mut clients, mut nodes) =
+            (self.balancer.borrow_mut(), self.controller_listener.balancer.borrow_mut());
+        let descriptors = host().connections_max();
+        if is_controller {
+            let limits = Limits {
+                configured: &configured.for_controller_listeners(),
+                descriptor_limit: descriptors.saturating_sub(clients.total).max(CONTROLLER_DESCRIPTORS_MIN),
+                inter_broker_listener: None,
+            };
+            return work(&mut nodes, limits);
+        }
         // Kafka: with a single listener, inter-broker connections wait like all others.
+        let has_others = config.listeners.iter().filter(|it| !it.is_controller).count() > 1;
         let membership =
-            self.context.config.membership.as_ref().filter(|_| self.context.config.listeners.len() > 1);
-        let inter_broker_listener = membership.map(|it| it.inter_broker_listener.as_str());
+            config.membership.as_ref().filter(|_| has_others && self.context.is_cluster_member());
         let limits = Limits {
             configured: &configured,
-            descriptor_limit: host().connections_max(),
-            inter_broker_listener,
+            descriptor_limit: descriptors.saturating_sub(nodes.total),
+            inter_broker_listener: membership.map(|it| it.inter_broker_listener.as_str()),
         };
-        work(&mut self.balancer.borrow_mut(), limits)
+        work(&mut clients, limits)
     }
 }
 
@@ -218,6 +238,25 @@ impl ConnectionBalancer {
         }
     }
 
+    fn check_waiting(&mut self, limits: Limits<'_>) {
+        self.admit(limits);
+        let limit = if self.total >= limits.descriptor_limit { "open files" } else { "max.connections" };
+        match self.waiting_change() {
+            Some(true) => {
+                tracing::warn!(
+                    limit,
+                    open = self.total,
+                    "connection limit reached; new connections wait until others end"
+                );
+            }
+            Some(false) => tracing::info!(
+                open = self.total,
+                "below the connection limit again; new connections need not wait any more"
+            ),
+            None => {}
+        }
+    }
+
     fn has_capacity(&self, listener: &Arc<str>, limits: Limits<'_>) -> bool {
         let count = self.by_listener.get(listener).copied().unwrap_or(0);
         self.total < limits.descriptor_limit
@@ -251,7 +290,7 @@ impl ConnectionBalancer {
         self.by_core[to] += 1;
     }
 
-    pub(crate) fn record_close(&mut self, core: usize, listener: &Arc<str>, from: IpAddr) {
+    fn record_close(&mut self, core: usize, listener: &Arc<str>, from: IpAddr) {
         self.by_core[core] -= 1;
         self.total -= 1;
         if let Some(count) = self.by_listener.get_mut(listener) {

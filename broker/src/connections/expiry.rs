@@ -32,7 +32,8 @@ impl Connections {
 
     pub(crate) fn close_stalled(&self) {
         self.expire_fetch_state(host().now_ns());
-        let stalled = self.read_budget.stalled(host().now_ns());
+        let mut stalled = self.read_budget.stalled(host().now_ns());
+        stalled.extend(self.controller_listener.read_budget.stalled(host().now_ns()));
         if !stalled.is_empty() {
             tracing::warn!(
                 connections = stalled.len(),
@@ -43,12 +44,18 @@ impl Connections {
     }
 
     /// Waits until all requests in flight have completed or the timeout expires, then closes every
-    /// connection.
+    /// connection to a broker listener.
     pub(crate) async fn drain(&self, timeout: Duration) {
         let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
         while self.are_busy() && host().now_ns() < deadline_ns {
             host().sleep(DRAIN_POLL_INTERVAL).await;
         }
-        self.close_all();
+        self.close_all(false);
+    }
+
+    /// Core 0 only: stops serving the controller listeners. Called once the voter has resigned.
+    pub(crate) fn close_controller_listener(&self) {
+        self.controller_listener.is_closed.set(true);
+        self.close_all(true);
     }
 }

@@ -19,6 +19,7 @@ use security::tls::stores::{self, StoreError};
 use crate::auth::tls_keys::{TRUST_STORES, server_ssl_settings, ssl_settings};
 use crate::config::values::Values;
 use crate::config::{Config, HTTP, broker_settings, describe};
+use crate::context::CoreContext;
 
 /// A key or trust store may be on a file system that hangs.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,7 +35,12 @@ pub(super) struct ListenerCheck {
 }
 
 /// Returns the checks that a command needs, each with the index of its resource, in ascending order.
-pub(super) fn checks(config: &Config, image: &Image, command: &AlterConfigs) -> Vec<(usize, ListenerCheck)> {
+pub(super) fn checks(
+    context: &CoreContext,
+    image: &Image,
+    command: &AlterConfigs,
+) -> Vec<(usize, ListenerCheck)> {
+    let config = &*context.config;
     let none = Overrides::default();
     let check = |(name, after): (String, Overrides)| {
         let before = image.configs.of(ResourceKind::Broker, &name).unwrap_or(&none);
@@ -44,7 +50,7 @@ pub(super) fn checks(config: &Config, image: &Image, command: &AlterConfigs) -> 
         let listeners: BTreeSet<_> =
             of_stores.filter_map(|key| Some(split_listener(key)?.0.to_uppercase())).collect();
         // A cluster-wide config may name listeners that only other brokers have.
-        let is_only_here = !name.is_empty() || config.membership.is_none();
+        let is_only_here = !name.is_empty() || context.is_single_node();
         let mut set = changed.iter().filter(|key| is_only_here && after.get(key).is_some());
         let unenforced = set.find(|key| is_unenforced(config, key)).map(|key| (*key).to_owned());
         (!listeners.is_empty() || unenforced.is_some()).then(|| ListenerCheck {

@@ -22,6 +22,14 @@ pub(super) fn rejected_request(connections: &Connections, caller: &Caller, reaso
         CloseReason::UnknownApi => "a request cannot be forwarded to the controllers".to_owned(),
         CloseReason::UnsupportedVersion => "the controllers do not support a request's version".to_owned(),
         CloseReason::ProduceFailed => "a Produce request with acks=0 failed".to_owned(),
+        CloseReason::AclsNotLoaded => format!(
+            "{} cannot be authorized until this controller has caught up with the quorum; if it is the \
+             principal of a controller, add it to `super.users`",
+            caller.principal()
+        ),
+        CloseReason::CredentialsNotLoaded => {
+            "a SCRAM login cannot be verified until this controller has caught up with the quorum".to_owned()
+        }
         // These are logged where they occur.
         CloseReason::Unencodable | CloseReason::NotAuthenticated | CloseReason::AuthenticationFailed => {
             return;
@@ -40,10 +48,15 @@ fn report(connections: &Connections, caller: &Caller, cause: String, reason: &dy
 fn unsupported_request(connections: &Connections, caller: &Caller, request: &UnsupportedRequest) {
     let UnsupportedRequest { key, version, client_id } = request;
     let (peer, listener) = (caller.peer, &*caller.listener);
-    let Some(api) = ApiKey::from_i16(*key).filter(|api| api.is_for_broker() && !api.supports(*version))
+    let (is_for_listener, place): (fn(ApiKey) -> bool, _) = match caller.controller {
+        Some(_) => (ApiKey::is_for_controller, " on a controller listener; connect to a broker instead"),
+        None => (ApiKey::is_for_broker, ""),
+    };
+    let Some(api) = ApiKey::from_i16(*key).filter(|api| is_for_listener(*api) && !api.supports(*version))
     else {
         let name = ApiKey::from_i16(*key).map_or("unknown", ApiKey::name);
-        let reason = format!("client {client_id:?} sent API key {key} ({name}), which is not supported");
+        let reason =
+            format!("client {client_id:?} sent API key {key} ({name}), which is not supported{place}");
         return report(connections, caller, format!("API {name}"), &reason);
     };
     if let Some(suppressed) = connections.close_log.admit(format!("{key} {client_id}"), host().now_ns()) {

@@ -68,7 +68,7 @@ impl ConnectionTask {
                 poll_fn(|context| {
                     let read = reading.as_mut().poll(context);
                     if read.is_ready() {
-                        connection.caller.fetch_state.set_disconnected();
+                        self.record_disconnect();
                         replies.end();
                     }
                     // Order: poll the writer after the reader, which may have queued a response without
@@ -92,6 +92,20 @@ impl ConnectionTask {
         }
     }
 
+    /// Reports that the peer has stopped sending. This does not wait for the responses in flight, so that the
+    /// controller notices a broker's death at once.
+    fn record_disconnect(&self) {
+        let caller = &self.connection.caller;
+        caller.fetch_state.set_disconnected();
+        if let Some(connection) = &caller.controller {
+            self.shard.controller.connection_closed(connection.id);
+        }
+    }
+
+    fn is_closing(&self) -> bool {
+        self.shard.connections.is_closing(self.connection.caller.controller.is_some())
+    }
+
     /// Writes the remaining responses after reading has stopped. A half-closed client is indistinguishable
     /// from one that has gone, and clients often choose how long a response may take. So the connection is
     /// closed if there is nothing to write for `LAST_RESPONSE_TIMEOUT`.
@@ -111,11 +125,11 @@ impl ConnectionTask {
 
     async fn read_requests(&self, mut affinity: Affinity) -> Result<Option<Migration>, ReadError> {
         let Self { shard, connection, number, replies, .. } = self;
-        let share = shard.connections.read_budget.share(*number);
+        let share = shard.connections.read_budget(connection.caller.controller.is_some()).share(*number);
         let mut frames = FrameReader::default();
         loop {
             while self.wait_until_ready().await
-                && !shard.context.is_closing()
+                && !self.is_closing()
                 && let Some(frame) = frames.next(shard.auth.frame_bytes_max(&connection.caller))?
             {
                 let target_core = self.handle(frame, &mut affinity)?;
@@ -131,7 +145,7 @@ impl ConnectionTask {
                     }));
                 }
             }
-            if replies.has_ended() || shard.context.is_closing() {
+            if replies.has_ended() || self.is_closing() {
                 return Ok(None);
             }
             share.wait_for_capacity(frames.held_bytes()).await;
@@ -159,7 +173,7 @@ impl ConnectionTask {
     async fn wait_until_unmuted(&self) {
         while let Some(left) = self.connection.caller.quota_state.muted_for()
             && !self.replies.has_ended()
-            && !self.shard.context.is_closing()
+            && !self.is_closing()
         {
             host().sleep(left.min(CHECK_INTERVAL)).await;
         }
@@ -171,7 +185,7 @@ impl ConnectionTask {
         let mut capacity = pin!(self.replies.wait_for_capacity());
         while with_timeout(CHECK_INTERVAL, capacity.as_mut()).await.is_none() {
             if self.connection.conn.peer_is_done() {
-                self.connection.caller.fetch_state.set_disconnected();
+                self.record_disconnect();
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Accepts connections on every configured listener. Core 0 assigns each one to the least-loaded core, from
 //! which it may migrate later (see [`super::affinity`]). Connections to a core's own listener stay on that
-//! core.
+//! core, and those to a controller listener on core 0.
 
 use std::cell::Cell;
 use std::io;
@@ -74,16 +74,18 @@ fn is_in_use(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrInUse
 }
 
-/// Accepts until the shard closes. One task per socket.
+/// Accepts until the listener closes. One task per socket.
 pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index: usize) {
     let listener = &shard.context.config.listeners[index];
     let name: Arc<str> = Arc::from(listener.name.as_str());
-    let affinity = if listener.core.is_some() { Affinity::pinned() } else { Affinity::new() };
+    let is_controller = listener.is_controller;
+    let accepted_on = if is_controller { Some(0) } else { listener.core };
+    let affinity = if accepted_on.is_some() { Affinity::pinned() } else { Affinity::new() };
     let is_encrypted = listener.protocol.is_encrypted();
     let mut has_failed = false;
     loop {
         let accepted = socket.accept().await;
-        if shard.context.is_closing() {
+        if shard.connections.is_closing(is_controller) {
             return;
         }
         // Accept errors, usually a lack of descriptors or memory, tend to repeat. Log only the first of a
@@ -93,14 +95,11 @@ pub(crate) async fn accept_all(shard: Rc<Shard>, socket: Rc<dyn Listener>, index
             // Order: accept the next connection only after this one is assigned. Connections over a limit
             // wait here or in the kernel's backlog.
             Ok(socket) => {
-                let incoming = NewConnection {
-                    from: socket.peer.ip(),
-                    listener: name.clone(),
-                    accepted_on: listener.core,
-                };
+                let incoming = NewConnection { from: socket.peer.ip(), listener: name.clone(), accepted_on };
                 if let Some((core, socket)) = admit(&shard, incoming, socket).await {
                     let client = ClientState {
                         listener: name.clone(),
+                        is_controller,
                         affinity,
                         info: ClientInfo::default(),
                         identity: Identity::anonymous(),
@@ -131,6 +130,7 @@ struct Arrival {
 /// Per-connection state that moves between cores with the socket.
 struct ClientState {
     listener: Arc<str>,
+    is_controller: bool,
     affinity: Affinity,
     info: ClientInfo,
     identity: Identity,
@@ -182,7 +182,7 @@ async fn admit(shard: &Rc<Shard>, incoming: NewConnection, socket: Socket) -> Op
 fn start(shard: &Rc<Shard>, arrival: Arrival) {
     let Arrival { socket, encryption, client } = arrival;
     let peer = socket.peer;
-    if shard.context.is_closing() {
+    if shard.connections.is_closing(client.is_controller) {
         return report_closed(shard.context.core, client.listener, peer.ip());
     }
     let conn = match host().adopt(socket) {
@@ -230,7 +230,9 @@ async fn handshake_and_serve(
     });
     let listener = client.listener.clone();
     match handshake {
-        Ok(tls) if !shard.context.is_closing() => serve(&shard, peer, tls.clone(), Some(tls), client),
+        Ok(tls) if !shard.connections.is_closing(client.is_controller) => {
+            serve(&shard, peer, tls.clone(), Some(tls), client)
+        }
         handshake => {
             // Controllers and load balancers connect only to check that the port is open.
             if let Some(error) = handshake.err().filter(|it| it.kind() != io::ErrorKind::NotConnected) {
@@ -244,13 +246,14 @@ async fn handshake_and_serve(
 }
 
 fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc<Tls>>, client: ClientState) {
-    let ClientState { listener, affinity, info, identity, retries } = client;
+    let ClientState { listener, is_controller, affinity, info, identity, retries } = client;
     let connection = Rc::new(Connection {
         conn,
         tls,
         caller: Caller {
             peer,
             listener,
+            controller: is_controller.then(|| shard.connections.controller_listener.new_connection()),
             fetch_state: Rc::default(),
             offset_writes: Rc::default(),
             client_info: Rc::new(info.into()),
@@ -291,6 +294,7 @@ fn migrate(shard: &Rc<Shard>, migration: Migration, caller: &Caller) {
         .send(0, Box::new(move || current_shard().connections.balancer.borrow_mut().record_move(from, core)));
     let client = ClientState {
         listener: caller.listener.clone(),
+        is_controller: false,
         affinity,
         info: caller.client_info.take(),
         identity: caller.identity.borrow().clone(),
@@ -302,14 +306,7 @@ fn migrate(shard: &Rc<Shard>, migration: Migration, caller: &Caller) {
 
 /// Reports a closed connection to core 0, which may then admit a waiting one.
 fn report_closed(core: usize, listener: Arc<str>, address: IpAddr) {
-    host().send(
-        0,
-        Box::new(move || {
-            let shard = current_shard();
-            shard.connections.balancer.borrow_mut().record_close(core, &listener, address);
-            shard.connections.admit_waiting();
-        }),
-    );
+    host().send(0, Box::new(move || current_shard().connections.record_close(core, &listener, address)));
 }
 
 #[cfg(test)]

@@ -59,6 +59,12 @@ impl MeteredRequest {
             return None;
         }
         let head = RequestHead::decode(&mut Reader::new(frame)).ok()?;
+        // On a controller listener, only the mutation quota applies. The rest is the nodes' own traffic.
+        let is_mutation =
+            matches!(head.key, ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions);
+        if caller.controller.is_some() && !is_mutation {
+            return None;
+        }
         let client_id = match head.client_id {
             Some(Cow::Borrowed(id)) => frame.slice_ref(id.as_bytes()),
             Some(Cow::Owned(id)) => id.into_bytes().into(),
@@ -102,6 +108,10 @@ impl MeteredRequest {
             ApiKey::Fetch => return caller.quota_state.mute(response_throttle_ms),
             _ => (QuotaType::ControllerMutation, response_throttle_ms),
         };
+        if caller.controller.is_some() {
+            caller.quota_state.discard_cpu_time();
+            return caller.quota_state.mute(response_throttle_ms);
+        }
         if *key == ApiKey::WriteTxnMarkers {
             // Sent by brokers, which are exempt from quotas.
             return caller.quota_state.discard_cpu_time();

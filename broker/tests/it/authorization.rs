@@ -68,7 +68,9 @@ fn permissions() -> BTreeMap<String, Vec<Permission>> {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/permissions.md"))
         .expect("the page of permissions is readable");
     let mut permissions: BTreeMap<String, Vec<Permission>> = BTreeMap::new();
-    for row in page.lines().skip_while(|line| !line.starts_with("|--")).skip(1) {
+    // The second table is covered by controller_listener.rs.
+    let rows = page.lines().skip_while(|line| !line.starts_with("|--")).skip(1);
+    for row in rows.take_while(|line| !line.is_empty()) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
         let [api, operation, resource] = cells[..] else { panic!("{row}") };
         let of_api = permissions.entry(api.to_owned()).or_default();

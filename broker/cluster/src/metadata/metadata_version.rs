@@ -29,7 +29,7 @@ pub(crate) const STABLE_EPOCH_ON_SHRINK_SINCE: i16 = 12;
 /// The first release with `kraft.version`: 3.9-IV0.
 pub(crate) const KRAFT_VERSION_SINCE: i16 = 21;
 /// Controller registrations: 3.7-IV0.
-pub(crate) const REGISTER_CONTROLLER_SINCE: i16 = 15;
+pub const REGISTER_CONTROLLER_SINCE: i16 = 15;
 
 /// The levels that changed the metadata format, from Kafka's list. A downgrade below one of them may lose
 /// metadata.

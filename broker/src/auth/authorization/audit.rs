@@ -5,7 +5,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cluster::access::{Operation, RequestIdentity, Resource, ResourceType, Rule};
+use cluster::access::{Acls, Operation, RequestIdentity, Resource, ResourceType, Rule};
 use reactor::host;
 use storage::disk::Class;
 
@@ -28,7 +28,8 @@ impl Permissions<'_> {
         let identity = self.caller.identity.borrow();
         let requester =
             RequestIdentity { principal: &identity.principal, address: self.caller.peer.ip().to_canonical() };
-        record(self.auth, requester, self.api.name(), operation, resource, rule);
+        let acls = &self.caller.image(&self.auth.context).security.acls;
+        enqueue(self.auth, || line(requester, self.api.name(), operation, resource, rule, acls));
     }
 }
 
@@ -41,11 +42,27 @@ pub(crate) fn record(
     resource: Resource<'_>,
     rule: Rule,
 ) {
+    let acls = &auth.context.image.borrow().security.acls;
+    enqueue(auth, || line(requester, request, operation, resource, rule, acls));
+}
+
+fn enqueue(auth: &Auth, line: impl FnOnce() -> String) {
     if auth.audit.queued.borrow().len() >= QUEUED_MAX {
         return auth.context.metrics.audit_lines_dropped.add(1);
     }
+    auth.audit.write(line());
+}
+
+fn line(
+    requester: RequestIdentity<'_>,
+    request: &str,
+    operation: Operation,
+    resource: Resource<'_>,
+    rule: Rule,
+    acls: &Acls,
+) -> String {
     let verdict = if rule.allows() { "Allowed" } else { "Denied" };
-    let line = format!(
+    format!(
         "Principal = {} is {verdict} operation = {} from host = {} on resource = {}:LITERAL:{} for request = \
          {request} with resourceRefCount = 1 based on rule {}",
         requester.principal,
@@ -53,9 +70,8 @@ pub(crate) fn record(
         requester.address,
         type_name(resource.kind),
         resource.name,
-        rule.describe(&auth.context.image.borrow().security.acls),
-    );
-    auth.audit.write(line);
+        rule.describe(acls),
+    )
 }
 
 impl Audit {

@@ -111,6 +111,28 @@ pub(crate) const REQUIRED_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::DescribeTopicPartitions, Describe, Topic),
 ];
 
+/// The same for requests that only a controller serves.
+pub(crate) const CONTROLLER_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
+    (ApiKey::Vote, ClusterAction, Cluster),
+    (ApiKey::BeginQuorumEpoch, ClusterAction, Cluster),
+    (ApiKey::EndQuorumEpoch, ClusterAction, Cluster),
+    (ApiKey::Fetch, ClusterAction, Cluster),
+    (ApiKey::FetchSnapshot, ClusterAction, Cluster),
+    (ApiKey::UpdateRaftVoter, ClusterAction, Cluster),
+    (ApiKey::BrokerRegistration, ClusterAction, Cluster),
+    (ApiKey::BrokerHeartbeat, ClusterAction, Cluster),
+    (ApiKey::ControllerRegistration, ClusterAction, Cluster),
+    (ApiKey::AlterPartition, ClusterAction, Cluster),
+    (ApiKey::AllocateProducerIds, ClusterAction, Cluster),
+    (ApiKey::AssignReplicasToDirs, ClusterAction, Cluster),
+    (ApiKey::Envelope, ClusterAction, Cluster),
+    (ApiKey::AddRaftVoter, Alter, Cluster),
+    (ApiKey::RemoveRaftVoter, Alter, Cluster),
+    (ApiKey::DescribeCluster, Alter, Cluster),
+    // For the controller's logger levels.
+    (ApiKey::IncrementalAlterConfigs, ClusterAction, Cluster),
+];
+
 /// APIs that need no permission, such as those for authentication and client telemetry.
 #[cfg(test)]
 pub(crate) const UNRESTRICTED_APIS: &[ApiKey] = &[
@@ -125,7 +147,8 @@ pub(crate) const UNRESTRICTED_APIS: &[ApiKey] = &[
 ];
 
 pub(super) fn is_required(api: ApiKey, operation: Operation, resource_type: ResourceType) -> bool {
-    REQUIRED_PERMISSIONS.contains(&(api, operation, resource_type))
+    let row = (api, operation, resource_type);
+    REQUIRED_PERMISSIONS.contains(&row) || CONTROLLER_PERMISSIONS.contains(&row)
 }
 
 #[cfg(test)]
@@ -143,14 +166,18 @@ mod tests {
              it. [Security](security.md) explains how to create ACLs.\n\n| API | Operation | On \
              |\n|--|--|--|\n",
         );
-        let mut rows: Vec<String> = REQUIRED_PERMISSIONS
-            .iter()
-            .map(|(api, operation, resource_type)| {
-                format!("| {} | {} | {} |", api.name(), operation.name(), resource_type.name())
-            })
-            .collect();
-        rows.extend(UNRESTRICTED_APIS.iter().map(|api| format!("| {} | | |", api.name())));
-        rows.iter().for_each(|row| text.push_str(&format!("{row}\n")));
+        let row = |(api, operation, resource_type): &(ApiKey, Operation, ResourceType)| {
+            format!("| {} | {} | {} |\n", api.name(), operation.name(), resource_type.name())
+        };
+        text.extend(REQUIRED_PERMISSIONS.iter().map(row));
+        text.extend(UNRESTRICTED_APIS.iter().map(|api| format!("| {} | | |\n", api.name())));
+        text.push_str(
+            "\n## Controllers\n\nA controller requires the same permissions for the APIs that it shares with \
+             brokers, and also these.\nIncrementalAlterConfigs needs CLUSTER_ACTION only for the controller's \
+             logger levels. The request inside an\nEnvelope is authorized again, for the client that sent \
+             it.\n\n| API | Operation | On |\n|--|--|--|\n",
+        );
+        text.extend(CONTROLLER_PERMISSIONS.iter().map(row));
         text
     }
 

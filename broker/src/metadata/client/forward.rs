@@ -36,31 +36,30 @@ const FORWARD_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// How often a waiting request checks that its client is still connected.
 const CLIENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// APIs that only cluster members serve; a single node has no quorum to change.
-pub(crate) const CLUSTER_ONLY_APIS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
-
 /// Whether a cluster member forwards this API to the controller.
 pub(crate) fn is_forwarded(key: ApiKey) -> bool {
-    match key {
+    matches!(
+        key,
         ApiKey::CreateTopics
-        | ApiKey::DeleteTopics
-        | ApiKey::CreatePartitions
-        | ApiKey::ElectLeaders
-        | ApiKey::AlterPartitionReassignments
-        | ApiKey::ListPartitionReassignments
-        | ApiKey::AlterClientQuotas
-        | ApiKey::AlterUserScramCredentials
-        | ApiKey::CreateAcls
-        | ApiKey::DeleteAcls
-        | ApiKey::CreateDelegationToken
-        | ApiKey::RenewDelegationToken
-        | ApiKey::ExpireDelegationToken
-        | ApiKey::UpdateFeatures
-        | ApiKey::UnregisterBroker
-        | ApiKey::UnregisterController
-        | ApiKey::DescribeQuorum => true,
-        other => CLUSTER_ONLY_APIS.contains(&other),
-    }
+            | ApiKey::DeleteTopics
+            | ApiKey::CreatePartitions
+            | ApiKey::ElectLeaders
+            | ApiKey::AlterPartitionReassignments
+            | ApiKey::ListPartitionReassignments
+            | ApiKey::AlterClientQuotas
+            | ApiKey::AlterUserScramCredentials
+            | ApiKey::CreateAcls
+            | ApiKey::DeleteAcls
+            | ApiKey::CreateDelegationToken
+            | ApiKey::RenewDelegationToken
+            | ApiKey::ExpireDelegationToken
+            | ApiKey::UpdateFeatures
+            | ApiKey::UnregisterBroker
+            | ApiKey::UnregisterController
+            | ApiKey::DescribeQuorum
+            | ApiKey::AddRaftVoter
+            | ApiKey::RemoveRaftVoter
+    )
 }
 
 /// The client whose request is forwarded. The controller authorizes the request under this identity.
