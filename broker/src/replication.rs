@@ -19,6 +19,7 @@ use crate::partition::log_dir::ClusterHooks;
 use crate::partition::partitions::Partitions;
 
 mod assignments;
+mod cordons;
 mod decisions;
 mod isr;
 mod log_dir_failures;

@@ -8,18 +8,17 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::controller::Controller;
+use crate::live_settings::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 use crate::machine::{Decision, Uptime};
 use crate::metadata::{Broker, Image, MetadataRecord, NO_LEADER, Partition, ResourceKind};
 
 mod batch;
 pub mod plan;
+#[cfg(test)]
+mod tests;
 
 use batch::Batch;
 pub use batch::{Move, THROTTLED_RATES, THROTTLED_REPLICAS};
-
-/// The dynamic broker setting that keeps new replicas off a broker, if its value is [`ALL_LOG_DIRS`].
-pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
-pub const ALL_LOG_DIRS: &str = "*";
 
 /// How long brokers and assignments must stay unchanged before a plan is made, so that the balancer keeps out
 /// of rolling restarts and of the gaps between an operator's reassignments. Also the shortest interval between

@@ -9,7 +9,7 @@ use crate::setting::Default::{Null, Text};
 use crate::setting::Importance::{Low, Medium};
 use crate::setting::Kind::{self, Boolean, Double, Int, Long, Password};
 use crate::setting::SupportLevel::Honoured;
-use crate::setting::Validator::{self, AddressLimits, Any, AtLeast};
+use crate::setting::Validator::{self, AddressLimits, Any, AtLeast, Elements};
 use crate::setting::{InvalidValue, Setting};
 use crate::topic_settings::dynamic_default;
 
@@ -53,6 +53,13 @@ pub const LIVE_SETTINGS: &[Setting] = &[
         "Whether to verify that an older client's transactional produce belongs to an open transaction.") },
 ];
 
+pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+/// The value of [`CORDONED_LOG_DIRS`] that keeps new replicas off a broker.
+pub const ALL_LOG_DIRS: &str = "*";
+
+/// Can be set only per broker. It is documented in the broker's settings table.
+pub const CORDONED: Setting = live(CORDONED_LOG_DIRS, Kind::List, "", Elements { may_be_empty: true }, "");
+
 /// These exist only as dynamic settings.
 #[rustfmt::skip]
 const REPLICATION_RATES: &[Setting] = &[
@@ -91,7 +98,8 @@ pub const LISTENER_PREFIX: &str = "listener.name.";
 pub fn find(name: &str) -> Option<Setting> {
     let rate = || REPLICATION_RATES.iter().copied().find(|setting| setting.name == name);
     let acting = own(name).or_else(|| dynamic_default(name)).or_else(rate);
-    acting.or_else(|| key_setting(name)).or_else(|| listener_limit(name)).or_else(|| without_effect(name))
+    let per_broker = || key_setting(name).or_else(|| per_broker_only(name));
+    acting.or_else(per_broker).or_else(|| listener_limit(name)).or_else(|| without_effect(name))
 }
 
 /// Splits a per-listener setting into the listener name and the setting name.
@@ -111,11 +119,14 @@ pub fn without_effect(name: &str) -> Option<Setting> {
         Some((_, own)) => inert::cluster_wide(own).filter(|_| own == "num.network.threads"),
         None => inert::cluster_wide(name),
     };
-    cluster_wide.or_else(|| per_broker_only(name))
+    cluster_wide.or_else(|| per_broker_only(name).filter(|_| name != CORDONED_LOG_DIRS))
 }
 
 /// As [`find`], for settings that cannot be set cluster-wide.
 pub fn per_broker_only(name: &str) -> Option<Setting> {
+    if name == CORDONED_LOG_DIRS {
+        return Some(CORDONED);
+    }
     inert::per_broker(split_listener(name).map_or(name, |(_, own)| own))
 }
 

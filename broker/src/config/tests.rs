@@ -398,7 +398,7 @@ fn kafkas_dynamic_settings_are_dynamic_unless_restrictive() {
     rejected.sort_unstable();
     assert_eq!(
         rejected.join(" "),
-        "config.providers cordoned.log.dirs listener.security.protocol.map listeners principal.builder.class \
+        "config.providers listener.security.protocol.map listeners principal.builder.class \
          sasl.enabled.mechanisms sasl.jaas.config sasl.kerberos.principal.to.local.rules \
          sasl.kerberos.service.name sasl.mechanism.inter.broker.protocol ssl.cipher.suites ssl.client.auth \
          ssl.enabled.protocols ssl.endpoint.identification.algorithm ssl.engine.factory.class \

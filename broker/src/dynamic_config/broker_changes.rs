@@ -1,12 +1,13 @@
-//! Validation of dynamic broker configs that only the broker itself can do: whether a listener exists, and
-//! whether its key store and trust store load.
+//! Validation of dynamic broker configs that only the broker itself can do: whether a listener or log
+//! directory exists, and whether a listener's key store and trust store load.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::controller::{AlterConfigs, ApiError, ResourceChanges, operation};
-use cluster::live_settings::{self, split_listener};
+use cluster::live_settings::{self, ALL_LOG_DIRS, CORDONED_LOG_DIRS, split_listener};
 use cluster::metadata::{Image, Overrides, ResourceKind};
 use cluster::setting::SupportLevel;
 use protocol::error_code::ErrorCode;
@@ -30,7 +31,7 @@ pub(super) struct ListenerCheck {
     values: Values,
     /// The listeners whose key store or trust store changes, in upper case.
     listeners: BTreeSet<String>,
-    /// A restrictive config that no existing listener would enforce.
+    /// Why a restrictive config would not be enforced.
     unenforced: Option<String>,
 }
 
@@ -52,7 +53,16 @@ pub(super) fn checks(
         // A cluster-wide config may name listeners that only other brokers have.
         let is_only_here = !name.is_empty() || context.is_single_node();
         let mut set = changed.iter().filter(|key| is_only_here && after.get(key).is_some());
-        let unenforced = set.find(|key| is_unenforced(config, key)).map(|key| (*key).to_owned());
+        let unenforced = set.find_map(|key| match *key {
+            CORDONED_LOG_DIRS => {
+                let dir = unknown_dir(config, after.get(key)?)?;
+                Some(format!("{key} would not be enforced: {dir} is not in log.dirs."))
+            }
+            _ if is_unenforced(config, key) => {
+                Some(format!("{key} would not be enforced: no such listener can apply it."))
+            }
+            _ => None,
+        });
         (!listeners.is_empty() || unenforced.is_some()).then(|| ListenerCheck {
             values: config.values_after(image, Some((&name, &after))),
             listeners,
@@ -61,6 +71,11 @@ pub(super) fn checks(
     };
     let resources = command.broker_settings_after(image, config.node_id).into_iter().enumerate();
     resources.filter_map(|(index, it)| Some((index, check(it?)?))).collect()
+}
+
+fn unknown_dir<'a>(config: &Config, cordoned: &'a str) -> Option<&'a str> {
+    let mut dirs = cordoned.split(',').map(str::trim).filter(|it| !["", ALL_LOG_DIRS].contains(it));
+    dirs.find(|dir| config.log_dirs.iter().all(|it| it != Path::new(dir)))
 }
 
 fn is_unenforced(config: &Config, key: &str) -> bool {
@@ -88,8 +103,8 @@ fn reaches_controllers_by_tls(config: &Config, listener: &str) -> bool {
 impl ListenerCheck {
     pub(super) async fn run(self, config: Arc<Config>) -> Result<(), ApiError> {
         let invalid = |message: String| ApiError::new(ErrorCode::INVALID_REQUEST, message);
-        if let Some(key) = &self.unenforced {
-            return Err(invalid(format!("{key} would not be enforced: no such listener can apply it.")));
+        if let Some(why) = &self.unenforced {
+            return Err(invalid(why.clone()));
         }
         let loading = offload(move || {
             self.listeners.iter().try_for_each(|listener| {

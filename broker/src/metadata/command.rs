@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use cluster::controller::{
-    AllocateProducerIds, AlterConfigs, ApiError, Command as UntypedCommand, CreateAcls,
+    AllocateProducerIds, AlterConfigs, ApiError, Command as UntypedCommand, CordonDirs, CreateAcls,
     CreateDelegationToken, CreatePartitions, CreateTopics, DeleteTopics, Outcomes, RegisterBroker,
     RenewDelegationToken, Reply, StartLeaderEpoch, TakeDirsOffline, UnfenceBroker, UpdateFeatures,
 };
@@ -75,6 +75,7 @@ commands! {
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse;
     AlterUserScramCredentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse;
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse;
+    CordonDirs(CordonDirs) -> Result<(), ApiError>;
     CreateAcls(CreateAcls) -> CreateAclsResponse;
     CreateDelegationToken(CreateDelegationToken) -> Result<DelegationTokenRecord, ApiError>;
     CreatePartitions(CreatePartitions) -> CreatePartitionsResponse;

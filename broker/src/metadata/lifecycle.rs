@@ -42,6 +42,8 @@ pub(crate) struct BrokerLifecycle {
     health: HeartbeatHealth,
     /// The ids of the failed log directories.
     offline_dirs: RefCell<Vec<Uuid>>,
+    /// The ids of the cordoned log directories; `None` leaves the registration as it is.
+    cordoned_dirs: RefCell<Option<Vec<Uuid>>>,
     /// Notified when the controller should hear from this broker before the next heartbeat is due.
     news: Notifier,
 }
@@ -78,6 +80,7 @@ impl BrokerLifecycle {
             last_response: RefCell::new(BrokerHeartbeatResponse { is_fenced: true, ..Default::default() }),
             health: HeartbeatHealth::default(),
             offline_dirs: RefCell::default(),
+            cordoned_dirs: RefCell::default(),
             news: Notifier::default(),
             feed,
         })
@@ -226,7 +229,7 @@ impl BrokerLifecycle {
             want_fence,
             want_shut_down: target == TargetState::ShutDown,
             offline_log_dirs: self.offline_dirs.borrow().clone(),
-            ..BrokerHeartbeatRequest::default()
+            cordoned_log_dirs: self.cordoned_dirs.borrow().clone(),
         }
     }
 
@@ -308,6 +311,13 @@ impl BrokerLifecycle {
                 return;
             }
             host().sleep(FAST_POLL_INTERVAL).await;
+        }
+    }
+
+    /// The metadata version must support cordons, because only then do all controllers accept the field.
+    pub(super) fn report_cordoned_dirs(&self, dirs: Vec<Uuid>) {
+        if self.cordoned_dirs.replace(Some(dirs.clone())) != Some(dirs) {
+            self.news.notify_all();
         }
     }
 

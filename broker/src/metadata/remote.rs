@@ -65,6 +65,10 @@ impl RemoteController {
                 self.lifecycle.report_offline_dirs(&offline.log_dirs);
                 Ok(Reply::TakeDirsOffline(Ok(())))
             }
+            Command::CordonDirs(cordon) => {
+                self.lifecycle.report_cordoned_dirs(cordon.log_dirs);
+                Ok(Reply::CordonDirs(Ok(())))
+            }
             // Kafka's controller starts a leader epoch when it elects a leader, never at a broker's request.
             Command::StartLeaderEpoch(_) => Ok(Reply::StartLeaderEpoch(Ok(()))),
             other => Err(ControllerError::Forwarded(format!("{other:?}").chars().take(40).collect())),

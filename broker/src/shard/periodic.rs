@@ -73,6 +73,7 @@ fn start_on_core_zero(shard: &Rc<Shard>) {
     {
         every(shard, tokens.check_interval, async |it| it.auth.remove_expired_tokens(&it.controller).await);
     }
+    every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
     every(shard, TLS_RELOAD_INTERVAL, async |it| it.auth.reload_tls_keys().await);
     if config.sasl.values().any(|sasl| sasl.oauthbearer.is_some()) {
         every(shard, JWKS_CHECK_INTERVAL, async |it| it.auth.refresh_jwks().await);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
-use cluster::balance::CORDONED_LOG_DIRS;
+use cluster::live_settings::CORDONED_LOG_DIRS;
 use serde::Serialize;
 
 use super::moves::{self, Confirmation, Goal, Move, PlanOutput};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use client::admin::cluster::{QuorumReplica, TopicPartition};
 use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
 use client::error::ClientError;
-use cluster::balance::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
+use cluster::live_settings::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
 use protocol::error_code::ErrorCode;
 use serde::Serialize;
 

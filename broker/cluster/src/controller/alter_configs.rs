@@ -14,6 +14,7 @@ use super::{
     ApiError, Controller, RECORDS_MAX, STRING_BYTES_MAX, TOO_MANY_RECORDS, empty_change, invalid_topic_name,
 };
 use crate::client_metrics::{self, INTERVALS_MS, Subscription};
+use crate::live_settings::CORDONED_LOG_DIRS;
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use crate::metadata::metadata_version::CORDONED_SINCE;
@@ -67,7 +68,6 @@ struct Target {
 /// The most that one request may add to the log, which is Kafka's maximum batch size.
 const RECORD_BYTES_MAX: usize = 8 << 20;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 const LIST_OPERATIONS: [i8; 2] = [operation::APPEND, operation::SUBTRACT];
 
 impl Controller {

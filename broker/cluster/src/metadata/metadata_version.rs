@@ -23,7 +23,7 @@ pub(crate) const NETWORKS_SINCE: i16 = 32;
 /// Unregistering controllers: 4.4-IV2.
 pub(crate) const UNREGISTER_CONTROLLER_SINCE: i16 = 33;
 /// Cordoned log directories: 4.3-IV0.
-pub(crate) const CORDONED_SINCE: i16 = 30;
+pub const CORDONED_SINCE: i16 = 30;
 /// The leader epoch stays when the ISR shrinks: 3.6-IV0.
 pub(crate) const STABLE_EPOCH_ON_SHRINK_SINCE: i16 = 12;
 /// The first release with `kraft.version`: 3.9-IV0.
