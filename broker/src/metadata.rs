@@ -18,6 +18,7 @@ use protocol::ids::Uuid;
 use crate::partition::records::ReadError;
 
 mod active;
+mod balancer;
 pub(crate) mod client;
 pub(crate) mod command;
 mod duties;

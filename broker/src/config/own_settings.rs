@@ -40,6 +40,11 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
     node("reserve_bytes", Long, Text("268435456"), AtLeast(0), Medium, Honoured,
         "Free space to keep on each data directory's disk; below it, writes are rejected while reads and \
          deletions continue."),
+    node("auto_balance", Boolean, Text("false"), Any, Medium, Honoured,
+        "Whether this node, while it is the active controller, reassigns partitions so that all brokers have \
+         their share of replicas and leaders."),
+    node("auto_balance_byte_rate", Long, Text("52428800"), AtLeast(1), Low, Honoured,
+        "Maximum bytes per second that a broker sends or receives for automatic balancing."),
     node("shutdown_timeout_ms", Long, Text("30000"), AtLeast(1), Medium, Honoured,
         "How long a shutdown may take before the remaining work is abandoned."),
     node("open_controller_listener", String, Text("auto"), OneOf(&["auto", "on", "off"]), Medium, Honoured,

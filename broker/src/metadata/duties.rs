@@ -13,7 +13,7 @@ use reactor::log_limit::FailureStreak;
 use storage::disk::Class;
 
 use super::monitor::{BrokerMonitor, decide};
-use super::{ControllerClient, ControllerError, Node, Voter};
+use super::{ControllerClient, ControllerError, Node, Voter, balancer};
 use crate::context::CoreContext;
 
 mod registration;
@@ -42,6 +42,7 @@ impl ControllerDuties {
         }
         let registering = registration::keep_registered(self.voter.clone(), node);
         host().spawn(Class::Append, Box::pin(registering));
+        host().spawn(Class::Append, Box::pin(balancer::run(self.context.clone(), self.voter.clone())));
         self.start_timers();
         self.complete_elections().await;
     }
