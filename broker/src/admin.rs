@@ -12,7 +12,7 @@ use reactor::Handle;
 use reactor::runtime::thread_spawn_error;
 
 use axum::Router;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -166,11 +166,23 @@ async fn liveness(State(handle): State<Handle>) -> (StatusCode, String) {
     health_response(unresponsive_core(&handle).await.map(describe_stuck))
 }
 
-async fn readiness(State(handle): State<Handle>) -> (StatusCode, String) {
+async fn readiness(State(handle): State<Handle>, RawQuery(query): RawQuery) -> (StatusCode, String) {
+    if query.is_some_and(|query| query.split('&').any(|it| it.split('=').next() == Some("restart"))) {
+        return restart_check(&handle).await;
+    }
     let check = || current_shard().replication.readiness.check();
     let cores = query_cores(&handle, 0..handle.cores(), check).await;
     let reasons: Vec<_> = cores.iter().flatten().filter_map(|core| core.clone().err()).collect();
     health_response(explain(&reasons).or_else(|| cores.iter().position(Option::is_none).map(describe_stuck)))
+}
+
+/// Whether this node can be stopped without a loss of availability.
+async fn restart_check(handle: &Handle) -> (StatusCode, String) {
+    let check = |shard: Rc<Shard>| async move { shard.controller.restart_problems().await };
+    health_response(match await_cores(handle, 0..1, check).await.pop().flatten() {
+        Some(problems) => (!problems.is_empty()).then(|| problems.join("; ")),
+        None => Some(describe_stuck(0)),
+    })
 }
 
 fn describe_stuck(core: usize) -> String {

@@ -23,6 +23,7 @@ use crate::promise::spawn_task;
 
 mod brokers;
 pub(crate) mod forward;
+mod restart;
 
 /// One core's handle to the active controller.
 pub(crate) struct ControllerClient {
