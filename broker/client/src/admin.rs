@@ -282,7 +282,7 @@ fn with_port(address: &str) -> String {
 }
 
 /// Formats an advertised host and port as an address.
-fn address_of(host: &str, port: i32) -> String {
+pub fn address_of(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 

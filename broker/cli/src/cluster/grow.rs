@@ -3,7 +3,7 @@
 //! Every step is derived from the cluster's state, so a second run continues an interrupted one.
 
 use client::admin::cluster::{Quorum, TopicPartition};
-use client::admin::{Backoff, Client};
+use client::admin::{Backoff, Client, address_of};
 use protocol::messages::add_raft_voter_request::Listener;
 use serde::Serialize;
 
@@ -99,7 +99,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             replicas,
             arguments.min_insync_replicas,
         )?,
-        settings: defaults::static_settings(&mut client, &survey, replicas)?,
+        settings: defaults::static_settings(
+            &mut client,
+            &survey,
+            replicas,
+            &voter_addresses(&quorum, &candidates),
+        )?,
     };
     warn(&mut client, &planned, quorum.voters.len(), candidates.len())?;
     if arguments.plan_output.is_requested() {
@@ -194,6 +199,13 @@ fn candidates(
     }
     candidates.sort_by_key(|it| it.id);
     Ok(candidates)
+}
+
+fn voter_addresses(quorum: &Quorum, candidates: &[Candidate]) -> Vec<String> {
+    let current =
+        quorum.voters.iter().filter_map(|it| Some(it.endpoints.first()?.split_once("://")?.1.to_owned()));
+    let added = candidates.iter().map(|it| address_of(&it.listeners[0].host, it.listeners[0].port.into()));
+    current.chain(added).collect()
 }
 
 fn usable_brokers(survey: &Survey) -> Result<Vec<i32>, Failure> {

@@ -15,6 +15,8 @@ use crate::output::Output;
 
 const MIN_ISR: &str = "min.insync.replicas";
 const DEFAULT_FACTOR: &str = "default.replication.factor";
+const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+const STATIC_VOTERS: &str = "controller.quorum.voters";
 /// Each applies only when its topic is created.
 const INTERNAL_FACTORS: [(&str, &str); 2] = [
     ("offsets.topic.replication.factor", "__consumer_offsets"),
@@ -30,11 +32,11 @@ pub(super) struct MinIsrChange {
     includes_transaction_state: bool,
 }
 
-/// A static setting whose value is too low on some brokers.
+/// A static setting that some brokers have to change.
 #[derive(Serialize)]
 pub(super) struct StaticSetting {
     name: &'static str,
-    value: usize,
+    value: String,
     brokers: Vec<i32>,
 }
 
@@ -54,7 +56,7 @@ impl MinIsrChange {
         }
         let mut is_cluster_wide = false;
         for broker in &survey.brokers {
-            is_cluster_wide |= numbers(client, broker.node.id, &[MIN_ISR])?.values().any(|it| *it < value);
+            is_cluster_wide |= is_below(describe(client, broker.node.id, &[MIN_ISR])?.get(MIN_ISR), value);
         }
         let topics = has_topic(survey, TRANSACTIONS_TOPIC).then(|| TRANSACTIONS_TOPIC.to_owned());
         let current = client.retry(|client| client.min_insync_replicas(topics.iter().cloned()))?;
@@ -84,24 +86,30 @@ impl MinIsrChange {
     }
 }
 
-/// Returns the settings that would give a topic fewer than `replicas` replicas.
+/// Returns the settings that would give a topic fewer than `replicas` replicas, or that name too few controllers.
+/// `voters` are the addresses of all voters.
 pub(super) fn static_settings(
     client: &mut Client,
     survey: &Survey,
     replicas: usize,
+    voters: &[String],
 ) -> Result<Vec<StaticSetting>, ClientError> {
     let internal = INTERNAL_FACTORS.iter().filter(|(_, topic)| !has_topic(survey, topic)).map(|it| it.0);
-    let names: Vec<&'static str> = [DEFAULT_FACTOR].into_iter().chain(internal).collect();
-    let mut settings: Vec<StaticSetting> =
-        names.iter().map(|name| StaticSetting { name, value: replicas, brokers: Vec::new() }).collect();
+    let factors: Vec<&'static str> = [DEFAULT_FACTOR].into_iter().chain(internal).collect();
+    let mut outdated: BTreeMap<&'static str, Vec<i32>> = BTreeMap::new();
     for id in survey.brokers.iter().map(|it| it.node.id) {
-        let values = numbers(client, id, &names)?;
-        let too_low =
-            settings.iter_mut().filter(|it| values.get(it.name).is_some_and(|value| *value < replicas));
-        too_low.for_each(|it| it.brokers.push(id));
+        let values = describe(client, id, &[&factors[..], &[BOOTSTRAP, STATIC_VOTERS]].concat())?;
+        let names_all = |name: &str| values.get(name).is_some_and(|it| it.split(',').count() >= voters.len());
+        let bootstrap =
+            (voters.len() > 1 && !names_all(BOOTSTRAP) && !names_all(STATIC_VOTERS)).then_some(BOOTSTRAP);
+        let too_low = factors.iter().copied().filter(|name| is_below(values.get(*name), replicas));
+        too_low.chain(bootstrap).for_each(|name| outdated.entry(name).or_default().push(id));
     }
-    settings.retain(|it| !it.brokers.is_empty());
-    Ok(settings)
+    let setting = |(name, brokers)| {
+        let value = if name == BOOTSTRAP { voters.join(",") } else { replicas.to_string() };
+        StaticSetting { name, value, brokers }
+    };
+    Ok(outdated.into_iter().map(setting).collect())
 }
 
 pub(super) fn print(output: &mut Output<'_>, settings: &[StaticSetting]) -> Result<(), Failure> {
@@ -109,22 +117,31 @@ pub(super) fn print(output: &mut Output<'_>, settings: &[StaticSetting]) -> Resu
         return Ok(());
     }
     output.line(
-        "\nNew topics still get fewer replicas by default. Set this in the configuration of these brokers and of \
-         all controllers,\nand restart them one at a time, each after `millstream cluster restart-check`:",
+        "\nThese settings cannot be changed at runtime. Put them in the configuration files, and restart one node \
+         at a time,\neach after `millstream cluster restart-check`:",
     )?;
-    settings
-        .iter()
-        .try_for_each(|it| output.line(&format!("  brokers {}: {}={}", ids(&it.brokers), it.name, it.value)))
+    for it in settings {
+        let s = if it.brokers.len() == 1 { "" } else { "s" };
+        output.line(&format!("  node{s} {}: {}={}", ids(&it.brokers), it.name, it.value))?;
+    }
+    if settings.iter().any(|it| it.name == DEFAULT_FACTOR) {
+        output.line("Until then, create topics with an explicit replication factor.")?;
+    }
+    Ok(())
 }
 
 fn has_topic(survey: &Survey, name: &str) -> bool {
     survey.partitions.contains_key(&(name.to_owned(), 0))
 }
 
-/// Returns the effective values of a broker's numeric settings.
-fn numbers(client: &mut Client, id: i32, names: &[&str]) -> Result<BTreeMap<String, usize>, ClientError> {
+fn is_below(value: Option<&String>, minimum: usize) -> bool {
+    value.and_then(|it| it.parse::<usize>().ok()).is_some_and(|it| it < minimum)
+}
+
+/// Returns the effective values of a broker's settings.
+fn describe(client: &mut Client, id: i32, names: &[&str]) -> Result<BTreeMap<String, String>, ClientError> {
     let broker = Resource { kind: ResourceKind::Broker, name: id.to_string() };
     let names: Vec<String> = names.iter().map(|it| (*it).to_owned()).collect();
     let settings = client.describe_configs(&broker, &names)?;
-    Ok(settings.into_iter().filter_map(|it| Some((it.name, it.value?.parse().ok()?))).collect())
+    Ok(settings.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())
 }
