@@ -263,6 +263,17 @@ impl Config {
         checked.err().map(|problem| problem.message)
     }
 
+    /// Describes this node's id and roles; `None` if it may be a single node.
+    pub(crate) fn describe_roles(&self) -> Option<String> {
+        let roles = match (self.has_broker_role(), self.has_controller_role()) {
+            _ if self.may_be_single_node() => return None,
+            (true, true) => "broker and controller",
+            (true, false) => "broker",
+            (false, _) => "controller",
+        };
+        Some(format!("{}, {roles}", self.node_id))
+    }
+
     /// Keeps this node a single node. Returns the notes to log.
     pub(crate) fn close_controller_listeners(&mut self, why: String) -> Vec<String> {
         assert!(self.may_be_single_node(), "a controller of a cluster needs its listeners");

@@ -4,7 +4,6 @@
 use std::collections::{HashMap, HashSet};
 use std::future::ready;
 use std::io;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -30,7 +29,6 @@ use crate::metadata::{
     ControllerError, Epochs, MetadataService, Node, ReplayedMetadata, Voter, removed_topics,
 };
 use crate::metrics::Metrics;
-use crate::net::listener::{accept_all, open};
 use crate::partition::leftovers;
 use crate::partition::log_dir::{DirLocation, LogDir};
 use crate::shard::{Shard, current_shard, periodic, publisher};
@@ -38,11 +36,14 @@ use security::tls::stores::StoreError;
 
 mod ballast;
 pub(crate) mod banner;
+mod controller;
 pub(crate) mod data_dirs;
 mod dir_access;
 pub(crate) mod dir_lock;
+mod growth;
 pub(crate) mod initial_quorum;
 mod keys;
+mod listeners;
 mod membership;
 mod placement;
 pub(crate) mod preflight;
@@ -52,6 +53,7 @@ pub mod simulated;
 mod strays;
 
 use keys::AllKeys;
+use listeners::{BoundListener, accept};
 use preflight::Preflight;
 
 /// The process exit code after a fatal error.
@@ -74,6 +76,18 @@ pub(crate) enum ServerError {
     Membership(String),
 }
 
+impl From<ControllerError> for ServerError {
+    fn from(error: ControllerError) -> Self {
+        Self::Metadata(error.to_string())
+    }
+}
+
+impl From<storage::Error> for ServerError {
+    fn from(error: storage::Error) -> Self {
+        Self::DataDir(error.to_string())
+    }
+}
+
 /// The startup state shared by all cores.
 struct Startup {
     config: Arc<Config>,
@@ -90,19 +104,16 @@ struct Startup {
     keys: AllKeys,
     /// The number of cores that have created their shard.
     cores_ready: AtomicUsize,
-    /// Set once clients are accepted. From then on a stop is graceful.
+    /// Set once clients are accepted, or other nodes by a controller-only node. From then on a stop is graceful.
     is_open: Arc<AtomicBool>,
-    /// Core 0 reports the result of startup to the main thread.
-    started: mpsc::Sender<Result<Vec<BoundListener>, ServerError>>,
+    progress: mpsc::Sender<Progress>,
 }
 
-/// A bound listener.
-#[derive(Debug)]
-struct BoundListener {
-    /// One or more addresses, all with the same port.
-    addresses: Vec<SocketAddr>,
-    /// The core that the listener is dedicated to, if any.
-    core: Option<usize>,
+/// What core 0 reports to the main thread.
+enum Progress {
+    /// The controller is running, and the broker waits for a quorum. That may take indefinitely long.
+    AwaitingQuorum,
+    Finished(Result<Vec<BoundListener>, ServerError>),
 }
 
 /// Runs the broker until it is stopped.
@@ -114,7 +125,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     let locations = dirs.locations();
     let data_dirs = locations.iter().map(|place| place.path.clone()).collect();
     let plan = Plan { data_dirs, ..config.runtime_plan() };
-    let (started, when_started) = mpsc::channel();
+    let (progress, reports) = mpsc::channel();
     let is_open = Arc::new(AtomicBool::new(false));
     let start = Arc::new(Startup {
         ballast: ballast::maintain,
@@ -127,7 +138,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
         config: config.clone(),
         keys,
         is_open: is_open.clone(),
-        started,
+        progress,
     });
     // Order: start the signal thread before the cores, whose helpers may use up a thread limit, and which
     // accept clients.
@@ -136,16 +147,21 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     let main: Main = Arc::new(move || Box::pin(run_core(start.clone())));
     let runtime = start_inspected(plan, inspected, main)?;
     cores.get_or_init(|| runtime.handle());
-    let listening = match when_started.recv() {
-        Ok(Ok(listening)) => listening,
-        Ok(Err(error)) => {
-            stop(&runtime.handle());
-            let _ = runtime.join();
-            return Err(error);
+    let mut early_control = None;
+    let listening = loop {
+        match reports.recv() {
+            // A failure is retried below: the key of the HTTP server may be a dynamic setting.
+            Ok(Progress::AwaitingQuorum) => early_control = admin::start(&config, runtime.handle()).ok(),
+            Ok(Progress::Finished(Ok(listening))) => break listening,
+            Ok(Progress::Finished(Err(error))) => {
+                stop(&runtime.handle());
+                let _ = runtime.join();
+                return Err(error);
+            }
+            Err(_) => return runtime.join().map_err(ServerError::from),
         }
-        Err(_) => return runtime.join().map_err(ServerError::from),
     };
-    let control = admin::start(&config, runtime.handle())?;
+    let control = early_control.map_or_else(|| admin::start(&config, runtime.handle()), Ok)?;
     banner::print(&config, &runtime, &listening, control.address());
     systemd::notify_ready();
     let joined = runtime.join();
@@ -157,8 +173,34 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
 /// Signals every core to stop serving. May be called from any thread, any number of times.
 fn stop(handle: &Handle) {
     for core in 0..handle.cores() {
-        handle.send(core, Box::new(|| membership::start_closing(&current_shard())));
+        handle.send(core, Box::new(|| start_closing(&current_shard())));
     }
+}
+
+/// Starts this core's shutdown. A member of a cluster first hands over its partitions, so that clients move to
+/// other brokers, and then the quorum; after that core 0 stops all cores.
+fn start_closing(shard: &Rc<Shard>) {
+    shard.replication.readiness.start_shutdown();
+    if shard.context.is_single_node() {
+        // No node may join any more.
+        shard.connections.close_controller_listener();
+        return shard.start_closing();
+    }
+    if shard.context.core != 0 {
+        return;
+    }
+    let shard = shard.clone();
+    let leaving = async move {
+        // Before the registration there is nothing to hand over.
+        if let Some(lifecycle) = shard.controller.lifecycle() {
+            lifecycle.controlled_shutdown(shard.context.config.shutdown_timeout() / 2).await;
+        }
+        if let Ok(voter) = shard.controller.voter() {
+            controller::resign(voter, shard.context.config.node_id).await;
+        }
+        shard.start_closing();
+    };
+    host().spawn(Class::Append, Box::pin(leaving));
 }
 
 /// The main function of a core, from startup to shutdown.
@@ -174,39 +216,56 @@ async fn run_core(start: Arc<Startup>) {
         host().breathe().await;
     }
     if shard.context.core == 0 {
-        let opened = match shard.context.is_cluster_member() {
-            true => membership::join(&shard, &start).await,
-            false => start_standalone(&shard, &start).await,
-        };
+        let opened = start_node(&shard, &start).await;
         let failed = opened.is_err();
-        let _ = start.started.send(opened);
+        let _ = start.progress.send(Progress::Finished(opened));
         if failed {
             shard.start_closing();
+        } else if start.config.has_broker_role() {
+            periodic::start(&shard).await;
         }
-        periodic::start(&shard).await;
     }
     shard.context.closing.wait().await;
     if shard.context.core == 0 {
-        shut_down(&shard, start.is_open.load(Ordering::Acquire)).await;
+        shut_down(&shard, start.is_open.load(Ordering::Acquire) && start.config.has_broker_role()).await;
     }
     shard.context.released.wait().await;
 }
 
-/// Starts a standalone broker on core 0: binds the ports, loads the metadata and finally accepts clients.
-async fn start_standalone(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<BoundListener>, ServerError> {
-    let metadata = |error: ControllerError| ServerError::Metadata(error.to_string());
-    let storage = |error: storage::Error| ServerError::Metadata(error.to_string());
+/// Starts the node on core 0. Its roles and its metadata log determine what kind of node it is.
+async fn start_node(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<BoundListener>, ServerError> {
     // Order: bind before registering, because the registration contains the ports. Clients that connect
     // already are served later.
-    let listening = bind(shard).await?;
+    let listening = listeners::bind(shard).await?;
     let ports: Vec<u16> = listening.iter().map(|it| it.addresses[0].port()).collect();
-    let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("the lock is not poisoned"));
-    let (metadata_log_dir, found) =
-        (&shard.partitions.log_dirs[start.metadata_log], &dirs[start.metadata_log]);
-    let metadata_dir = found.id.unwrap_or(found.fresh_id);
-    let mut node = Node::new(&start.config, &ports, &start.cluster_id, metadata_dir);
+    let dirs = std::mem::take(&mut *start.dirs.lock().expect("the lock is not poisoned"));
+    let DataDir { id, fresh_id, .. } = dirs[start.metadata_log];
+    let mut node = Node::new(&start.config, &ports, &start.cluster_id, id.unwrap_or(fresh_id));
     node.is_founder = start.is_founder;
-    let found = ReplayedMetadata::read(metadata_log_dir, &node).await.map_err(metadata)?;
+    if !start.config.has_controller_role() {
+        membership::start(shard, start, node, dirs).await?;
+        return Ok(listening);
+    }
+    let found = ReplayedMetadata::read(&shard.partitions.log_dirs[start.metadata_log], &node).await?;
+    // Without a controller listener, the other registered nodes can never return.
+    let is_alone =
+        node.controller_endpoints.is_empty() || !growth::has_other_nodes(found.image(), start.config.node_id);
+    match start.config.may_be_single_node() && found.is_sole_voter() && is_alone {
+        true => start_single_node(shard, start, found, node, dirs).await?,
+        false => controller::start(shard, start, found, node, dirs).await?,
+    }
+    Ok(listening)
+}
+
+/// Becomes the leader of the metadata log, loads the logs' state and finally accepts clients.
+async fn start_single_node(
+    shard: &Rc<Shard>,
+    start: &Startup,
+    found: ReplayedMetadata,
+    mut node: Node,
+    mut dirs: Vec<DataDir>,
+) -> Result<(), ServerError> {
+    let storage = |error: storage::Error| ServerError::Metadata(error.to_string());
     tracing::info!(topics = found.image().topics.len(), "loaded the metadata");
     let log_dirs = shard.partitions.log_dirs.iter().filter(|log_dir| log_dir.location.is_log_dir).count();
     let placement = placement::evaluate(shard, &mut dirs[..log_dirs], found.image()).await?;
@@ -214,11 +273,10 @@ async fn start_standalone(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<Boun
     // recovery, and free space is needed.
     (start.ballast)(&start.locations[start.metadata_log].path);
     placement::apply(shard, &dirs, &placement).await.map_err(storage)?;
-    node.metadata_dir = metadata_log_dir.directory_id.get();
+    node.metadata_dir = shard.partitions.log_dirs[start.metadata_log].directory_id.get();
     node.directory_ids = placement.ids;
     let stops = take_shutdown_markers(shard).await.map_err(storage)?;
-    let (voter, replayed) =
-        Voter::become_leader(found, &node, start.keys.to_controllers.clone()).await.map_err(metadata)?;
+    let (voter, replayed) = Voter::become_leader(found, &node, start.keys.to_controllers.clone()).await?;
     let epochs = voter.epochs();
     tracing::info!(
         epoch = epochs.current,
@@ -234,7 +292,7 @@ async fn start_standalone(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<Boun
     filter_checkpointed_offsets(shard, removed.keys().cloned().collect()).await;
     // Order: the raised leader epochs are durable before the marker that requests them is removed.
     let left_behind = unsynced::has_leftover_marker(&shard.partitions.log_dirs).await.map_err(storage)?;
-    register(shard, voter, &node, placement.assignments, left_behind).await.map_err(metadata)?;
+    register(shard, voter.clone(), &node, placement.assignments, left_behind).await?;
     unsynced::mark_run(&shard.partitions.log_dirs).await.map_err(storage)?;
     clear_leftovers(shard, &removed).await?;
     start_periodic_tasks(shard).await;
@@ -253,7 +311,12 @@ async fn start_standalone(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<Boun
     start.is_open.store(true, Ordering::Release);
     shard.context.mailbox.on_every_core(open).await;
     shard.maintenance.spawn_commit_log_replay();
-    Ok(listening)
+    // Order: last, so that no node joins during the startup.
+    if !node.controller_endpoints.is_empty() {
+        controller::serve(shard, &voter, &node);
+        growth::watch(shard, voter, node);
+    }
+    Ok(())
 }
 
 /// Starts the metadata service, reports the replicas' log directories, and registers and unfences this
@@ -266,6 +329,8 @@ async fn register(
     new_leader_epochs: bool,
 ) -> Result<(), ControllerError> {
     let subscriber = publisher::subscriber(shard);
+    let subscriber =
+        if node.controller_endpoints.is_empty() { subscriber } else { growth::guard(subscriber) };
     shard.controller.connect_local(MetadataService::new(
         shard.context.clone(),
         Role::Voter(voter),
@@ -309,41 +374,6 @@ fn exit_on_failure(failed: LocalFuture<'static, Option<storage::Error>>) {
         }
     };
     host().spawn(Class::Background, Box::pin(watching));
-}
-
-/// Binds every listener on the core that will accept on it: its dedicated core, or core 0.
-async fn bind(shard: &Rc<Shard>) -> Result<Vec<BoundListener>, ServerError> {
-    let mut bound = Vec::new();
-    for (index, listener) in shard.context.config.listeners.iter().enumerate() {
-        let opening = shard.context.mailbox.on(listener.core.unwrap_or(0), move |shard: &Rc<Shard>| {
-            let shard = shard.clone();
-            Box::pin(async move {
-                let config = &shard.context.config;
-                let sockets = open(&config.listeners[index], config.socket_listen_backlog).await?;
-                let addresses: Vec<SocketAddr> = sockets.iter().map(|socket| socket.local()).collect();
-                shard
-                    .connections
-                    .bound_listeners
-                    .borrow_mut()
-                    .extend(sockets.into_iter().map(|socket| (index, socket)));
-                Ok(addresses)
-            })
-        });
-        let addresses =
-            opening.await.map_err(|source| ServerError::Listen { address: listener.to_string(), source })?;
-        bound.push(BoundListener { addresses, core: listener.core });
-    }
-    Ok(bound)
-}
-
-/// Starts accepting clients on this core's sockets.
-fn accept(shard: &Rc<Shard>) {
-    for (index, socket) in shard.connections.bound_listeners.take() {
-        if shard.context.config.listeners[index].is_controller {
-            continue;
-        }
-        host().spawn(Class::Append, Box::pin(accept_all(shard.clone(), socket, index)));
-    }
 }
 
 /// Reads and removes the clean shutdown marker of each directory.
@@ -407,7 +437,7 @@ async fn filter_checkpointed_offsets(shard: &Rc<Shard>, removed: HashSet<String>
 
 /// Shuts the broker down from core 0: completes the requests in flight, then closes the logs so that the next
 /// start has almost nothing to read. If a core hangs here, a second signal or the shutdown timeout ends the
-/// process.
+/// process. `was_open` is whether a broker has served clients.
 async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
     let timeout = shard.context.config.shutdown_timeout() / 2;
     shard
@@ -433,10 +463,14 @@ async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
     if was_open {
         shard.maintenance.remove_commit_log_markers().await;
     }
+    // Order: as late as possible, because the other controllers may need this one's vote.
+    shard.connections.close_controller_listener();
     let broker_epoch = shard.context.broker_epoch();
     if let Some(metadata) = shard.controller.take_service() {
         metadata.close().await;
-        if let Err(error) = shard.maintenance.seal(&closed, broker_epoch).await {
+        if shard.context.config.has_broker_role()
+            && let Err(error) = shard.maintenance.seal(&closed, broker_epoch).await
+        {
             tracing::error!(%error, "failed to write the clean shutdown state: the stop is not marked clean; the next start \
                  recovers");
         }

@@ -250,6 +250,62 @@ mod tests {
         assert!(!new.exists());
     }
 
+    const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
+    const DIRECTORY: &str = "IafTKGUCTOyelOMqok-1Pg";
+
+    /// Writes the configuration of node 2, whose metadata log is in `metadata` and whose partitions are in
+    /// `data`.
+    fn configured(dir: &Path, quorum: &str) -> Arguments {
+        let (file, root) = (dir.join("node.properties"), dir.display());
+        let properties = format!(
+            "node.id=2\nlisteners=PLAINTEXT://b:1,CONTROLLER://b:2\nlog.dirs={root}/data\n\
+             metadata.log.dir={root}/metadata\ncontroller.quorum.{quorum}"
+        );
+        fs::write(&file, properties).unwrap();
+        Arguments { config: Some(file), cluster_id: Some(CLUSTER.parse().unwrap()), ..Arguments::default() }
+    }
+
+    fn directory_id_in(dir: &Path) -> String {
+        let properties = parse_meta_properties(&fs::read(dir.join(META_PROPERTIES)).unwrap()).unwrap();
+        properties.directory_id.unwrap().to_string()
+    }
+
+    #[test]
+    fn only_the_first_format_gives_the_metadata_directory_the_identity_of_a_voter() {
+        let temp_dir = TempDir::new("format");
+        let (metadata, data) = (temp_dir.path().join("metadata"), temp_dir.path().join("data"));
+        let arguments = Arguments {
+            initial_controllers: Some(format!("2@b:2:{DIRECTORY},1@[::1]:2:{CLUSTER}")),
+            ignore_formatted: true,
+            ..configured(temp_dir.path(), "bootstrap.servers=a:2,b:2")
+        };
+        let snapshot = metadata.join(crate::metadata::snapshot::BOOTSTRAP_SNAPSHOT.path());
+        formatted(&arguments).unwrap();
+        assert!(snapshot.exists() && directory_id_in(&metadata) == DIRECTORY);
+        assert_ne!(directory_id_in(&data), DIRECTORY);
+        fs::remove_dir_all(&metadata).unwrap();
+        assert!(formatted(&arguments).unwrap().contains("data: formatted already"));
+        assert!(!snapshot.exists() && directory_id_in(&metadata) != DIRECTORY);
+    }
+
+    #[test]
+    fn flags_that_contradict_the_configuration_are_rejected() {
+        let temp_dir = TempDir::new("format");
+        let twice = format!("1@a:2:{CLUSTER},1@b:2:{DIRECTORY}");
+        for (quorum, standalone, list, message) in [
+            ("voters=1@a:2,2@b:2", true, None, "defines a static quorum"),
+            ("bootstrap.servers=a:2,b:2", false, None, "starts a quorum or joins one"),
+            ("bootstrap.servers=a:2,b:2", false, Some("1@a:2"), "is not ID@HOST:PORT:DIRECTORY_ID"),
+            ("bootstrap.servers=a:2,b:2", false, Some(&*twice), "listed twice"),
+        ] {
+            let initial_controllers = list.map(str::to_owned);
+            let arguments =
+                Arguments { standalone, initial_controllers, ..configured(temp_dir.path(), quorum) };
+            let Err(Failure::Error { text, .. }) = formatted(&arguments) else { panic!("{message}") };
+            assert!(text.contains(message) && !temp_dir.path().join("data").exists(), "{text}");
+        }
+    }
+
     #[test]
     fn cluster_ids_are_uuids() {
         assert!(cluster_id("MkU3OEVBNTcwNTJENDM2Qg").is_ok());

@@ -72,6 +72,36 @@ The *Support* column has one of three values:
 - *not yet*: not implemented. The broker refuses to start with any value but the default. On a topic it may be set, because clients set it:
   the value is stored but has no effect yet. On a group it is rejected.
 
+## Kinds of node
+
+| `process.roles` | Controllers in the configuration | The node is |
+|--|--|--|
+| `broker,controller` (the default) | None, or only this node | A single node, until another node joins it. From then on it is a combined node, without a restart |
+| `broker,controller` | Others | A combined node of a cluster |
+| `controller` | This node, others or both | A controller. By default it has one core, 4 MiB each of `tail_cache_bytes` and `registered_buffer_bytes`, and no commit log |
+| `broker` | Others | A broker of a cluster |
+
+The controllers are those in `controller.quorum.bootstrap.servers` or `controller.quorum.voters`. A node that lists several, or has
+only one role, needs an explicit `node.id`, and has Kafka's defaults for replication factors.
+
+With empty data directories, a controller does the following. To choose otherwise, run `millstream format --config FILE` with
+`--standalone`, `--initial-controllers` or `--no-initial-controllers`, which mean the same as for `kafka-storage.sh`.
+
+| Configuration | The controller |
+|--|--|
+| Names only this node | Starts a new cluster, with `cluster_id` or a random id |
+| `cluster_id`, and several `controller.quorum.voters` | Is a voter of that static quorum |
+| `cluster_id`, and a bootstrap server that is another node | Follows that quorum, and waits to be added as a voter |
+| No `cluster_id`, and other controllers | Refuses to start. A combined node with only one bootstrap server warns, and starts a cluster with a random id |
+
+So once a quorum has several voters, **list all of them on every controller**. One that lists only itself and then loses its disk
+starts a second cluster.
+
+A controller listener gives control over all metadata. A single node opens it only if that admits nobody new: some client listener
+must be reachable from the same networks, and must not require authentication unless the controller listener does too. Otherwise, or
+if the listener or the inter-broker listener is not usable, it stays closed, a note at startup says why, and no node can join.
+`open_controller_listener=on` skips the check of access.
+
 ## Units
 
 Units work in files, variables, `--set`, `config set`, `quota set` and the flags of commands. Commands send plain numbers, so they
@@ -97,7 +127,7 @@ nothing, so it works next to a running Millstream or Kafka broker. Run it as the
 | CPUs | A core is pinned to a CPU that the process may not use; `reactor = "ring"` without io_uring | Two cores have one CPU; `cpu` without pinning; more cores than CPUs |
 | Memory | | The cores' caches and buffers exceed 90 % of the memory or of the cgroup's limit |
 | Addresses | A listener's address is not one of this machine; `http_listen` has a listener's port | A port is in use, which a start needs to be free |
-| Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted | One of several has failed; less free space than `reserve_bytes` |
+| Data directories | One cannot be written, belongs to another node or cluster, or is listed twice; a cluster member's are not formatted and `cluster_id` is not set | One of several has failed; less free space than `reserve_bytes` |
 
 It connects to no controller or identity provider, and does not read the metadata log: [`check-data-dir`](migration.md) does.
 
@@ -117,9 +147,8 @@ and contains nothing quoted. It may also contain Millstream's own settings.
 - Listeners with TLS or SASL keep their settings: see [security.md](security.md). One that cannot be served (no key, a JCEKS store, a
   plug-in that checks passwords) stays closed. If it is the only listener or the inter-broker listener, the broker refuses to start. A plug-in that builds principals,
   validates tokens or creates TLS engines also prevents startup.
-- A node with `process.roles=broker` [joins its cluster](replication.md#join-a-cluster). A controller-only node, or a combined node of a
-  quorum with several voters, cannot be taken over: keep Apache Kafka for the controllers, and run Millstream brokers with node IDs of
-  their own. A cluster that uses ZooKeeper must migrate to KRaft first.
+- All values of `process.roles` work, with static and dynamic quorums: see [above](#kinds-of-node). A cluster that uses ZooKeeper must
+  migrate to KRaft first.
 - On a single node every topic gets one replica, regardless of the replication factors in the file.
 - Kafka's file, directory and variable providers work, as in Strimzi's files; a provider plug-in is an error. The JAAS file that
   `KAFKA_OPTS` names is read.

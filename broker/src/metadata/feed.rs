@@ -247,7 +247,7 @@ impl MetadataFeed {
         self.changes.notify_all();
     }
 
-    pub(super) fn first_high_watermark(&self) -> Option<i64> {
+    pub(crate) fn first_high_watermark(&self) -> Option<i64> {
         self.state.borrow().first_high_watermark
     }
 

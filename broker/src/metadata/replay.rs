@@ -110,6 +110,11 @@ impl ReplayedMetadata {
         self.is_voter
     }
 
+    /// Whether the directory was formatted to be added to a quorum, and is still empty.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.is_joining
+    }
+
     pub(crate) fn is_sole_voter(&self) -> bool {
         self.is_sole_voter
     }

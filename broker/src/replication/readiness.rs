@@ -3,7 +3,7 @@
 //! Only this broker's own start and shutdown count. If later failures did, one lost broker or controller
 //! would take all the others out of a load balancer.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -15,6 +15,8 @@ use crate::placement::PartitionId;
 /// Why a core is not ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NotReady {
+    /// The node has no metadata yet, or accepts no clients yet.
+    Starting,
     Fenced,
     /// The number of replicas outside the ISR, and one of them.
     CatchingUp {
@@ -28,6 +30,7 @@ pub(crate) enum NotReady {
 pub(crate) struct Readiness {
     context: Rc<CoreContext>,
     phase: RefCell<Phase>,
+    is_open: Cell<bool>,
 }
 
 enum Phase {
@@ -39,8 +42,16 @@ enum Phase {
 
 impl Readiness {
     pub(super) fn new(context: Rc<CoreContext>) -> Self {
-        let phase = if context.is_single_node() { Phase::Ready } else { Phase::Starting(Vec::new()) };
-        Self { context, phase: RefCell::new(phase) }
+        Self { context, phase: RefCell::new(Phase::Starting(Vec::new())), is_open: Cell::new(false) }
+    }
+
+    /// Call when a broker accepts clients, or a controller-only node has caught up with its quorum.
+    pub(crate) fn open(&self) {
+        self.is_open.set(true);
+        let has_nothing_to_rejoin = self.context.is_single_node() || !self.context.config.has_broker_role();
+        if has_nothing_to_rejoin && matches!(*self.phase.borrow(), Phase::Starting(_)) {
+            self.phase.replace(Phase::Ready);
+        }
     }
 
     /// Call before the broker is unfenced.
@@ -59,6 +70,7 @@ impl Readiness {
         let mut phase = self.phase.borrow_mut();
         match &mut *phase {
             Phase::ShuttingDown => return Err(NotReady::ShuttingDown),
+            Phase::Starting(_) if !self.is_open.get() => return Err(NotReady::Starting),
             Phase::Starting(awaited) => self.check_start(awaited)?,
             Phase::Ready => {}
         }
@@ -96,6 +108,7 @@ pub(crate) fn explain(reasons: &[NotReady]) -> Option<String> {
     let reason = reasons.iter().find(|it| **it == NotReady::ShuttingDown).or(reasons.first())?;
     Some(match reason {
         NotReady::ShuttingDown => "the broker is shutting down".to_owned(),
+        NotReady::Starting => "the node is starting, or waits for the metadata quorum".to_owned(),
         NotReady::Fenced => "the controller has not unfenced this broker".to_owned(),
         NotReady::CatchingUp { topic, partition, .. } => {
             let replicas: usize = reasons.iter().map(behind).sum();

@@ -35,6 +35,7 @@ fn settings(config: &Config, layout: &Layout) -> String {
     };
     let reserve = size(config.reserve_bytes);
     let mut lines = vec![format!("settings  durability {durability}, reserve_bytes {reserve}")];
+    lines.extend(config.describe_roles().map(|roles| format!("node      {roles}")));
     let cores = (0..config.cores.len()).map(|core| (core, core_settings(config, layout.kind, core)));
     for run in cores.collect::<Vec<_>>().chunk_by(|a, b| a.1 == b.1) {
         let (first, last, settings) = (run[0].0, run[run.len() - 1].0, &run[0].1);
@@ -88,6 +89,7 @@ fn text(config: &Config, found: &str, listening: &[BoundListener], http: Option<
             Err(_) => format!("{}:{port}", listener.advertised_host),
         };
         lines.push(match listener.protocol {
+            _ if listener.is_controller => "Try:  millstream cluster quorum -b BROKER".to_owned(),
             SecurityProtocol::Plaintext => format!(
                 "Try:  echo hello | kcat -P -b {address} -t greetings && kcat -C -b {address} -t greetings -e"
             ),

@@ -1,5 +1,5 @@
-//! Startup and shutdown of a cluster member. They match those of a standalone broker, except that remote
-//! controllers make the decisions.
+//! Startup of a broker in a cluster. It matches that of a single node, except that the active controller makes
+//! the decisions.
 
 use std::collections::BTreeSet;
 use std::future::ready;
@@ -18,9 +18,10 @@ use storage::disk::{Class, Disk, LocalFuture};
 
 use super::strays::{self, Obsolete};
 use super::{
-    BoundListener, ServerError, Startup, accept, bind, clear_leftovers, exit_on_failure,
-    filter_checkpointed_offsets, placement, prepare_logs, start_periodic_tasks, take_shutdown_markers,
+    ServerError, Startup, accept, clear_leftovers, exit_on_failure, filter_checkpointed_offsets, placement,
+    prepare_logs, start_periodic_tasks, take_shutdown_markers,
 };
+use crate::config::Config;
 use crate::config::membership::Membership;
 use crate::context::CoreContext;
 use crate::maintenance::catalogues::LastShutdown;
@@ -28,49 +29,63 @@ use crate::metadata::feed::CatchUpError;
 use crate::metadata::observer::Observer;
 use crate::metadata::service::{self, Role};
 use crate::metadata::{
-    BrokerLifecycle, CommittedRecords, ControllerError, Epochs, MetadataFeed, MetadataService, Node,
-    removed_topics,
+    BrokerLifecycle, CommittedRecords, Epochs, MetadataFeed, MetadataService, Node, removed_topics,
 };
 use crate::shard::{Shard, publisher};
 
-/// Starts a cluster member on core 0: binds the ports, fetches the metadata, registers, and accepts clients
-/// once it is unfenced.
-pub(super) async fn join(shard: &Rc<Shard>, start: &Startup) -> Result<Vec<BoundListener>, ServerError> {
-    let settings = shard.context.config.membership.clone().expect("only a cluster member joins");
-    let timeout = Duration::from_millis(settings.registration_timeout_ms);
-    let listening = bind(shard).await?;
-    let ports: Vec<u16> = listening.iter().map(|it| it.addresses[0].port()).collect();
-    let mut dirs = std::mem::take(&mut *start.dirs.lock().expect("the lock is not poisoned"));
-    let found = &dirs[start.metadata_log];
-    let mut node =
-        Node::new(&shard.context.config, &ports, &start.cluster_id, found.id.unwrap_or(found.fresh_id));
-    let (observer, replayed) = fetch_metadata(shard, start, &node, &settings).await?;
+const WAITING_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Starts a broker-only node on core 0.
+pub(super) async fn start(
+    shard: &Rc<Shard>,
+    start: &Startup,
+    node: Node,
+    dirs: Vec<DataDir>,
+) -> Result<(), ServerError> {
+    let (observer, replayed) = fetch_metadata(shard, start, &node).await?;
     exit_on_failure(observer.failed());
+    join(shard, start, Role::Observer(observer), node, dirs, replayed).await
+}
+
+/// Registers the broker, loads its logs' state, and accepts clients once it is unfenced. `replayed` are the
+/// records that the cores have applied so far.
+pub(super) async fn join(
+    shard: &Rc<Shard>,
+    start: &Startup,
+    role: Role,
+    mut node: Node,
+    mut dirs: Vec<DataDir>,
+    replayed: CommittedRecords,
+) -> Result<(), ServerError> {
+    let (context, mut history) = (&shard.context, vec![replayed]);
+    let (feed, epochs) = match &role {
+        Role::Voter(voter) => (voter.feed().clone(), voter.epochs()),
+        Role::Observer(observer) => (observer.feed().clone(), observer.epochs()),
+    };
     let placement = locate_replicas(shard, start, &mut dirs).await?;
     node.directory_ids = placement.ids;
-    let stops = take_shutdown_markers(shard).await.map_err(storage)?;
-    let lifecycle = BrokerLifecycle::new(shard.context.config.node_id, settings, observer.feed().clone());
+    let stops = take_shutdown_markers(shard).await?;
+    let lifecycle =
+        BrokerLifecycle::new(context.config.node_id, settings(&start.config).clone(), feed.clone());
     let incarnation = Uuid::from_u64_pair(host().random(), host().random());
     let registration = node.registration_request(incarnation, previous_epoch(&stops));
     let broker_epoch = lifecycle.register(registration).await.map_err(membership)?;
     // Order: discard no replica before the metadata contains this registration. That proves the metadata to
-    // be current, and the previous run can no longer join an ISR.
-    let (newer, next_offset) =
-        catch_up(&shard.context, observer.feed(), broker_epoch + 1, timeout).await.map_err(membership)?;
-    let obsolete = obsolete(shard, [replayed, newer], observer.feed().has_gap());
-    load_logs(shard, stops, observer.epochs(), &obsolete).await?;
-    observer.feed().set_applied(next_offset);
-    let subscriber = publisher::subscriber(shard);
-    let service = MetadataService::new(shard.context.clone(), Role::Observer(observer), subscriber);
+    // be current, and the previous run can no longer join an ISR. Its record may come well after the epoch.
+    while feed.delivered_offset() <= broker_epoch || context.broker_epoch() < broker_epoch {
+        history.push(catch_up(context, &feed, feed.delivered_offset().max(broker_epoch) + 1).await?);
+    }
+    load_logs(shard, stops, epochs, &obsolete(shard, history, feed.has_gap())).await?;
+    feed.set_applied(feed.delivered_offset());
+    let service = MetadataService::new(context.clone(), role, publisher::subscriber(shard));
     shard.controller.connect_remote(service.clone(), lifecycle.clone());
     shard.coordinators.producer_ids.allocate_producer_ids();
     service.start();
-    serve(shard, start, &lifecycle, placement.assignments).await?;
-    Ok(listening)
+    serve(shard, start, &lifecycle, placement.assignments).await
 }
 
-fn storage(error: storage::Error) -> ServerError {
-    ServerError::DataDir(error.to_string())
+fn settings(config: &Config) -> &Membership {
+    config.membership.as_ref().expect("the configuration of a broker in a cluster is complete")
 }
 
 fn membership(error: impl std::fmt::Display) -> ServerError {
@@ -83,28 +98,23 @@ async fn fetch_metadata(
     shard: &Rc<Shard>,
     start: &Startup,
     node: &Node,
-    settings: &Membership,
 ) -> Result<(Rc<Observer>, CommittedRecords), ServerError> {
-    let metadata = |error: ControllerError| ServerError::Metadata(error.to_string());
-    let (log_dir, timeout) = (
-        &shard.partitions.log_dirs[start.metadata_log],
-        Duration::from_millis(settings.registration_timeout_ms),
-    );
+    let (log_dir, settings) = (&shard.partitions.log_dirs[start.metadata_log], settings(&start.config));
     (start.ballast)(&log_dir.location.path);
     let mut is_replaced = false;
     loop {
         let opened = Observer::open(log_dir, node, &settings.controllers, &start.keys.to_controllers).await;
-        let observer = opened.map_err(metadata)?;
+        let observer = opened?;
         // Order: before the first fetch, after which `quorum-state` records that Millstream ran last.
         if !observer.millstream_ran_last() {
-            delete_catalogues(shard).await.map_err(storage)?;
+            delete_catalogues(shard).await?;
         }
         observer.start();
         tracing::info!(controllers = ?settings.controllers.len(), "fetching the cluster's metadata from the controllers");
-        match catch_up(&shard.context, observer.feed(), 0, timeout).await {
-            Ok((replayed, _)) => return Ok((observer, replayed)),
+        match try_catch_up(&shard.context, observer.feed(), 0).await {
+            Ok(replayed) => return Ok((observer, replayed)),
             Err(CatchUpError::Diverged(why)) if !std::mem::replace(&mut is_replaced, true) => {
-                observer.discard(&why).await.map_err(metadata)?;
+                observer.discard(&why).await?;
             }
             Err(error) => return Err(membership(error)),
         }
@@ -112,16 +122,35 @@ async fn fetch_metadata(
 }
 
 /// Applies on every core all that the controllers have committed, and at least the records below `offset`.
-/// Returns the applied records and the offset after them.
-async fn catch_up(
+/// Returns the applied records. A node that is itself a controller waits without a limit, because the quorum
+/// may need it.
+pub(super) async fn catch_up(
     context: &CoreContext,
     feed: &MetadataFeed,
     offset: i64,
-    timeout: Duration,
-) -> Result<(CommittedRecords, i64), CatchUpError> {
-    let (committed, next_offset) = service::catch_up(context, feed, offset, timeout).await?;
+) -> Result<CommittedRecords, ServerError> {
+    loop {
+        match try_catch_up(context, feed, offset).await {
+            Err(CatchUpError::TimedOut { cause, .. }) if context.config.has_controller_role() => {
+                tracing::warn!(cause, "the broker is still waiting for the cluster's metadata");
+            }
+            outcome => return outcome.map_err(membership),
+        }
+    }
+}
+
+async fn try_catch_up(
+    context: &CoreContext,
+    feed: &MetadataFeed,
+    offset: i64,
+) -> Result<CommittedRecords, CatchUpError> {
+    let timeout = match context.config.has_controller_role() {
+        true => WAITING_LOG_INTERVAL,
+        false => Duration::from_millis(settings(&context.config).registration_timeout_ms),
+    };
+    let (committed, _) = service::catch_up(context, feed, offset, timeout).await?;
     publisher::publish_replayed(&context.mailbox, committed.clone()).await;
-    Ok((committed, next_offset))
+    Ok(committed)
 }
 
 /// Determines where each replica is stored, and publishes that to every core.
@@ -133,16 +162,16 @@ async fn locate_replicas(
     let log_dirs = start.locations.iter().filter(|place| place.is_log_dir).count();
     let image = shard.context.image.borrow().clone();
     tracing::info!(topics = image.topics.len(), "loaded the metadata");
-    strays::recognize_reformatted(shard, &mut dirs[..log_dirs], &image).await.map_err(storage)?;
+    strays::recognize_reformatted(shard, &mut dirs[..log_dirs], &image).await?;
     let placement = placement::evaluate(shard, &mut dirs[..log_dirs], &image).await?;
     // Order: before the registration, after which nothing shows that these replicas' disk was absent.
     let superseded = superseded(&dirs[..log_dirs], &image, shard.context.config.node_id);
-    strays::rename_superseded(shard, dirs, superseded).await.map_err(storage)?;
-    placement::apply(shard, dirs, &placement).await.map_err(storage)?;
+    strays::rename_superseded(shard, dirs, superseded).await?;
+    placement::apply(shard, dirs, &placement).await?;
     Ok(placement)
 }
 
-fn obsolete(shard: &Shard, history: [CommittedRecords; 2], has_gap: bool) -> Obsolete {
+fn obsolete(shard: &Shard, history: Vec<CommittedRecords>, has_gap: bool) -> Obsolete {
     let records = || history.iter().flat_map(|it| it.records.iter().map(|(_, record)| record));
     let replicas =
         stale_replicas(records(), has_gap, &shard.context.image.borrow(), shard.context.config.node_id);
@@ -155,8 +184,8 @@ async fn load_logs(
     epochs: Epochs,
     obsolete: &Obsolete,
 ) -> Result<(), ServerError> {
-    strays::rename_unassigned(shard, obsolete).await.map_err(storage)?;
-    prepare_logs(shard, stops, epochs).await.map_err(storage)?;
+    strays::rename_unassigned(shard, obsolete).await?;
+    prepare_logs(shard, stops, epochs).await?;
     filter_checkpointed_offsets(shard, obsolete.topics.keys().cloned().collect()).await;
     strays::forget(shard, obsolete).await;
     clear_leftovers(shard, &obsolete.topics).await
@@ -208,7 +237,7 @@ fn previous_epoch(stops: &[LastShutdown]) -> i64 {
 }
 
 /// Deletes the catalogues, because Apache Kafka may have changed the logs since they were written.
-async fn delete_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
+pub(super) async fn delete_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
     for log_dir in &shard.partitions.log_dirs {
         let disk: &dyn Disk = &*log_dir.disk;
         for entry in disk.list("").await.map_err(|error| storage::Error::io("", error))? {
@@ -219,23 +248,4 @@ async fn delete_catalogues(shard: &Rc<Shard>) -> Result<(), storage::Error> {
         disk.sync_dir("").await.map_err(|error| storage::Error::io("", error))?;
     }
     Ok(())
-}
-
-/// Starts this core's shutdown. A cluster member first hands its leaderships over, so that clients move to
-/// other brokers; then core 0 stops all cores.
-pub(super) fn start_closing(shard: &Rc<Shard>) {
-    shard.replication.readiness.start_shutdown();
-    let Some(lifecycle) = shard.controller.lifecycle() else {
-        // Before registration there is nothing to hand over.
-        if shard.context.is_single_node() || shard.context.core == 0 {
-            shard.start_closing();
-        }
-        return;
-    };
-    let (shard, timeout) = (shard.clone(), shard.context.config.shutdown_timeout() / 2);
-    let leaving = async move {
-        lifecycle.controlled_shutdown(timeout).await;
-        shard.start_closing();
-    };
-    host().spawn(Class::Append, Box::pin(leaving));
 }

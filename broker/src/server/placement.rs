@@ -130,6 +130,16 @@ async fn complete_moves(
     Ok(())
 }
 
+/// Writes the `meta.properties` of a directory that has no id.
+pub(super) async fn write_identity(shard: &Shard, log_dir: &LogDir, id: Uuid) -> Result<(), storage::Error> {
+    let properties = MetaProperties {
+        cluster_id: shard.context.image.borrow().cluster_id.clone(),
+        node_id: shard.context.config.node_id,
+        directory_id: Some(id),
+    };
+    write_atomically(&*log_dir.disk, META_PROPERTIES, print_meta_properties(&properties)).await
+}
+
 /// Applies the placement: writes ids to directories without one, completes moves and publishes the result to
 /// every core.
 pub(super) async fn apply(
@@ -142,12 +152,7 @@ pub(super) async fn apply(
     let ids: Vec<Uuid> = placement.ids.iter().copied().chain(others).collect();
     for ((log_dir, dir), id) in shard.partitions.log_dirs.iter().zip(dirs).zip(&ids) {
         if dir.id.is_none() {
-            let properties = MetaProperties {
-                cluster_id: shard.context.image.borrow().cluster_id.clone(),
-                node_id: shard.context.config.node_id,
-                directory_id: Some(*id),
-            };
-            write_atomically(&*log_dir.disk, META_PROPERTIES, print_meta_properties(&properties)).await?;
+            write_identity(shard, log_dir, *id).await?;
         }
     }
     complete_moves(&shard.partitions.log_dirs, dirs, placement).await?;

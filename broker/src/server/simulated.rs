@@ -18,7 +18,7 @@ use storage::format::{META_PROPERTIES, PARTITION_METADATA};
 
 use super::initial_quorum::InitialQuorum;
 use super::keys::AllKeys;
-use super::{BoundListener, ServerError, Startup, data_dirs, membership, run_core};
+use super::{Progress, Startup, data_dirs, run_core, start_closing};
 use crate::admin::prometheus;
 use crate::admin::scrape::Scrape;
 use crate::config::roles::OtherControllers;
@@ -35,7 +35,7 @@ use crate::shard::{Shard, current_shard};
 /// One run of a simulated broker.
 pub struct Broker {
     start: Arc<Startup>,
-    started: mpsc::Receiver<Result<Vec<BoundListener>, ServerError>>,
+    reports: mpsc::Receiver<Progress>,
 }
 
 impl Broker {
@@ -49,7 +49,7 @@ impl Broker {
     ) -> Result<Self, String> {
         let config = load_config(settings, cores)?;
         let (cluster_id, found) = prepare_disk(disk, &config, random)?;
-        let (sender, started) = mpsc::channel();
+        let (progress, reports) = mpsc::channel();
         let start = Startup {
             cluster_id,
             locations: vec![DirLocation { path: PathBuf::from(&found.path), is_log_dir: true }],
@@ -61,9 +61,9 @@ impl Broker {
             cores_ready: AtomicUsize::new(0),
             config: Arc::new(config),
             is_open: Arc::new(AtomicBool::new(false)),
-            started: sender,
+            progress,
         };
-        Ok(Self { start: Arc::new(start), started })
+        Ok(Self { start: Arc::new(start), reports })
     }
 
     /// The main future of each core.
@@ -78,8 +78,10 @@ impl Broker {
 
     /// The result of startup, once it is known. Returned only once.
     pub fn started(&self) -> Option<Result<(), String>> {
-        let result = self.started.try_recv().ok()?;
-        Some(result.map(drop).map_err(|error| error.to_string()))
+        self.reports.try_iter().find_map(|progress| match progress {
+            Progress::AwaitingQuorum => None,
+            Progress::Finished(result) => Some(result.map(drop).map_err(|error| error.to_string())),
+        })
     }
 }
 
@@ -100,7 +102,7 @@ pub fn format(settings: Vec<String>, disk: &MemoryDisk, initial_controllers: &st
 
 /// Starts the shutdown of the core whose [`Here`] is installed.
 pub fn begin_closing() {
-    membership::start_closing(&current_shard());
+    start_closing(&current_shard());
 }
 
 /// Returns the text of `/metrics`, without the metrics of the process. Runs on a core.

@@ -35,45 +35,69 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
     every(shard, DISK_CHECK_INTERVAL, async |it| it.maintenance.tick_writes());
     every(shard, PRODUCER_EXPIRY_INTERVAL, async |it| it.partitions.expire_producers());
     every(shard, MAINTENANCE_RETRY_INTERVAL, async |it| it.maintenance.retry_maintenance());
+    start_without_broker(shard);
+    every(shard, TELEMETRY_EXPIRY_INTERVAL, async |it| it.telemetry.expire_inactive_clients());
+    let context = &shard.context;
+    if let Some(tokens) = context.config.delegation_tokens.as_ref().filter(|_| context.core == 0) {
+        // In a cluster, the active controller does this.
+        every(shard, tokens.check_interval, async |it| {
+            if it.context.is_single_node() {
+                it.auth.remove_expired_tokens(&it.controller).await;
+            }
+        });
+    }
+    if context.core == 0 {
+        every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
+    }
+    if context.config.membership.is_some() {
+        start_for_member(shard);
+    }
+    shard.maintenance.start();
+    every(shard, RECOVERY_CHECKPOINT_INTERVAL, async |it| it.maintenance.checkpoint_if_due().await);
+}
+
+/// Starts the tasks that a controller-only node needs too.
+pub(crate) fn start_without_broker(shard: &Rc<Shard>) {
     every(shard, IDLE_CHECK_INTERVAL, async |it| it.connections.close_expired());
     every(shard, STALL_CHECK_INTERVAL, async |it| it.connections.close_stalled());
     every(shard, CACHE_AGING_INTERVAL, async |it| {
         it.partitions.log_dirs[0].cache.age();
         it.metadata_cache.clear();
     });
-    every(shard, TELEMETRY_EXPIRY_INTERVAL, async |it| it.telemetry.expire_inactive_clients());
     every(shard, QUOTA_EXPIRY_INTERVAL, async |it| {
         it.quotas.remove_idle();
         it.controller.remove_idle_budgets();
     });
-    let context = &shard.context;
-    if context.core == 0 {
+    if shard.context.core == 0 {
         start_on_core_zero(shard);
     }
-    if context.is_cluster_member() {
-        every(shard, ISR_SHRINK_INTERVAL, async |it| {
+}
+
+/// These tasks also run on a single node that may become a member, and do nothing until it does.
+fn start_for_member(shard: &Rc<Shard>) {
+    every(shard, ISR_SHRINK_INTERVAL, async |it| {
+        if it.context.is_cluster_member() {
             it.replication.shrink_isrs();
             _ = it.replication.readiness.check();
-        });
-        every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.check_full_disks());
-        if context.core == 0 {
-            let interval = context.config.replication.checkpoint_interval;
-            every(shard, interval, async |it| it.maintenance.save_high_watermarks().await);
         }
+    });
+    every(shard, DISK_CHECK_INTERVAL, async |it| {
+        if it.context.is_cluster_member() {
+            it.replication.check_full_disks();
+        }
+    });
+    if shard.context.core == 0 {
+        every(shard, shard.context.config.replication.checkpoint_interval, async |it| {
+            if it.context.is_cluster_member() {
+                it.maintenance.save_high_watermarks().await;
+            }
+        });
     }
-    shard.maintenance.start();
-    every(shard, RECOVERY_CHECKPOINT_INTERVAL, async |it| it.maintenance.checkpoint_if_due().await);
 }
 
 fn start_on_core_zero(shard: &Rc<Shard>) {
     let config = &shard.context.config;
     every(shard, WAITING_CONNECTIONS_INTERVAL, async |it| it.connections.check_waiting_connections());
-    if let Some(tokens) = &config.delegation_tokens
-        && shard.context.is_single_node()
-    {
-        every(shard, tokens.check_interval, async |it| it.auth.remove_expired_tokens(&it.controller).await);
-    }
-    every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
     every(shard, TLS_RELOAD_INTERVAL, async |it| it.auth.reload_tls_keys().await);
     if config.sasl.values().any(|sasl| sasl.oauthbearer.is_some()) {
         every(shard, JWKS_CHECK_INTERVAL, async |it| it.auth.refresh_jwks().await);

@@ -247,13 +247,20 @@ impl Controller {
         let or_default = |requested: i32, default: i32| if requested == -1 { default } else { requested };
         let count = or_default(topic.num_partitions, self.settings.num_partitions);
         let factor = match topic.replication_factor {
-            -1 => self.settings.default_replication_factor,
+            -1 => self.default_replication_factor(),
             requested => requested,
         };
         self.place(count as usize, factor, random).map_err(|reason| {
             let message = format!("Unable to replicate the partition {factor} time(s): {reason}");
             ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
         })
+    }
+
+    /// A node that started as a single node has a default of 1, and uses the configured one once it has grown.
+    fn default_replication_factor(&self) -> i16 {
+        let configured =
+            self.settings.statics.get("default.replication.factor").filter(|_| !self.is_single_node());
+        configured.and_then(|text| text.parse().ok()).unwrap_or(self.settings.default_replication_factor)
     }
 
     /// Places the replicas of new partitions, each with at least one that can lead.

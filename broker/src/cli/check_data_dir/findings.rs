@@ -43,11 +43,15 @@ pub(super) fn evaluate(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
         findings.check_unformatted(dirs);
         return (None, findings);
     };
+    let has_partitions = dirs.iter().any(|dir| !dir.partition_dirs.is_empty());
     let metadata = match data_dirs::metadata_log(&found, None) {
-        Ok(MetadataLog::Found(at)) => Metadata::read(&dirs[at].path, dirs[at].is_clean, &owner.cluster_id),
-        Ok(MetadataLog::New(_)) => {
+        Ok(MetadataLog::Found(at)) if has_partitions || !Metadata::is_empty(&dirs[at].path) => {
+            Metadata::read(&dirs[at].path, dirs[at].is_clean, &owner.cluster_id)
+        }
+        Ok(_) => {
             findings.notes.push(
-                "the directories are formatted but were never used; a broker would start a new cluster"
+                "the directories are formatted but were never used; a node would start a new cluster, or join \
+                 the one that its configuration names"
                     .to_owned(),
             );
             return (None, findings);
@@ -61,8 +65,10 @@ pub(super) fn evaluate(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
             return (None, findings);
         }
     };
-    findings.check_placement(&found, &metadata.image, owner.node_id);
-    findings.check_other_brokers(&metadata.image, owner.node_id);
+    if has_partitions || metadata.image.brokers.contains_key(&owner.node_id) {
+        findings.check_placement(&found, &metadata.image, owner.node_id);
+    }
+    findings.describe_membership(&metadata.image, owner.node_id);
     findings.check_unsupported_features(&metadata.image);
     (Some(metadata), findings)
 }
@@ -144,7 +150,9 @@ impl Findings {
 
     /// Compares the partition directories on disk with the directory assignments in the metadata.
     fn check_placement(&mut self, dirs: &[DataDir], image: &Image, node_id: i32) {
-        let placement = match data_dirs::validate(dirs, image, node_id) {
+        let is_member = image.brokers.keys().any(|id| *id != node_id);
+        let validate = if is_member { data_dirs::member::validate } else { data_dirs::validate };
+        let placement = match validate(dirs, image, node_id) {
             Ok(placement) => placement,
             Err(why) => return self.problems.push(why),
         };
@@ -173,26 +181,27 @@ impl Findings {
         }
     }
 
-    /// Reports the cluster's other brokers, because a broker that takes over these directories runs
-    /// standalone.
-    fn check_other_brokers(&mut self, image: &Image, node_id: i32) {
-        let others: Vec<_> =
-            image.brokers.keys().filter(|id| **id != node_id).map(ToString::to_string).collect();
-        if others.is_empty() {
-            return;
-        }
-        let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
-        let elsewhere = partitions.filter(|partition| !partition.replicas.contains(&node_id)).count();
-        let text = format!(
-            "the cluster has other brokers ({}), but this broker would run standalone",
-            abbreviate(&others)
-        );
-        match elsewhere {
-            0 => self.notes.push(text),
-            count => self.problems.push(format!(
-                "{text}, without the {count} partitions that are stored only on those brokers"
-            )),
-        }
+    /// Reports the cluster's other nodes, without which this one serves only a part of the data, or none.
+    fn describe_membership(&mut self, image: &Image, node_id: i32) {
+        let others = |ids: Vec<&i32>| -> Vec<String> {
+            ids.into_iter().filter(|id| **id != node_id).map(ToString::to_string).collect()
+        };
+        let (brokers, controllers) =
+            (others(image.brokers.keys().collect()), others(image.controllers.keys().collect()));
+        let role = match (image.brokers.contains_key(&node_id), image.controllers.contains_key(&node_id)) {
+            (true, _) if brokers.is_empty() && controllers.is_empty() => return,
+            (false, false) => return,
+            (true, true) => "a broker and a controller",
+            (true, false) => "a broker",
+            (false, true) => "a controller",
+        };
+        let list = |ids: &[String]| if ids.is_empty() { "none".to_owned() } else { abbreviate(ids) };
+        self.notes.push(format!(
+            "node {node_id} is {role} of a cluster (other brokers: {}; other controllers: {}); start it with the \
+             configuration that it had in that cluster",
+            list(&brokers),
+            list(&controllers)
+        ));
     }
 
     fn check_unsupported_features(&mut self, image: &Image) {

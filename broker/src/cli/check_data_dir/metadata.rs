@@ -32,6 +32,13 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
+    /// Whether the metadata log in the data directory `dir` has only what formatting writes.
+    pub(super) fn is_empty(dir: &Path) -> bool {
+        let bootstrap = dir.join(BOOTSTRAP_SNAPSHOT.path());
+        let entries = fs::read_dir(dir.join(METADATA_LOG));
+        bootstrap.exists() && entries.is_ok_and(|entries| entries.count() == 1)
+    }
+
     /// Reads the metadata log in the data directory `dir`. The error describes what is wrong with the log.
     pub(crate) fn read(dir: &Path, is_clean: bool, cluster_id: &str) -> Result<Self, String> {
         let metadata_dir = dir.join(METADATA_LOG);

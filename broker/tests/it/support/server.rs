@@ -204,6 +204,11 @@ impl Server {
     /// Sends SIGTERM and waits for the broker to exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.request_stop();
+        self.until_exit()
+    }
+
+    /// Waits for a broker that was asked to stop.
+    pub(crate) fn until_exit(&mut self) -> ExitStatus {
         let started = Instant::now();
         loop {
             if let Some(status) = self.exit_status() {

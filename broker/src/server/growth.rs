@@ -1,0 +1,84 @@
+//! Turns a running single node into a member of a cluster, as soon as its metadata shows another node. Its
+//! broker keeps its epoch and its leaderships, so clients notice nothing.
+
+use std::future::ready;
+use std::rc::Rc;
+
+use cluster::metadata::Image;
+use reactor::host;
+use storage::disk::{Class, LocalFuture};
+
+use crate::metadata::service::Subscriber;
+use crate::metadata::{BrokerLifecycle, Node, Voter};
+use crate::shard::{Shard, current_shard};
+
+/// Whether a broker or a controller other than this node is registered.
+pub(super) fn has_other_nodes(image: &Image, node_id: i32) -> bool {
+    image.brokers.keys().chain(image.controllers.keys()).any(|id| *id != node_id)
+}
+
+/// Returns a subscriber that changes every core's rules before it passes on records that show another node.
+/// Otherwise a partition could get a second replica while its writes are still acknowledged by one.
+pub(super) fn guard(subscriber: Subscriber) -> Subscriber {
+    Box::new(move |committed| {
+        grow_if_due(&current_shard());
+        subscriber(committed)
+    })
+}
+
+/// Also watches the voters, which no metadata record shows.
+pub(super) fn watch(shard: &Rc<Shard>, voter: Rc<Voter>, node: Node) {
+    let shard = shard.clone();
+    let watching = async move {
+        while shard.context.is_single_node() {
+            voter.changed().await;
+            if shard.context.is_closing() {
+                return;
+            }
+            grow_if_due(&shard);
+        }
+        warn_if_founder(&node);
+    };
+    host().spawn(Class::Append, Box::pin(watching));
+}
+
+/// Tells the operator of a configuration that is only safe while the node keeps its disk.
+pub(super) fn warn_if_founder(node: &Node) {
+    if node.is_founder {
+        tracing::warn!(
+            "this controller's configuration names no other controller, so with empty data directories it \
+             would start a new cluster. Once the quorum has other voters, list all of them in \
+             `controller.quorum.bootstrap.servers`"
+        );
+    }
+}
+
+/// Core 0 only. It does not wait: messages to a core run in order, so every core has changed its rules before
+/// it applies the next record.
+fn grow_if_due(shard: &Rc<Shard>) {
+    let (context, node_id) = (&shard.context, shard.context.config.node_id);
+    let (Ok(voter), Some(membership)) = (shard.controller.voter(), &context.config.membership) else {
+        return;
+    };
+    let is_due = context.is_single_node()
+        && !context.is_closing()
+        && (has_other_nodes(voter.state().image(), node_id)
+            || voter.status().voters.iter().any(|it| it.key.id != node_id));
+    if !is_due {
+        return;
+    }
+    tracing::info!("another node has joined: this single node is now a member of a cluster");
+    let lifecycle = BrokerLifecycle::new(node_id, membership.clone(), voter.feed().clone());
+    lifecycle.adopt(context.broker_epoch());
+    let service = shard.controller.take_service().expect("the service exists until the node closes");
+    shard.controller.connect_remote(service, lifecycle);
+    for core in 0..context.cores {
+        drop(context.mailbox.on(core, become_member));
+    }
+}
+
+fn become_member(shard: &Rc<Shard>) -> LocalFuture<'static, ()> {
+    shard.context.become_cluster_member();
+    shard.replication.start_replication();
+    Box::pin(ready(()))
+}
