@@ -25,6 +25,7 @@ mod effective_settings;
 mod exactly_once;
 mod fetch_waits;
 mod groups;
+mod growth;
 mod hostile;
 mod kill_nine;
 mod log_cleaning;
