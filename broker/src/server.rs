@@ -191,12 +191,12 @@ fn start_closing(shard: &Rc<Shard>) {
     }
     let shard = shard.clone();
     let leaving = async move {
-        // Before the registration there is nothing to hand over.
-        if let Some(lifecycle) = shard.controller.lifecycle() {
-            lifecycle.controlled_shutdown(shard.context.config.shutdown_timeout() / 2).await;
-        }
-        if let Ok(voter) = shard.controller.voter() {
-            controller::resign(voter, shard.context.config.node_id).await;
+        let timeout = shard.context.config.shutdown_timeout() / 2;
+        match (shard.controller.voter(), shard.controller.lifecycle()) {
+            (Ok(voter), _) => controller::leave(&shard, voter, timeout).await,
+            (Err(_), Some(lifecycle)) => lifecycle.controlled_shutdown(timeout).await,
+            // Before the registration there is nothing to hand over.
+            (Err(_), None) => {}
         }
         shard.start_closing();
     };

@@ -7,12 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::data_dirs::DataDir;
+use cluster::metadata::Broker;
 use reactor::host;
 use reactor::timeout::with_timeout;
 use storage::disk::{Class, LocalFuture};
 
 use super::membership::{self, delete_catalogues};
-use super::{Progress, ServerError, Startup, exit_on_failure, growth, placement};
+use super::{EXIT_FAILURE, Progress, ServerError, Startup, exit_on_failure, growth, placement};
 use crate::metadata::service::Role;
 use crate::metadata::{MetadataService, Node, ReplayedMetadata, Voter, start_controller};
 use crate::net::controller_listener;
@@ -20,8 +21,10 @@ use crate::shard::{Shard, periodic, publisher};
 
 /// How long a controller that is not a voter waits for a leader before it tells the operator what to check.
 const HINT_DELAY: Duration = Duration::from_secs(5);
-/// How long a stopping controller stays in the quorum for other brokers that are stopping too.
+/// How long a node waits for a controlled shutdown, its own or another's, while the whole cluster stops.
 const LINGER_MAX: Duration = Duration::from_secs(1);
+/// How long the leader waits for a successor that no broker needs.
+const IDLE_HANDOVER_MAX: Duration = Duration::from_millis(200);
 
 /// Starts the controller on core 0, and then the broker if the node has one.
 pub(super) async fn start(
@@ -104,7 +107,8 @@ async fn prepare_directory(
 
 async fn explain_missing_quorum(voter: Rc<Voter>, node: Node) {
     host().sleep(HINT_DELAY).await;
-    if voter.status().voters.is_empty() && voter.status().leadership.leader_id.is_none() {
+    let status = voter.status();
+    if status.voters.is_empty() && status.end_offset == 0 && status.leadership.leader_id.is_none() {
         let servers: Vec<_> = node.quorum.bootstrap.iter().map(ToString::to_string).collect();
         tracing::warn!(
             "this controller waits to join a quorum, but has found no leader at {}. If the cluster does not exist \
@@ -130,6 +134,10 @@ fn run_without_broker(shard: &Rc<Shard>, start: &Startup, voter: Rc<Voter>) {
         while feed.first_high_watermark().is_none_or(|offset| feed.applied_offset() < offset - 1) {
             feed.changed().await;
         }
+        if let Err((listener, error)) = shard.auth.load_security_keys().await {
+            tracing::error!(listener, %error, "failed to apply the dynamic TLS settings; exiting");
+            host().exit(EXIT_FAILURE);
+        }
         tracing::info!("the controller has caught up with the metadata quorum");
         let open = |shard: &Rc<Shard>| -> LocalFuture<'static, ()> {
             shard.replication.readiness.open();
@@ -140,19 +148,29 @@ fn run_without_broker(shard: &Rc<Shard>, start: &Startup, voter: Rc<Voter>) {
     host().spawn(Class::Background, Box::pin(becoming_ready));
 }
 
-/// Leaves the quorum at shutdown. If several nodes stop at once, each still needs a majority for the
-/// controlled shutdown of its broker, so the first ones wait for the others.
-pub(super) async fn resign(voter: &Voter, node_id: i32) {
-    let is_needed = || {
-        let state = voter.state();
-        let mut others = state.image().brokers.values().filter(|it| it.id != node_id);
-        others.any(|it| it.is_in_controlled_shutdown && !it.is_fenced)
+/// At shutdown: hands over the broker's partitions, and then the quorum. Neither takes long if no other broker
+/// is active, because then the whole cluster is stopping and the quorum may be gone already.
+pub(super) async fn leave(shard: &Shard, voter: &Voter, mut timeout: Duration) {
+    let is_any_other_broker = |check: fn(&Broker) -> bool| {
+        voter.state().image().brokers.values().any(|it| it.id != shard.context.config.node_id && check(it))
     };
+    if !is_any_other_broker(Broker::is_active) {
+        timeout = timeout.min(LINGER_MAX);
+    }
+    if let Some(lifecycle) = shard.controller.lifecycle() {
+        lifecycle.controlled_shutdown(timeout).await;
+    }
+    // Other brokers that are stopping too need a majority for their controlled shutdown.
     let lingering = async {
-        while is_needed() && voter.status().leadership.leader_id.is_some() {
+        while is_any_other_broker(|it| it.is_in_controlled_shutdown && !it.is_fenced)
+            && voter.status().leadership.leader_id.is_some()
+        {
             voter.changed().await;
         }
     };
     with_timeout(LINGER_MAX, lingering).await;
-    voter.resign().await;
+    match is_any_other_broker(Broker::is_active) {
+        true => voter.resign().await,
+        false => _ = with_timeout(IDLE_HANDOVER_MAX, voter.resign()).await,
+    }
 }

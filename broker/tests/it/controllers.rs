@@ -124,7 +124,7 @@ fn three_combined_nodes_survive_a_killed_leader_and_a_full_restart() {
     servers.iter().for_each(Server::request_stop);
     for server in &mut servers {
         assert!(server.until_exit().success(), "{}", server.log());
-        assert!(!server.log().contains("stopping anyway: no controller"), "{}", server.log());
+        assert!(!server.log().contains("no controller is available"), "{}", server.log());
     }
     start_together(&mut servers);
     assert_eq!(consumed(&servers[leader], "orders"), ["a0", "a1", "a2", "b0", "b1", "b2"]);
