@@ -137,6 +137,10 @@ impl AutoCreation {
         let random_id = |_| Uuid::from_random(Uuid::from_u64_pair(host().random(), host().random()).0);
         let topic_ids = request.topics.iter().map(random_id).collect();
         let command = CreateTopics { request, topic_ids, random: host().random() };
+        if self.context.is_cluster_member() {
+            let sending = self.controller.send(command);
+            return Box::pin(async move { sending.await.map_err(|error| error.to_string()) });
+        }
         let deciding = self.controller.send_with_quota(command, mutation_quota);
         Box::pin(async move { deciding.await.map_err(|error| error.to_string()) })
     }
