@@ -57,14 +57,7 @@ impl ReplayedMetadata {
         let directory = MetadataDirListing::read(&*disk).await?;
         let mut contents = ReplayState::newest_snapshot(&*disk, &directory, node, node.is_broker()).await?;
         let log = open(log_dir, node, contents.snapshot, Durability::Synced).await?;
-        // The first batch of a log repeats the initial voters, so they matter only while it is empty.
-        let initial = match log.end_offset() {
-            0 => initial_quorum(&*disk, &directory, node).await?,
-            _ => contents.quorum.clone(),
-        };
-        // `--no-initial-controllers` writes a `kraft.version`, but no voters.
-        let is_joining = initial != Quorum::default() && !initial.names_voters() && log.end_offset() == 0;
-        let index = contents.index_log(&log, &initial).await?;
+        let (index, is_joining) = contents.index(&log, &*disk, &directory, node).await?;
         let epochs = directory.snapshots.iter().map(|snapshot| snapshot.id.epoch).chain(log.latest_epoch());
         let (epoch, lists_voters) = (epochs.max().unwrap_or(0), index.voters().is_some());
         let file = quorum_state::read_file(&*disk).await?;
@@ -237,12 +230,39 @@ impl ReplayState {
         NewestSnapshot { id: self.snapshot, corrupt_ids: self.corrupt_ids.clone(), new_bytes: self.new_bytes }
     }
 
+    /// Returns the quorum's index of the log, and whether the directory is empty and formatted for a node
+    /// that joins a quorum.
+    async fn index(
+        &mut self,
+        log: &Rc<Log>,
+        disk: &dyn Disk,
+        directory: &MetadataDirListing,
+        node: &Node,
+    ) -> Result<(LogIndex, bool), ControllerError> {
+        if log.end_offset() == 0 {
+            let initial = initial_quorum(disk, directory, node).await?;
+            // `--no-initial-controllers` writes a `kraft.version`, but no voters.
+            let is_joining = initial != Quorum::default() && !initial.names_voters();
+            return Ok((self.index_log(log, &initial).await?, is_joining));
+        }
+        let mut index = self.index_log(log, &self.quorum.clone()).await?;
+        // The first batch repeats the initial voters, but another leader may still replace that batch.
+        if self.snapshot.is_none()
+            && index.voters().is_some_and(|voters| voters.len() > 1)
+            && let Some(formatted) = BootstrapMetadata::read(disk, directory).await?
+        {
+            index = self.index_log(log, &formatted.quorum).await?;
+        }
+        Ok((index, false))
+    }
+
     /// Reads the epochs and control records of the log after the snapshot.
     async fn index_log(&mut self, log: &Rc<Log>, initial: &Quorum) -> Result<LogIndex, ControllerError> {
         let invalid = |offset| move |why| ControllerError::Record { offset, why };
         let mut index =
             LogIndex::new(self.snapshot.map(Into::into), initial).map_err(invalid(self.end_offset))?;
         let from = self.end_offset;
+        self.new_bytes = 0;
         let each = async |batch: &BatchView<'_>| {
             self.new_bytes += batch.batch_len() as u64;
             index.push(batch).map_err(invalid(batch.base_offset()))
