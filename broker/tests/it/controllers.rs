@@ -14,6 +14,8 @@ use crate::support::polling::wait_until;
 use crate::support::ports::free_address;
 use crate::support::server::Server;
 
+mod metadata_log;
+
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const COMBINED: &str = "broker,controller";
 const TIMEOUT: Duration = Duration::from_secs(30);
