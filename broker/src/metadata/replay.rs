@@ -43,9 +43,7 @@ pub(crate) struct ReplayedMetadata {
     pub(super) bootstrap_records: Vec<MetadataRecord>,
     pub(super) quorum_state: QuorumState,
     index: LogIndex,
-    node_id: i32,
     is_joining: bool,
-    is_voter: bool,
     is_sole_voter: bool,
 }
 
@@ -68,15 +66,15 @@ impl ReplayedMetadata {
         let mut quorum_state = parse(contents.state_machine.image())?;
         let (settings, recovered) =
             electorate::starting_point(node, index.clone(), is_joining, &quorum_state);
-        let quorum = quorum::Quorum::new(settings, recovered);
-        let (is_voter, is_sole_voter) = (quorum.status().is_voter, quorum.is_sole_voter());
+        // The quorum takes a node that has no controller to ask for a sole voter.
+        let is_sole_voter = quorum::Quorum::new(settings, recovered).is_sole_voter() && !is_joining;
         quorum_state.check_usable(is_sole_voter)?;
         // Only a broker needs the metadata before its quorum runs, to learn whether it is a single node.
-        if is_sole_voter && node.is_broker() {
+        let is_single_node = is_sole_voter && node.is_broker();
+        if is_single_node {
             contents.read_log(&log).await?;
             quorum_state = parse(contents.state_machine.image())?;
         }
-        let is_single_node = is_sole_voter && node.is_broker();
         let bootstrap_records = contents.bootstrap_records(&*disk, &directory, node, is_single_node).await?;
         let metrics = log_dir.metrics.clone();
         Ok(Self {
@@ -87,9 +85,7 @@ impl ReplayedMetadata {
             bootstrap_records,
             quorum_state,
             index,
-            node_id,
             is_joining,
-            is_voter,
             is_sole_voter,
         })
     }
@@ -99,10 +95,6 @@ impl ReplayedMetadata {
         self.contents.state_machine.image()
     }
 
-    pub(crate) fn is_voter(&self) -> bool {
-        self.is_voter
-    }
-
     /// Whether the directory was formatted to be added to a quorum, and is still empty.
     pub(crate) fn is_joining(&self) -> bool {
         self.is_joining
@@ -110,12 +102,6 @@ impl ReplayedMetadata {
 
     pub(crate) fn is_sole_voter(&self) -> bool {
         self.is_sole_voter
-    }
-
-    /// Whether this node is the only voter and the only broker.
-    pub(crate) fn is_single_node(&self) -> bool {
-        let is_broker = self.contents.records.is_some();
-        self.is_sole_voter && is_broker && self.image().brokers.keys().all(|id| *id == self.node_id)
     }
 
     /// Whether Apache Kafka has not run on this data since Millstream last did.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::data_dirs::reassigned::missed_removals;
-use cluster::metadata::{Image, MetadataRecord};
+use cluster::metadata::MetadataRecord;
 use reactor::host;
 use storage::disk::{Class, LocalFuture};
 
@@ -34,9 +34,6 @@ pub(crate) struct MetadataService {
     is_started: Cell<bool>,
 }
 
-/// A node without partitions gets its first image in parts of this many records, to bound its memory.
-const PART_RECORDS: usize = 1024;
-
 impl MetadataService {
     /// The subscriber must already have the records that the feed has handed out.
     pub(crate) fn new(context: Rc<CoreContext>, role: Role, subscriber: Subscriber) -> Rc<Self> {
@@ -59,33 +56,11 @@ impl MetadataService {
         // A single node decides the commands that are in flight at shutdown, and replies once they are
         // applied.
         while context.is_single_node() || !context.is_closing() {
-            let is_new_controller = !context.config.has_broker_role() && feed.applied_end_offset() == 0;
-            let next_offset = match feed.next().await {
-                MetadataUpdate::Snapshot(image, next_offset) if is_new_controller => {
-                    self.publish_in_parts(&image, next_offset - 1).await;
-                    next_offset
-                }
-                update => {
-                    let (records, next_offset) = records_of_update(context, update);
-                    self.publish(records).await;
-                    next_offset
-                }
-            };
+            let (records, next_offset) = records_of_update(context, feed.next().await);
+            let committed = CommittedRecords { records: records.into(), kraft_version: feed.kraft_version() };
+            (self.subscriber)(committed).await;
             feed.set_applied(next_offset);
         }
-    }
-
-    async fn publish_in_parts(&self, image: &Image, offset: i64) {
-        let mut records = image.records().map(|record| (offset, record)).peekable();
-        while records.peek().is_some() {
-            self.publish(records.by_ref().take(PART_RECORDS).collect()).await;
-            host().breathe().await;
-        }
-    }
-
-    async fn publish(&self, records: Vec<(i64, MetadataRecord)>) {
-        let kraft_version = self.feed().kraft_version();
-        (self.subscriber)(CommittedRecords { records: records.into(), kraft_version }).await;
     }
 
     pub(crate) fn feed(&self) -> &Rc<MetadataFeed> {

@@ -54,7 +54,6 @@ pub(crate) struct Voter {
     /// What this node writes if it becomes the first leader of a new cluster.
     bootstrap_records: Vec<MetadataRecord>,
     epochs: Cell<Epochs>,
-    millstream_ran_last: bool,
 }
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -70,8 +69,8 @@ impl Voter {
         credentials: Credentials,
     ) -> Result<Rc<Self>, ControllerError> {
         let epochs = Epochs::of_member(replayed.millstream_ran_last() || replayed.log.end_offset() == 0);
-        let (millstream_ran_last, is_marked) = (replayed.millstream_ran_last(), replayed.quorum_state.join());
-        let voter = Rc::new(Self { millstream_ran_last, ..Self::open(replayed, node, credentials).await? });
+        let is_marked = replayed.quorum_state.join();
+        let voter = Rc::new(Self::open(replayed, node, credentials).await?);
         voter.epochs.set(epochs);
         if !is_marked {
             voter.driver.rewrite_election().await?;
@@ -108,8 +107,7 @@ impl Voter {
         node: &Node,
         credentials: Credentials,
     ) -> Result<Self, ControllerError> {
-        let (millstream_ran_last, (settings, recovered)) =
-            (replayed.millstream_ran_last(), replayed.starting_point(node));
+        let (settings, recovered) = replayed.starting_point(node);
         let ReplayedMetadata { disk, log, metrics, contents, quorum_state, bootstrap_records, .. } = replayed;
         let takes_over = recovered.takes_over;
         let quorum = Quorum::new(settings, recovered);
@@ -138,7 +136,6 @@ impl Voter {
             activated_epoch: Cell::new(None),
             bootstrap_records,
             epochs: Cell::new(quorum_state.epochs()),
-            millstream_ran_last,
         })
     }
 
@@ -232,10 +229,6 @@ impl Voter {
 
     pub(crate) fn epochs(&self) -> Epochs {
         self.epochs.get()
-    }
-
-    pub(crate) fn millstream_ran_last(&self) -> bool {
-        self.millstream_ran_last
     }
 
     /// Handles a KRaft request that arrived at the named listener.

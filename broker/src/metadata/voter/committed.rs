@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::controller::Controller;
-use cluster::metadata::MetadataRecord;
+use cluster::metadata::{Image, MetadataRecord};
 use cluster::quorum::Quorum;
 use protocol::records::batch::BatchView;
 use reactor::host;
@@ -25,6 +25,9 @@ use crate::promise::Notifier;
 pub(super) struct CommittedState {
     log: Rc<Log>,
     feed: Rc<MetadataFeed>,
+    /// Without a broker, the feed leaves the partitions out. Its cores need none, and they are the bulk of
+    /// the metadata.
+    has_broker: bool,
     changes: Rc<Notifier>,
     controller: RefCell<Controller>,
     /// The offset after the last applied record.
@@ -49,10 +52,11 @@ impl CommittedState {
     ) -> Self {
         let ReplayState { state_machine, records, end_offset, quorum, .. } = contents;
         // A broker needs the history, to learn which of its stored replicas are obsolete.
-        let feed = MetadataFeed::new(active, metrics, if records.is_some() { 0 } else { end_offset });
+        let has_broker = records.is_some();
+        let feed = MetadataFeed::new(active, metrics, if has_broker { 0 } else { end_offset });
         match records {
             Some(records) => feed.append(records),
-            None if end_offset > 0 => feed.start_with(state_machine.image().clone()),
+            None if end_offset > 0 => feed.start_with(without_partitions(state_machine.image())),
             None => {}
         }
         feed.raise_kraft_version(quorum.level());
@@ -60,6 +64,7 @@ impl CommittedState {
         Self {
             log,
             feed,
+            has_broker,
             changes,
             snapshot_offset: Cell::new(if state_machine.image().is_in_transaction() {
                 0
@@ -107,7 +112,9 @@ impl CommittedState {
     /// Replaces the state with that of a fetched snapshot.
     pub(super) fn replace(&self, controller: Controller, end_offset: i64, kraft_version: i16) {
         self.feed.raise_kraft_version(kraft_version);
-        self.feed.skip_to(controller.image().clone(), end_offset);
+        let image = controller.image();
+        self.feed
+            .skip_to(if self.has_broker { image.clone() } else { without_partitions(image) }, end_offset);
         self.controller.replace(controller);
         self.end_offset.set(end_offset);
         self.snapshot_offset.set(end_offset);
@@ -164,7 +171,7 @@ impl CommittedState {
 
     fn apply(
         &self,
-        records: Vec<(i64, MetadataRecord)>,
+        mut records: Vec<(i64, MetadataRecord)>,
         end_offset: i64,
         position: &Cell<i64>,
     ) -> Result<(), ControllerError> {
@@ -176,12 +183,27 @@ impl CommittedState {
         }
         position.set(end_offset);
         self.end_offset.set(end_offset);
+        if !self.has_broker {
+            records.retain(|(_, record)| !is_of_partition(record));
+        }
         self.feed.append(records);
         self.feed.commit(end_offset);
         self.feed.record_progress();
         self.changes.notify_all();
         Ok(())
     }
+}
+
+fn without_partitions(image: &Image) -> Image {
+    let mut rest = Image::new(&*image.cluster_id);
+    for record in image.records().filter(|record| !is_of_partition(record)) {
+        rest.apply(&record, image.offset).expect("no other record refers to a partition");
+    }
+    rest
+}
+
+fn is_of_partition(record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_))
 }
 
 /// Whether the metadata is consistent between two records of one decision. Partitions change independently.
