@@ -76,9 +76,8 @@ impl Clients {
         assert!(self.are_done_within(TIMEOUT), "timed out creating the topics");
     }
 
-    /// Creates topics with three replicas whose records are deleted, compacted, or written only once, and
-    /// starts their writers.
-    pub(crate) fn start_cleaned_topics(&mut self, from: SocketAddr, random: &mut Random) {
+    /// Creates topics whose records are deleted, compacted, or written only once, and starts their writers.
+    pub(crate) fn start_cleaned_topics(&mut self, from: SocketAddr, replicas: i16, random: &mut Random) {
         let min_isr = ("min.insync.replicas", ["1", "2"][random.below(2) as usize]);
         let small = [min_isr, ("segment.ms", "1000"), ("file.delete.delay.ms", "1000")];
         let retention = [("retention.ms", "-1"), ("retention.ms", "3000"), ("retention.bytes", "1000")];
@@ -88,9 +87,9 @@ impl Clients {
             ("delete.retention.ms", "3000"),
             ("min.cleanable.dirty.ratio", "0.01"),
         ];
-        self.spawn(create_topic(from, topic(EVENTS, 1, 3, &[&small[..], &[retention]].concat())));
-        self.spawn(create_topic(from, topic(USERS, 1, 3, &[&small[..], &compaction].concat())));
-        self.spawn(create_topic(from, topic(ARCHIVE, 1, 3, &[])));
+        self.spawn(create_topic(from, topic(EVENTS, 1, replicas, &[&small[..], &[retention]].concat())));
+        self.spawn(create_topic(from, topic(USERS, 1, replicas, &[&small[..], &compaction].concat())));
+        self.spawn(create_topic(from, topic(ARCHIVE, 1, replicas, &[])));
         let client = |topic| LeaderClient::new(self.brokers.clone(), topic);
         let mut archive = client(ARCHIVE);
         self.wait_for(ARCHIVE, async move {

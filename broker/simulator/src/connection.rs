@@ -44,7 +44,7 @@ impl Listener for SimulatedListener {
 
 impl Drop for SimulatedListener {
     fn drop(&mut self) {
-        self.world.network().stop_listening(self.process, self.address);
+        self.world.network().stop_listening(&self.world, self.process, self.address);
     }
 }
 
@@ -57,8 +57,8 @@ pub(crate) async fn connect(
 ) -> io::Result<Rc<dyn Conn>> {
     for attempt in 0..ATTEMPTS_MAX {
         world.sleep(random_latency(&world)).await;
-        let is_partitioned = world.network().is_partitioned(from, to.ip());
-        if !is_partitioned {
+        let is_dropped = |from, to| world.network().drops_packets(from, to);
+        if !is_dropped(from, to.ip()) && !is_dropped(to.ip(), from) {
             let end = world.network().connect(process, from, to)?;
             let connected = SimulatedConn::open(&world, end);
             world.sleep(random_latency(&world)).await;

@@ -20,6 +20,8 @@ pub(crate) struct Network {
     connections: u64,
     /// Network partitions: no packet gets from the first address to the second.
     partitions: BTreeSet<(IpAddr, IpAddr)>,
+    /// Hosts without power. Unlike a host whose process was killed, they do not even refuse connections.
+    powered_off: BTreeSet<IpAddr>,
 }
 
 #[derive(Default)]
@@ -57,7 +59,7 @@ pub(crate) enum State {
     Broken(ErrorKind),
     /// Closed locally. A peer that still sends gets a reset.
     Closed,
-    /// The host is down and sends nothing, not even a reset.
+    /// The host lost power, so it has closed nothing and has forgotten the connection.
     Silent,
 }
 
@@ -124,14 +126,27 @@ impl Network {
         self.listening.get_mut(&address).filter(|it| it.process == process)
     }
 
-    pub(crate) fn stop_listening(&mut self, process: u64, address: SocketAddr) {
-        if self.listening(process, address).is_some() {
-            self.listening.remove(&address);
+    /// Closes the listening socket, and the connections that it has not accepted.
+    pub(crate) fn stop_listening(&mut self, world: &World, process: u64, address: SocketAddr) {
+        let Some(listening) = self.listening(process, address) else { return };
+        for socket in std::mem::take(&mut listening.arrived) {
+            if let Stream::Simulated(number) = socket.stream {
+                self.close(world, number);
+            }
+        }
+        self.listening.remove(&address);
+    }
+
+    pub(crate) fn set_power(&mut self, host: IpAddr, is_on: bool) {
+        if is_on {
+            self.powered_off.remove(&host);
+        } else {
+            self.powered_off.insert(host);
         }
     }
 
-    pub(crate) fn is_partitioned(&self, one: IpAddr, other: IpAddr) -> bool {
-        self.partitions.contains(&(one, other)) || self.partitions.contains(&(other, one))
+    pub(crate) fn drops_packets(&self, from: IpAddr, to: IpAddr) -> bool {
+        self.partitions.contains(&(from, to)) || self.powered_off.contains(&to)
     }
 
     /// Queues a new connection for the listener to accept. Returns the number of the caller's end.
@@ -220,10 +235,12 @@ impl Network {
         }
     }
 
-    /// Delivers the first packet in flight, or retransmits it if the network is partitioned.
+    /// Delivers the first packet in flight, or retransmits it if it is dropped.
     fn deliver(&mut self, world: &World, to: u64) {
+        let is_dropped =
+            self.ends.get(&to).is_some_and(|end| self.drops_packets(end.peer.ip(), end.local.ip()));
         let Some(end) = self.ends.get_mut(&to) else { return };
-        if self.partitions.contains(&(end.peer.ip(), end.local.ip())) {
+        if is_dropped {
             end.retransmissions += 1;
             if end.retransmissions <= ATTEMPTS_MAX {
                 return deliver_after(world, to, RETRANSMIT_TIMEOUT * (1 << end.retransmissions));
@@ -256,11 +273,8 @@ impl Network {
                 end.arrived.clear();
                 self.set_state(to, State::Broken(ErrorKind::ConnectionReset));
             }
-            (State::Closed, Packet::Data(_)) => self.send(world, to ^ 1, Packet::Reset),
-            // The host has restarted and does not know this connection.
-            (State::Silent, Packet::Data(_)) if self.listening.contains_key(&end.local) => {
-                self.send(world, to ^ 1, Packet::Reset);
-            }
+            // The host of a silent end has restarted, or nothing would arrive.
+            (State::Closed | State::Silent, Packet::Data(_)) => self.send(world, to ^ 1, Packet::Reset),
             _ => {}
         }
     }
@@ -274,6 +288,12 @@ impl World {
 
     pub(crate) fn heal_network(&self) {
         self.network().partitions.clear();
+    }
+
+    /// Drops all further packets between two hosts.
+    pub(crate) fn separate(&self, one: IpAddr, other: IpAddr) {
+        self.partition(one, other);
+        self.partition(other, one);
     }
 
     /// Resets every connection of an address, on both sides.

@@ -1,4 +1,4 @@
-//! A simulated host with one data directory, on which a broker is started, stopped and killed.
+//! A simulated host with one data directory, on which a broker or a controller is started, stopped and killed.
 
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -6,8 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use millstream::simulated::{Broker, begin_closing};
+use protocol::ids::Uuid;
+use storage::checkpoint::parse_meta_properties;
 use storage::disk::Disk;
 use storage::disk::memory::{MemoryDisk, Random};
+use storage::format::{META_PROPERTIES, METADATA_LOG};
 
 use crate::network::Teardown;
 use crate::process::Process;
@@ -16,14 +19,16 @@ use crate::world::World;
 
 pub(crate) struct Node {
     world: World,
-    id: i32,
+    pub(crate) id: i32,
+    /// The address of the client listener, if the node has one.
     pub(crate) address: SocketAddr,
     pub(crate) disk: MemoryDisk,
     /// The usual upper bound for the latency of a disk operation.
     pub(crate) disk_us_max: u64,
     /// Extra latency of each fsync. Reset when the broker exits.
     pub(crate) sync_delay: Rc<Cell<Duration>>,
-    settings: Vec<String>,
+    /// `name=value` pairs for the next start. The last value of a name counts.
+    pub(crate) settings: Vec<String>,
     random: Random,
     running: Option<(Rc<Process>, Broker)>,
     pub(crate) is_stopping: bool,
@@ -44,10 +49,18 @@ const PORT: u16 = 9092;
 const DISK_US_MAX: [u64; 3] = [0, 300, 5000];
 pub(crate) const DISK_BYTES: u64 = 1 << 30;
 
+pub(crate) const fn host_of(id: i32) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(10, 0, 0, id as u8))
+}
+
 impl Node {
     pub(crate) fn new(world: &World, id: i32, settings: &[String]) -> Self {
+        Self::on_host(world, id, host_of(id), settings)
+    }
+
+    pub(crate) fn on_host(world: &World, id: i32, host: IpAddr, settings: &[String]) -> Self {
         let mut random = world.fork_random();
-        let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, id as u8)), PORT);
+        let address = SocketAddr::new(host, PORT);
         let disk = MemoryDisk::new(random.any());
         disk.set_capacity(DISK_BYTES);
         let own = [format!("node.id={id}"), format!("listeners=PLAINTEXT://{address}")];
@@ -71,16 +84,16 @@ impl Node {
     /// Starts the broker. The number of cores may differ between starts.
     pub(crate) fn start(&mut self, cores: usize) {
         assert!(self.running.is_none(), "the broker is already running");
-        self.world.trace(format_args!("broker {}: starts with {cores} cores", self.id));
+        self.world.trace(format_args!("node {}: starts with {cores} cores", self.id));
         let broker = Broker::new(self.settings.clone(), cores, &self.disk, &mut self.random);
-        let broker = broker.unwrap_or_else(|error| panic!("broker {} cannot start: {error}", self.id));
+        let broker = broker.unwrap_or_else(|error| panic!("node {} cannot start: {error}", self.id));
         let pace = Latency {
             world: self.world.clone(),
             us_max: self.disk_us_max,
             sync_delay: self.sync_delay.clone(),
         };
         let disk: Rc<dyn Disk> = Rc::new(SlowDisk { disk: self.disk.clone(), latency: pace });
-        let name = format!("broker {}", self.id);
+        let name = format!("node {}", self.id);
         let process = Process::start(&self.world, &name, self.address.ip(), cores, &[disk]);
         process.set_clock_offset_ms(self.clock_offset_ms);
         for core in 0..cores {
@@ -90,9 +103,38 @@ impl Node {
     }
 
     /// Runs a task on the broker's first core.
-    #[cfg(test)]
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         self.running.as_ref().expect("the broker runs").0.spawn(0, task);
+    }
+
+    /// Reads the state of the first core. `None` unless the node is running.
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        let (process, broker) = self.running.as_ref()?;
+        (broker.has_shards() && !process.has_exited() && !process.has_returned()).then(|| process.on(0, read))
+    }
+
+    /// Like SIGSTOP and SIGCONT.
+    pub(crate) fn set_frozen(&self, is_frozen: bool) {
+        if let Some((process, _)) = &self.running
+            && process.is_frozen.replace(is_frozen) != is_frozen
+        {
+            self.world.trace(format_args!("node {}: frozen: {is_frozen}", self.id));
+        }
+    }
+
+    /// The id of the data directory, once it is formatted.
+    pub(crate) fn directory_id(&self) -> Option<Uuid> {
+        parse_meta_properties(&self.disk.contents(META_PROPERTIES)?).ok()?.directory_id
+    }
+
+    /// The end offset and the epoch of each metadata snapshot on the disk, oldest first.
+    pub(crate) fn snapshots(&self) -> Vec<(i64, i32)> {
+        let parse = |path: &String| {
+            let name = path.strip_prefix(METADATA_LOG)?.strip_prefix('/')?.strip_suffix(".checkpoint")?;
+            let (offset, epoch) = name.split_once('-')?;
+            Some((offset.parse().ok()?, epoch.parse().ok()?))
+        };
+        self.disk.paths().iter().filter_map(parse).collect()
     }
 
     /// How many tasks and timers the broker has started.
@@ -120,7 +162,7 @@ impl Node {
         let Some((process, broker)) = &self.running else { return };
         let refused = broker.started().and_then(Result::err);
         if let Some(why) = &refused {
-            self.world.trace(format_args!("broker {}: refused to start: {why}", self.id));
+            self.world.trace(format_args!("node {}: refused to start: {why}", self.id));
         }
         if refused.is_some() || process.has_exited() || process.has_returned() {
             self.crash(Crash::Killed);
@@ -130,7 +172,7 @@ impl Node {
     /// Terminates the broker at once. The next start sees only what survived on the disk.
     pub(crate) fn crash(&mut self, crash: Crash) {
         let Some((process, _)) = self.running.take() else { return };
-        self.world.trace(format_args!("broker {}: terminated ({crash:?})", self.id));
+        self.world.trace(format_args!("node {}: terminated ({crash:?})", self.id));
         let seed = self.random.any();
         let (disk, teardown) = match crash {
             Crash::Killed => (self.disk.kill(seed), Teardown::Closed),
@@ -144,7 +186,7 @@ impl Node {
     /// Requests a graceful shutdown, like SIGTERM. Returns whether the broker exited within `timeout`.
     pub(crate) fn stop(&mut self, timeout: Duration) -> bool {
         let Some((process, broker)) = self.running.as_ref() else { return true };
-        self.world.trace(format_args!("broker {}: shutdown requested", self.id));
+        self.world.trace(format_args!("node {}: shutdown requested", self.id));
         if !broker.is_open() {
             self.crash(Crash::Killed);
             return true;
@@ -163,12 +205,12 @@ impl Node {
 
     /// Replaces the disk with an empty one.
     pub(crate) fn replace_disk(&mut self) {
-        self.world.trace(format_args!("broker {}: its disk is replaced", self.id));
+        self.world.trace(format_args!("node {}: its disk is replaced", self.id));
         self.keep_only(|_| false);
     }
 
     pub(crate) fn remove_directory(&mut self, name: &str) {
-        self.world.trace(format_args!("broker {}: {name} is removed", self.id));
+        self.world.trace(format_args!("node {}: {name} is removed", self.id));
         self.keep_only(|path| path.split('/').next() != Some(name));
     }
 
@@ -184,7 +226,7 @@ impl Node {
 
     /// Makes the wall clock jump.
     pub(crate) fn set_clock_offset_ms(&mut self, offset_ms: i64) {
-        self.world.trace(format_args!("broker {}: clock is {offset_ms} ms off", self.id));
+        self.world.trace(format_args!("node {}: clock is {offset_ms} ms off", self.id));
         self.clock_offset_ms = offset_ms;
         if let Some((process, _)) = &self.running {
             process.set_clock_offset_ms(offset_ms);

@@ -33,6 +33,8 @@ pub(crate) struct Process {
     /// The offset of the wall clock from the true time.
     clock_offset_ms: Cell<i64>,
     is_dead: Cell<bool>,
+    /// As after SIGSTOP: no core runs, but the kernel still accepts connections and data.
+    pub(crate) is_frozen: Cell<bool>,
     /// The number of cores whose main task has returned.
     returned: Cell<usize>,
     /// Whether the process called `exit`.
@@ -79,10 +81,12 @@ impl Process {
             random: RefCell::new(random),
             clock_offset_ms: Cell::new(0),
             is_dead: Cell::new(false),
+            is_frozen: Cell::new(false),
             returned: Cell::new(0),
             has_exited: Cell::new(false),
             tasks_and_timers: Cell::new(0),
         });
+        world.network().set_power(address, true);
         world.add(process.clone());
         process
     }
@@ -126,7 +130,7 @@ impl Process {
     pub(crate) fn is_ready(&self, core: usize) -> bool {
         let core = &self.cores[core];
         let has_jobs = core.mailbox.borrow().iter().any(|mailbox| !mailbox.is_empty());
-        !self.is_dead.get() && (has_jobs || !core.executor.is_idle())
+        !self.is_dead.get() && !self.is_frozen.get() && (has_jobs || !core.executor.is_idle())
     }
 
     /// Runs one job, or polls one task.
@@ -169,6 +173,7 @@ impl Process {
     pub(crate) fn kill(self: &Rc<Self>, teardown: Teardown) {
         self.is_dead.set(true);
         self.world.remove(self);
+        self.world.network().set_power(self.address, teardown == Teardown::Closed);
         self.world.network().abandon(&self.world, self.number, teardown);
         for core in 0..self.cores.len() {
             self.on(core, || {

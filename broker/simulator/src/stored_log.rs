@@ -12,7 +12,7 @@ pub(crate) const SEGMENT_WRITE_DELAY: Duration = Duration::from_secs(4);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredLog {
     /// Batches by base offset.
-    batches: BTreeMap<i64, Vec<u8>>,
+    pub(crate) batches: BTreeMap<i64, Vec<u8>>,
     pub(crate) end_offset: i64,
 }
 

@@ -1,34 +1,49 @@
-//! Simulates a cluster of three brokers that replicate each other's partitions, with a stand-in controller.
+//! Simulates a cluster of three brokers that replicate each other's partitions, and its controllers.
 
+mod controller_faults;
 mod faults;
 mod liveness;
+mod operations;
 
-use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
 use storage::disk::memory::Random;
 
 use crate::clients::Clients;
-use crate::controller::{self, CLUSTER_ID, Controller};
 use crate::history::History;
+use crate::metadata::{Metadata, MetadataHistory};
 use crate::node::Node;
-use crate::process::Process;
+use crate::operator::Operator;
 use crate::single_broker::settings;
-use crate::trace;
+use crate::topic_changes::TopicChanges;
+use crate::topology::{Layout, Topology, controller_address};
 use crate::world::World;
+use crate::{kafka_3, trace};
 
 struct Run {
     world: World,
     random: Random,
-    controller: Rc<RefCell<Controller>>,
-    /// None during an outage.
-    controller_process: Option<Rc<Process>>,
+    topology: Topology,
+    /// The brokers, which may be controllers too.
     nodes: Vec<Node>,
+    /// The nodes that are only controllers.
+    controllers: Vec<Node>,
     clients: Clients,
+    operator: Operator,
+    metadata_history: MetadataHistory,
+    topic_changes: Rc<TopicChanges>,
+    /// Per topic, the leader epoch since which it has lost nothing to an unclean election.
+    unclean_epochs: BTreeMap<&'static str, i32>,
     /// How often a leader provably lost a record that a follower had stored.
     lost_tails: u32,
 }
+
+const SHORT_SESSIONS: [&str; 2] = ["broker.heartbeat.interval.ms=1000", "broker.session.timeout.ms=3000"];
+/// A snapshot every second, which replaces the log, so that a node that falls behind has to fetch it.
+const FREQUENT_SNAPSHOTS: [&str; 2] =
+    ["metadata.log.max.record.bytes.between.snapshots=1", "metadata.max.retention.bytes=0"];
 
 /// Runs one seed. Returns a digest of the run, which is always the same for the same seed.
 ///
@@ -41,19 +56,12 @@ pub fn run(seed: u64, is_verbose: bool) -> u64 {
 
 fn run_once(seed: u64, is_verbose: bool) -> Run {
     let world = World::new(seed, is_verbose);
-    let cleanup = [
-        "log.initial.task.delay.ms=100",
-        "log.retention.check.interval.ms=1000",
-        ["log.cleaner.backoff.ms=500", "log.cleaner.backoff.ms=4000"][world.below(2) as usize],
-        "log.cleaner.dedupe.buffer.size=1048576",
-    ];
-    let mut run = Run::with_settings(world, &cleanup);
-    run.controller.borrow_mut().is_kafka_3 = run.random.one_in(2);
-    (0..run.nodes.len()).for_each(|at| run.start(at));
-    run.wait_for_all();
-    run.clients.create_topics(controller::ADDRESS, 3, &[("min.insync.replicas", "2")]);
-    run.clients.start_cleaned_topics(controller::ADDRESS, &mut run.random);
-    run.clients.start(&mut run.random);
+    let mut random = world.fork_random();
+    let topology = Topology::any(&mut random);
+    let settings = random_settings(&mut random, topology);
+    world.trace(format_args!("{topology:?} {settings:?}"));
+    let mut run = Run::of(world, topology, &settings);
+    run.start_workload();
     for _ in 0..3 + run.random.below(10) {
         run.inject_random_fault();
         run.reap_all();
@@ -62,31 +70,71 @@ fn run_once(seed: u64, is_verbose: bool) -> Run {
     run
 }
 
-impl Run {
-    #[cfg(test)]
-    fn new(world: World) -> Self {
-        Self::with_settings(world, &[])
+fn random_settings(random: &mut Random, topology: Topology) -> Vec<&'static str> {
+    let mut settings = vec![
+        "log.initial.task.delay.ms=100",
+        "log.retention.check.interval.ms=1000",
+        ["log.cleaner.backoff.ms=500", "log.cleaner.backoff.ms=4000"][random.below(2) as usize],
+        "log.cleaner.dedupe.buffer.size=1048576",
+    ];
+    settings.extend(SHORT_SESSIONS);
+    if random.one_in(3) {
+        settings.extend(FREQUENT_SNAPSHOTS);
     }
+    for (one_in, setting) in [
+        (2, "controller.quorum.fetch.max.bytes=1000"),
+        (2, "controller.quorum.fetch.snapshot.max.bytes=1000"),
+        (4, "leader.imbalance.check.interval.seconds=3"),
+        (if topology.is_kafka_3 { 1 } else { 5 }, "fast_failover=false"),
+    ] {
+        settings.extend(random.one_in(one_in).then_some(setting));
+    }
+    // No-op records are most of the work of an idle cluster.
+    if !random.one_in(6) {
+        settings.push("metadata.max.idle.interval.ms=5000");
+    }
+    settings
+}
 
-    /// `more` has additional settings for every broker, as `name=value`.
-    fn with_settings(world: World, more: &[&str]) -> Self {
+impl Run {
+    /// Creates a cluster that is not running yet. `more` has settings for every node, as `name=value`.
+    fn of(world: World, topology: Topology, more: &[&str]) -> Self {
         let mut random = world.fork_random();
-        let (process, controller) = Controller::start(&world);
         let mut settings = settings(&mut random);
-        settings.extend([
-            "process.roles=broker".to_owned(),
-            format!("controller.quorum.bootstrap.servers={}", controller::ADDRESS),
-            "controller.listener.names=CONTROLLER".to_owned(),
-            "broker.heartbeat.interval.ms=1000".to_owned(),
-            format!("replica.lag.time.max.ms={}", [1500, 4000, 30_000][random.below(3) as usize]),
-            format!("cluster_id={CLUSTER_ID}"),
-        ]);
+        settings.push(format!("replica.lag.time.max.ms={}", [1500, 4000, 30_000][random.below(3) as usize]));
         settings.extend(more.iter().map(|setting| (*setting).to_owned()));
-        let nodes: Vec<Node> = (1..=3).map(|id| Node::new(&world, id, &settings)).collect();
+        let (nodes, controllers) = topology.nodes(&world, &settings);
         let brokers: Vec<SocketAddr> = nodes.iter().map(|node| node.address).collect();
         let partitions = 1 + random.below(3) as i32;
-        let clients = Clients::new(&world, &brokers, partitions, History::of_a_cluster());
-        Self { world, random, controller, controller_process: Some(process), nodes, clients, lost_tails: 0 }
+        Self {
+            clients: Clients::new(&world, &brokers, partitions, History::of_a_cluster()),
+            operator: Operator::new(&world),
+            world,
+            random,
+            topology,
+            nodes,
+            controllers,
+            metadata_history: MetadataHistory::new(),
+            topic_changes: Rc::default(),
+            unclean_epochs: BTreeMap::new(),
+            lost_tails: 0,
+        }
+    }
+
+    /// Starts the cluster, or only the first node of one that grows, and then the clients.
+    fn start_workload(&mut self) {
+        let replicas = if self.topology.layout == Layout::Growing {
+            self.start(0);
+            1
+        } else {
+            self.wait_for_all();
+            3
+        };
+        self.set_initial_features();
+        let broker = self.nodes[0].address;
+        self.clients.create_topics(broker, replicas, &[("min.insync.replicas", "2")]);
+        self.clients.start_cleaned_topics(broker, replicas, &mut self.random);
+        self.clients.start(&mut self.random);
     }
 
     fn start(&mut self, at: usize) {
@@ -95,11 +143,12 @@ impl Run {
     }
 
     fn reap_all(&mut self) {
-        self.nodes.iter_mut().for_each(Node::reap);
+        self.all_nodes_mut().for_each(Node::reap);
     }
 
     fn start_all(&mut self) {
         self.reap_all();
+        self.start_controllers();
         for at in 0..self.nodes.len() {
             if !self.nodes[at].is_running() {
                 self.start(at);
@@ -107,17 +156,42 @@ impl Run {
         }
     }
 
-    /// Performs an operator action on the controller, if it is running.
-    fn operate(&self, what: &str, change: impl FnOnce(&mut Controller)) {
-        if self.controller_process.is_some() {
-            self.world.trace(format_args!("{what}"));
-            self.operate_quietly(change);
+    /// Starts the controller-only nodes that are down.
+    fn start_controllers(&mut self) {
+        for node in self.controllers.iter_mut().filter(|node| !node.is_running()) {
+            node.start(1);
+            if self.topology.is_kafka_3 {
+                node.spawn(kafka_3::serve(controller_address(node.id)));
+            }
         }
     }
 
-    fn operate_quietly(&self, change: impl FnOnce(&mut Controller)) {
-        let process = self.controller_process.as_ref().expect("the controller runs");
-        process.on(0, || change(&mut self.controller.borrow_mut()));
+    fn all_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().chain(&self.controllers)
+    }
+
+    fn all_nodes_mut(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.nodes.iter_mut().chain(&mut self.controllers)
+    }
+
+    /// The nodes with the controller role.
+    fn quorum(&self) -> &[Node] {
+        if self.controllers.is_empty() { &self.nodes } else { &self.controllers }
+    }
+
+    fn quorum_mut(&mut self) -> &mut [Node] {
+        if self.controllers.is_empty() { &mut self.nodes } else { &mut self.controllers }
+    }
+
+    /// The index in [`Self::quorum`] of the node that believes it is active, in the highest epoch.
+    fn active_controller(&self) -> Option<usize> {
+        let epoch = |node: &Node| node.inspect(millstream::simulated::active_epoch).flatten();
+        let active = self.quorum().iter().enumerate().filter_map(|(at, node)| Some((epoch(node)?, at)));
+        active.max().map(|(_, at)| at)
+    }
+
+    fn metadata(&self) -> Rc<Metadata> {
+        self.metadata_history.latest(self.quorum())
     }
 }
 

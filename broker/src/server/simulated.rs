@@ -6,7 +6,10 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 
+use cluster::controller::Controller;
 use cluster::data_dirs::{DataDir, MetadataLog, Owner};
+use cluster::machine::Decision;
+use cluster::metadata::{Image, MetadataRecord};
 use protocol::ids::Uuid;
 use storage::checkpoint::{
     MetaProperties, parse_meta_properties, parse_partition_metadata, print_meta_properties,
@@ -71,6 +74,11 @@ impl Broker {
         Box::pin(run_core(self.start.clone()))
     }
 
+    /// Whether the cores have their state, which the functions that run on a core need.
+    pub fn has_shards(&self) -> bool {
+        self.start.cores_ready.load(Ordering::Acquire) == self.start.config.cores.len()
+    }
+
     /// Whether clients are accepted. Before that, a stop request must kill the broker instead.
     pub fn is_open(&self) -> bool {
         self.start.is_open.load(Ordering::Acquire)
@@ -103,6 +111,31 @@ pub fn format(settings: Vec<String>, disk: &MemoryDisk, initial_controllers: &st
 /// Starts the shutdown of the core whose [`Here`] is installed.
 pub fn begin_closing() {
     start_closing(&current_shard());
+}
+
+/// Reads the metadata that this core has applied. Runs on a core.
+pub fn with_image<T>(read: impl FnOnce(&Image) -> T) -> T {
+    read(&current_shard().context.image.borrow())
+}
+
+/// Reads the metadata that this controller knows to be committed. Runs on core 0.
+pub fn with_committed<T>(read: impl FnOnce(&Image) -> T) -> Option<T> {
+    let voter = current_shard().controller.voter().ok()?.clone();
+    let state = voter.state();
+    Some(read(state.image()))
+}
+
+/// The epoch in which this node is the active controller, as far as it knows. Runs on core 0.
+pub fn active_epoch() -> Option<i32> {
+    current_shard().controller.voter().ok()?.active_epoch()
+}
+
+/// Has the active controller commit records that no request would cause. `craft` gets the committed state and
+/// the offset of the first record. Runs on core 0.
+pub async fn commit(craft: impl FnOnce(&Controller, i64) -> Vec<MetadataRecord>) -> Result<(), String> {
+    let voter = current_shard().controller.voter().map_err(|error| error.to_string())?.clone();
+    let decide = |state: &Controller, offset| Decision { records: craft(state, offset), reply: () };
+    voter.decide_with(decide).await.map_err(|error| error.to_string())
 }
 
 /// Returns the text of `/metrics`, without the metrics of the process. Runs on a core.

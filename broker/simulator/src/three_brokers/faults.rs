@@ -1,15 +1,15 @@
 //! Random events in a cluster: failures and operator actions.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use storage::format::METADATA_LOG;
 
 use super::Run;
-use crate::controller::{self, Controller};
 use crate::events::EVENTS;
 use crate::history::Value;
-use crate::network::Teardown;
 use crate::node::{Crash, DISK_BYTES};
+use crate::topology::Layout;
 use crate::users::USERS;
 
 /// Long enough for the controller to fence a broker that is gone.
@@ -19,8 +19,8 @@ impl Run {
     pub(super) fn inject_random_fault(&mut self) {
         let at = self.random.below(self.nodes.len() as u64) as usize;
         let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss };
-        match self.random.below(31) {
-            0..3 => self.operate("random leaders are elected", Controller::elect_random_leaders),
+        match self.random.below(40) {
+            0..3 => self.elect_random_leaders(),
             3..7 => self.nodes[at].crash(crash),
             7 => {
                 let timeout = Duration::from_secs(self.random.below(40));
@@ -38,36 +38,42 @@ impl Run {
                 let offset_ms = self.random.below(7_200_000) as i64 - 3_600_000;
                 self.nodes[at].set_clock_offset_ms(offset_ms);
             }
-            16 => self.operate("replicas are removed", |it| it.remove_replicas(at as i32 + 1)),
-            17 => self.operate("replicas are restored", Controller::restore_replicas),
+            16 => self.remove_replicas(at as i32 + 1),
+            17 => self.restore_replicas(),
             18..20 => self.elect_rapidly(),
             20 => self.reassign_while_down(at),
             21..23 => self.lose_files(at),
-            23 => self.elect_uncleanly(at),
-            24..26 => self.stop_controller(),
+            23 => self.lose_the_isr(at),
+            24 => self.nodes[at].set_frozen(true),
+            25 => self.change_topics(at),
             26..29 => self.lose_tail(crash),
-            _ => self.operate("the controller takes a snapshot", Controller::take_snapshot),
+            _ => self.inject_controller_fault(crash),
         }
         self.advance();
+        self.check_metadata_logs();
         if self.random.one_in(2) {
             self.heal();
         }
         if self.random.one_in(2) {
             self.start_all();
         }
+        if self.topology.layout == Layout::Growing && self.random.one_in(2) {
+            self.restore_voters();
+            self.restore_replicas();
+        }
     }
 
-    /// Elects leaders faster than brokers learn of it, and while their earlier requests are still in flight.
+    /// Elects leaders faster than brokers act on it, and while their earlier requests are still in flight.
     fn elect_rapidly(&mut self) {
         for _ in 0..5 {
-            self.operate("random leaders are elected", Controller::elect_random_leaders);
+            self.elect_random_leaders();
             self.world.run_steps(self.random.below(400));
         }
     }
 
     /// A leader's fsyncs hang while followers fetch from it. Then it crashes, and restarts at once.
     fn lose_tail(&mut self, crash: Crash) {
-        let leader = self.controller.borrow().leader_of(EVENTS);
+        let leader = self.metadata().leader_of(EVENTS);
         let Ok(at) = usize::try_from(leader - 1) else { return };
         self.world.trace(format_args!("the fsyncs of broker {leader} hang"));
         self.nodes[at].sync_delay.set(FENCING);
@@ -89,23 +95,30 @@ impl Run {
 
     /// Partitions a broker from another host, in one direction or both.
     fn partition_randomly(&mut self, at: usize) {
-        let broker = self.nodes[at].address.ip();
+        let (broker, any) = (self.nodes[at].address.ip(), self.random.below(3) as usize);
+        let controller = self.active_controller().unwrap_or(any % self.quorum().len());
         let others = [
             self.nodes[(at + 1) % 3].address.ip(),
             self.nodes[(at + 2) % 3].address.ip(),
-            controller::ADDRESS.ip(),
+            self.quorum()[controller].address.ip(),
             self.clients.process.address,
         ];
         let other = others[self.random.below(4) as usize];
         let direction = self.random.below(3);
-        self.world.trace(format_args!(
-            "{broker} is partitioned from {other} (mode {direction}: 0 inbound, 1 outbound, 2 both)"
-        ));
-        if direction != 0 {
-            self.world.partition(broker, other);
+        // No network separates a combined node from itself.
+        if other != broker {
+            self.partition(broker, other, direction);
         }
-        if direction != 1 {
-            self.world.partition(other, broker);
+    }
+
+    pub(super) fn partition(&self, host: IpAddr, other: IpAddr, direction: u64) {
+        self.world.trace(format_args!(
+            "{host} is partitioned from {other} (mode {direction}: 0 inbound, 1 outbound, 2 both)"
+        ));
+        match direction {
+            0 => self.world.partition(other, host),
+            1 => self.world.partition(host, other),
+            _ => self.world.separate(host, other),
         }
     }
 
@@ -122,7 +135,7 @@ impl Run {
     /// The broker finds directories of replicas that it no longer has, and gets the replicas back later.
     fn reassign_while_down(&mut self, at: usize) {
         self.stop_broker(at);
-        self.operate("replicas are removed", |it| it.remove_replicas(at as i32 + 1));
+        self.remove_replicas(at as i32 + 1);
         self.start(at);
         self.world.run_for(Duration::from_millis(self.random.below(10_000)));
     }
@@ -131,12 +144,12 @@ impl Run {
     /// on it.
     fn lose_files(&mut self, at: usize) {
         self.stop_broker(at);
-        let id = at as i32 + 1;
-        if !self.world.run_until(FENCING, || self.controller.borrow().is_dispensable(id)) {
+        if !self.becomes_dispensable(at) {
             return;
         }
-        let partitions = self.controller.borrow().partition_names();
+        let partitions = self.metadata().partition_names();
         match self.random.below(5) {
+            0..3 if self.controllers.is_empty() => self.replace_controller_disk(at),
             0..2 => self.nodes[at].replace_disk(),
             2 => self.nodes[at].remove_directory(METADATA_LOG),
             _ => {
@@ -146,16 +159,36 @@ impl Run {
         }
     }
 
+    pub(super) fn becomes_dispensable(&self, at: usize) -> bool {
+        (0..50).any(|_| {
+            self.world.run_for(FENCING / 50);
+            self.metadata().is_dispensable(self.nodes[at].id)
+        })
+    }
+
     /// A broker falls behind, the others go down, and it is elected. Only for topics whose checks allow for
     /// the loss.
-    fn elect_uncleanly(&mut self, at: usize) {
+    fn lose_the_isr(&mut self, at: usize) {
         self.start_all();
         self.nodes[at].crash(Crash::Killed);
         self.world.run_for(FENCING + Duration::from_millis(self.random.below(3000)));
         self.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
         self.start(at);
+        if self.controllers.is_empty() {
+            // A majority of the controllers, if possible without the last leader.
+            let next = (at + 1) % 3;
+            self.start(if self.metadata().leader_of(EVENTS) == self.nodes[next].id {
+                (at + 2) % 3
+            } else {
+                next
+            });
+        }
         self.world.run_for(FENCING);
-        self.operate("an unclean election", |it| it.elect_uncleanly(&[EVENTS, USERS]));
+        for topic in [EVENTS, USERS] {
+            if let Some(epoch) = self.elect_uncleanly(topic) {
+                self.unclean_epochs.insert(topic, epoch);
+            }
+        }
         self.world.run_for(Duration::from_millis(self.random.below(3000)));
     }
 
@@ -167,14 +200,6 @@ impl Run {
         self.nodes[at].crash(Crash::Killed);
     }
 
-    /// Kills the controller. It stays down until [`Self::heal`].
-    pub(super) fn stop_controller(&mut self) {
-        if let Some(process) = self.controller_process.take() {
-            self.world.trace(format_args!("the controller is killed"));
-            process.kill(if self.random.one_in(2) { Teardown::Closed } else { Teardown::Silent });
-        }
-    }
-
     /// Runs for a random number of steps, and sometimes for up to a session timeout or so, so that the next
     /// fault interrupts work in progress.
     fn advance(&mut self) {
@@ -184,12 +209,13 @@ impl Run {
         self.world.run_steps(self.random.below(5000));
     }
 
+    /// Ends every fault, except that brokers which are down stay down.
     pub(super) fn heal(&mut self) {
         self.world.heal_network();
-        self.nodes.iter().for_each(|node| node.disk.set_capacity(DISK_BYTES));
-        if self.controller_process.is_none() {
-            self.world.trace(format_args!("the controller restarts"));
-            self.controller_process = Some(Controller::restart(&self.controller, &self.world));
+        for node in self.all_nodes() {
+            node.disk.set_capacity(DISK_BYTES);
+            node.set_frozen(false);
         }
+        self.start_controllers();
     }
 }

@@ -1,7 +1,9 @@
 //! Cluster scenarios that random faults would rarely produce.
 
+mod availability;
 mod controller_requests;
 mod coordinators;
+mod crafted;
 mod disks;
 mod fetches;
 mod followers;
@@ -9,6 +11,7 @@ mod last_replica;
 mod metrics;
 mod overlap;
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use cluster::metadata::{MetadataRecord, ResourceKind};
@@ -30,18 +33,44 @@ use crate::clients::TOPIC;
 use crate::consumer::fetch_request;
 use crate::node::Crash;
 use crate::producer::produce_request;
+use crate::topology::{FIRST_CONTROLLER, Voters};
 
 /// Long enough for sessions to expire and brokers to restart.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
+/// The topology of the tests of brokers: no fault of a broker affects the only controller.
+const ONE_CONTROLLER: Topology =
+    Topology { has_elr: false, ..Topology::new(Layout::Separate(1), Voters::Static) };
+const CONTROLLER: SocketAddr = controller_address(FIRST_CONTROLLER);
 
 impl Run {
+    fn new(world: World) -> Self {
+        Self::with_settings(world, &[])
+    }
+
+    fn with_settings(world: World, settings: &[&str]) -> Self {
+        Self::with_topology(world, ONE_CONTROLLER, settings)
+    }
+
+    /// Starts the controller. Like Apache Kafka's, it fences a dead broker only when its session expires, and it
+    /// leaves leaders where a test has put them.
+    fn with_topology(world: World, topology: Topology, settings: &[&str]) -> Self {
+        let mut run = Self::of(world, topology, &[&SHORT_SESSIONS[..1], settings].concat());
+        let own = [SHORT_SESSIONS[1], "fast_failover=false", "auto.leader.rebalance.enable=false"];
+        run.controllers[0].settings.extend(own.map(str::to_owned));
+        run.controllers[0].settings.push("default.replication.factor=3".to_owned());
+        run.controllers[0].disk_us_max = 0;
+        run.start_controllers();
+        run.set_initial_features();
+        run
+    }
+
     /// A cluster in which all replicas are in the ISR and the first broker leads.
     fn healthy(seed: u64, settings: &[(&str, &str)]) -> Self {
         let mut run = Self::new(World::new(seed, false));
         run.start_all();
         run.wait_for_all();
-        run.clients.create_topics(controller::ADDRESS, 3, settings);
+        run.clients.create_topics(CONTROLLER, 3, settings);
         run.elect(1);
         run
     }
@@ -49,7 +78,7 @@ impl Run {
     fn elect(&self, leader: i32) {
         self.wait_for_full_isr();
         let change = PartitionChangeRecord { leader, ..PartitionChangeRecord::default() };
-        self.operate("an election", |it| it.change_each(|_, _| Some(change.clone())));
+        self.change_all(&change);
         self.world.run_for(Duration::from_secs(5));
     }
 
@@ -82,9 +111,14 @@ impl Run {
         }
     }
 
+    /// Kills the controller. It stays down until [`Self::heal`].
+    fn stop_controller(&mut self) {
+        self.controllers[0].crash(if self.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss });
+    }
+
     /// Drops all packets from the controller, so that the brokers see no further ISR change.
     fn silence_controller(&self) {
-        self.nodes.iter().for_each(|node| self.world.partition(controller::ADDRESS.ip(), node.address.ip()));
+        self.nodes.iter().for_each(|node| self.world.partition(CONTROLLER.ip(), node.address.ip()));
     }
 }
 
@@ -152,7 +186,7 @@ fn the_only_complete_replica_is_not_recreated() {
     run.nodes[0].disk.heal();
     let (isr, eligible_leader_replicas) = (Some(Vec::new()), Some(vec![1]));
     let change = PartitionChangeRecord { isr, eligible_leader_replicas, leader: -1, ..Default::default() };
-    run.operate("the ISR becomes empty", |it| it.change_each(|_, _| Some(change.clone())));
+    run.change_all(&change);
     run.world.run_for(Duration::from_secs(10));
     assert!(run.nodes[0].disk.contents(FIRST_SEGMENT).is_some());
 }
@@ -202,8 +236,8 @@ fn a_new_replica_obeys_leader_and_follower_throttles() {
             name: format!("{side}.replication.throttled.rate"),
             value: Some("1000000".to_owned()),
         });
-        run.operate("a throttle is set", |it| it.append(vec![rate]));
-        run.operate("replicas are removed", |it| it.remove_replicas(3));
+        run.commit(vec![rate]);
+        run.remove_replicas(3);
         run.elect(1);
         let seconds = |work: &dyn Fn()| {
             let started_ns = run.world.now_ns();
@@ -213,7 +247,7 @@ fn a_new_replica_obeys_leader_and_follower_throttles() {
         let in_sync =
             seconds(&|| (0..100).for_each(|_| assert_eq!(run.produce(200_000, -1), ErrorCode::NONE)));
         assert!(in_sync < 12, "{side}: in-sync replicas were throttled for {in_sync} s");
-        run.operate("replicas are restored", Controller::restore_replicas);
+        run.restore_replicas();
         let catch_up = seconds(&|| run.wait_for_full_isr());
         assert!((17..26).contains(&catch_up), "{side}: 20 MB in {catch_up} s");
     }
@@ -282,7 +316,9 @@ fn followers_get_commits_and_transactions_from_memory() {
 fn a_quorum_whose_log_names_no_voters_has_no_kraft_version() {
     let (client_software_name, client_software_version) = ("test".to_owned(), "1".to_owned());
     let request = ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
-    let response: ApiVersionsResponse = Run::healthy(1, &[]).call(0, 3, request);
+    let mut run = Run::of(World::new(1, false), Topology::new(Layout::Separate(3), Voters::Static), &[]);
+    run.wait_for_all();
+    let response: ApiVersionsResponse = run.call(0, 3, request);
     let is_finalized = |name: &str| response.finalized_features.iter().any(|feature| feature.name == name);
     assert!(is_finalized("metadata.version") && !is_finalized("kraft.version"));
 }

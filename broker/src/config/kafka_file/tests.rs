@@ -30,7 +30,7 @@ fn rejected(text: &str) -> String {
 #[test]
 fn single_node_file_is_accepted_unchanged() {
     let config = accepted(SINGLE_NODE);
-    assert_eq!((config.node_id, config.log_dirs), (1, vec!["/tmp/kraft-combined-logs".into()]));
+    assert_eq!((config.node_id, config.log_dirs.clone()), (1, vec!["/tmp/kraft-combined-logs".into()]));
     assert_eq!(config.listeners.iter().map(|it| it.is_controller).collect::<Vec<_>>(), [false, true]);
     assert_eq!((config.listeners[0].port, &*config.listeners[0].advertised_host), (9092, "localhost"));
     assert_eq!(config.warnings, [""; 0]);

@@ -9,6 +9,7 @@ use protocol::messages::{
     MetadataRequest, MetadataResponse,
 };
 use reactor::host;
+use test_support::metrics_page::MetricsPage;
 
 use super::*;
 use crate::clients::topic;
@@ -30,7 +31,7 @@ impl Run {
 
     /// The topic's partition count and the replica count of its first partition.
     fn shape_of(&self, name: &str) -> Option<(usize, usize)> {
-        let controller = self.controller.borrow();
+        let controller = self.metadata();
         let partitions = controller.image().topics.by_name(name)?.partitions();
         Some((partitions.len(), partitions[0].replicas.len()))
     }
@@ -167,7 +168,8 @@ fn auto_creation_is_forwarded_once() {
     let _: Vec<MetadataResponse> = run.pipeline(9, vec![auto_create_request("new"); 20]);
     run.recover();
     assert!(run.shape_of("new").is_some());
-    assert_eq!(run.controller.borrow().envelopes, 1);
+    let page = MetricsPage::parse(&run.on(&run.controllers[0], millstream::simulated::metrics()));
+    page.assert_values(&[("requests_total request=Envelope", 1)]);
 }
 
 #[test]

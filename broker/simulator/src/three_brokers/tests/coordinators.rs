@@ -45,7 +45,7 @@ impl Cluster {
         run.nodes.iter_mut().for_each(|node| node.disk_us_max = 0);
         run.start_all();
         run.wait_for_all();
-        run.clients.create_topics(controller::ADDRESS, 3, &[("min.insync.replicas", "2")]);
+        run.clients.create_topics(CONTROLLER, 3, &[("min.insync.replicas", "2")]);
         for key_type in [0, 1] {
             let request = FindCoordinatorRequest { key: "any".to_owned(), key_type, ..Default::default() };
             let _: FindCoordinatorResponse = run.call(LEADER, 3, request);
@@ -57,22 +57,20 @@ impl Cluster {
             value: Some("2".to_owned()),
         });
         run.elect(1);
-        run.operate("offsets need two replicas", |it| it.append(vec![min_isr]));
-        run.operate("replicas are placed", |it| {
-            it.change_some(|_, topic, partition| {
-                let replicas = match &*topic.name {
-                    name if name == stalled => vec![1, 2],
-                    TRANSACTIONS => vec![3, 1],
-                    _ => vec![1, 3],
-                };
-                Some(PartitionChangeRecord {
-                    leader: replicas[0],
-                    directories: replicas.iter().map(|id| partition.directory_of(*id)).collect(),
-                    isr: Some(replicas.clone()),
-                    replicas: Some(replicas),
-                    ..Default::default()
-                })
-            });
+        run.commit(vec![min_isr]);
+        run.change_some(|_, topic, partition| {
+            let replicas = match &*topic.name {
+                name if name == stalled => vec![1, 2],
+                TRANSACTIONS => vec![3, 1],
+                _ => vec![1, 3],
+            };
+            Some(PartitionChangeRecord {
+                leader: replicas[0],
+                directories: replicas.iter().map(|id| partition.directory_of(*id)).collect(),
+                isr: Some(replicas.clone()),
+                replicas: Some(replicas),
+                ..Default::default()
+            })
         });
         run.world.run_for(Duration::from_secs(5));
         Self(run)

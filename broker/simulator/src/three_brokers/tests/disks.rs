@@ -30,7 +30,7 @@ impl Run {
     }
 
     fn first_partition(&self) -> Partition {
-        self.controller.borrow().image().topics.by_name(TOPIC).unwrap().partitions()[0].clone()
+        self.metadata().image().topics.by_name(TOPIC).unwrap().partitions()[0].clone()
     }
 
     /// Kills a broker and waits until it is fenced.
@@ -47,7 +47,7 @@ impl Run {
     }
 
     fn is_fenced(&self, id: i32) -> bool {
-        self.controller.borrow().image().brokers[&id].is_fenced
+        self.metadata().image().brokers[&id].is_fenced
     }
 }
 
@@ -55,8 +55,8 @@ impl Run {
 fn a_replaced_disk_gets_topics_that_are_newer_than_the_snapshot() {
     let mut run = Run::new(World::new(1, false));
     run.wait_for_all();
-    run.operate("a snapshot", Controller::take_snapshot);
-    run.clients.create_topics(controller::ADDRESS, 3, INFINITE_RETENTION);
+    run.take_snapshot();
+    run.clients.create_topics(CONTROLLER, 3, INFINITE_RETENTION);
     run.elect(1);
     assert_eq!(run.produce(100, -1), ErrorCode::NONE);
     run.take_down(1);
@@ -73,7 +73,7 @@ fn a_replaced_disk_never_leads_empty_and_is_filled_when_a_leader_appears() {
         run.nodes[1].crash(Crash::Killed);
         run.start(1);
         run.run_seconds(10);
-        run.operate("an unclean election", |it| it.elect_uncleanly(&[TOPIC]));
+        run.elect_uncleanly(TOPIC);
         assert!(run.nodes[1].is_open() && run.first_partition().leader == -1);
     }
     run.assert_restored(1);
@@ -108,15 +108,15 @@ fn nothing_is_left_of_a_replica_that_was_moved_away_while_its_broker_was_down() 
         let mut run = Run::with_one_record(seed);
         run.take_down(2);
         run.nodes[2].disk.put(MARKER_FILE, b"");
-        run.operate("replicas are removed", |it| it.remove_replicas(3));
+        run.remove_replicas(3);
         match how {
-            "away behind a snapshot" => run.operate("a snapshot", Controller::take_snapshot),
-            "away and back" => run.operate("replicas are given back", Controller::restore_replicas),
+            "away behind a snapshot" => run.take_snapshot(),
+            "away and back" => run.restore_replicas(),
             _ => {}
         }
         run.wait_for_all();
         assert_eq!(run.nodes[2].disk.contents(MARKER_FILE), None, "{how}");
-        run.operate("replicas are restored", Controller::restore_replicas);
+        run.restore_replicas();
         run.assert_restored(2);
     }
 }
@@ -129,12 +129,10 @@ fn a_replica_that_was_never_opened_is_removed_when_it_is_moved_away() {
     run.run_seconds(5);
     assert_eq!(run.first_partition().leader, 1);
     let (replicas, isr) = (Some(vec![2]), Some(vec![2]));
-    run.operate("replicas are removed", |it| {
-        it.change_each(|_, partition| {
-            let directories = Some(vec![partition.directory_of(2)?]);
-            let (replicas, isr) = (replicas.clone(), isr.clone());
-            Some(PartitionChangeRecord { leader: -1, replicas, isr, directories, ..Default::default() })
-        });
+    run.change_some(|_, _, partition| {
+        let directories = Some(vec![partition.directory_of(2)?]);
+        let (replicas, isr) = (replicas.clone(), isr.clone());
+        Some(PartitionChangeRecord { leader: -1, replicas, isr, directories, ..Default::default() })
     });
     run.run_seconds(2);
     assert_eq!(run.nodes[0].disk.contents(FIRST_SEGMENT), None);
@@ -154,7 +152,7 @@ fn a_leader_with_a_full_disk_hands_over_and_returns_when_there_is_space() {
 fn a_follower_with_a_full_disk_leaves_the_isr_long_before_its_lag_counts() {
     let mut run = Run::with_settings(World::new(1, false), &["replica.lag.time.max.ms=300000"]);
     run.wait_for_all();
-    run.clients.create_topics(controller::ADDRESS, 3, INFINITE_RETENTION);
+    run.clients.create_topics(CONTROLLER, 3, INFINITE_RETENTION);
     run.elect(1);
     run.nodes[1].disk.set_capacity(NO_SPACE);
     assert_eq!(run.produce(500_000, -1), ErrorCode::NONE);
@@ -188,8 +186,8 @@ fn a_broker_with_a_full_disk_applies_metadata_and_writes_it_later() {
         name: "leader.replication.throttled.replicas".to_owned(),
         value: Some(["0:9"; 5000].join(",")),
     });
-    (0..100).for_each(|_| run.operate("a setting", |it| it.append(vec![setting.clone()])));
-    run.operate("replicas are removed", |it| it.remove_replicas(3));
+    (0..100).for_each(|_| run.commit(vec![setting.clone()]));
+    run.remove_replicas(3);
     run.run_seconds(15);
     assert!(!run.is_fenced(3));
     assert_eq!(run.nodes[2].disk.contents(FIRST_SEGMENT), None, "the removal has freed space");
@@ -203,10 +201,7 @@ fn a_broker_with_a_full_disk_applies_metadata_and_writes_it_later() {
 fn a_broker_that_cannot_apply_metadata_is_fenced_until_it_can() {
     let mut run = Run::with_one_record(1);
     run.nodes[2].disk.set_capacity(NO_SPACE);
-    run.operate("a snapshot that does not fit", |it| {
-        it.elect_random_leaders();
-        it.take_snapshot();
-    });
+    run.leave_behind_a_snapshot(2);
     run.run_seconds(20);
     assert!(run.is_fenced(3) && !run.is_fenced(2));
     run.heal();
@@ -229,13 +224,13 @@ fn a_start_without_controllers_ends_after_the_registration_timeout() {
 fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
     let mut run = Run::with_one_record(1);
     let lines = logged(|| {
-        run.world.partition(run.nodes[2].address.ip(), controller::ADDRESS.ip());
+        run.world.partition(run.nodes[2].address.ip(), CONTROLLER.ip());
         run.run_seconds(50);
         run.heal();
         run.run_seconds(20);
     });
     for (parts, expected) in [
-        (&["WARN", "failed to fetch metadata", "10.0.2.1:9093"][..], 2),
+        (&["WARN", "failed to fetch metadata", "10.0.0.101:9093"][..], 2),
         (&["WARN", "heartbeats to the controller fail"], 2),
         (&["INFO", "fetching metadata from the controllers works again"], 1),
         (&["INFO", "heartbeats to the controller work again"], 1),
@@ -252,8 +247,8 @@ fn a_lost_controller_and_the_fencing_that_follows_are_logged_sparingly() {
 fn a_snapshot_is_applied_although_the_disk_fills_up_as_it_replaces_the_log() {
     let mut run = Run::with_one_record(1);
     run.take_down(1);
-    run.operate("an election", Controller::elect_random_leaders);
-    run.operate("a snapshot", Controller::take_snapshot);
+    run.elect_random_leaders();
+    run.take_snapshot();
     let epochs = format!("{METADATA_LOG}/leader-epoch-checkpoint");
     run.nodes[1].disk.fail(Fault::on(Operation::Write).path(&epochs).errno(ENOSPC).sticky());
     run.start(1);

@@ -38,7 +38,7 @@ fn leader(seed: u64, topics: usize, partitions: i32, replicas: &[i32]) -> Run {
         let topics = vec![CreatableTopic { assignments, ..topic(&format!("t{number}"), -1, -1, &[]) }];
         let request = CreateTopicsRequest { topics, timeout_ms: 3000, ..Default::default() };
         let response: CreateTopicsResponse = run.clients.wait_for("a topic", async move {
-            Client::connect(controller::ADDRESS, "admin").await.unwrap().call(7, &request).await.unwrap()
+            Client::connect(CONTROLLER, "admin").await.unwrap().call(7, &request).await.unwrap()
         });
         assert_eq!(response.topics[0].error_code, 0);
     }
@@ -327,15 +327,15 @@ fn a_follower_of_an_idle_partition_gets_the_full_lag_time_after_an_append() {
     for seed in 0..4 {
         let mut run = Run::with_settings(World::new(seed, false), &["replica.lag.time.max.ms=6000"]);
         run.wait_for_all();
-        run.clients.create_topics(controller::ADDRESS, 3, &[]);
+        run.clients.create_topics(CONTROLLER, 3, &[]);
         run.elect(1);
         run.world.run_for(Duration::from_secs(20));
         run.world.partition(run.nodes[1].address.ip(), run.nodes[0].address.ip());
         run.world.run_for(Duration::from_secs(1));
         assert_eq!(run.produce(1, 1), ErrorCode::NONE);
         run.world.run_for(Duration::from_secs(3));
-        assert_eq!(run.controller.borrow().replica_out_of_sync(), None, "seed {seed}");
+        assert_eq!(run.metadata().replica_out_of_sync(), None, "seed {seed}");
         run.world.run_for(Duration::from_secs(5));
-        assert!(run.controller.borrow().replica_out_of_sync().is_some(), "seed {seed}");
+        assert!(run.metadata().replica_out_of_sync().is_some(), "seed {seed}");
     }
 }

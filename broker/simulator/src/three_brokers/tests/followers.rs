@@ -32,7 +32,7 @@ fn cleaning_cluster(seed: u64, settings: &[(&str, &str)]) -> Run {
     ];
     let mut run = Run::with_settings(World::new(seed, false), &cleanup);
     run.wait_for_all();
-    run.clients.create_topics(controller::ADDRESS, 3, settings);
+    run.clients.create_topics(CONTROLLER, 3, settings);
     run.elect(1);
     run
 }
@@ -93,7 +93,7 @@ fn elect_third_uncleanly(run: &mut Run) {
     kill(run, &[0, 1]);
     run.start(2);
     run.world.run_for(SETTLE);
-    run.operate("an unclean election", |it| it.elect_uncleanly(&[TOPIC]));
+    run.elect_uncleanly(TOPIC);
     run.world.run_for(Duration::from_secs(2));
 }
 
@@ -152,7 +152,7 @@ fn an_acknowledged_delete_records_survives_a_power_loss_on_every_replica() {
         delete_before(&run, 15);
         if misses_deletion {
             run.start(2);
-            let is_isr_full = || run.controller.borrow().replica_out_of_sync().is_none();
+            let is_isr_full = || run.metadata().replica_out_of_sync().is_none();
             assert!(run.world.run_until(TIMEOUT, is_isr_full));
         }
         run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerLoss));
@@ -177,7 +177,7 @@ fn tombstones_stay_until_every_replica_has_them() {
         write(&run, 0, "ann", 1, -1);
         if is_metadata_stale {
             // The second broker keeps fetching, with stale metadata in which all replicas are in the ISR.
-            run.world.partition(controller::ADDRESS.ip(), run.nodes[1].address.ip());
+            run.world.partition(CONTROLLER.ip(), run.nodes[1].address.ip());
         }
         kill(&mut run, &[2]);
         let mut tombstone = BatchBuilder::new(BatchHeader::default());
@@ -322,9 +322,9 @@ fn a_partition_error_from_the_leader_is_logged() {
     let lines = logged(|| {
         // The first broker does not learn of its new epoch, and the controller stops before it can fence that
         // broker.
-        run.world.partition(controller::ADDRESS.ip(), run.nodes[0].address.ip());
+        run.world.partition(CONTROLLER.ip(), run.nodes[0].address.ip());
         let change = PartitionChangeRecord { leader: 1, ..PartitionChangeRecord::default() };
-        run.operate("an election", |it| it.change_each(|_, _| Some(change.clone())));
+        run.change_all(&change);
         run.world.run_for(Duration::from_secs(1));
         run.stop_controller();
         run.world.run_for(Duration::from_secs(10));
@@ -345,7 +345,7 @@ fn a_tiered_topic_gets_one_warning_on_each_broker() {
         value: Some("true".to_owned()),
     });
     let lines = logged(|| {
-        run.operate("tiered storage is enabled", |it| it.append(vec![enabled]));
+        run.commit(vec![enabled]);
         run.elect(2);
         run.elect(1);
     });

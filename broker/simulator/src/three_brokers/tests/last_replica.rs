@@ -18,7 +18,7 @@ fn alone_in_the_isr() -> Run {
 }
 
 fn leader(run: &Run) -> i32 {
-    run.controller.borrow().image().topics.by_name(TOPIC).unwrap().partitions()[0].leader
+    run.metadata().image().topics.by_name(TOPIC).unwrap().partitions()[0].leader
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn a_replica_that_was_removed_with_the_metadata_log_does_not_lead_empty() {
     run.wait_for_all();
     run.world.run_for(SETTLE);
     assert_eq!(leader(&run), -1);
-    run.operate("an unclean election", |it| it.elect_uncleanly(&[TOPIC]));
+    run.elect_uncleanly(TOPIC);
     run.elect(1);
     assert!(run.fetch(0).unwrap() > 100);
 }
@@ -71,7 +71,7 @@ fn a_replica_that_is_killed_right_after_its_repair_can_lead() {
         run.wait_for_full_isr();
         run.nodes.iter_mut().for_each(|node| node.crash(Crash::Killed));
         let only = PartitionChangeRecord { isr: Some(vec![2]), leader: 2, ..Default::default() };
-        run.operate("broker 2 is the last in the ISR", |it| it.change_each(|_, _| Some(only.clone())));
+        run.change_all(&only);
         run.start(1);
         run.world.run_for(SETTLE);
         assert_eq!(leader(&run), 2, "seed {seed}");

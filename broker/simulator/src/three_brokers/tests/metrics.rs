@@ -49,9 +49,7 @@ impl Cluster {
         };
         let assignments = (0..).zip(replicas).map(assignment).collect();
         let topic = topic(name, -1, -1, &[settings, &[("retention.ms", "-1")]].concat());
-        self.0
-            .clients
-            .wait_for(name, create_topic(controller::ADDRESS, CreatableTopic { assignments, ..topic }));
+        self.0.clients.wait_for(name, create_topic(CONTROLLER, CreatableTopic { assignments, ..topic }));
         self.run_seconds(2);
     }
 
@@ -62,17 +60,15 @@ impl Cluster {
             name: name.to_owned(),
             value: Some(value.to_owned()),
         });
-        self.0.operate("a setting", |it| it.append(vec![record]));
+        self.0.commit(vec![record]);
     }
 
     /// Applies a change to every partition of a topic. New replicas get their broker's directory.
     fn change(&self, name: &str, change: &PartitionChangeRecord) {
-        self.0.operate("a change", |it| {
-            it.change_some(|controller, topic, _| {
-                let directory = |id: &i32| controller.image().brokers[id].log_dirs[0];
-                let directories = change.replicas.as_ref().map(|ids| ids.iter().map(directory).collect());
-                (&*topic.name == name).then(|| PartitionChangeRecord { directories, ..change.clone() })
-            });
+        self.0.change_some(|metadata, topic, _| {
+            let directory = |id: &i32| metadata.image().brokers[id].log_dirs[0];
+            let directories = change.replicas.as_ref().map(|ids| ids.iter().map(directory).collect());
+            (&*topic.name == name).then(|| PartitionChangeRecord { directories, ..change.clone() })
         });
     }
 
@@ -88,11 +84,7 @@ impl Cluster {
     }
 
     fn on<T: 'static>(&self, broker: usize, work: impl Future<Output = T> + 'static) -> T {
-        let result = Rc::new(RefCell::new(None));
-        let slot = result.clone();
-        self.0.nodes[broker - 1].spawn(async move { drop(slot.replace(Some(work.await))) });
-        assert!(self.0.world.run_until(Duration::from_secs(5), || result.borrow().is_some()), "no response");
-        result.take().unwrap()
+        self.0.on(&self.0.nodes[broker - 1], work)
     }
 
     fn scrape(&self, broker: usize) -> MetricsPage {
@@ -255,7 +247,7 @@ fn failures_to_reach_the_controller_and_a_leader_are_counted() {
     cluster.0.heal();
     cluster.run_seconds(20);
     let before = cluster.scrape(3);
-    cluster.0.world.partition(cluster.0.nodes[2].address.ip(), controller::ADDRESS.ip());
+    cluster.0.world.partition(cluster.0.nodes[2].address.ip(), CONTROLLER.ip());
     cluster.run_seconds(10);
     cluster.0.heal();
     cluster.run_seconds(20);

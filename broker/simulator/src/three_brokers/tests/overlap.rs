@@ -14,7 +14,11 @@ const NO_COMMIT_LOG: [&str; 2] = ["commit_log_bytes=0", "segment_write_bytes=0"]
 
 /// A cluster led by the first broker. Disks have no latency, and the first writes have created all files.
 fn cluster(seed: u64, partitions: i32, settings: &[&str]) -> Run {
-    let mut run = Run::with_settings(World::new(seed, false), settings);
+    cluster_of(ONE_CONTROLLER, seed, partitions, settings)
+}
+
+fn cluster_of(topology: Topology, seed: u64, partitions: i32, settings: &[&str]) -> Run {
+    let mut run = Run::with_topology(World::new(seed, false), topology, settings);
     let brokers: Vec<SocketAddr> = run.nodes.iter().map(|node| node.address).collect();
     run.clients = Clients::new(&run.world, &brokers, partitions, History::of_a_cluster());
     for node in &mut run.nodes {
@@ -22,7 +26,7 @@ fn cluster(seed: u64, partitions: i32, settings: &[&str]) -> Run {
         node.start(1);
     }
     run.wait_for_all();
-    run.clients.create_topics(controller::ADDRESS, 3, &[("retention.ms", "-1")]);
+    run.clients.create_topics(CONTROLLER, 3, &[("retention.ms", "-1")]);
     run.elect(1);
     (0..3).for_each(|_| write(&run, 0, partitions, -1));
     run
@@ -103,13 +107,12 @@ fn followers_ahead_of_their_leader_neither_raise_the_high_watermark_nor_leave_th
 fn a_leader_that_lost_its_tail_does_not_reuse_the_offsets_in_the_same_epoch() {
     for seed in 0..8 {
         let [is_kafka_3, is_last_in_isr, is_killed] = [1, 2, 4].map(|bit| seed & bit != 0);
-        let mut run = cluster(seed, 1, &[]);
-        run.controller.borrow_mut().is_kafka_3 = is_kafka_3;
+        let mut run = cluster_of(Topology { is_kafka_3, ..ONE_CONTROLLER }, seed, 1, &[]);
         replicate_ahead_of_the_leader(&run, Duration::from_secs(60));
         run.nodes[0].crash(if is_killed { Crash::Killed } else { Crash::PowerLoss });
         if is_last_in_isr {
             let change = PartitionChangeRecord { isr: Some(vec![1]), ..Default::default() };
-            run.operate("the ISR shrinks", |it| it.change_each(|_, _| Some(change.clone())));
+            run.change_all(&change);
         }
         // Otherwise the followers would see that the leader's log is shorter than theirs.
         run.nodes[1..]
@@ -119,7 +122,7 @@ fn a_leader_that_lost_its_tail_does_not_reuse_the_offsets_in_the_same_epoch() {
             run.wait_for_all();
             run.world.run_for(Duration::from_secs(1));
         });
-        let leader = run.controller.borrow().leader_of(TOPIC);
+        let leader = run.metadata().leader_of(TOPIC);
         (0..3).for_each(|_| write(&run, leader as usize - 1, 1, 1));
         assert_replicas_become_equal(&mut run, &format!("seed {seed}"));
         assert_eq!(count(&lines, &["resigning leaderships"]), usize::from(is_kafka_3), "seed {seed}");

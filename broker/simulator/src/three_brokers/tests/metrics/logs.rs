@@ -120,10 +120,7 @@ fn a_full_disk_and_what_follows_from_it_are_reported() {
     cluster.run_seconds(2);
     let bytes = value.len() as f64;
     cluster.scrape(1).since(&before).assert_within("metadata_unwritten_bytes", bytes..=bytes + 200.0);
-    cluster.0.operate("a snapshot that does not fit", |it| {
-        it.elect_random_leaders();
-        it.take_snapshot();
-    });
+    cluster.0.leave_behind_a_snapshot(0);
     cluster.run_seconds(20);
     cluster.scrape(1).assert_values(&[("broker_fenced", 1)]);
 }
