@@ -22,6 +22,8 @@ mod membership;
 mod message;
 mod settings;
 mod status;
+#[cfg(test)]
+mod tests;
 mod voters;
 
 use bytes::Bytes;
@@ -269,7 +271,7 @@ impl Quorum {
     fn handle_response(&mut self, channel: &Channel, result: Result<Response, SendError>) {
         let Some(sent) = self.links.complete(channel) else { return };
         let error = result.as_ref().map_or(ErrorCode::NONE, Response::error);
-        if result.is_err() || error.is_err() {
+        if matches!(result, Err(SendError::Refused | SendError::Failed)) || error.is_err() {
             self.back_off(channel, self.settings.timeouts.retry_backoff_ms);
         }
         if message::is_misconfiguration(error) {

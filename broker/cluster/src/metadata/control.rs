@@ -87,7 +87,8 @@ impl Quorum {
         (before != directory_id).then(|| control(KRAFT_VOTERS, &recorded))
     }
 
-    pub(crate) fn voters_record(&self) -> Option<Result<VotersRecord, DecodeError>> {
+    /// The decoded voters record, if there is one.
+    pub fn voters_record(&self) -> Option<Result<VotersRecord, DecodeError>> {
         self.voters.as_ref().map(|record| VotersRecord::from_bytes(&record.value, 0))
     }
 

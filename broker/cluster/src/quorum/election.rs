@@ -143,6 +143,7 @@ impl Quorum {
         // Rule 2. A committed record is on a majority, which overlaps the majority that elects. So the winner's
         // log is at least as recent as one that holds the record, and holds it too.
         if recency < self.log.recency() {
+            self.stand_sooner(is_pre_vote);
             return false;
         }
         if is_pre_vote {
@@ -156,6 +157,18 @@ impl Quorum {
         self.election.voted = Some(candidate);
         self.detach();
         true
+    }
+
+    /// The voter whose turn it was is behind this one and may lose, so this one does not wait for its timeout.
+    fn stand_sooner(&mut self, is_pre_vote: bool) {
+        let soon_ms = self.after(2 * STAGGER_MS);
+        match &mut self.state {
+            State::Follower(follower) if follower.has_lost_leader() => self.lose_leader(0),
+            State::Unattached { deadline_ms } if !is_pre_vote && self.election.voted.is_none() => {
+                *deadline_ms = soon_ms.min(*deadline_ms);
+            }
+            _ => {}
+        }
     }
 
     /// A pre-vote binds nobody. It only keeps a voter that cannot win from deposing a leader that works.
@@ -227,14 +240,16 @@ impl Quorum {
             self.back_off(channel, STAGGER_MS);
         }
         let (voters, majority) = (self.voters().len(), self.voter_set().majority());
-        let retry_ms = self.after((self.rank() + 1) * STAGGER_MS);
         let (State::Prospective(ballot) | State::Candidate(ballot)) = &mut self.state else { return };
         ballot.votes.insert(id, vote);
         let (rejected, absent) = (ballot.count(Vote::Rejected), ballot.count(Vote::Absent));
         if is_pre_vote && voters - rejected < majority {
             self.follow();
-        } else if !is_pre_vote && absent > 0 && voters - rejected - absent < majority {
-            // The vote is probably split among the survivors.
+        } else if !is_pre_vote && voters - rejected - absent < majority && (absent > 0 || rejected < majority)
+        {
+            // The vote is probably split. The candidates try again in the order of their ids.
+            let earlier = ballot.votes.range(..self.local.voter_id).filter(|(_, it)| **it == Vote::Rejected);
+            let retry_ms = self.now.monotonic_ms + (1 + 2 * earlier.count() as u64) * STAGGER_MS;
             ballot.deadline_ms = ballot.deadline_ms.min(retry_ms);
         }
     }

@@ -20,7 +20,9 @@ pub(super) struct Follower {
     /// When to give up on the leader.
     pub(super) deadline_ms: u64,
     contact: Contact,
-    next_fetch_ms: u64,
+    /// `None` while a fetch is in flight. Its response is about the log as it was sent, so no second one may
+    /// overtake it, not even to a new address of the leader.
+    next_fetch_ms: Option<u64>,
     /// The snapshot being fetched, and how many of its bytes are written.
     download: Option<(SnapshotId, u64)>,
     /// The last high watermark that the leader sent, or -1.
@@ -44,7 +46,7 @@ impl Follower {
         Self {
             deadline_ms,
             contact: Contact::NotYet,
-            next_fetch_ms: 0,
+            next_fetch_ms: Some(0),
             download: None,
             leader_high_watermark: -1,
             next_membership_ms: 0,
@@ -54,6 +56,10 @@ impl Follower {
 
     pub(super) fn hears_leader(&self) -> bool {
         self.contact == Contact::Heard
+    }
+
+    pub(super) fn has_lost_leader(&self) -> bool {
+        self.contact == Contact::Lost
     }
 }
 
@@ -96,7 +102,11 @@ impl Quorum {
             self.poll_membership(&address);
         }
         let channel = Channel { address, lane: Lane::Fetch };
-        if self.is_due(next_fetch_ms) && self.is_ready(&channel) {
+        if next_fetch_ms.is_some_and(|at_ms| self.is_due(at_ms))
+            && self.is_ready(&channel)
+            && let State::Follower(follower) = &mut self.state
+        {
+            follower.next_fetch_ms = None;
             let wait_ms = FETCH_WAIT_MS.min(self.settings.timeouts.fetch_ms / 4).max(1);
             let request = match download {
                 Some((id, position)) => self.fetch_snapshot_request(id, position),
@@ -158,6 +168,7 @@ impl Quorum {
         result: Result<Response, SendError>,
     ) {
         let State::Follower(follower) = &mut self.state else { return };
+        follower.next_fetch_ms = Some(0);
         // After any error, the next Fetch names the snapshot anew. A lost response only repeats one part.
         let download = if result.is_ok() { follower.download.take() } else { None };
         let contact = follower.contact;
@@ -293,7 +304,7 @@ impl Quorum {
         self.hear_leader();
         let next_fetch_ms = self.after(PAUSE_MS.min(self.settings.timeouts.fetch_ms / 4));
         if let State::Follower(follower) = &mut self.state {
-            (follower.download, follower.next_fetch_ms) = (None, next_fetch_ms);
+            (follower.download, follower.next_fetch_ms) = (None, Some(next_fetch_ms));
         }
     }
 
