@@ -22,6 +22,7 @@ mod node;
 mod operator;
 mod process;
 mod producer;
+pub mod quorum;
 pub mod single_broker;
 mod slow_disk;
 mod stored_log;

@@ -1,22 +1,27 @@
 //! Runs a range of simulation seeds.
 
-use std::panic::catch_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
-use simulator::{single_broker, three_brokers};
+use simulator::{quorum, single_broker, three_brokers};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const USAGE: &str = "usage: simulator single|three COUNT [FIRST_SEED]
+const USAGE: &str = "usage: simulator single|three|quorum COUNT [FIRST_SEED]
   cargo run -p simulator -- single 1000     # a thousand runs of a single broker
+  cargo run -p simulator -- quorum 100000   # the KRaft state machine alone, and what the runs reached
   cargo run -p simulator -- three 1 17      # seed 17 with three brokers, with a trace";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let run = match arguments.first().map(String::as_str) {
-        Some("single") => single_broker::run,
-        Some("three") => three_brokers::run,
+    let mut coverage = None::<quorum::Coverage>;
+    let run: &mut dyn FnMut(u64, bool) = match arguments.first().map(String::as_str) {
+        Some("single") => &mut |seed, is_traced| _ = single_broker::run(seed, is_traced),
+        Some("three") => &mut |seed, is_traced| _ = three_brokers::run(seed, is_traced),
+        Some("quorum") => {
+            &mut |seed, is_traced| coverage.get_or_insert_default().add(&quorum::explore(seed, is_traced))
+        }
         _ => return wrong_usage(),
     };
     let numbers: Result<Vec<u64>, _> = arguments[1..].iter().map(|text| text.parse()).collect();
@@ -27,13 +32,16 @@ fn main() -> ExitCode {
     };
     let mut failed = 0;
     for seed in first..first + count {
-        if catch_unwind(|| run(seed, count == 1)).is_err() {
+        if catch_unwind(AssertUnwindSafe(|| run(seed, count == 1))).is_err() {
             eprintln!(
                 "seed {seed} failed; to see its trace:  cargo run -p simulator -- {} 1 {seed}",
                 arguments[0]
             );
             failed += 1;
         }
+    }
+    if let Some(coverage) = coverage {
+        println!("{coverage}");
     }
     println!("{} of {count} seeds passed", count - failed);
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -5,13 +5,14 @@
 
 use std::panic::catch_unwind;
 
-use simulator::{single_broker, three_brokers};
+use simulator::{quorum, single_broker, three_brokers};
 
 /// Takes a seed and whether to print a trace; returns the run's digest.
 type Scenario = fn(u64, bool) -> u64;
 
 const SINGLE_BROKER_SEEDS: u64 = 1500;
 const THREE_BROKERS_SEEDS: u64 = 500;
+const QUORUM_SEEDS: u64 = 2000;
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())
@@ -55,8 +56,26 @@ fn three_broker_invariants_hold_for_odd_seeds() {
 }
 
 #[test]
+fn quorum_invariants_hold_for_even_seeds() {
+    run_seeds(quorum::run, QUORUM_SEEDS, 0);
+}
+
+#[test]
+fn quorum_invariants_hold_for_odd_seeds() {
+    run_seeds(quorum::run, QUORUM_SEEDS, 1);
+}
+
+#[test]
+fn quorum_seeds_reach_every_fault_and_transition() {
+    let mut coverage = quorum::Coverage::default();
+    (0..100).for_each(|seed| coverage.add(&quorum::explore(seed, false)));
+    assert!(coverage.gaps().is_empty(), "never reached: {:?}", coverage.gaps());
+}
+
+#[test]
 fn runs_are_deterministic() {
     for seed in 0..4 {
+        assert_eq!(quorum::run(seed, false), quorum::run(seed, false), "seed {seed}");
         assert_eq!(single_broker::run(seed, false), single_broker::run(seed, false), "seed {seed}");
         assert_eq!(three_brokers::run(seed, false), three_brokers::run(seed, false), "seed {seed}");
     }
