@@ -36,7 +36,9 @@ mod simulation {
     pub mod quorum;
 }
 fn main() {
-    std::panic::set_hook(Box::new(|panic| print!("{}", panic.payload_as_str().unwrap().lines().next().unwrap())));
+    std::panic::set_hook(Box::new(|panic| {
+        print!("{}", panic.payload_as_str().unwrap().lines().next().unwrap());
+    }));
     let count = std::env::args().nth(1).unwrap().parse().unwrap();
     let fails = |seed: &u64| std::panic::catch_unwind(|| simulation::quorum::run(*seed, false)).is_err();
     let Some(seed) = (0..count).find(fails) else { return };

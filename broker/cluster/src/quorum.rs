@@ -1,8 +1,8 @@
 //! KRaft, the protocol that replicates the metadata log among the controllers (KIP-595, 630, 853 and 996).
 //!
-//! [`Quorum::step`] turns an [`Input`] into [`Effect`]s. The driver executes them strictly in order, makes each
-//! write durable before it starts the next effect, and gives no input until all are done. Safety rests on
-//! that order and on five rules, each explained where it is enforced:
+//! [`Quorum::step`] turns an [`Input`] into [`Effect`]s. The driver executes them strictly in order, makes
+//! each write durable before it starts the next effect, and gives no input until all are done. Safety rests
+//! on that order and on five rules, each explained where it is enforced:
 //!
 //! 1. A replica votes once per epoch, and the vote is durable before anyone learns of it (`election.rs`).
 //! 2. It only votes for a log that is at least as recent as its own (`election.rs`).
@@ -57,7 +57,7 @@ pub struct Quorum {
     current_as_of_ms: Option<u64>,
     election: Election,
     persisted: Election,
-    /// What messages have said about the leader of this epoch.
+    /// What messages have reported about the leader of this epoch.
     leader_endpoints: Vec<Endpoint>,
     state: State,
     /// Counts the changes of `state`, so that a response to an earlier state is recognized.
@@ -239,7 +239,7 @@ impl Quorum {
             Input::LogTrimmed { start_offset } => self.log.trim(start_offset),
             Input::Shutdown => self.shut_down(),
             Input::Appended | Input::SnapshotWritten | Input::SnapshotInstalled(_) | Input::WriteFailed => {
-                unreachable!("the driver reported a write that was not asked for")
+                unreachable!("the driver reported a write that was not requested")
             }
         }
     }
@@ -283,7 +283,7 @@ impl Quorum {
         }
         let claim = result.as_ref().ok().and_then(|it| it.claim(&self.settings.listener));
         let is_current = claim.is_some_and(|claim| self.observe(claim));
-        // Any response tells of epochs and leaders. The rest matters only to the state that asked.
+        // Any response can name an epoch and its leader. The rest matters only to the state that sent it.
         if sent.generation != self.generation {
             return;
         }
@@ -315,7 +315,7 @@ impl Quorum {
                 self.pause_fetching();
             }
             (Write::Append { origin, .. }, Input::WriteFailed) => self.fail_append(origin),
-            (Write::Snapshot { is_last: false, .. }, Input::SnapshotWritten) => self.hear_leader(),
+            (Write::Snapshot { is_last: false, .. }, Input::SnapshotWritten) => self.record_contact(),
             (Write::Snapshot { id, is_last: true, .. }, Input::SnapshotInstalled(quorum)) => {
                 self.install_snapshot(id, &quorum);
             }
@@ -336,7 +336,7 @@ impl Quorum {
         }
     }
 
-    /// Whether a time has come. If not, the driver is asked for a step then.
+    /// Whether a time has come. If not, the next deadline is no later.
     fn is_due(&mut self, at_ms: u64) -> bool {
         let is_due = at_ms <= self.now.monotonic_ms;
         if !is_due {
@@ -395,13 +395,13 @@ impl Quorum {
     /// such a node need not advertise a usable one.
     fn leader_endpoint(&self, listener: &str) -> Option<&Endpoint> {
         let id = self.election.leader_id?;
-        let told = if id == self.local.voter_id { &self.local.endpoints } else { &self.leader_endpoints };
-        let told = voters::endpoint(told, listener);
+        let reported = if id == self.local.voter_id { &self.local.endpoints } else { &self.leader_endpoints };
+        let reported = voters::endpoint(reported, listener);
         let listed = self.voter_set().get(id).and_then(|it| voters::endpoint(&it.endpoints, listener));
-        if self.kraft_version() == 0 { listed.or(told) } else { told.or(listed) }
+        if self.kraft_version() == 0 { listed.or(reported) } else { reported.or(listed) }
     }
 
-    /// The leader to name in a response, or -1, and its endpoint. Kafka: a node exits if it is told of a
+    /// The leader to name in a response, or -1, and its endpoint. Kafka: a node exits if a response names a
     /// leader without an address, or of a second leader, so only a leader that was learned is named.
     fn named_leader(&self, listener: &str) -> (i32, Option<&Endpoint>) {
         let is_local = self.election.leader_id == Some(self.local.voter_id);

@@ -1,8 +1,9 @@
 //! Simulates the KRaft state machine alone, on a model of its driver, disk and network.
 //!
-//! A run has three phases. First, faults and operators strike at random ([`faults`]). Then the faults stop, and
-//! the quorum has to recover and to replace its leader quickly ([`liveness`]). Throughout, [`invariants`] checks
-//! safety after every effect. Without brokers a run is cheap enough for a hundred thousand seeds.
+//! A run has three phases. First, faults and operators strike at random (`faults.rs`). Then the faults stop,
+//! and the quorum has to recover and to replace its leader quickly (`liveness.rs`). Throughout,
+//! `invariants.rs` checks safety after every effect. Without brokers a run is cheap enough for a hundred
+//! thousand seeds.
 
 mod coverage;
 mod disk;

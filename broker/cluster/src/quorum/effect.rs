@@ -28,10 +28,10 @@ pub enum Input {
     Request { token: Token, listener: String, request: Request },
     /// The result of an [`Effect::Send`].
     Response { channel: Channel, result: Result<Response, SendError> },
-    /// Asks the leader of `epoch` to append whole batches, the first record at `base_offset`. Their offsets
+    /// Has the leader of `epoch` append whole batches, the first record at `base_offset`. Their offsets
     /// and epochs are filled in here. The result is an [`Effect::Proposed`].
     Propose { token: Token, epoch: i32, base_offset: i64, batches: Vec<u8> },
-    /// Asks the leader of `epoch` to raise `kraft.version` to 1. The result is an [`Effect::Proposed`].
+    /// Has the leader of `epoch` raise `kraft.version` to 1. The result is an [`Effect::Proposed`].
     UpgradeVersion { token: Token, epoch: i32, validate_only: bool },
     /// The result of an [`Effect::Append`]: its batches are durable.
     Appended,
@@ -68,7 +68,7 @@ pub enum Effect {
     Append {
         batches: Bytes,
     },
-    /// Writes part of a fetched snapshot to a temporary file, which position 0 starts anew. After the last
+    /// Writes part of a fetched snapshot to a temporary file, which position 0 recreates. After the last
     /// part, the driver verifies the file, gives it its name, restarts the log empty at its end offset and
     /// loads it as the committed state. It is the last effect of its step, and the next input must be
     /// [`Input::SnapshotWritten`], [`Input::SnapshotInstalled`] or [`Input::WriteFailed`].
@@ -194,7 +194,8 @@ impl RecordsRead {
     }
 }
 
-/// A FetchSnapshot response that lacks its bytes: at most `bytes_max` of the snapshot file from `position` on.
+/// A FetchSnapshot response that lacks its bytes: at most `bytes_max` of the snapshot file from `position`
+/// on.
 #[derive(Clone, Debug)]
 pub struct SnapshotRead {
     pub id: SnapshotId,

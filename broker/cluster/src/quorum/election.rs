@@ -33,7 +33,7 @@ enum Vote {
     Absent,
 }
 
-/// A former leader that tells the voters to elect another.
+/// A former leader that announces its resignation to the voters.
 #[derive(Debug)]
 pub(super) struct Resignation {
     /// The other voters, longest log first.
@@ -106,7 +106,8 @@ impl Quorum {
             ));
             return false;
         }
-        // Unless this node remembers leading, the leader was its predecessor on a disk that has been replaced.
+        // Unless this node remembers leading, the leader was its predecessor on a disk that has been
+        // replaced.
         if leader_id == self.local.voter_id {
             return known.is_some();
         }
@@ -140,8 +141,8 @@ impl Quorum {
     /// Decides on a vote in the current epoch. The candidate need not be a voter that this node knows of, nor
     /// need this node know that it is one: its log may lack the latest voters record.
     fn grant_vote(&mut self, candidate: ReplicaKey, recency: (i32, i64), is_pre_vote: bool) -> bool {
-        // Rule 2. A committed record is on a majority, which overlaps the majority that elects. So the winner's
-        // log is at least as recent as one that holds the record, and holds it too.
+        // Rule 2. A committed record is on a majority, which overlaps the majority that elects. So the
+        // winner's log is at least as recent as one that holds the record, and holds it too.
         if recency < self.log.recency() {
             self.stand_sooner(is_pre_vote);
             return false;
@@ -159,7 +160,8 @@ impl Quorum {
         true
     }
 
-    /// The voter whose turn it was is behind this one and may lose, so this one does not wait for its timeout.
+    /// The voter whose turn it was is behind this one and may lose, so this one does not wait for its
+    /// timeout.
     fn stand_sooner(&mut self, is_pre_vote: bool) {
         let soon_ms = self.after(2 * STAGGER_MS);
         match &mut self.state {
@@ -177,7 +179,7 @@ impl Quorum {
         let later_ms = self.after(2 * STAGGER_MS);
         match &mut self.state {
             State::Leader(_) => return false,
-            State::Follower(follower) if follower.hears_leader() => return false,
+            State::Follower(follower) if follower.has_contact() => return false,
             State::Follower(Follower { deadline_ms, .. }) | State::Unattached { deadline_ms } => {
                 *deadline_ms = later_ms.max(*deadline_ms);
             }
@@ -326,7 +328,8 @@ impl Quorum {
             (false, true, true) => self.follow(),
             (false, true, false) => self.become_prospective(),
             (false, false, _) if self.is_due(opens_ms) => {
-                // A voter that rejected is asked again: it may not have noticed yet that the leader is gone.
+                // A voter that rejected gets the request again: it may not have noticed yet that the leader
+                // is gone.
                 for voter in voters.iter().filter(|voter| !granting.contains(&voter.voter_id)) {
                     if let Some(channel) = self.ready_channel(voter) {
                         let request = self.vote_request(key(voter), is_pre_vote);

@@ -29,14 +29,14 @@ pub(super) struct Follower {
     leader_high_watermark: i64,
     /// When to check next whether the voters list this node as they should.
     pub(super) next_membership_ms: u64,
-    /// Whether the leader of a static quorum has been told this node's directory id.
+    /// Whether the leader of a static quorum has received this node's directory id.
     pub(super) has_reported: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Contact {
     NotYet,
-    Heard,
+    Established,
     /// The leader has resigned, or its process is gone.
     Lost,
 }
@@ -54,8 +54,8 @@ impl Follower {
         }
     }
 
-    pub(super) fn hears_leader(&self) -> bool {
-        self.contact == Contact::Heard
+    pub(super) fn has_contact(&self) -> bool {
+        self.contact == Contact::Established
     }
 
     pub(super) fn has_lost_leader(&self) -> bool {
@@ -64,7 +64,7 @@ impl Follower {
 }
 
 impl Quorum {
-    /// Asks the bootstrap servers and the voters in turn. Any response names the leader, if it is known.
+    /// Queries the bootstrap servers and the voters in turn. Any response names the leader, if it is known.
     pub(super) fn discover_leader(&mut self) {
         if self.is_sole_voter() || !self.is_due(self.links.discovery_ms) {
             return;
@@ -94,7 +94,7 @@ impl Quorum {
         let State::Follower(follower) = &self.state else { return };
         let Follower { deadline_ms, next_fetch_ms, download, leader_high_watermark, .. } = *follower;
         let is_caught_up =
-            follower.hears_leader() && (0..=self.high_watermark).contains(&leader_high_watermark);
+            follower.has_contact() && (0..=self.high_watermark).contains(&leader_high_watermark);
         let Some(address) = self.leader_address().filter(|_| !self.is_due(deadline_ms)) else {
             return if self.may_stand() { self.become_prospective() } else { self.detach() };
         };
@@ -169,7 +169,7 @@ impl Quorum {
     ) {
         let State::Follower(follower) = &mut self.state else { return };
         follower.next_fetch_ms = Some(0);
-        // After any error, the next Fetch names the snapshot anew. A lost response only repeats one part.
+        // After any error, the next Fetch names the snapshot again. A lost response only repeats one part.
         let download = if result.is_ok() { follower.download.take() } else { None };
         let contact = follower.contact;
         let handled = match (result.map(|response| (response.error(), response)), download) {
@@ -221,9 +221,9 @@ impl Quorum {
     }
 
     /// The leader has found no divergence, so the local log is a prefix of its own. Only then does its high
-    /// watermark say anything about local records.
+    /// watermark apply to local records.
     pub(super) fn finish_fetch(&mut self, high_watermark: i64, sent_ms: u64) {
-        self.hear_leader();
+        self.record_contact();
         self.commit(high_watermark.min(self.log.end_offset()));
         if let State::Follower(follower) = &mut self.state {
             follower.leader_high_watermark = high_watermark;
@@ -242,15 +242,15 @@ impl Quorum {
         };
         if !(self.high_watermark..self.log.end_offset()).contains(&end_offset) {
             return Err(format!(
-                "its epoch {epoch} ends at offset {leader_end_offset}, but the local log is committed up to {} \
-                 and ends at {}; if the quorum was restored from a backup, format this node again",
+                "its epoch {epoch} ends at offset {leader_end_offset}, but the local log is committed up \
+                 to {} and ends at {}; if the quorum was restored from a backup, format this node again",
                 self.high_watermark,
                 self.log.end_offset()
             ));
         }
         self.log.truncate(end_offset);
         self.emit(Effect::Truncate { end_offset });
-        self.hear_leader();
+        self.record_contact();
         Ok(())
     }
 
@@ -263,7 +263,7 @@ impl Quorum {
                 id.end_offset, id.epoch
             ));
         }
-        self.hear_leader();
+        self.record_contact();
         if let State::Follower(follower) = &mut self.state {
             (follower.download, follower.leader_high_watermark) = (Some((id, 0)), -1);
         }
@@ -295,23 +295,23 @@ impl Quorum {
             self.warn(format!("ignoring the voters in the snapshot at offset {}: {why}", id.end_offset));
             LogIndex::after(Some(id))
         });
-        self.hear_leader();
+        self.record_contact();
         self.commit(id.end_offset);
     }
 
     /// After a failed write. The leader is fine, so this node does not stand against it.
     pub(super) fn pause_fetching(&mut self) {
-        self.hear_leader();
+        self.record_contact();
         let next_fetch_ms = self.after(PAUSE_MS.min(self.settings.timeouts.fetch_ms / 4));
         if let State::Follower(follower) = &mut self.state {
             (follower.download, follower.next_fetch_ms) = (None, Some(next_fetch_ms));
         }
     }
 
-    pub(super) fn hear_leader(&mut self) {
+    pub(super) fn record_contact(&mut self) {
         let deadline_ms = self.after(self.settings.timeouts.fetch_ms);
         if let State::Follower(follower) = &mut self.state {
-            (follower.contact, follower.deadline_ms) = (Contact::Heard, deadline_ms);
+            (follower.contact, follower.deadline_ms) = (Contact::Established, deadline_ms);
         }
     }
 

@@ -117,8 +117,9 @@ impl Quorum {
         records
     }
 
-    /// Rule 4. A record of an earlier epoch can be on a majority and still be replaced, by a leader whose last
-    /// epoch is later than that record's. Once a majority has a record of this epoch, no such log can win.
+    /// Rule 4. A record of an earlier epoch can be on a majority and still be replaced, by a leader whose
+    /// last epoch is later than that record's. Once a majority has a record of this epoch, no such log can
+    /// win.
     fn advance_high_watermark(&mut self) {
         let State::Leader(leader) = &self.state else { return };
         // A leader that is removing itself is not among the voters, and so does not count.
@@ -133,15 +134,16 @@ impl Quorum {
         }
     }
 
-    /// A leader that is cut off resigns, so that brokers look for its successor and its followers help to
+    /// A leader that is isolated resigns, so that brokers look for its successor and its followers help to
     /// elect one.
     fn has_lost_majority(&mut self) -> bool {
         let State::Leader(leader) = &self.state else { return false };
-        let heard_ms = self.voter_set().reached_by_majority(|voter| match voter.names(self.settings.local) {
-            true => u64::MAX,
-            false => leader.progress(voter).map_or(leader.since_ms, |it| it.fetch_ms),
-        });
-        heard_ms != u64::MAX && self.is_due(heard_ms + self.settings.timeouts.fetch_ms * 3 / 2)
+        let contact_ms =
+            self.voter_set().reached_by_majority(|voter| match voter.names(self.settings.local) {
+                true => u64::MAX,
+                false => leader.progress(voter).map_or(leader.since_ms, |it| it.fetch_ms),
+            });
+        contact_ms != u64::MAX && self.is_due(contact_ms + self.settings.timeouts.fetch_ms * 3 / 2)
     }
 
     /// Sends BeginQuorumEpoch to the voters that do not fetch.

@@ -10,7 +10,7 @@ use super::{Channel, Effect, Lane, Quorum, Request, Token, voters};
 pub(super) struct Links {
     in_flight: BTreeMap<Channel, Sent>,
     ready_ms: BTreeMap<Channel, u64>,
-    /// When to ask the next node for the leader, and how many have been asked.
+    /// When to query the next node for the leader, and how many have been queried.
     pub(super) discovery_ms: u64,
     pub(super) discoveries: usize,
 }

@@ -1,4 +1,4 @@
-//! What the quorum knows of the log: where it starts and ends, where its epochs begin, and its voters records.
+//! What the quorum knows of the log: its start and end, where its epochs begin, and its voters records.
 
 use protocol::messages::voters_record::Voter;
 use protocol::records::batch::{BatchView, batches};
@@ -113,7 +113,8 @@ impl LogIndex {
         (self.last_epoch(), self.end_offset)
     }
 
-    /// The latest epoch up to `epoch` that has records, and its end offset. `None` if that is before the start.
+    /// The latest epoch up to `epoch` that has records, and its end offset. `None` if that is before the
+    /// start.
     pub(super) fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         let later = self.epochs.partition_point(|(it, _)| *it <= epoch);
         let found = later.checked_sub(1).map_or(self.start.epoch, |at| self.epochs[at].0);
@@ -178,8 +179,8 @@ impl Extension {
         let (offset, epoch) = (batch.base_offset(), batch.leader_epoch());
         if offset != self.end_offset || epoch < self.last_epoch {
             return Err(format!(
-                "the batch at offset {offset} of epoch {epoch} does not continue a log that ends at offset {} \
-                 in epoch {}",
+                "the batch at offset {offset} of epoch {epoch} does not continue a log that ends at \
+                 offset {} in epoch {}",
                 self.end_offset, self.last_epoch
             ));
         }

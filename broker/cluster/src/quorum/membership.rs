@@ -4,7 +4,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::voters_record::{Endpoint, KRaftVersionFeature, Voter};
 use protocol::messages::*;
 
-use super::leader::version_record;
+use super::leader::{Leader, version_record};
 use super::links::Purpose;
 use super::message::endpoints;
 use super::voters::{self, VoterSet, key};
@@ -27,7 +27,7 @@ pub(super) struct VoterChange {
 
 #[derive(Debug)]
 enum Stage {
-    /// The new voter is to be asked which levels of `kraft.version` it supports.
+    /// The new voter has yet to be queried for the levels of `kraft.version` that it supports.
     Unprobed(Voter, Channel),
     Probing(Voter),
     /// The voters record is in the log.
@@ -37,9 +37,9 @@ enum Stage {
 type Rejection = (ErrorCode, Option<String>);
 
 impl Quorum {
-    /// Rule 5. The majorities of two sets that differ by one voter overlap, so they cannot decide differently.
-    /// That holds only if no third set is in use: the last change must be committed, and so must a record of
-    /// this epoch, which rules out an uncommitted change of an earlier leader.
+    /// Rule 5. The majorities of two sets that differ by one voter overlap, so they cannot decide
+    /// differently. That holds only if no third set is in use: the last change must be committed, and so must
+    /// a record of this epoch, which rules out an uncommitted change of an earlier leader.
     fn check_changeable(&self) -> Result<(), Rejection> {
         let busy = |why: &str| Err((ErrorCode::REQUEST_TIMED_OUT, Some(format!("{why}; try again"))));
         if self.established_epoch().is_none() {
@@ -251,7 +251,7 @@ impl Quorum {
         UpdateRaftVoterResponse { throttle_time_ms: 0, error_code, current_leader }
     }
 
-    /// The response does not wait for the record: the voter asks again until it sees it.
+    /// The response does not wait for the record: the voter retries until it sees it.
     fn update_voter(&mut self, request: &UpdateRaftVoterRequest) -> Result<(), ErrorCode> {
         if !self.is_own_cluster(request.cluster_id.as_deref()) {
             return Err(ErrorCode::INCONSISTENT_CLUSTER_ID);
@@ -287,23 +287,11 @@ impl Quorum {
     /// Records the static voters in the log. They stay the same nodes, so their majorities do too.
     pub(super) fn upgrade(&mut self, token: Token, epoch: i32, validate_only: bool) {
         let result = match &self.state {
-            State::Leader(leader) if self.established_epoch().is_some_and(|(it, _)| it == epoch) => {
-                let reported = |voter: &Voter| {
-                    match voter.voter_id {
-                    _ if self.kraft_version() > 0 => Ok(voter.clone()),
-                    id if id == self.local.voter_id && self.local.endpoints.is_empty() => {
-                        Ok(Voter { endpoints: voter.endpoints.clone(), ..self.local.clone() })
-                    }
-                    id if id == self.local.voter_id => Ok(self.local.clone()),
-                    id => leader.reported.get(&id).filter(|it| voters::supports(it, KRAFT_VERSION)).cloned().ok_or_else(|| {
-                        ProposeError::Invalid(format!(
-                            "voter {id} has not reported that it supports kraft.version 1; check that it is running"
-                        ))
-                    }),
-                }
-                };
-                self.voters().iter().map(reported).collect::<Result<VoterSet, _>>()
-            }
+            State::Leader(leader) if self.established_epoch().is_some_and(|(it, _)| it == epoch) => self
+                .voters()
+                .iter()
+                .map(|voter| self.upgraded(leader, voter))
+                .collect::<Result<VoterSet, _>>(),
             _ => Err(ProposeError::NotLeader),
         };
         match result {
@@ -314,7 +302,24 @@ impl Quorum {
         }
     }
 
-    /// On a follower that has caught up: asks the leader to list this node as it should be listed.
+    /// A static voter as the first voters record lists it.
+    fn upgraded(&self, leader: &Leader, voter: &Voter) -> Result<Voter, ProposeError> {
+        match voter.voter_id {
+            _ if self.kraft_version() > 0 => Ok(voter.clone()),
+            id if id == self.local.voter_id && self.local.endpoints.is_empty() => {
+                Ok(Voter { endpoints: voter.endpoints.clone(), ..self.local.clone() })
+            }
+            id if id == self.local.voter_id => Ok(self.local.clone()),
+            id => match leader.reported.get(&id) {
+                Some(reported) if voters::supports(reported, KRAFT_VERSION) => Ok(reported.clone()),
+                _ => Err(ProposeError::Invalid(format!(
+                    "voter {id} has not reported that it supports kraft.version 1; check that it is running"
+                ))),
+            },
+        }
+    }
+
+    /// On a follower that has caught up: requests the change of the voters that this node needs, if any.
     pub(super) fn poll_membership(&mut self, leader: &Address) {
         let State::Follower(follower) = &self.state else { return };
         let (next_ms, has_reported) = (follower.next_membership_ms, follower.has_reported);

@@ -20,7 +20,7 @@ pub enum Request {
     AddRaftVoter(AddRaftVoterRequest),
     RemoveRaftVoter(RemoveRaftVoterRequest),
     UpdateRaftVoter(UpdateRaftVoterRequest),
-    /// Only sent: the leader asks a new voter which levels of `kraft.version` it supports.
+    /// Only sent: the leader checks which levels of `kraft.version` a new voter supports.
     ApiVersions(ApiVersionsRequest),
 }
 
@@ -86,7 +86,7 @@ impl Response {
         })
     }
 
-    /// What the response says about the epoch. Its endpoint belongs to the listener that was asked.
+    /// What the response reports about the epoch. Its endpoint belongs to the listener of the request.
     pub(super) fn claim(&self, listener: &str) -> Option<Claim> {
         macro_rules! claim {
             ($response:ident, $topics:ident $(, $leader:ident)?) => {{
@@ -112,7 +112,7 @@ impl Response {
     }
 }
 
-/// What a message says about an epoch.
+/// What a message reports about an epoch.
 pub(super) struct Claim {
     pub(super) epoch: i32,
     /// Negative if the sender knows no leader.
@@ -147,7 +147,10 @@ pub(super) fn only<T>(items: &[T]) -> Option<&T> {
 /// Copies a list of endpoints into a list of the given type. Each message has a type of its own for them.
 macro_rules! endpoints {
     ($from:expr, $($to:ident)::+) => {
-        $from.iter().map(|it| $($to)::+ { name: it.name.clone(), host: it.host.clone(), port: it.port }).collect()
+        $from
+            .iter()
+            .map(|it| $($to)::+ { name: it.name.clone(), host: it.host.clone(), port: it.port })
+            .collect()
     };
 }
 pub(super) use endpoints;

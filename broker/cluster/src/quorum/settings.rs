@@ -24,7 +24,7 @@ pub struct Settings {
     /// `controller.quorum.auto.join.enable`.
     pub auto_join: bool,
     pub timeouts: Timeouts,
-    /// The most bytes of records or of a snapshot to ask for in one request.
+    /// The most bytes of records or of a snapshot to fetch in one request.
     pub fetch_bytes_max: i32,
     /// Seeds the random part of election timeouts. It must differ between nodes.
     pub seed: u64,

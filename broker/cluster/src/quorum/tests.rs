@@ -78,7 +78,7 @@ fn restart(settings: Settings, leader_id: i32, takes_over: bool) -> Vec<ControlR
     control_records(&appended(&step(&mut quorum, 0, Input::Tick)))
 }
 
-fn ask(quorum: &mut Quorum, now_ms: u64, request: Request) -> Option<Response> {
+fn exchange(quorum: &mut Quorum, now_ms: u64, request: Request) -> Option<Response> {
     let effects = step(quorum, now_ms, Input::Request { token: 9, listener: LISTENER.into(), request });
     effects.into_iter().find_map(|effect| match effect {
         Effect::Respond { token: 9, response } => Some(response),
@@ -225,7 +225,7 @@ fn mistaken_requests_get_kafkas_errors_and_change_nothing() {
     ];
     for (request, error) in cases {
         let (mut quorum, _) = sole_voter();
-        assert_eq!(ask(&mut quorum, 0, request.clone()).unwrap().error(), error, "{request:?}");
+        assert_eq!(exchange(&mut quorum, 0, request.clone()).unwrap().error(), error, "{request:?}");
         assert_eq!((quorum.established_epoch(), quorum.end_offset()), (Some((1, 3)), 3), "{request:?}");
     }
 }
@@ -233,8 +233,13 @@ fn mistaken_requests_get_kafkas_errors_and_change_nothing() {
 #[test]
 fn a_fetch_waits_unless_the_high_watermark_is_news() {
     let (mut quorum, _) = sole_voter();
-    assert!(ask(&mut quorum, 0, fetch(|it, at| (it.max_wait_ms, at.high_watermark) = (500, 2))).is_some());
-    assert_eq!(ask(&mut quorum, 0, fetch(|it, at| (it.max_wait_ms, at.high_watermark) = (500, 3))), None);
+    assert!(
+        exchange(&mut quorum, 0, fetch(|it, at| (it.max_wait_ms, at.high_watermark) = (500, 2))).is_some()
+    );
+    assert_eq!(
+        exchange(&mut quorum, 0, fetch(|it, at| (it.max_wait_ms, at.high_watermark) = (500, 3))),
+        None
+    );
     assert_eq!(quorum.deadline_ms(), Some(500));
     assert!(matches!(step(&mut quorum, 500, Input::Tick)[..], [Effect::Respond { token: 9, .. }]));
 }
@@ -242,8 +247,8 @@ fn a_fetch_waits_unless_the_high_watermark_is_news() {
 #[test]
 fn observers_are_described_until_they_expire() {
     let (mut quorum, _) = sole_voter();
-    ask(&mut quorum, 10, fetch(|_, _| {}));
-    let mut observers_at = |now_ms| match ask(&mut quorum, now_ms, describe(TOPIC)) {
+    exchange(&mut quorum, 10, fetch(|_, _| {}));
+    let mut observers_at = |now_ms| match exchange(&mut quorum, now_ms, describe(TOPIC)) {
         Some(Response::DescribeQuorum(response)) => response.topics[0].partitions[0].observers.clone(),
         other => panic!("{other:?}"),
     };
@@ -287,7 +292,7 @@ fn malformed_requests_never_make_the_leader_lose_records() {
         };
         for request in requests {
             let (mut quorum, _) = sole_voter();
-            ask(&mut quorum, 0, request.clone());
+            exchange(&mut quorum, 0, request.clone());
             step(&mut quorum, 10_000, Input::Tick);
             assert!(quorum.established_epoch().is_some() && quorum.high_watermark() >= 3, "{request:?}");
         }
@@ -297,7 +302,7 @@ fn malformed_requests_never_make_the_leader_lose_records() {
 #[test]
 fn a_follower_appends_only_intact_batches() {
     let from_start = fetch(|_, it| (it.fetch_offset, it.last_fetched_epoch) = (0, 0));
-    let Some(Response::Fetch(response)) = ask(&mut sole_voter().0, 0, from_start) else { panic!() };
+    let Some(Response::Fetch(response)) = exchange(&mut sole_voter().0, 0, from_start) else { panic!() };
     let intact = control_records(&appended(&sole_voter().1));
     let mut accepted = 0;
     for response in mutations(&response) {
@@ -309,7 +314,7 @@ fn a_follower_appends_only_intact_batches() {
             },
             Recovered::default(),
         );
-        ask(&mut follower, 0, begin(1, 1));
+        exchange(&mut follower, 0, begin(1, 1));
         let channel = Channel { address: follower.leader_address().unwrap(), lane: Lane::Fetch };
         let effects =
             step(&mut follower, 1, Input::Response { channel, result: Ok(Response::Fetch(response)) });

@@ -13,11 +13,11 @@ macro_rules! reached {
 }
 
 reached! {
-    Step, Election, ContestedEpoch, Commit, CommitOfEarlierEpoch, Truncation, TruncatedVoterChange, Resignation,
-    LostMajority, SnapshotInstalled, LogTrimmed, VoterAdded, VoterRemoved, VoterUpdated, LeaderRemoved,
-    LeavingVoterElected, AutoJoin, Upgrade, PreVoteUnsupported, Kill, CrashBetweenEffects, TornAppend, FailedWrite,
-    LostDisk, LostDiskReplaced, Freeze, Partition, DroppedMessage, DelayedMessage, DuplicatedMessage, FastFailover,
-    Handover,
+    Step, Election, ContestedEpoch, Commit, CommitOfEarlierEpoch, Truncation, TruncatedVoterChange,
+    Resignation, LostMajority, SnapshotInstalled, LogTrimmed, VoterAdded, VoterRemoved, VoterUpdated,
+    LeaderRemoved, LeavingVoterElected, AutoJoin, Upgrade, PreVoteUnsupported, Kill, CrashBetweenEffects,
+    TornAppend, FailedWrite, LostDisk, LostDiskReplaced, Freeze, Partition, DroppedMessage, DelayedMessage,
+    DuplicatedMessage, FastFailover, Handover,
 }
 
 /// How often each [`Reached`] was, in one run or in many.

@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    /// Kills a node and starts it again: often at once, while messages of its last life are under way.
+    /// Kills a node and starts it again: often at once, while messages of its last run are in flight.
     pub(super) fn crash(&mut self, id: usize) {
         let refuses = !self.random.one_in(4);
         self.kill(id, refuses);

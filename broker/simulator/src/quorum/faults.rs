@@ -1,4 +1,4 @@
-//! The first phase of a run: faults, and what the controller and its operators ask of the quorum.
+//! The first phase of a run: faults, proposals and the requests of operators.
 
 use cluster::quorum::{Input, ReplicaKey, Request, Role};
 use protocol::ids::Uuid;
@@ -201,8 +201,9 @@ impl World {
         self.propose(id);
     }
 
-    /// Once per run, and only where KRaft can survive it: with three voters or more, none of them static, and not
-    /// in the middle of a voter change, when the most recent log can be that of a node that does not stand.
+    /// Once per run, and only where KRaft can survive it: with three voters or more, none of them static, and
+    /// not in the middle of a voter change, when the most recent log can be that of a node that does not
+    /// stand.
     fn lose_disk(&mut self, id: usize) {
         let committed = &self.history.committed;
         let is_redundant = |disk: &Disk| {
@@ -222,17 +223,17 @@ impl World {
         self.coverage.count(Reached::LostDisk);
     }
 
-    /// Cuts a node off from some or all others, in one direction or both.
+    /// Isolates a node from some or all others, in one direction or both.
     fn partition(&mut self, id: usize) {
         let (is_total, directions) = (self.random.one_in(2), self.random.below(4));
-        self.network.cuts.clear();
+        self.network.blocked.clear();
         for other in (0..self.plan.nodes).filter(|_| is_total || self.random.one_in(2)) {
-            self.network.cuts.extend((directions != 0).then_some((id, other)));
-            self.network.cuts.extend((directions != 1).then_some((other, id)));
+            self.network.blocked.extend((directions != 0).then_some((id, other)));
+            self.network.blocked.extend((directions != 1).then_some((other, id)));
         }
-        self.trace(format_args!("the network is cut: {:?}", self.network.cuts));
+        self.trace(format_args!("the network is partitioned: {:?}", self.network.blocked));
         self.coverage.count(Reached::Partition);
-        // A leader that is cut off goes on writing, and may change its voters.
+        // A leader that is isolated goes on writing, and may change its voters.
         if self.nodes[id].quorum().is_some_and(|it| it.leadership().role == Role::Leader) {
             if self.random.one_in(4) { self.remove_voter(id) } else { self.propose(id) }
         }
@@ -240,7 +241,7 @@ impl World {
 
     pub(super) fn heal(&mut self, _: usize) {
         self.trace(format_args!("the network and the disks are repaired"));
-        self.network.cuts.clear();
+        self.network.blocked.clear();
         for id in 0..self.plan.nodes {
             self.nodes[id].disk.is_full = false;
             self.start(id);

@@ -23,7 +23,7 @@ pub(super) struct History {
     winners: BTreeMap<i32, ReplicaKey>,
     led_epochs: BTreeSet<i32>,
     candidacies: BTreeSet<i32>,
-    /// The candidate that each replica has told that it has its vote, by epoch.
+    /// The candidate that each replica has granted its vote to, by epoch.
     votes: BTreeMap<(i32, ReplicaKey), i32>,
 }
 

@@ -12,7 +12,7 @@ use super::{Event, Reached, World};
 pub(super) struct Network {
     calls: BTreeMap<u64, Call>,
     /// The directions in which nothing arrives, as senders and receivers.
-    pub(super) cuts: Vec<(usize, usize)>,
+    pub(super) blocked: Vec<(usize, usize)>,
     /// If set, one message in this many is lost, one delayed and one duplicated.
     pub(super) fault_odds: Option<u64>,
 }
@@ -22,7 +22,7 @@ struct Call {
     from: usize,
     process: u64,
     channel: Channel,
-    /// Whether it asks for a binding vote.
+    /// Whether it is a request for a binding vote.
     is_vote: bool,
     /// The key of its timeout among the events.
     timeout: (u64, u64),
@@ -42,7 +42,8 @@ pub(super) enum Release {
     Latest,
 }
 
-/// Encodes and decodes a request or a response in the versions of a release. `None` if they cannot express it.
+/// Encodes and decodes a request or a response in the versions of a release. `None` if they cannot express
+/// it.
 macro_rules! transcode {
     ($kind:ident, $message:expr, $release:expr) => {{
         let [vote, epoch, fetch, snapshot] = $release.versions();
@@ -139,7 +140,7 @@ impl World {
     }
 
     fn transmit(&mut self, from: usize, to: usize, packet: Packet) {
-        if self.network.cuts.contains(&(from, to)) || self.is_faulty(Reached::DroppedMessage) {
+        if self.network.blocked.contains(&(from, to)) || self.is_faulty(Reached::DroppedMessage) {
             return;
         }
         let delay_max_ms =

@@ -34,7 +34,9 @@ macro_rules! response {
             leader_epoch: $quorum.election.epoch,
             $($field,)?
         };
-        let node = |it: &Endpoint| $module::NodeEndpoint { node_id: leader_id, host: it.host.clone(), port: it.port };
+        let node = |it: &Endpoint| {
+            $module::NodeEndpoint { node_id: leader_id, host: it.host.clone(), port: it.port }
+        };
         $response {
             error_code: 0,
             topics: vec![$module::TopicData { topic_name: TOPIC.to_owned(), partitions: vec![partition] }],

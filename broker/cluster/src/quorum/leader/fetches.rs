@@ -219,22 +219,22 @@ impl Quorum {
         if !self.is_own_cluster(request.cluster_id.as_deref()) {
             return rejected(ErrorCode::INCONSISTENT_CLUSTER_ID);
         }
-        let Some((topic, asked)) = only(&request.topics).and_then(|it| Some((it, only(&it.partitions)?)))
+        let Some((topic, wanted)) = only(&request.topics).and_then(|it| Some((it, only(&it.partitions)?)))
         else {
             return rejected(ErrorCode::INVALID_REQUEST);
         };
-        let id = SnapshotId { end_offset: asked.snapshot_id.end_offset, epoch: asked.snapshot_id.epoch };
-        let error = match self.check_leader(asked.current_leader_epoch) {
-            _ if topic.name != TOPIC || asked.partition != 0 => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        let id = SnapshotId { end_offset: wanted.snapshot_id.end_offset, epoch: wanted.snapshot_id.epoch };
+        let error = match self.check_leader(wanted.current_leader_epoch) {
+            _ if topic.name != TOPIC || wanted.partition != 0 => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             Err(error) => error,
             // The bootstrap snapshot is not replicated.
             Ok(()) if id.end_offset <= 0 || id.epoch < 0 => ErrorCode::SNAPSHOT_NOT_FOUND,
-            Ok(()) if asked.position < 0 => ErrorCode::POSITION_OUT_OF_RANGE,
+            Ok(()) if wanted.position < 0 => ErrorCode::POSITION_OUT_OF_RANGE,
             Ok(()) => ErrorCode::NONE,
         };
         let (leader_id, endpoint) = self.named_leader(listener);
         let partition = PartitionSnapshot {
-            index: asked.partition,
+            index: wanted.partition,
             error_code: error.0,
             snapshot_id: fetch_snapshot_response::SnapshotId { end_offset: id.end_offset, epoch: id.epoch },
             current_leader: fetch_snapshot_response::LeaderIdAndEpoch {
@@ -257,10 +257,10 @@ impl Quorum {
             return Some(response);
         }
         self.record_fetch(
-            ReplicaKey { id: request.replica_id, directory_id: asked.replica_directory_id },
+            ReplicaKey { id: request.replica_id, directory_id: wanted.replica_directory_id },
             None,
         );
-        let (position, bytes_max) = (asked.position as u64, bytes_max(request.max_bytes));
+        let (position, bytes_max) = (wanted.position as u64, bytes_max(request.max_bytes));
         self.emit(Effect::RespondWithSnapshot {
             token,
             read: SnapshotRead { id, position, bytes_max, response },
