@@ -20,6 +20,7 @@ mod log;
 mod logging;
 mod man_pages;
 mod recover;
+mod recover_quorum;
 #[cfg(test)]
 mod scratch;
 mod start;
@@ -79,6 +80,8 @@ enum Command {
     CheckDataDir(check_data_dir::Arguments),
     /// Replay commit logs after a crash, so that Apache Kafka can use the data directories
     Recover(recover::Arguments),
+    /// Make a stopped controller the only voter, after a majority of the controllers is lost for good
+    RecoverQuorum(recover_quorum::Arguments),
     /// Format data directories with a cluster ID and node ID before the first start
     Format(format::Arguments),
     /// Print a shell completion script
@@ -120,6 +123,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Cores(arguments) => cores::run(&arguments),
         Command::CheckDataDir(arguments) => check_data_dir::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
+        Command::RecoverQuorum(arguments) => recover_quorum::run(&arguments),
         Command::Format(arguments) => format::run(&arguments),
         Command::Completions { shell } => completions(shell),
         Command::ManPages(arguments) => man_pages::run(Arguments::command(), &arguments),
@@ -211,7 +215,7 @@ mod tests {
     fn every_listing_accepts_json() {
         const ACTIONS: &str = "abort add add-controller add-partitions check commit create delete disable \
             downgrade expire format move recover remove remove-controller remove-members renew set start \
-            unregister unset upgrade use verify";
+            recover-quorum unregister unset upgrade use verify";
         // Their output has a format that others defined.
         const OTHER_FORMATS: &str = "completions dump man-pages";
         fn without_json(command: &clap::Command, path: &str) -> Vec<String> {

@@ -6,13 +6,13 @@ use crate::failure::Failure;
 use crate::printable::printable;
 
 #[derive(clap::Args)]
-pub(crate) struct Consent {
+pub struct Consent {
     /// Do not prompt for confirmation
     #[arg(short, long, aliases = ["execute", "no-confirm"])]
     yes: bool,
     /// Only show what would be done
     #[arg(long)]
-    pub(crate) dry_run: bool,
+    pub dry_run: bool,
 }
 
 /// The last line of a dry run's output.
@@ -21,7 +21,7 @@ pub(crate) const DRY_RUN: &str = "Nothing was changed, because of --dry-run.";
 impl Consent {
     /// Returns whether to make the change, which is false for a dry run. Without `--yes`, the user must type
     /// `word`. `action` is the subject of a sentence, such as "deleting orders".
-    pub(crate) fn confirm(&self, action: &str, word: &str) -> Result<bool, Failure> {
+    pub fn confirm(&self, action: &str, word: &str) -> Result<bool, Failure> {
         if self.dry_run || self.yes {
             return Ok(!self.dry_run);
         }

@@ -9,7 +9,7 @@ mod bounds;
 mod brokers;
 pub mod cluster;
 pub mod config;
-mod consent;
+pub mod consent;
 pub mod consume;
 pub mod cores;
 mod envelope;

@@ -272,6 +272,25 @@ impl QuorumState {
     }
 }
 
+/// Returns a file with which the node replaces the log's voters by itself at its next start. Takes the old file,
+/// the metadata, the log's last epoch, and a function from the latest known epoch to the new one.
+pub(crate) fn recovered_quorum_state(
+    file: Option<&[u8]>,
+    image: &Image,
+    node_id: i32,
+    epoch: i32,
+    next_epoch: impl FnOnce(i32) -> i32,
+) -> Result<Vec<u8>, Corruption> {
+    let is_millstream = was_registered_by_millstream(image, node_id);
+    let last = QuorumState::parse(file, KnownEpoch { epoch, is_millstream, lists_voters: true })?;
+    let epoch = next_epoch(last.epoch);
+    // If Apache Kafka ran last, the next start must still see that.
+    let millstream_since = if last.millstream_since > last.epoch { epoch + 1 } else { last.millstream_since };
+    let (leader_id, writer) = (Some(node_id), Writer::Standalone);
+    let state = QuorumState { epoch, millstream_since, leader_id, voted: None, writer, ..last };
+    Ok(state.to_json(&[node_id]).to_string().into_bytes())
+}
+
 /// Overwrites the file in place, which needs no free space. The text fits into one sector, which devices
 /// write atomically.
 async fn overwrite_in_place(disk: &dyn Disk, mut text: Vec<u8>) -> io::Result<()> {

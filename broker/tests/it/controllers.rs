@@ -15,6 +15,7 @@ use crate::support::ports::free_address;
 use crate::support::server::Server;
 
 mod metadata_log;
+mod recovery;
 
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const COMBINED: &str = "broker,controller";

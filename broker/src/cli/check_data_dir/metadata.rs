@@ -28,7 +28,7 @@ pub(crate) struct Metadata {
     pub(crate) image: Image,
     /// The last leader epoch in the metadata log.
     #[serde(skip)]
-    epoch: i32,
+    pub(crate) epoch: i32,
 }
 
 impl Metadata {

@@ -1,0 +1,77 @@
+//! `millstream recover-quorum`, as docs/controllers.md describes it.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use super::*;
+
+impl Node {
+    fn recover_quorum(&self, flags: &[&str]) -> Outcome {
+        commands::run(&[&["recover-quorum", "--config", &self.file()], flags].concat(), b"")
+    }
+
+    fn metadata_log(&self) -> PathBuf {
+        self.directory.data().join("__cluster_metadata-0")
+    }
+}
+
+fn until_voters(server: &Server, count: usize) {
+    wait_until(TIMEOUT, "the voters have joined", || {
+        let described = quorum(server);
+        described["replicas"].as_array().unwrap().iter().filter(|it| it["role"] != "observer").count()
+            == count
+    });
+}
+
+#[test]
+fn quorum_is_rebuilt_from_one_survivor_and_from_a_backup() {
+    let nodes = [1, 2, 3].map(|id| Node::new("rebuilt", id));
+    let settings = format!(
+        "cluster_id={CLUSTER_ID}\ncontroller.quorum.auto.join.enable=true\nmin.insync.replicas=2\n\
+         broker.session.timeout.ms=1500\n{}",
+        bootstrap_servers(&nodes)
+    );
+    let mut servers = nodes.each_ref().map(|node| node.configure(COMBINED, &settings));
+    fails(&nodes[0].recover_quorum(&["--yes"]), 1, "copy it from another node");
+    assert_eq!(nodes[0].format(&["--standalone"]).code, 0);
+    start_together(&mut servers);
+    until_voters(&servers[0], 3);
+    servers[1].stdout_of(&["topic", "create", "orders", "--replica-assignment", "2:1:3,2:3:1,2:1:3"], "");
+    produce_round(&servers[1], "a");
+    fails(&nodes[1].recover_quorum(&["--yes"]), 1, "stop the node first");
+
+    servers.iter_mut().for_each(Server::kill);
+    fs::remove_dir_all(nodes[0].directory.data()).unwrap();
+    fs::remove_dir_all(nodes[2].directory.data()).unwrap();
+    let backup = nodes[0].directory.join("backup");
+    assert!(
+        Command::new("cp").arg("-a").arg(nodes[1].metadata_log()).arg(&backup).status().unwrap().success()
+    );
+    let state = || fs::read(nodes[1].metadata_log().join("quorum-state")).unwrap();
+    let before = state();
+    assert!(nodes[1].recover_quorum(&["--dry-run"]).out.contains("topics: 1"));
+    fails(&nodes[1].recover_quorum(&[]), 2, "add --yes");
+    fails(&nodes[1].recover_quorum(&["--yes", "--set", "node.id=3"]), 2, "belongs to node 2");
+    assert_eq!(state(), before);
+
+    assert_eq!(nodes[1].recover_quorum(&["--yes"]).code, 0);
+    servers[1].start_again();
+    until_voters(&servers[1], 1);
+    servers[0].start_again();
+    servers[2].start_again();
+    until_voters(&servers[1], 3);
+    let elect = ["cluster", "elect-leaders", "--all", "--election-type", "unclean", "--yes"];
+    servers[1].stdout_of(&elect, "");
+    assert_eq!(consumed(&servers[0], "orders"), ["a0", "a1", "a2"]);
+
+    // The backup is another node's, and older than the partitions.
+    servers.iter_mut().for_each(Server::kill);
+    nodes.iter().for_each(|node| fs::remove_dir_all(node.metadata_log()).unwrap());
+    fs::rename(backup, nodes[0].metadata_log()).unwrap();
+    assert_eq!(nodes[0].recover_quorum(&["--yes"]).code, 0);
+    servers.iter_mut().for_each(Server::start_again);
+    until_voters(&servers[0], 3);
+    servers[0].stdout_of(&elect, "");
+    produce_round(&servers[0], "b");
+    assert_eq!(consumed(&servers[2], "orders"), ["a0", "a1", "a2", "b0", "b1", "b2"]);
+}
