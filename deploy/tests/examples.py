@@ -59,8 +59,9 @@ until grep -qs '^Try:' {state}/cluster.log; do
 done
 kill -0 $!
 export MILLSTREAM_BOOTSTRAP=127.0.0.1:19092
-export CLUSTER_ID=$(sed -n 's/^cluster.id=//p' {state}/cluster/100/meta.properties)
-sed 's/^node.id=.*/node.id=4/; s/:19092/:49092/; s|^log.dirs=.*|log.dirs=/var/lib/millstream|' \\
+export CLUSTER_ID=$(sed -n 's/^cluster.id=//p' {state}/cluster/1/meta.properties)
+sed 's/^node.id=.*/node.id=4/; s/,controller$//; s/:19092,.*/:49092/; /^cluster_id=/d; /auto.join/d
+  s|^log.dirs=.*|log.dirs=/var/lib/millstream|' \\
   {state}/cluster/1.properties > server.properties"""
 
 
@@ -77,8 +78,7 @@ class Shell:
         for name, script in scripts.items():
             (self.state / "bin" / name).write_text(script.format(**self.paths))
             (self.state / "bin" / name).chmod(0o755)
-        environment = {name: os.environ[name] for name in ("JAVA_HOME", "KAFKA_LIB") if name in os.environ}
-        environment |= {"PATH": f"{self.state}/bin:{os.environ['PATH']}", "HOME": str(scratch / "user")}
+        environment = {"PATH": f"{self.state}/bin:{os.environ['PATH']}", "HOME": str(scratch / "user")}
         self.bash = subprocess.Popen(
             ["bash", "-o", "pipefail"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1,
             cwd=self.work, env=environment | {"LANG": "C.UTF-8", "TMPDIR": str(self.state)},
@@ -154,16 +154,10 @@ def has_examples(page):
     return any(isinstance(step, pages.Command) and step.is_shown for step in page.steps)
 
 
-def run_isolated(path, page):
-    environment = dict(os.environ)
-    if page.needs_cluster:
-        kafka = ROOT / "broker/tests/interop/kafka.sh"
-        jars = subprocess.run([kafka, "jars"], capture_output=True, text=True)
-        assert jars.returncode == 0, f"Apache Kafka's jars are missing: {jars.stderr[-300:]}"
-        environment["KAFKA_LIB"] = jars.stdout.strip()
+def run_isolated(path):
     with tempfile.TemporaryDirectory(prefix="example-") as scratch:
         command = [*ISOLATE, sys.executable, __file__, "--isolated", path, scratch]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True)
+        done = subprocess.run(command, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr.strip()
 
 
@@ -175,7 +169,7 @@ def check_page(path):
         for command in page.exempt:
             check_exempt(command)
         if has_examples(page):
-            run_isolated(path, page)
+            run_isolated(path)
     except (AssertionError, pages.Mistake) as error:
         return f"FAIL examples: {name}: {error}"
     count = sum(isinstance(step, pages.Command) and step.is_shown for step in page.steps)

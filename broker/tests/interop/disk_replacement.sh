@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Replaces each broker's disk of deploy/cluster.sh in turn, under exactly-once Kafka Streams. In the end,
-# every record is read from a replaced disk.
+# Replaces each node's disk of deploy/cluster.sh in turn, under exactly-once Kafka Streams. In the end, every
+# record is read from a replaced disk, and every voter has one.
 #
 #   disk_replacement.sh DIR PROGRAM ...
 #
@@ -13,7 +13,7 @@ mkdir -p "$dir"
 "$here/../../../deploy/cluster.sh" "$dir" > "$dir/cluster.log" 2>&1 &
 cluster=$! program= replaced=()
 unset MILLSTREAM_BIN
-trap 'kill $program "${replaced[@]}" 2> /dev/null; wait $program "${replaced[@]}"; kill $cluster; wait' EXIT
+trap 'kill $program "${replaced[@]}" $cluster 2> /dev/null; wait' EXIT
 
 # await WHAT COMMAND ...
 await() {
@@ -29,13 +29,21 @@ is_purged() {
   "$millstream" topic describe exact-words-repartition --json --bootstrap $bootstrap | grep -qE '"start": ?[1-9]'
 }
 
+# votes_with_new_disk NODE
+votes_with_new_disk() {
+  "$millstream" cluster quorum describe --json --bootstrap $bootstrap | python3 -c '
+import json, sys
+voters = [it["directory_id"] for it in json.load(sys.stdin)["replicas"] if it["role"] != "observer"]
+assert len(voters) == 3 and sys.argv[1] in voters, voters' "$(sed -n 's/^directory.id=//p' "$dir/$1/meta.properties")"
+}
+
 is_gone() { ! kill -0 "$1"; }
 
 await "the cluster starts" grep -q 'brokers are there' "$dir/cluster.log"
 "$@" $bootstrap "$dir/over" &
 program=$!
 await "Streams deletes records" is_purged
-cluster_id=$(sed -n 's/^cluster.id=//p' "$dir/100/meta.properties")
+cluster_id=$(sed -n 's/^cluster.id=//p' "$dir/1/meta.properties")
 for step in 3:KILL 2:TERM 1:TERM; do
   node=${step%:*}
   pid=$(pgrep -f -- "--config $dir/$node.properties")
@@ -47,7 +55,8 @@ for step in 3:KILL 2:TERM 1:TERM; do
   replaced+=($!)
   await "broker $node starts" grep -q '^  listening' "$dir/$node.log"
   await "all replicas are in sync" "$millstream" cluster status --bootstrap $bootstrap
-  echo "ok disk-replacement: broker $node has fetched its replicas to an empty disk"
+  await "node $node is a voter again" votes_with_new_disk "$node"
+  echo "ok disk-replacement: node $node has fetched its replicas to an empty disk, and votes again"
 done
 touch "$dir/over"
 wait $program

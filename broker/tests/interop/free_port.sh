@@ -9,7 +9,7 @@ import random
 import socket
 import sys
 
-# deploy/cluster.sh listens on this port.
+# deploy/cluster.sh listens on this port and the next.
 RESERVED = 29092
 
 for _ in range(100):
