@@ -55,7 +55,7 @@ lay_out() {
   "$1" completions fish > "$share/fish/vendor_completions.d/millstream.fish"
   "$1" completions zsh > "$share/zsh/site-functions/_millstream"
   install -m644 LICENSE "$here/broker.toml" "$share/doc/millstream/"
-  cp -r "$here/machines" "$share/doc/millstream/machines"
+  cp -r "$here/machines" "$here/three-nodes" "$share/doc/millstream/"
   install -m644 "$licenses" "$share/doc/millstream/third-party-licenses"
 }
 

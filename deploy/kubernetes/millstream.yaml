@@ -46,7 +46,7 @@ metadata:
   labels: {app.kubernetes.io/name: millstream}
 spec:
   serviceName: millstream
-  # Additional replicas would be separate clusters, because a multi-broker cluster needs separate controllers.
+  # Additional replicas would be separate clusters, so use cluster.yaml for more than one.
   replicas: 1
   selector:
     matchLabels: {app.kubernetes.io/name: millstream}

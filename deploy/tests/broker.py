@@ -16,15 +16,19 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 TIMEOUT_S = 30
 
 
-def free_port():
+def free_ports():
     for port in range(31000, 32000):
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))
-                return port
             except OSError:
-                pass
+                continue
+        yield port
     raise AssertionError("all ports from 31000 to 31999 are taken")
+
+
+def free_port():
+    return next(free_ports())
 
 
 def until(condition, what):

@@ -62,6 +62,7 @@ refuses_mistakes() {
 
 has_manual() {
   [ -f /usr/share/man/man1/millstream-topic-create.1.gz ] && (. /usr/share/bash-completion/completions/millstream && complete -p millstream) &&
+    millstream config check --offline /usr/share/doc/millstream/three-nodes/node-3.toml &&
     millstream config check /etc/millstream/broker.toml && [ -s /usr/share/doc/millstream/third-party-licenses.gz ]
 }
 
