@@ -91,7 +91,7 @@ def check_reason(word, argument, line, root):
             test = root / path.strip()
             if not test.is_file():
                 raise Mistake(f"line {line}: the test `{path.strip()}` does not exist")
-            if test.suffix != ".md" and not os.access(test, os.X_OK):
+            if test.suffix not in (".md", ".rs") and not os.access(test, os.X_OK):
                 raise Mistake(f"line {line}: `{path.strip()}` is neither a script nor a page")
 
 
