@@ -1,6 +1,6 @@
 //! `millstream recover-quorum`: makes a stopped controller the only voter, after a majority is lost for good.
 //!
-//! It only rewrites `quorum-state`. The next start then leads a new epoch, whose first batch replaces the voters.
+//! It only rewrites `quorum-state`. The next start leads a new epoch, whose first batch replaces the voters.
 #![allow(clippy::disallowed_methods, reason = "offline tools run without a reactor and write plain files")]
 
 use std::fs::{self, File};

@@ -272,8 +272,8 @@ impl QuorumState {
     }
 }
 
-/// Returns a file with which the node replaces the log's voters by itself at its next start. Takes the old file,
-/// the metadata, the log's last epoch, and a function from the latest known epoch to the new one.
+/// Returns a file with which the node replaces the log's voters by itself at its next start. Takes the old
+/// file, the metadata, the log's last epoch, and a function from the latest known epoch to the new one.
 pub(crate) fn recovered_quorum_state(
     file: Option<&[u8]>,
     image: &Image,
