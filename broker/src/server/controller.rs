@@ -150,15 +150,22 @@ fn run_without_broker(shard: &Rc<Shard>, start: &Startup, voter: Rc<Voter>) {
 
 /// At shutdown: hands over the broker's partitions, and then the quorum. Neither takes long if no other broker
 /// is active, because then the whole cluster is stopping and the quorum may be gone already.
-pub(super) async fn leave(shard: &Shard, voter: &Voter, mut timeout: Duration) {
+pub(super) async fn leave(shard: &Shard, voter: &Voter, timeout: Duration) {
     let is_any_other_broker = |check: fn(&Broker) -> bool| {
         voter.state().image().brokers.values().any(|it| it.id != shard.context.config.node_id && check(it))
     };
-    if !is_any_other_broker(Broker::is_active) {
-        timeout = timeout.min(LINGER_MAX);
-    }
+    let giving_up = async {
+        while is_any_other_broker(Broker::is_active) {
+            voter.changed().await;
+        }
+        host().sleep(LINGER_MAX).await;
+    };
     if let Some(lifecycle) = shard.controller.lifecycle() {
-        lifecycle.controlled_shutdown(timeout).await;
+        tokio::select! {
+            biased;
+            () = lifecycle.controlled_shutdown(timeout) => {}
+            () = giving_up => tracing::info!("no other broker is active; stopping without a handover"),
+        }
     }
     // Other brokers that are stopping too need a majority for their controlled shutdown.
     let lingering = async {

@@ -81,7 +81,12 @@ impl InitialQuorum {
         ];
         let (mut bytes, mut base_offset) = (Vec::new(), 0);
         for (control, records) in batches {
-            let mut batch = BatchBuilder::new(BatchHeader { base_offset, control, ..BatchHeader::default() });
+            let mut batch = BatchBuilder::new(BatchHeader {
+                base_offset,
+                control,
+                leader_epoch: 0,
+                ..BatchHeader::default()
+            });
             for (key, value) in &records {
                 batch
                     .append(now_ms, key.as_deref(), Some(value), &[])
