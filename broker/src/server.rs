@@ -104,7 +104,8 @@ struct Startup {
     keys: AllKeys,
     /// The number of cores that have created their shard.
     cores_ready: AtomicUsize,
-    /// Set once clients are accepted, or other nodes by a controller-only node. From then on a stop is graceful.
+    /// Set once clients are accepted, or other nodes by a controller-only node. From then on a stop is
+    /// graceful.
     is_open: Arc<AtomicBool>,
     progress: mpsc::Sender<Progress>,
 }
@@ -177,8 +178,8 @@ fn stop(handle: &Handle) {
     }
 }
 
-/// Starts this core's shutdown. A member of a cluster first hands over its partitions, so that clients move to
-/// other brokers, and then the quorum; after that core 0 stops all cores.
+/// Starts this core's shutdown. A member of a cluster first hands over its partitions, so that clients move
+/// to other brokers, and then the quorum; after that core 0 stops all cores.
 fn start_closing(shard: &Rc<Shard>) {
     shard.replication.readiness.start_shutdown();
     if shard.context.is_single_node() {

@@ -94,7 +94,8 @@ fn format(arguments: &Arguments, output: &mut Output<'_>) -> Result<(), Failure>
     let users = users.collect::<Result<Vec<_>, _>>();
     let users = users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))?;
     let quorum = plan.quorum.clone().or_else(|| (!users.is_empty()).then_some(InitialQuorum::Static));
-    // A node with a formatted directory may have run, so a new disk must not get the identity of a first voter.
+    // A node with a formatted directory may have run, so a new disk must not get the identity of a first
+    // voter.
     let quorum = quorum.filter(|_| unformatted.len() == plan.dirs.len());
     // Order: write the bootstrap snapshot before `meta.properties`, so that a formatted directory is always
     // complete.

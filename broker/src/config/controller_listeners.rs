@@ -109,7 +109,7 @@ pub(super) fn check_required(values: &Values) -> Result<(), Problem> {
     }
 }
 
-/// Returns a note for each controller listener in `listeners`, saying why it is not opened.
+/// Returns a note for each controller listener in `listeners`, with the reason it is not opened.
 pub(super) fn notes(values: &Values, why: &str) -> Vec<String> {
     let all = listeners::endpoints(values, "listeners").unwrap_or_default();
     let names = listeners::controller_names(values);

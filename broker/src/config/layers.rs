@@ -291,8 +291,8 @@ impl Layers {
         }
     }
 
-    /// Applies the defaults of a controller in a cluster. One without a broker holds no partitions, so it needs
-    /// one core and little memory.
+    /// Applies the defaults of a controller in a cluster. One without a broker holds no partitions, so it
+    /// needs one core and little memory.
     fn apply_cluster_defaults(&mut self) {
         self.values.set_if_absent("process.roles", "broker,controller");
         if self.values.has_role("controller") {

@@ -24,7 +24,8 @@ pub(crate) struct Listener {
     pub(crate) advertised_port: u16,
     /// For a per-core listener, the core that accepts and serves its connections.
     pub(crate) core: Option<usize>,
-    /// Whether the listener is in `controller.listener.names`. Core 0 serves it, and clients never learn of it.
+    /// Whether the listener is in `controller.listener.names`. Core 0 serves it, and clients never learn of
+    /// it.
     pub(crate) is_controller: bool,
 }
 

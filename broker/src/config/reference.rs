@@ -99,7 +99,7 @@ starts a second cluster.
 
 A controller listener gives control over all metadata. A single node opens it only if that admits nobody new: some client listener
 must be reachable from the same networks, and must not require authentication unless the controller listener does too. Otherwise, or
-if the listener or the inter-broker listener is not usable, it stays closed, a note at startup says why, and no node can join.
+if the listener or the inter-broker listener is not usable, it stays closed, a note at startup gives the reason, and no node can join.
 `open_controller_listener=on` skips the check of access.
 
 ## Units

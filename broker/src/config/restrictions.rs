@@ -180,8 +180,8 @@ impl<'a> Restrictions<'a> {
         roles::is_cluster_configuration(self.values)
     }
 
-    /// A broker-only node does not open a controller listener, and a single node opens it only if it admits no
-    /// more than a client listener does.
+    /// A broker-only node does not open a controller listener, and a single node opens it only if it admits
+    /// no more than a client listener does.
     fn is_checked(&self, listener: &Declared) -> bool {
         !listener.is_controller || (self.is_member() && self.values.has_role("controller"))
     }

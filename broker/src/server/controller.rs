@@ -1,5 +1,5 @@
-//! Startup of a controller that is part of a cluster, with or without a broker. The controller starts first and
-//! does not depend on the broker, because the other nodes need its vote before any metadata is committed.
+//! Startup of a controller that is part of a cluster, with or without a broker. The controller starts first
+//! and does not depend on the broker, because the other nodes need its vote before any metadata is committed.
 
 use std::future::ready;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use crate::metadata::{MetadataService, Node, ReplayedMetadata, Voter, start_cont
 use crate::net::controller_listener;
 use crate::shard::{Shard, periodic, publisher};
 
-/// How long a controller that is not a voter waits for a leader before it tells the operator what to check.
+/// How long a new controller waits for a leader before it logs what to check.
 const HINT_DELAY: Duration = Duration::from_secs(5);
 /// How long a node waits for a controlled shutdown, its own or another's, while the whole cluster stops.
 const LINGER_MAX: Duration = Duration::from_secs(1);
@@ -68,13 +68,13 @@ fn check_can_join(start: &Startup, found: &ReplayedMetadata, node: &Node) -> Res
     let text = if node.controller_endpoints.is_empty() {
         let why = start.config.growth_obstacle.as_deref().unwrap_or("its address cannot be bound");
         format!(
-            "the metadata log belongs to a quorum with other controllers, but this node's controller listener \
-             is not opened: {why}"
+            "the metadata log belongs to a quorum with other controllers, but this node's controller \
+             listener is not opened: {why}"
         )
     } else if found.is_joining() && node.is_founder {
         "the data directory was formatted with --no-initial-controllers, but no other controller is \
-         configured. List the quorum in `controller.quorum.bootstrap.servers`; or, for a new cluster, empty the \
-         data directories and run `millstream format --config FILE --standalone`"
+         configured. List the quorum in `controller.quorum.bootstrap.servers`; or, for a new cluster, empty \
+         the data directories and run `millstream format --config FILE --standalone`"
             .to_owned()
     } else {
         return Ok(());
@@ -92,8 +92,8 @@ async fn prepare_directory(
     let (log_dir, has_broker) =
         (&shard.partitions.log_dirs[start.metadata_log], start.config.has_broker_role());
     (start.ballast)(&log_dir.location.path);
-    // Order: the directory id identifies a voter, so it is durable before the first vote. A broker's directory
-    // that has a log gets its id with the placement, which may know an earlier one.
+    // Order: the directory id identifies a voter, so it is durable before the first vote. A broker's
+    // directory that has a log gets its id with the placement, which may know an earlier one.
     if dir.id.is_none() && !(has_broker && dir.has_metadata_log) {
         placement::write_identity(shard, log_dir, dir.fresh_id).await?;
         dir.id = Some(dir.fresh_id);
@@ -111,9 +111,9 @@ async fn explain_missing_quorum(voter: Rc<Voter>, node: Node) {
     if status.voters.is_empty() && status.end_offset == 0 && status.leadership.leader_id.is_none() {
         let servers: Vec<_> = node.quorum.bootstrap.iter().map(ToString::to_string).collect();
         tracing::warn!(
-            "this controller waits to join a quorum, but has found no leader at {}. If the cluster does not exist \
-             yet, empty the data directories and run `millstream format --config FILE` with --standalone on one \
-             controller, or with --initial-controllers on all",
+            "this controller waits to join a quorum, but has found no leader at {}. If the cluster does not \
+             exist yet, empty the data directories and run `millstream format --config FILE` with \
+             --standalone on one controller, or with --initial-controllers on all",
             servers.join(", ")
         );
     }
@@ -148,8 +148,8 @@ fn run_without_broker(shard: &Rc<Shard>, start: &Startup, voter: Rc<Voter>) {
     host().spawn(Class::Background, Box::pin(becoming_ready));
 }
 
-/// At shutdown: hands over the broker's partitions, and then the quorum. Neither takes long if no other broker
-/// is active, because then the whole cluster is stopping and the quorum may be gone already.
+/// At shutdown: hands over the broker's partitions, and then the quorum. Neither takes long if no other
+/// broker is active, because then the whole cluster is stopping and the quorum may be gone already.
 pub(super) async fn leave(shard: &Shard, voter: &Voter, timeout: Duration) {
     let is_any_other_broker = |check: fn(&Broker) -> bool| {
         voter.state().image().brokers.values().any(|it| it.id != shard.context.config.node_id && check(it))

@@ -91,8 +91,8 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Lists every data directory and validates its identity. `is_only_controller` is whether the configuration
-    /// names no controller but this node.
+    /// Lists every data directory and validates its identity. `is_only_controller` is whether the
+    /// configuration names no controller but this node.
     pub(super) fn of(config: &Config, access: Access, is_only_controller: bool) -> Result<Self, ServerError> {
         let mut opener = Opener { access, locks: Vec::new(), in_use: Vec::new() };
         let (mut opened, mut failures) = (Vec::new(), Vec::new());
@@ -151,8 +151,9 @@ impl Survey {
     pub(super) fn separate_cluster_warning(&self, config: &Config) -> Option<String> {
         let other = config.quorum.bootstrap.first().filter(|_| self.is_separate)?;
         Some(format!(
-            "this node starts a cluster of its own, although {other} in `controller.quorum.bootstrap.servers` \
-             seems to be another node. To join that node, set `cluster_id` and start with empty data directories"
+            "this node starts a cluster of its own, although {other} in \
+             `controller.quorum.bootstrap.servers` seems to be another node. To join that node, set \
+             `cluster_id` and start with empty data directories"
         ))
     }
 
@@ -399,8 +400,8 @@ fn unknown_cluster(config: &Config, opened: &[OpenedDir]) -> ServerError {
         false => format!("millstream format {dirs} --cluster-id ID --node-id {}", config.node_id),
     };
     ServerError::DataDir(format!(
-        "no data directory is formatted, so the cluster to join is unknown. If the disk is not mounted, mount it; \
-         else run: {remedy}"
+        "no data directory is formatted, so the cluster to join is unknown. If the disk is not mounted, \
+         mount it; else run: {remedy}"
     ))
 }
 

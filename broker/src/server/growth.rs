@@ -42,7 +42,7 @@ pub(super) fn watch(shard: &Rc<Shard>, voter: Rc<Voter>, node: Node) {
     host().spawn(Class::Append, Box::pin(watching));
 }
 
-/// Tells the operator of a configuration that is only safe while the node keeps its disk.
+/// Warns of a configuration that is only safe while the node keeps its disk.
 pub(super) fn warn_if_founder(node: &Node) {
     if node.is_founder {
         tracing::warn!(

@@ -19,8 +19,8 @@ pub(super) struct BoundListener {
     pub(super) core: Option<usize>,
 }
 
-/// Binds every listener on the core that will accept on it: its dedicated core, or core 0. A node that may be a
-/// single node goes on without its controller listeners, the last ones, if one cannot be bound.
+/// Binds every listener on the core that will accept on it: its dedicated core, or core 0. A node that may be
+/// a single node goes on without its controller listeners, the last ones, if one cannot be bound.
 pub(super) async fn bind(shard: &Rc<Shard>) -> Result<Vec<BoundListener>, ServerError> {
     let (config, mut bound) = (&shard.context.config, Vec::new());
     for (index, listener) in config.listeners.iter().enumerate() {

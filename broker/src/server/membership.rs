@@ -1,5 +1,5 @@
-//! Startup of a broker in a cluster. It matches that of a single node, except that the active controller makes
-//! the decisions.
+//! Startup of a broker in a cluster. It matches that of a single node, except that the active controller
+//! makes the decisions.
 
 use std::collections::BTreeSet;
 use std::future::ready;

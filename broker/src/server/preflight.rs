@@ -81,8 +81,8 @@ fn run(config: &mut Config, access: Access, findings: &mut Findings) -> Result<P
     Ok(Preflight { keys, host, dirs })
 }
 
-/// Loads the keys and checks the addresses. A node that may be a single node closes its controller listeners if
-/// they, or its connections to other nodes, are what fails.
+/// Loads the keys and checks the addresses. A node that may be a single node closes its controller listeners
+/// if they, or its connections to other nodes, are what fails.
 fn check_listeners(config: &mut Config, findings: &mut Findings) -> Result<AllKeys, ServerError> {
     let check = |config: &mut Config, warnings: &mut Vec<String>| {
         let keys = AllKeys::read(config, warnings)?;

@@ -49,8 +49,9 @@ impl Node {
         };
         let listeners = roles.split(',').map(listener).collect::<Vec<_>>().join(",");
         let properties = format!(
-            "process.roles={roles}\nnode.id={id}\nlisteners={listeners}\ncontroller.listener.names=CONTROLLER\n\
-             log.dirs={}\nhttp_listen={http}\ncores=2\npinning=off\nbroker.heartbeat.interval.ms=100\n\
+            "process.roles={roles}\nnode.id={id}\nlisteners={listeners}\nlog.dirs={}\n\
+             controller.listener.names=CONTROLLER\nhttp_listen={http}\ncores=2\npinning=off\n\
+             broker.heartbeat.interval.ms=100\n\
              controller.quorum.election.timeout.ms=300\noffsets.topic.num.partitions=2\n{more}\n",
             self.directory.data().display()
         );

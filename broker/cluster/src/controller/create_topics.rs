@@ -256,7 +256,8 @@ impl Controller {
         })
     }
 
-    /// A node that started as a single node has a default of 1, and uses the configured one once it has grown.
+    /// A node that started as a single node has a default of 1, and uses the configured one once it has
+    /// grown.
     fn default_replication_factor(&self) -> i16 {
         let configured =
             self.settings.statics.get("default.replication.factor").filter(|_| !self.is_single_node());

@@ -52,7 +52,8 @@ impl Quorum {
         Self::dynamic(std::slice::from_ref(voter))
     }
 
-    /// A dynamic quorum as a bootstrap snapshot records it. A node that joins an existing one knows no voters.
+    /// A dynamic quorum as a bootstrap snapshot records it. A node that joins an existing one knows no
+    /// voters.
     pub fn dynamic(initial: &[Voter]) -> Self {
         Self { kraft_version: Some(kraft_version()), voters: (!initial.is_empty()).then(|| voters(initial)) }
     }

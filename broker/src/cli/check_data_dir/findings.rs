@@ -50,8 +50,8 @@ pub(super) fn evaluate(dirs: &[Directory]) -> (Option<Metadata>, Findings) {
         }
         Ok(_) => {
             findings.notes.push(
-                "the directories are formatted but were never used; a node would start a new cluster, or join \
-                 the one that its configuration names"
+                "the directories are formatted but were never used; a node would start a new cluster, or \
+                 join the one that its configuration names"
                     .to_owned(),
             );
             return (None, findings);
@@ -197,8 +197,8 @@ impl Findings {
         };
         let list = |ids: &[String]| if ids.is_empty() { "none".to_owned() } else { abbreviate(ids) };
         self.notes.push(format!(
-            "node {node_id} is {role} of a cluster (other brokers: {}; other controllers: {}); start it with the \
-             configuration that it had in that cluster",
+            "node {node_id} is {role} of a cluster (other brokers: {}; other controllers: {}); start it with \
+             the configuration that it had in that cluster",
             list(&brokers),
             list(&controllers)
         ));

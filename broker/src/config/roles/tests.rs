@@ -28,7 +28,7 @@ fn controller_endpoints(config: &Config) -> Vec<String> {
 const BOTH: &str = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093";
 const VOTERS: &str = "node.id=2 controller.quorum.voters=1@a:9093,2@b:19093,3@c:9093";
 const SASL_CLIENTS: &str = "sasl.enabled.mechanisms=SCRAM-SHA-256 inter.broker.listener.name=IN \
-                            listener.security.protocol.map=IN:SASL_PLAINTEXT,OPEN:PLAINTEXT,CONTROLLER:PLAINTEXT";
+    listener.security.protocol.map=IN:SASL_PLAINTEXT,OPEN:PLAINTEXT,CONTROLLER:PLAINTEXT";
 
 #[test]
 fn combined_node_of_a_quorum_has_kafkas_defaults() {
