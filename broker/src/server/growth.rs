@@ -60,11 +60,7 @@ fn grow_if_due(shard: &Rc<Shard>) {
     let (Ok(voter), Some(membership)) = (shard.controller.voter(), &context.config.membership) else {
         return;
     };
-    let is_due = context.is_single_node()
-        && !context.is_closing()
-        && (has_other_nodes(voter.state().image(), node_id)
-            || voter.status().voters.iter().any(|it| it.key.id != node_id));
-    if !is_due {
+    if !context.is_single_node() || context.is_closing() || !voter.knows_others_than(node_id) {
         return;
     }
     tracing::info!("another node has joined: this single node is now a member of a cluster");

@@ -1,5 +1,6 @@
 //! Compares a cluster member's metrics and readiness with what the test has done to the cluster.
 
+mod controllers;
 mod coordinators;
 mod logs;
 
