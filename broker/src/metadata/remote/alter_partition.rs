@@ -63,8 +63,10 @@ impl IsrProposals {
     }
 
     fn report_rejections(&self, context: &CoreContext, response: &AlterPartitionResponse) {
+        // NEW_LEADER_ELECTED means that the change was applied, and completed a reassignment.
+        let applied = [ErrorCode::NONE.0, ErrorCode::NEW_LEADER_ELECTED.0];
         for topic in &response.topics {
-            for rejected in topic.partitions.iter().filter(|it| it.error_code != 0) {
+            for rejected in topic.partitions.iter().filter(|it| !applied.contains(&it.error_code)) {
                 context.metrics.replication.isr_update_failures.add(1);
                 let Some(suppressed) = self.rejections.admit(host().now_ns()) else { continue };
                 let image = context.image.borrow();
