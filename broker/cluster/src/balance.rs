@@ -21,8 +21,8 @@ use batch::Batch;
 pub use batch::{Move, THROTTLED_RATES, THROTTLED_REPLICAS};
 
 /// How long brokers and assignments must stay unchanged before a plan is made, so that the balancer keeps out
-/// of rolling restarts and of the gaps between an operator's reassignments. Also the shortest interval between
-/// two examinations of an idle cluster.
+/// of rolling restarts and of the gaps between an operator's reassignments. Also the shortest interval
+/// between two examinations of an idle cluster.
 const SETTLING_TIME_MS: i64 = 15_000;
 /// Balancing starts once a broker is this fraction (1/N) of its share away from it.
 const TOLERANCE_DIVISOR: usize = 10;
@@ -87,8 +87,8 @@ impl Balancer {
         self.throttle.is_some() || Batch::in_progress(image).is_some()
     }
 
-    /// Call about once a second. Takes constant time unless the metadata has changed. If the records cannot be
-    /// committed, continue with a new balancer.
+    /// Call about once a second. Takes constant time unless the metadata has changed. If the records cannot
+    /// be committed, continue with a new balancer.
     pub fn decide(&mut self, controller: &Controller, now: Uptime) -> Decision<MetadataRecord, Step> {
         let (image, activity) = (controller.image(), controller.activity());
         let is_disturbed =
@@ -144,7 +144,8 @@ impl Balancer {
 }
 
 impl Imbalance {
-    /// May take a second for 100,000 partitions. The controller knows no sizes, so only counts are evened out.
+    /// May take a second for 100,000 partitions. The controller knows no sizes, so only counts are evened
+    /// out.
     pub fn plan(self) -> Vec<Move> {
         let targets = plan::plan(&self.brokers, &self.partitions).unwrap_or_default();
         let all = self.partitions.into_iter().zip(self.indexes).zip(targets);

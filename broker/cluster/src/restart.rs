@@ -22,8 +22,8 @@ pub struct PartitionState<'a> {
     pub min_insync_replicas: usize,
 }
 
-/// The voters that have caught up with the quorum's leader since the observation began. Earlier fetches do not
-/// count, because a voter that was stopped a moment ago would pass for healthy.
+/// The voters that have caught up with the quorum's leader since the observation began. Earlier fetches do
+/// not count, because a voter that was stopped a moment ago would pass for healthy.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumObservation {
     /// The leader's epoch, and its clock at the first sample of that epoch.

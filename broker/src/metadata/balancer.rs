@@ -36,7 +36,7 @@ pub(super) async fn run(context: Rc<CoreContext>, voter: Rc<Voter>) {
                 }
                 Err(error) => {
                     if let Some(failing_for) = failures.failed(host().now_ns()) {
-                        tracing::warn!(%error, ?failing_for, "the controller failed to balance the cluster; retrying");
+                        tracing::warn!(%error, ?failing_for, "failed to balance the cluster; retrying");
                     }
                     term = Term::new(context.config.quorum.auto_balance_throttle);
                 }

@@ -21,10 +21,10 @@ use crate::output::{Output, count};
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Cordons the broker, moves its replicas to the other brokers, removes its vote if it is also a \
-         controller, and unregisters it. It may be running or gone. Nothing changes if the other nodes cannot \
-         take over. After an interruption, run the same command again.\n\nExamples:\n  millstream cluster \
-         decommission 4 --dry-run\n  millstream cluster decommission 4 --throttle 50MB/s --yes"
+    after_help = "Cordons the broker, moves its replicas to the other brokers, removes its vote if it is \
+         also a controller, and unregisters it. It may be running or gone. Nothing changes if the other nodes \
+         cannot take over. After an interruption, run the same command again.\n\nExamples:\n  millstream \
+         cluster decommission 4 --dry-run\n  millstream cluster decommission 4 --throttle 50MB/s --yes"
 )]
 pub(crate) struct Arguments {
     /// The node.id of a broker or controller
@@ -89,8 +89,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output.line(&format!("Node {id} is decommissioned. If it is still running, stop it."))?;
     if is_cordoned {
         output.line(&format!(
-            "A broker that starts with this ID gets no replicas until you run `millstream config unset broker \
-             {id} {CORDONED_LOG_DIRS}`."
+            "A broker that starts with this ID gets no replicas until you run `millstream config unset \
+             broker {id} {CORDONED_LOG_DIRS}`."
         ))?;
     }
     output.flush()
@@ -132,8 +132,8 @@ fn print(planned: &[Move], details: &Details) -> Result<(), Failure> {
     output.flush()
 }
 
-/// Keeps new topics and the automatic balancer off the broker. Returns whether that worked; Apache Kafka before
-/// 4.3 cannot do it.
+/// Keeps new topics and the automatic balancer off the broker. Returns whether that worked; Apache Kafka
+/// before 4.3 cannot do it.
 fn cordon(client: &mut Client, id: i32) -> bool {
     let (name, value) = (CORDONED_LOG_DIRS.to_owned(), Some(ALL_LOG_DIRS.to_owned()));
     let broker = Resource { kind: ResourceKind::Broker, name: id.to_string() };

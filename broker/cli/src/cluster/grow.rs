@@ -74,11 +74,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     await_brokers(&mut client, arguments.replicas.map_or(1, usize::from))?;
     let quorum = client.retry(Client::quorum)?;
-    let candidates = if arguments.keep_voters {
-        Vec::new()
-    } else {
-        candidates(&client, &quorum, &arguments.controllers)?
-    };
+    let candidates = candidates(&client, &quorum, arguments)?;
     let survey = Survey::collect_settled(&mut client)?;
     let brokers = usable_brokers(&survey)?;
     if brokers.len() == 1 && quorum.voters.len() == 1 && candidates.is_empty() {
@@ -89,34 +85,23 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let replicas = arguments.replicas.map_or(DEFAULT_REPLICAS.min(brokers.len()), usize::from);
     let planned = plan(&survey, replicas)?;
+    let (min_isr, addresses) = (arguments.min_insync_replicas, voter_addresses(&quorum, &candidates));
     let details = Details {
         new_voters: candidates.iter().map(|it| it.id).collect(),
         replicas,
         elections: balance::with_non_preferred_leader(&survey, &planned).len(),
-        min_insync_replicas: MinIsrChange::plan(
-            &mut client,
-            &survey,
-            replicas,
-            arguments.min_insync_replicas,
-        )?,
-        settings: defaults::static_settings(
-            &mut client,
-            &survey,
-            replicas,
-            &voter_addresses(&quorum, &candidates),
-        )?,
+        min_insync_replicas: MinIsrChange::plan(&mut client, &survey, replicas, min_isr)?,
+        settings: defaults::static_settings(&mut client, &survey, replicas, &addresses)?,
     };
     warn(&mut client, &planned, quorum.voters.len(), candidates.len())?;
     if arguments.plan_output.is_requested() {
         return arguments.plan_output.write(&arguments.consent, &planned, &details);
     }
     let steps = describe(&survey, &planned, &details);
-    if !steps.is_empty() {
-        arguments.consent.check_printed(print_plan(&steps))?;
-    }
     let is_confirmed = if steps.is_empty() {
         !arguments.consent.dry_run
     } else {
+        arguments.consent.check_printed(print_plan(&steps))?;
         arguments.consent.confirm("grow the cluster")?
     };
     let mut output = Output::report();
@@ -162,11 +147,11 @@ fn await_brokers(client: &mut Client, wanted: usize) -> Result<(), Failure> {
 }
 
 /// Returns the controllers that follow the metadata log without a vote: the named ones, or else all.
-fn candidates(
-    client: &Client,
-    quorum: &Quorum,
-    named: &[(i32, Listener)],
-) -> Result<Vec<Candidate>, Failure> {
+fn candidates(client: &Client, quorum: &Quorum, arguments: &Arguments) -> Result<Vec<Candidate>, Failure> {
+    if arguments.keep_voters {
+        return Ok(Vec::new());
+    }
+    let named = &arguments.controllers;
     let observers: Vec<_> =
         voters::running_observers(quorum).filter(|it| !voters::is_voter(quorum, it.id)).collect();
     let is_missing = |id: &i32| !voters::is_voter(quorum, *id) && observers.iter().all(|it| it.id != *id);
@@ -174,7 +159,7 @@ fn candidates(
         let failure = Failure::failed(format!("controller {id} does not follow the metadata log"));
         return Err(failure.hint("start it, and check that `millstream cluster quorum describe` lists it"));
     }
-    let mut endpoints = named.to_vec();
+    let mut endpoints = named.clone();
     if named.is_empty() && !observers.is_empty() {
         endpoints = voters::registered_controllers(client, quorum).map_err(|why| {
             Failure::failed(format!("cannot list the controllers: {why}"))
@@ -233,8 +218,8 @@ fn warn(client: &mut Client, planned: &[Move], voters: usize, new_voters: usize)
     topics.retain(|(topic, replicas)| min_isr.get(*topic).is_some_and(|min_isr| min_isr > replicas));
     if let Some((topic, _)) = topics.first() {
         note(format_args!(
-            "warning: min.insync.replicas exceeds the current replication factor of {}, such as {topic}. Their \
-             partitions reject acks=all while they are copied, unless you lower it first",
+            "warning: min.insync.replicas exceeds the current replication factor of {}, such as {topic}. \
+             Their partitions reject acks=all while they are copied, unless you lower it first",
             count(topics.len() as u64, "topic")
         ));
     }

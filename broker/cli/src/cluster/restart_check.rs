@@ -15,15 +15,16 @@ use crate::output::{JSON_VERSION, Output, Table};
 #[derive(clap::Args)]
 #[command(
     after_help = "Exits with 0 only if, without the node, every partition has a leader and at least its \
-         min.insync.replicas, and the controller quorum has a caught-up majority. The check reserves nothing, \
-         so stop one node at a time.\n\nExamples:\n  millstream cluster restart-check 2\n  millstream cluster \
-         restart-check 2 --wait 5m && systemctl restart millstream"
+         min.insync.replicas, and the controller quorum has a caught-up majority. The check reserves \
+         nothing, so stop one node at a time.\n\nExamples:\n  millstream cluster restart-check 2\n  \
+         millstream cluster restart-check 2 --wait 5m && systemctl restart millstream"
 )]
 pub(crate) struct Arguments {
     /// The node.id of a broker or controller
     id: i32,
-    /// Repeat the check until it passes, for at most this long
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "10m", value_parser = wait)]
+    /// Repeat the check until it passes, for at most this long [default: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = wait)]
+    #[arg(num_args = 0..=1, default_missing_value = "10m")]
     wait: Option<Duration>,
     /// Print JSON
     #[arg(long)]

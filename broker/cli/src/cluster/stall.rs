@@ -28,8 +28,8 @@ impl StallWatch {
         Self { limit: timeout * TIMEOUTS_MAX + pause, last: ((0, 0), Instant::now()) }
     }
 
-    /// Returns how many of the planned bytes the moves have copied. Fails if they are stalled. `running` is the
-    /// number of moves that are still in progress.
+    /// Returns how many of the planned bytes the moves have copied. Fails if they are stalled. `running` is
+    /// the number of moves that are still in progress.
     pub(super) fn sample(
         &mut self,
         client: &mut Client,
@@ -40,9 +40,10 @@ impl StallWatch {
         if !self.is_stalled((running, size), Instant::now()) {
             return Ok(copied);
         }
-        Err(Failure::failed(format!("the reassignments have made no progress for {} s", self.limit.as_secs())).hint(
-            "they stay in progress; see `millstream cluster status` and the logs of the target brokers, or cancel \
-             them with `millstream cluster move --cancel`",
+        let text = format!("the reassignments have made no progress for {} s", self.limit.as_secs());
+        Err(Failure::failed(text).hint(
+            "they stay in progress; see `millstream cluster status` and the logs of the target brokers, or \
+             cancel them with `millstream cluster move --cancel`",
         ))
     }
 

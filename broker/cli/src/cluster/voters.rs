@@ -55,8 +55,8 @@ pub(super) fn check_dynamic(quorum: &Quorum) -> Result<(), Failure> {
         .hint("make the quorum dynamic with `millstream cluster features upgrade --feature kraft.version=1`"))
 }
 
-/// Returns once the new voter set is committed. The leader rejects a controller that is still catching up with
-/// a retriable error.
+/// Returns once the new voter set is committed. The leader rejects a controller that is still catching up
+/// with a retriable error.
 pub(super) fn add(client: &mut Client, candidate: &Candidate) -> Result<(), ClientError> {
     let Candidate { id, directory_id, listeners } = candidate;
     match client.retry(|client| client.add_voter(*id, *directory_id, listeners)) {

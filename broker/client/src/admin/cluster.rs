@@ -86,8 +86,8 @@ impl Client {
         Ok((response.cluster_id, to_nodes(response.brokers)))
     }
 
-    /// Returns the ID of the active controller, and the registered controllers sorted by ID. The client must be
-    /// connected to a controller listener.
+    /// Returns the ID of the active controller, and the registered controllers sorted by ID. The client must
+    /// be connected to a controller listener.
     pub fn controllers(&mut self) -> Result<(i32, Vec<Node>), ClientError> {
         let request =
             DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINT_TYPE, ..Default::default() };

@@ -1,7 +1,8 @@
 //! One batch of the balancer's reassignments, with its throttle.
 //!
 //! The batch is stored in a cluster-wide broker config that is written and deleted atomically with the
-//! throttle. So any later controller knows which reassignments and which throttle settings are the balancer's.
+//! throttle. So any later controller knows which reassignments and which throttle settings are the
+//! balancer's.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -89,8 +90,8 @@ impl Batch {
         Some(records)
     }
 
-    /// Returns the records that elect the new preferred leaders and remove the throttle, or `None` while a move
-    /// is in progress. A setting that an operator has changed meanwhile stays.
+    /// Returns the records that elect the new preferred leaders and remove the throttle, or `None` while a
+    /// move is in progress. A setting that an operator has changed meanwhile stays.
     pub(super) fn finish(&self, controller: &Controller) -> Option<Vec<MetadataRecord>> {
         let image = controller.image();
         if self.moves.iter().any(|it| it.state(image).is_some_and(Partition::is_being_reassigned)) {

@@ -19,8 +19,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Brokers 1 to 3 in the racks 1, 2 and 0 have `partitions` partitions of the topic `t`, with two replicas
-    /// each. Broker 4 has joined in rack 1.
+    /// Brokers 1 to 3 in the racks 1, 2 and 0 have `partitions` partitions of the topic `t`, with two
+    /// replicas each. Broker 4 has joined in rack 1.
     fn grown(partitions: i32) -> Self {
         let settings = Settings {
             node_id: 1,

@@ -1,4 +1,5 @@
-//! When the metadata last changed in a way that matters for balancing, so that an idle cluster is not scanned.
+//! When the metadata last changed in a way that matters for balancing, so that an idle cluster is not
+//! scanned.
 
 use crate::metadata::MetadataRecord;
 

@@ -1,5 +1,5 @@
-//! The settings that a grown cluster needs: `min.insync.replicas`, which is dynamic, and the replication factors
-//! of new topics, which are not.
+//! The settings that a grown cluster needs: `min.insync.replicas`, which is dynamic, and the replication
+//! factors of new topics, which are not.
 
 use std::collections::BTreeMap;
 
@@ -86,8 +86,8 @@ impl MinIsrChange {
     }
 }
 
-/// Returns the settings that would give a topic fewer than `replicas` replicas, or that name too few controllers.
-/// `voters` are the addresses of all voters.
+/// Returns the settings that would give a topic fewer than `replicas` replicas, or that name too few
+/// controllers. `voters` are the addresses of all voters.
 pub(super) fn static_settings(
     client: &mut Client,
     survey: &Survey,
@@ -117,8 +117,8 @@ pub(super) fn print(output: &mut Output<'_>, settings: &[StaticSetting]) -> Resu
         return Ok(());
     }
     output.line(
-        "\nThese settings cannot be changed at runtime. Put them in the configuration files, and restart one node \
-         at a time,\neach after `millstream cluster restart-check`:",
+        "\nThese settings cannot be changed at runtime. Put them in the configuration files, and restart \
+         one node at a time,\neach after `millstream cluster restart-check`:",
     )?;
     for it in settings {
         let s = if it.brokers.len() == 1 { "" } else { "s" };
