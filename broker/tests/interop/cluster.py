@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Replication and failover in a cluster with Apache Kafka's controller.
+"""Replication and failover in a cluster with one controller. quorum.py tests the controllers' own failures.
 
-  cluster.py DIR ROUNDS KAFKA.SH BROKER.SH KINDS
+  cluster.py DIR ROUNDS KAFKA.SH BROKER.SH KINDS CONTROLLER
 
-KINDS gives the initial implementation of each broker, such as kafka,ours,ours.
+KINDS gives the initial implementation of each broker, such as kafka,ours,ours, and CONTROLLER that of the
+controller.
 
 An idempotent producer (acks=all) writes to partitions with three replicas, copiers copy records in
 transactions, and a group member reads everything. Meanwhile brokers are killed, frozen, shut down, swapped
@@ -363,14 +364,11 @@ def main():
     net = network()
     directory, rounds, kafka, ours, kinds = sys.argv[1], int(sys.argv[2]), sys.argv[3], sys.argv[4], sys.argv[5].split(",")
     seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
-    rng, report = random.Random(seed), Report(f"cluster of {'+'.join(kinds)}")
-    cluster = Cluster(directory, kafka, ours, kinds, net)
+    rng, report = random.Random(seed), Report(f"cluster of {'+'.join(kinds)}, controller {sys.argv[6]}")
+    cluster = Cluster(directory, kafka, ours, kinds, net, controllers={CONTROLLER: sys.argv[6]})
     topic = f"replicated-{seed}"
     try:
-        def begins():
-            cluster.start(CONTROLLER)
-            cluster.start(*cluster.kinds)
-        report.check("starts", begins)
+        report.check("starts", cluster.start_all)
         if "kafka" not in kinds:
             cluster_tools.check(cluster, report)
 

@@ -1,26 +1,40 @@
 #!/usr/bin/env python3
-"""Measures the time of a leader failover, and of a restarted broker's catch-up.
+"""Measures a cluster of three nodes of each given kind, one after the other, with default timeouts.
 
-  cluster_times.py DIR KAFKA.SH BROKER.SH GIB KINDS ...
+  cluster_times.py DIR KAFKA.SH BROKER.SH MEASUREMENT SIZE KIND ...
 
-KINDS describes a cluster, such as ours,ours,ours or kafka,kafka,kafka. Brokers use Kafka's default session
-timeout of 9 s. run.sh installs a Python with confluent-kafka in target/interop/python.
+  failover ROUNDS   the longest pause of acks=all writes when a node is killed, frozen or shut down
+  catch-up GIB      the time until a broker that is this far behind is in the ISR
+  scale PARTITIONS  the times to create, fail over and restart, and the memory of a separate controller
+  steady SECONDS    leader changes while BENCH_BIN, a millstream-bench, produces as fast as it can
+
+KIND is `ours` or `kafka`; for `scale` also BROKERS/CONTROLLER, such as ours/kafka. MILLSTREAM_BIN is the
+broker. run.sh installs a Python with the clients in target/interop/python.
 """
+import os
 import pathlib
+import re
 import shutil
+import signal
+import statistics
 import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent / "python"))
 
-from confluent_kafka import Producer
+from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from kill_nine import QUIET
-from nodes import CONTROLLER, Cluster, Loopback
+from nodes import CONTROLLER, Cluster, Loopback, run
 from scenario import eventually
+from write_probe import WriteProbe
 
 VALUE = b"x" * (256 << 10)
+PARTITIONS_PER_TOPIC = 1000
+# Leadership moves only because of the fault that is measured.
+SETTINGS = ["auto.leader.rebalance.enable=false"]
+TIMEOUT_S = 900
 
 
 def create(admin, topic, count):
@@ -29,38 +43,66 @@ def create(admin, topic, count):
 
 
 def partitions(admin, topic):
-    found = admin.list_topics(timeout=60).topics.get(topic)
-    return found.partitions if found else {}
+    """Returns no partitions if the broker that was asked is down."""
+    try:
+        return admin.list_topics(topic, timeout=10).topics[topic].partitions
+    except KafkaException:
+        return {}
 
 
 def until_in_sync(admin, topic, nodes=(1, 2, 3)):
-    eventually(lambda: {tuple(sorted(it.isrs)) for it in partitions(admin, topic).values()}, {nodes}, f"replicas of {topic} in sync", seconds=900)
+    eventually(lambda: {tuple(sorted(it.isrs)) for it in partitions(admin, topic).values()}, {nodes}, f"replicas of {topic} in sync", TIMEOUT_S)
 
 
-def failover(running, admin):
-    """From kill -9 of the leader to the next acknowledgement."""
-    producer = Producer({"bootstrap.servers": running.address, "linger.ms": 0, "retry.backoff.ms": 20, "retry.backoff.max.ms": 50, "reconnect.backoff.max.ms": 100, "topic.metadata.refresh.interval.ms": 300}, logger=QUIET)
-    producer.produce("led", b"before", partition=0)
-    producer.flush(30)
-    leader = partitions(admin, "led")[0].leader
-    started_at = time.monotonic()
-    running.nodes[leader].kill()
-    producer.produce("led", b"after", partition=0)
-    if producer.flush(120):
-        raise RuntimeError("no leader was elected")
-    took = time.monotonic() - started_at
-    running.start(leader)
+def probe(cluster, topic, partition):
+    return WriteProbe([cluster.places[node][:2] for node in cluster.kinds], topic, partition)
+
+
+def pause(cluster, admin, fault, is_controller):
+    """The longest pause of any partition during `fault`. Each node leads two partitions before it."""
+    cluster.millstream("cluster", "elect-leaders", "--all", "--bootstrap", cluster.address)
+    leader = cluster.quorum()["leader"]
+    node = leader if is_controller else leader % 3 + 1
+    probes = [probe(cluster, "led", partition) for partition in range(6)]
+
+    def until_written():
+        now = time.monotonic() + 0.5
+        eventually(lambda: all(it.acknowledged_at[-1:] > [now] for it in probes), True, "writes are accepted")
+
+    time.sleep(1)
+    for it in probes:
+        it.start()
+    until_written()
+    os.kill(cluster.nodes[node].pid, fault)
+    if fault != signal.SIGSTOP:
+        cluster.nodes[node].await_exit(60)
+    until_written()
+    for it in probes:
+        it.is_stopping = True
+    if fault == signal.SIGSTOP:
+        os.kill(cluster.nodes[node].pid, signal.SIGCONT)
+    else:
+        cluster.start(node)
+    time.sleep(1)
     until_in_sync(admin, "led")
-    return took
+    return max(it.longest_pause() for it in probes)
 
 
-def catching_up(running, admin, gib):
+def failover(cluster, admin, rounds):
+    create(admin, "led", 6)
+    for fault in (signal.SIGKILL, signal.SIGSTOP, signal.SIGTERM):
+        for is_controller in (False, True):
+            pauses = [pause(cluster, admin, fault, is_controller) for _ in range(rounds)]
+            yield f"{fault.name} to {'the active controller' if is_controller else 'another node'}: median {statistics.median(pauses):.2f} s, longest {max(pauses):.2f} s"
+
+
+def catch_up(cluster, admin, gib):
     """From the start of a broker that is `gib` GiB behind until all its replicas are in the ISR."""
     create(admin, "missed", 12)
-    running.nodes[3].stop()
+    cluster.nodes[3].stop()
     until_in_sync(admin, "missed", (1, 2))
     refused = []
-    producer = Producer({"bootstrap.servers": running.address, "linger.ms": 5, "batch.size": 1 << 20, "queue.buffering.max.kbytes": 200_000,
+    producer = Producer({"bootstrap.servers": cluster.address, "linger.ms": 5, "batch.size": 1 << 20, "queue.buffering.max.kbytes": 200_000,
                          "delivery.report.only.error": True, "on_delivery": lambda error, _: refused.append(error)}, logger=QUIET)
     for number in range((gib << 30) // len(VALUE)):
         while True:
@@ -73,28 +115,72 @@ def catching_up(running, admin, gib):
     if producer.flush(600) or refused:
         raise RuntimeError(f"not written: {refused[:1]}")
     started_at = time.monotonic()
-    running.start(3)
+    cluster.start(3)
     until_in_sync(admin, "missed")
-    return time.monotonic() - started_at
+    yield f"{gib} GiB behind, back in the ISR after {time.monotonic() - started_at:.1f} s"
+
+
+def scale(cluster, admin, count):
+    """Each step ends when the metadata shows it for all partitions, and three partitions of each topic accept
+    a write.
+    """
+    topics = [f"wide-{number}" for number in range(count // PARTITIONS_PER_TOPIC)]
+
+    def timed(step, nodes):
+        started_at = time.monotonic()
+        step()
+        for topic in topics:
+            until_in_sync(admin, topic, nodes)
+            for partition in range(PARTITIONS_PER_TOPIC - 3, PARTITIONS_PER_TOPIC):
+                eventually(probe(cluster, topic, partition).is_writable, True, f"{topic}-{partition} accepts writes", TIMEOUT_S)
+        return time.monotonic() - started_at
+
+    def create_all():
+        for topic in topics:
+            admin.create_topics([NewTopic(topic, PARTITIONS_PER_TOPIC, 3)], request_timeout=TIMEOUT_S, operation_timeout=60)[topic].result()
+
+    def peak_mib(node):
+        return int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{cluster.nodes[node].pid}/status").read_text())[1]) >> 10
+
+    yield f"{count} partitions: created in {timed(create_all, (1, 2, 3)):.1f} s"
+    yield f"{count} partitions: failed over in {timed(cluster.nodes[3].kill, (1, 2)):.1f} s"
+    yield f"{count} partitions: restarted and in sync in {timed(cluster.nodes[3].start, (1, 2, 3)):.1f} s"
+    yield f"{count} partitions: peak memory of the controller {peak_mib(CONTROLLER)} MiB, of broker 1 {peak_mib(1)} MiB"
+
+
+def steady(cluster, _, seconds):
+    """Kafka's own tool counts the fencings in the metadata log. Each run deletes its topic, which frees the disk."""
+    workload = cluster.directory / "full-load.toml"
+    workload.write_text('name = "full-load"\nabout = "1 KiB records"\nduration_s = 20.0\nwarm_up_s = 0.0\n[topics]\ncount = 1\npartitions = 48\nreplication_factor = 3\n[records]\nbytes = 1024\n'
+                        '[produce]\nproducers = 4\narrivals = "max"\n[consume]\nconsumers = 1\n')
+    epoch, deadline, rounds = cluster.quorum()["epoch"], time.monotonic() + seconds, 0
+    while time.monotonic() < deadline:
+        run(os.environ["BENCH_BIN"], "run", workload, "--bootstrap", cluster.address)
+        rounds += 1
+    elections = cluster.quorum()["epoch"] - epoch
+    cluster.nodes[1].kill()
+    segments = ",".join(map(str, (cluster.data(1) / "__cluster_metadata-0").glob("*.log")))
+    log = run(cluster.tool, "tool", "org.apache.kafka.tools.DumpLogSegments", "--cluster-metadata-decoder", "--files", segments)
+    fencings, unfencings = (log.count(f'"fenced":{change}') for change in (1, -1))
+    yield f"{rounds} runs at full load: {elections} quorum elections, {fencings} fencings, {unfencings} unfencings (three are the starts)"
 
 
 def main():
-    directory, kafka, ours, gib, clusters = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3], int(sys.argv[4]), sys.argv[5:]
-    for kinds in clusters:
-        place = directory / kinds.replace(",", "-")
-        running = Cluster(place, kafka, ours, kinds.split(","), Loopback("no network partitions are needed"), settings=[])
+    directory, kafka, ours, name, size, kinds = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3], sys.argv[4], int(sys.argv[5]), sys.argv[6:]
+    measure = {"failover": failover, "catch-up": catch_up, "scale": scale, "steady": steady}[name]
+    for kind in kinds:
+        place, brokers, controller = directory / kind.replace("/", "-"), kind.split("/")[0], kind.split("/")[-1]
+        controllers = dict.fromkeys([CONTROLLER] if measure is scale else [1, 2, 3], controller)
+        cluster = Cluster(place, kafka, ours, [brokers] * 3, Loopback("no network partitions are needed"), SETTINGS, controllers)
         try:
-            running.start(CONTROLLER)
-            running.start(*running.kinds)
-            admin = AdminClient({"bootstrap.servers": running.address, "reconnect.backoff.max.ms": 100}, logger=QUIET)
-            create(admin, "led", 1)
-            for _ in range(2):
-                print(f"{kinds}: leader failover took {failover(running, admin):.1f} s", flush=True)
-            print(f"{kinds}: {gib} GiB behind, back in the ISR after {catching_up(running, admin, gib):.1f} s", flush=True)
+            cluster.start_all()
+            admin = AdminClient({"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 100, "allow.auto.create.topics": False}, logger=QUIET)
+            for result in measure(cluster, admin, size):
+                print(f"{kind}: {result}", flush=True)
         finally:
-            running.end()
+            cluster.end()
             time.sleep(1)
-            shutil.rmtree(place)
+        shutil.rmtree(place)
 
 
 if __name__ == "__main__":

@@ -1,11 +1,15 @@
-"""The nodes of a cluster with Apache Kafka's controller, and the network between them."""
+"""The nodes of a cluster, each Millstream or Apache Kafka, and the network between them."""
+import base64
 import concurrent.futures
 import contextlib
+import json
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import sys
+import time
 
 from kill_nine import Broker
 
@@ -21,6 +25,19 @@ UNSHARE = ["unshare", "--net", "--mount", "--propagation", "private", "--pid", "
 
 def free_port():
     return int(subprocess.run([pathlib.Path(__file__).parent / "free_port.sh"], check=True, capture_output=True, text=True).stdout)
+
+
+def random_id():
+    """A cluster or directory id. The first character is fixed, because a leading dash would read as an option."""
+    return "M" + base64.urlsafe_b64encode(os.urandom(16)).decode()[1:21] + "A"
+
+
+def run(*command):
+    """Returns the command's output, and raises with it if the command fails."""
+    done = subprocess.run(list(map(str, command)), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=300)
+    if done.returncode:
+        raise AssertionError(f"exit code {done.returncode}: {done.stdout[-400:]!r}")
+    return done.stdout
 
 
 def network():
@@ -53,6 +70,10 @@ class Loopback:
     def place(self, _):
         return "127.0.0.1", free_port(), []
 
+    @staticmethod
+    def second_port():
+        return free_port()
+
 
 class Network:
     """Each node has its own network namespace. This program's namespace routes between them."""
@@ -81,6 +102,10 @@ class Network:
             self.run("ip", "-n", name, *step.split())
         return f"10.0.{node}.2", 9092, ["ip", "netns", "exec", name]
 
+    @staticmethod
+    def second_port():
+        return 9094
+
     @contextlib.contextmanager
     def partitioned(self, directions):
         """Silently drops packets in the given (source, target) directions."""
@@ -95,40 +120,97 @@ class Network:
 
 
 class Cluster:
-    def __init__(self, directory, kafka, ours, kinds, net, settings=QUICK):
-        self.directory, self.commands = pathlib.Path(directory), {"kafka": [kafka, "resume"], "ours": [ours, "resume"]}
-        self.tool, self.network, self.settings = kafka, net, settings
-        self.id = subprocess.run([kafka, "tool", "kafka.tools.StorageTool", "random-uuid"], check=True, capture_output=True, text=True).stdout.strip()
-        self.kinds, self.nodes = dict(enumerate(kinds, 1)), {}
-        self.places = {node: net.place(node) for node in [CONTROLLER, *self.kinds]}
+    """`kinds` lists the implementations of brokers 1, 2 and so on, and `controllers` maps node ids to theirs.
+    A node that is in both has both roles. An implementation is `kafka`, `ours`, or `released` for the
+    Millstream binary that RELEASED_BIN names.
+    """
+
+    def __init__(self, directory, kafka, ours, kinds, net, settings=QUICK, controllers=None, is_static=False, racks=None):
+        released = ["env", f"MILLSTREAM_BIN={os.environ.get('RELEASED_BIN')}", ours, "resume"]
+        self.directory, self.commands = pathlib.Path(directory), {"kafka": [kafka, "resume"], "ours": [ours, "resume"], "released": released}
+        self.tool, self.network, self.settings, self.is_static, self.racks = kafka, net, settings, is_static, racks or {}
+        self.id, self.kinds, self.controllers, self.nodes = random_id(), dict(enumerate(kinds, 1)), dict(controllers or {CONTROLLER: "kafka"}), {}
+        self.places = {node: net.place(node) for node in self.controllers | self.kinds}
         self.addresses = {node: f"{host}:{port}" for node, (host, port, _) in self.places.items()}
         self.address = ",".join(self.addresses[node] for node in self.kinds)
         self.http = {node: f"{host}:{port + 1}" for node, (host, port, _) in self.places.items()}
-        self.format_node(CONTROLLER, "CONTROLLER", ["process.roles=controller"], "--standalone")
-        for node in self.kinds:
-            self.format_node(node, "PLAINTEXT", ["process.roles=broker", f"broker.rack=r{node}", f"http_listen={self.http[node]}"])
+        self.controller_addresses = {node: f"{self.places[node][0]}:{net.second_port()}" if node in self.kinds else self.addresses[node] for node in self.controllers}
+        self.controller_address = ",".join(self.controller_addresses.values())
+        voters = ",".join(f"{node}@{address}:{random_id()}" for node, address in self.controller_addresses.items())
+        for node in self.places:
+            self.configure(node)
+        with concurrent.futures.ThreadPoolExecutor(2) as formats:
+            list(formats.map(lambda node: self.format(node, *(["--initial-controllers", voters] if node in self.controllers and not is_static else [])), self.places))
 
-    def format_node(self, node, listener, properties, *quorum):
-        place, port = self.directory / f"node-{node}", self.places[node][1]
-        place.mkdir(parents=True)
-        lines = [f"node.id={node}", f"listeners={listener}://{self.network.listens}:{port}", f"advertised.listeners={listener}://{self.addresses[node]}",
-                 f"controller.quorum.bootstrap.servers={self.addresses[CONTROLLER]}", f"log.dirs={place}/data", *COMMON, *self.settings, *properties]
-        (place / "server.properties").write_text("\n".join(lines) + "\n")
-        subprocess.run([self.tool, "tool", "kafka.tools.StorageTool", "format", "-t", self.id, "-c", place / "server.properties", *quorum], check=True, capture_output=True)
-        self.nodes[node] = Broker(self.command(node), str(place), port)
+    def kind(self, node):
+        return (self.controllers | self.kinds)[node]
+
+    def properties(self, node):
+        return self.directory / f"node-{node}" / "server.properties"
+
+    def data(self, node):
+        return self.directory / f"node-{node}" / "data"
+
+    def configure(self, node):
+        roles = {"broker": ("PLAINTEXT", self.addresses[node])} if node in self.kinds else {}
+        if node in self.controllers:
+            roles["controller"] = "CONTROLLER", self.controller_addresses[node]
+        static_voters = ",".join(f"{voter}@{address}" for voter, address in self.controller_addresses.items())
+        lines = [f"node.id={node}", f"process.roles={','.join(roles)}", f"log.dirs={self.data(node)}", f"http_listen={self.http[node]}",
+                 "listeners=" + ",".join(f"{name}://{self.network.listens}:{address.split(':')[1]}" for name, address in roles.values()),
+                 "advertised.listeners=" + ",".join(f"{name}://{address}" for name, address in roles.values()),
+                 f"controller.quorum.voters={static_voters}" if self.is_static else f"controller.quorum.bootstrap.servers={self.controller_address}", *COMMON, *self.settings]
+        if node in self.kinds:
+            lines.append(f"broker.rack={self.racks.get(node, f'r{node}')}")
+        self.properties(node).parent.mkdir(parents=True)
+        self.properties(node).write_text("\n".join(lines) + "\n")
+        self.nodes[node] = Broker(self.command(node), str(self.properties(node).parent), self.places[node][1])
+
+    def format(self, node, *quorum):
+        """Node 1 is always formatted by Apache Kafka's tool, so that Millstream also starts on its files."""
+        if self.kind(node) == "ours" and node != 1 and "MILLSTREAM_BIN" in os.environ:
+            self.millstream("format", "--cluster-id", self.id, "--config", self.properties(node), *quorum)
+        else:
+            run(self.tool, "tool", "kafka.tools.StorageTool", "format", "-t", self.id, "-c", self.properties(node), *quorum)
+
+    def replace_disk(self, node):
+        shutil.rmtree(self.data(node))
+        self.format(node, *(["--no-initial-controllers"] if node in self.controllers else []))
 
     def command(self, node):
-        return [*self.places[node][2], *self.commands["kafka" if node == CONTROLLER else self.kinds[node]]]
+        return [*self.places[node][2], *self.commands[self.kind(node)]]
+
+    @staticmethod
+    def millstream(*arguments):
+        return run("env", "-u", "MILLSTREAM_BIN", os.environ["MILLSTREAM_BIN"], *arguments)
+
+    def quorum(self, witness=None):
+        """The quorum's leader and replicas, as described through the broker `witness` or any other."""
+        address, deadline = self.addresses[witness] if witness else self.address, time.monotonic() + 60
+        while True:
+            try:
+                return json.loads(self.millstream("cluster", "quorum", "describe", "--json", "--timeout", 5, "--bootstrap", address))
+            except AssertionError:
+                if time.monotonic() > deadline:
+                    raise
+                time.sleep(0.2)
 
     def start(self, *nodes):
         """Starts nodes concurrently."""
-        with concurrent.futures.ThreadPoolExecutor() as starts:
+        with concurrent.futures.ThreadPoolExecutor(len(nodes) or 1) as starts:
             list(starts.map(lambda node: self.nodes[node].start(), nodes))
 
+    def start_all(self):
+        self.start(*(node for node in self.controllers if node not in self.kinds))
+        self.start(*self.kinds)
+
     def swap_implementation(self, node):
-        """Restarts a broker as the other implementation, on the same data."""
+        """Restarts a node as the other implementation, or as the current Millstream, on the same data."""
         self.nodes[node].stop()
-        self.kinds[node] = "ours" if self.kinds[node] == "kafka" else "kafka"
+        other = "kafka" if self.kind(node) == "ours" else "ours"
+        for role in (self.kinds, self.controllers):
+            if node in role:
+                role[node] = other
         self.nodes[node].command = self.command(node)
         self.start(node)
 

@@ -7,6 +7,7 @@
 #                neither, Apache Kafka is started, which validates the suites themselves.
 # ROUNDS         how often kill-nine, exactly-once, transform and chaos kill brokers; the faults of cluster
 # SEED           the seed of their random choices
+# RELEASED_BIN   a binary of the last release; quorum then also tests a rolling upgrade from it
 # REQUIRE=1      a suite whose client cannot be installed fails instead of being skipped
 # SERIAL=1       run one suite at a time
 # INTEROP_CACHE  where clients are kept between runs (target/interop). All are pinned and come from their
@@ -24,13 +25,13 @@ pid=
 
 # These run alone: they need both CPUs to meet short session timeouts, and disk-replacement listens on fixed
 # ports, one of them in the ephemeral range.
-exclusive_suites=(cluster disk-replacement)
+exclusive_suites=(cluster quorum disk-replacement)
 # The next two lists run side by side, each in order. Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
   groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams transactions connect)
 # Suites that start their own brokers. The long, CPU-heavy ones come first, so that they overlap with the plain
 # clients, and the light ones with the timing-sensitive groups-*.
-standalone_suites=(transform swap secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
+standalone_suites=(transform swap mirror secure dump-log machine telemetry kerberos chaos exactly-once kill-nine)
 suites=("$@")
 [ $# -gt 0 ] || suites=("${exclusive_suites[@]}" "${shared_suites[@]}" "${standalone_suites[@]}")
 
@@ -114,7 +115,7 @@ has_java() {
 # Compiles a program in java/.
 has_class() { has_java && { "$here/kafka.sh" classes "$1" > "$scratch/javac" 2>&1 || { tail -3 "$scratch/javac"; return 1; }; }; }
 
-# The newest Kafka version for which the file connectors are published.
+# The newest Kafka version for which the file and mirror connectors are published.
 connect_version=4.3.1
 
 needs() {
@@ -138,7 +139,8 @@ needs() {
     telemetry) has_java && has_python ;;
     kill-nine | chaos) has_python && { has_java > /dev/null || true; } ;;
     machine) has_python ;;
-    swap | cluster) has_python && has_java ;;
+    swap | cluster | quorum) has_python && has_java ;;
+    mirror) KAFKA_VERSION=$connect_version has_java && has_python ;;
     secure) has_kcat && has_python && has_node && has_go && has_class Interop ;;
   esac
 }
@@ -249,11 +251,35 @@ swap() {
 cluster() {
   local kinds pids=() status=0 ours=${MILLSTREAM_BIN:+$here/broker.sh}
   for kinds in kafka,ours,ours ours,ours,ours; do
-    "$cache/python/bin/python" "$here/cluster.py" "$scratch/cluster-${kinds//,/-}" "${ROUNDS:-14}" "$here/kafka.sh" "${ours:-$here/kafka.sh}" "$kinds" &
+    "$cache/python/bin/python" "$here/cluster.py" "$scratch/cluster-${kinds//,/-}" "${ROUNDS:-14}" "$here/kafka.sh" "${ours:-$here/kafka.sh}" "$kinds" kafka &
     pids+=($!)
   done
   for pid in "${pids[@]}"; do wait "$pid" || status=1; done
   return $status
+}
+
+# Millstream's controllers. The scenarios mostly wait, so three lists of them run at once.
+quorum() {
+  local python=$cache/python/bin/python pids=() status=0 pid
+  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip quorum: it tests Millstream's controllers"; return; }
+  scenarios() {
+    local scenario status=0
+    for scenario in "$@"; do "$python" "$here/quorum.py" "$scratch/quorum-$scenario" "$here/kafka.sh" "$here/broker.sh" "$scenario" || status=1; done
+    return $status
+  }
+  "$python" "$here/cluster.py" "$scratch/cluster-own" "${ROUNDS:-14}" "$here/kafka.sh" "$here/broker.sh" ours,ours,ours ours &
+  pids+=($!)
+  scenarios combined stretched &
+  pids+=($!)
+  scenarios takeover ${RELEASED_BIN:+upgrade} &
+  pids+=($!)
+  for pid in "${pids[@]}"; do wait "$pid" || status=1; done
+  return $status
+}
+
+mirror() {
+  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip mirror: it runs between Millstream clusters"; return; }
+  KAFKA_VERSION=$connect_version limited "$cache/python/bin/python" "$here/mirror.py" "$scratch/mirror" "$here/kafka.sh" "$here/broker.sh"
 }
 
 disk_replacement() {
@@ -369,6 +395,8 @@ run() {
     kill-nine) kill_nine ;;
     swap) swap ;;
     cluster) cluster ;;
+    quorum) quorum ;;
+    mirror) mirror ;;
     disk-replacement) disk_replacement ;;
     machine) machine ;;
     secure) secure ;;
