@@ -5,6 +5,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::metadata::MetadataRecord;
 use reactor::host;
@@ -12,6 +13,12 @@ use storage::disk::Class;
 
 use super::Replication;
 use crate::placement::PartitionId;
+
+/// Each directory costs several fsyncs, which delay those of appends. So a longer backlog than this is worked
+/// off with pauses.
+const UNPACED_MAX: usize = 500;
+/// A pause, as a multiple of the time that the last directory took.
+const PAUSE_FACTOR: u32 = 9;
 
 /// This core's replicas whose directory is yet to be created.
 #[derive(Default)]
@@ -55,12 +62,17 @@ async fn create_directories(replication: Rc<Replication>) {
             continue;
         }
         let Ok(log) = partition.opened().await else { continue };
+        let started_ns = host().now_ns();
         if let Err(error) = log.create_directory().await {
             tracing::debug!(partition = %partition.dir(), %error, "failed to create a new replica's directory");
         }
         // An append may have left maintenance work while the log was busy.
         partition.maintain(&log);
-        host().breathe().await;
+        if replication.new_replicas.pending.borrow().len() > UNPACED_MAX {
+            host().sleep(Duration::from_nanos(host().now_ns() - started_ns) * PAUSE_FACTOR).await;
+        } else {
+            host().breathe().await;
+        }
     }
     replication.new_replicas.is_creating.set(false);
 }
