@@ -62,13 +62,13 @@ class Broker:
 class Writer(threading.Thread):
     """Produces numbered records, and remembers the offsets of those that were acknowledged."""
 
-    def __init__(self, address, topic, pause=0.004, in_flight=5):
+    def __init__(self, address, topic, pause=0.004, in_flight=5, settings=None):
         super().__init__(daemon=True)
         self.topic, self.pause, self.stopping, self.failed = topic, pause, False, []
         self.acknowledged = [{} for _ in range(PARTITIONS)]
         self.sent = [0] * PARTITIONS
         self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "linger.ms": 2, "message.timeout.ms": 300_000, "max.in.flight": in_flight,
-                                  "compression.type": "lz4", "reconnect.backoff.max.ms": 500, "queue.buffering.max.messages": 20000}, logger=QUIET)
+                                  "compression.type": "lz4", "reconnect.backoff.max.ms": 500, "queue.buffering.max.messages": 20000, **(settings or {})}, logger=QUIET)
 
     def run(self):
         while not self.stopping:

@@ -35,6 +35,8 @@ TOPIC = "replicated"
 SNAPSHOTS = ["metadata.log.max.record.bytes.between.snapshots=2000"]
 # Several JVMs share two CPUs here, and would miss the short session timeout.
 RELAXED = ["broker.heartbeat.interval.ms=500"]
+# By default, librdkafka waits for a minute before it leaves a broker that does not respond.
+SHORT_TIMEOUTS = {"socket.timeout.ms": 4000, "socket.connection.setup.timeout.ms": 2000, "topic.metadata.refresh.interval.ms": 1000}
 
 
 class Trial:
@@ -47,7 +49,7 @@ class Trial:
         self.cluster.start_all()
         self.create(TOPIC, PARTITIONS, len(self.cluster.kinds))
         await_full_isr(self.cluster)
-        self.writer = Writer(self.cluster.address, TOPIC, pause=0.05, in_flight=in_flight)
+        self.writer = Writer(self.cluster.address, TOPIC, pause=0.05, in_flight=in_flight, settings=SHORT_TIMEOUTS)
         self.writer.start()
 
     def create(self, topic, count, replicas, witness=None):
