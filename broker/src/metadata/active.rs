@@ -60,7 +60,7 @@ impl ActiveController {
         self.leader.borrow().as_ref().map(|leader| leader.id)
     }
 
-    /// Whether this node is a controller itself, and so has no others to ask.
+    /// Whether this node is a controller itself, and so need not discover the leader.
     pub(super) fn is_tracked_by_voter(&self) -> bool {
         self.bootstrap.is_empty()
     }

@@ -29,8 +29,8 @@ impl LocalController {
         Self { context, voter, mutation_budgets, commands: Lock::default() }
     }
 
-    /// Decides a command. If records are being published to this node's cores, resolves when they have applied
-    /// the command's. The future must not be canceled.
+    /// Decides a command. If records are being published to this node's cores, resolves when they have
+    /// applied the command's. The future must not be canceled.
     pub(super) async fn decide(
         &self,
         command: Command,

@@ -42,7 +42,7 @@ impl Drop for LockGuard {
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Poll, Waker};
+    use std::task::{Context, Waker};
 
     use super::*;
 
@@ -57,7 +57,7 @@ mod tests {
         drop(canceled);
         drop(guard);
         assert!(late.as_mut().poll(&mut context).is_pending(), "a newcomer does not overtake");
-        assert!(matches!(second.as_mut().poll(&mut context), Poll::Ready(_)));
+        assert!(second.as_mut().poll(&mut context).is_ready());
         assert!(late.as_mut().poll(&mut context).is_ready());
     }
 }

@@ -1,8 +1,9 @@
-//! Kafka's `quorum-state` file, which is stored next to the metadata log and records its epoch, its leader and
-//! this node's vote.
+//! Kafka's `quorum-state` file, which is stored next to the metadata log and records its epoch, its leader
+//! and this node's vote.
 //!
-//! Millstream adds two fields. Kafka ignores them, and rewrites the file whenever it becomes leader or follower.
-//! So if `millstreamSince` is present, only Millstream has run on this data since the epoch that it names.
+//! Millstream adds two fields. Kafka ignores them, and rewrites the file whenever it becomes leader or
+//! follower. So if `millstreamSince` is present, only Millstream has run on this data since the epoch that it
+//! names. `millstreamSoleVoter` is for `replay/electorate.rs`.
 
 use std::io;
 
@@ -198,7 +199,7 @@ impl QuorumState {
     }
 
     /// Switches to the epochs of a cluster member; see [`Epochs::of_member`]. Returns whether the file
-    /// already says so.
+    /// already has them.
     pub(super) fn join(&mut self) -> bool {
         let is_controllers = matches!(self.writer, Writer::SoleVoter | Writer::Voter);
         std::mem::take(&mut self.millstream_since) == 0 && is_controllers

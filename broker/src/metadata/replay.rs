@@ -1,5 +1,5 @@
-//! Reads the metadata at startup, without changing it. Like Kafka, it reads the newest valid snapshot and then
-//! the log after it.
+//! Reads the metadata at startup, without changing it. Like Kafka, it reads the newest valid snapshot and
+//! then the log after it.
 //!
 //! Only the snapshot is known to be committed: the log's tail may yet be truncated, and is applied when the
 //! quorum commits it. The exception is a sole voter, whose log nobody can overrule.
@@ -66,7 +66,7 @@ impl ReplayedMetadata {
         let mut quorum_state = parse(contents.state_machine.image())?;
         let (settings, recovered) =
             electorate::starting_point(node, index.clone(), is_joining, &quorum_state);
-        // The quorum takes a node that has no controller to ask for a sole voter.
+        // To the quorum, a node that knows no controller is a sole voter, even one formatted to join.
         let is_sole_voter = quorum::Quorum::new(settings, recovered).is_sole_voter() && !is_joining;
         quorum_state.check_usable(is_sole_voter)?;
         // Only a broker needs the metadata before its quorum runs, to learn whether it is a single node.
@@ -107,7 +107,7 @@ impl ReplayedMetadata {
     /// Whether Apache Kafka has not run on this data since Millstream last did.
     pub(crate) fn millstream_ran_last(&self) -> bool {
         let QuorumState { millstream_since, epoch, writer, .. } = self.quorum_state;
-        // Without Millstream's mark, only the whole log can tell.
+        // Without Millstream's mark, only the whole log shows that.
         millstream_since <= epoch && (writer != Writer::Other || self.is_sole_voter)
     }
 

@@ -1,6 +1,6 @@
-//! Decides who votes when a controller node starts. Normally the log says so, or else the configuration. But a
-//! single node is its own quorum even where neither names it, and that must never apply to a node whose
-//! quorum runs elsewhere: two leaders would split the cluster.
+//! Decides who votes when a controller node starts. Normally the log names the voters, or else the
+//! configuration. But a single node is its own quorum even where neither names it, and that must never apply
+//! to a node whose quorum runs elsewhere: two leaders would split the cluster.
 
 use cluster::quorum::{Address, LogIndex, Recovered, ReplicaKey, Settings, Timeouts};
 use reactor::host;
@@ -57,7 +57,7 @@ pub(super) fn starting_point(
     (settings, Recovered { election: stored.election(), log, takes_over })
 }
 
-/// What the configuration and `quorum-state` say about whether this node is alone.
+/// What the configuration and `quorum-state` reveal about whether this node is alone.
 #[derive(Clone, Copy)]
 struct Evidence {
     local: ReplicaKey,

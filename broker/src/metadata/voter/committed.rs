@@ -103,7 +103,7 @@ impl CommittedState {
         self.changes.notify_all();
     }
 
-    /// Tells the state machine what the quorum's control records say. They must all be committed.
+    /// Gives the state machine the content of the quorum's control records. They must all be committed.
     pub(super) fn set_quorum(&self, quorum: &Quorum) {
         let voter_ids = quorum.voters().iter().map(|voter| voter.voter_id);
         self.controller.borrow_mut().set_quorum(quorum.kraft_version(), voter_ids);

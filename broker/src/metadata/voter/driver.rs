@@ -130,15 +130,15 @@ impl QuorumDriver {
         if self.responses.waiting.borrow().len() >= REQUESTS_MAX {
             return Err(ControllerError::TimedOut);
         }
-        self.ask(&self.responses, |token| Input::Request { token, listener, request }).await
+        self.call(&self.responses, |token| Input::Request { token, listener, request }).await
     }
 
     /// Submits a proposal. Returns the log's end offset once it is durable on this node.
     pub(super) async fn propose(&self, input: impl FnOnce(Token) -> Input) -> Result<i64, ControllerError> {
-        self.ask(&self.proposals, input).await
+        self.call(&self.proposals, input).await
     }
 
-    async fn ask<T>(
+    async fn call<T>(
         &self,
         tokens: &Tokens<T>,
         input: impl FnOnce(Token) -> Input,
@@ -409,7 +409,7 @@ impl QuorumDriver {
         }
     }
 
-    /// Tells this node's broker where the leader is, and how current its metadata is.
+    /// Reports to this node's broker where the leader is, and how current its metadata is.
     fn update_feed(&self) {
         let (quorum, feed) = (self.quorum(), self.committed.feed());
         let leadership = quorum.leadership();

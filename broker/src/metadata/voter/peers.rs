@@ -59,7 +59,7 @@ impl Link {
     async fn send(&mut self, request: &Request, timeout: Duration) -> Result<Response, PeerError> {
         let (was_connected, started_ns) = (self.peer.is_connected(), host().now_ns());
         let mut result = exchange(&mut self.peer, request, timeout).await;
-        // Only a new connection tells a node that has died from one that has restarted or closed an idle
+        // Only a new connection shows whether the node has died, or has restarted or closed an idle
         // connection. Every KRaft request may be repeated.
         if was_connected && matches!(result, Err(PeerError::Unreachable { .. })) {
             let remaining = timeout.saturating_sub(Duration::from_nanos(host().now_ns() - started_ns));

@@ -1,4 +1,4 @@
-//! What the quorum's driver tells the operator: changes of the leadership, and failures that last.
+//! What the quorum's driver logs: changes of the leadership, and failures that last.
 
 use std::cell::{Cell, RefCell};
 

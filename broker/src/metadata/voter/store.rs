@@ -1,5 +1,5 @@
-//! The disk operations of the quorum: on the metadata log, `quorum-state` and snapshots. Each write is durable
-//! when it returns.
+//! The disk operations of the quorum: on the metadata log, `quorum-state` and snapshots. Each write is
+//! durable when it returns.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
