@@ -71,6 +71,12 @@ impl Controller {
         let mut proposal = if is_lost {
             // Kafka: a replica that has rejoined the ISR from an offline directory leaves it again.
             Proposal::without(partition, broker)
+        } else if partition.elr().contains(&broker)
+            && !self.image.brokers[&broker].has_replica(partition)
+            && !self.is_single_node()
+        {
+            // The broker has replaced a lost replica with an empty one, which must not be elected cleanly.
+            Proposal { crashed: Some(broker), ..Proposal::new(partition, Election::AsConfigured) }
         } else if partition.leader == NO_LEADER {
             Proposal::new(partition, Election::AsConfigured)
         } else {

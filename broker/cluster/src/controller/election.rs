@@ -119,10 +119,14 @@ impl Elector<'_> {
             return Vec::new();
         }
         let before = next.partition;
-        let leaving = before.isr.iter().filter(|id| self.is_elr_enabled && !before.elr().contains(id));
+        // While the feature is disabled, a lower min.insync.replicas does not clear the ELR.
+        let was_blocked = before.isr.len() < self.min_insync_replicas.min(before.replicas.len());
+        let is_valid = before.isr.is_empty() || self.is_elr_enabled && was_blocked;
+        let kept = if is_valid { before.elr() } else { &[] };
+        let leaving = before.isr.iter().filter(|id| self.is_elr_enabled && !kept.contains(id));
         let is_eligible =
             |id: &i32| next.replicas.contains(id) && !next.isr.contains(id) && next.crashed != Some(*id);
-        let mut elr: Vec<i32> = before.elr().iter().chain(leaving).copied().filter(is_eligible).collect();
+        let mut elr: Vec<i32> = kept.iter().chain(leaving).copied().filter(is_eligible).collect();
         elr.sort_unstable();
         elr
     }
@@ -163,6 +167,8 @@ impl Elector<'_> {
             || self.metadata_version < STABLE_EPOCH_ON_SHRINK_SINCE && lacks(&next.isr, &before.isr);
         // Kafka: the last known ELR holds one replica, the last leader.
         let last_known_elr = match (leader, before.leader) {
+            // A partition that went offline without an ELR has its last leader in the ISR.
+            (NO_LEADER, NO_LEADER) if next.isr.is_empty() && before.isr.len() == 1 => &before.isr[..],
             (NO_LEADER, NO_LEADER) => before.last_known_elr(),
             (NO_LEADER, _) if self.is_elr_enabled => std::slice::from_ref(&before.leader),
             _ => &[],

@@ -50,7 +50,8 @@ impl Checker {
         let is_eligible = |id: &i32| before.isr.contains(id) || before.elr().contains(id);
         if !after.isr.iter().all(|id| is_eligible(id) || command.starts_with("isr")) {
             let config = self.image.topic_config(&topic.name, 1, &Overrides::default());
-            let has_crashed = |id: &i32| command.starts_with(&format!("member {id} "));
+            let has_crashed =
+                |id: &i32| ["member", "assign"].iter().any(|it| command.starts_with(&format!("{it} {id} ")));
             let is_last_leader =
                 before.elr().iter().all(has_crashed) && before.last_known_elr() == [after.leader];
             let is_requested = command.starts_with("elect unclean");
