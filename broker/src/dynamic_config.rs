@@ -5,7 +5,8 @@ use std::rc::Rc;
 
 use cluster::access::{Operation, Resource};
 use cluster::controller::{AlterConfigs, ApiError, Outcomes, ResourceChanges};
-use cluster::metadata::ResourceKind;
+use cluster::live_settings::CORDONED_LOG_DIRS;
+use cluster::metadata::{Image, ResourceKind};
 use protocol::error_code::ErrorCode;
 use storage::disk::LocalFuture;
 
@@ -45,7 +46,10 @@ impl ConfigEditor {
         permissions: Permissions<'_>,
         mut command: AlterConfigs,
     ) -> LocalFuture<'static, Vec<AlterConfigResult>> {
-        let denied = remove_unauthorized(permissions, caller.controller.is_some(), &mut command);
+        let mut denied = remove_unauthorized(permissions, caller.controller.is_some(), &mut command);
+        if caller.controller.as_ref().is_some_and(|it| !it.is_forwarded) {
+            denied.extend(remove_new_cordons(&caller.image(&self.context), &mut command));
+        }
         let checks = broker_changes::checks(&self.context, &caller.image(&self.context), &command);
         let altering: LocalFuture<'static, Vec<AlterConfigResult>> = if checks.is_empty() {
             self.alter_allowed_configs(caller, command)
@@ -173,6 +177,20 @@ impl ConfigEditor {
             outcomes
         })
     }
+}
+
+/// Kafka: only a broker can validate its paths, so a request that bypasses it can only uncordon directories.
+fn remove_new_cordons(image: &Image, command: &mut AlterConfigs) -> Vec<AlterConfigResult> {
+    let message = format!(
+        "When updating {CORDONED_LOG_DIRS} via controllers, the new value must be a subset of the current \
+         configuration value."
+    );
+    let rejected = command.resources.extract_if(.., |it| it.adds_cordons(image));
+    rejected
+        .map(|it| {
+            AlterConfigResult::new((it.kind, it.name), ErrorCode::INVALID_CONFIG, Some(message.clone()))
+        })
+        .collect()
 }
 
 /// Removes the resources that the caller may not alter, and returns their results. Duplicates stay for the

@@ -54,12 +54,15 @@ fn unwrap(broker: &Caller, envelope: EnvelopeRequest) -> Result<(Caller, Request
     if !is_forwardable(request.header.key) {
         return Err(ErrorCode::INVALID_REQUEST);
     }
-    let client = Caller {
+    let mut client = Caller {
         peer: SocketAddr::new(address, 0),
         identity: Rc::new(identity.into()),
         quota_state: Rc::default(),
         ..broker.clone()
     };
+    if let Some(connection) = &mut client.controller {
+        connection.is_forwarded = true;
+    }
     Ok((client, request))
 }
 

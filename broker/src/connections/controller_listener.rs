@@ -15,6 +15,8 @@ pub(crate) struct ControllerConnection {
     pub(crate) voter: Rc<Voter>,
     /// Identifies the connection to the failure detector.
     pub(crate) id: u64,
+    /// Whether the current request came in an envelope, so that a broker has validated it.
+    pub(crate) is_forwarded: bool,
 }
 
 /// The state that all controller listeners share.
@@ -44,6 +46,6 @@ impl ControllerListener {
 
     pub(crate) fn new_connection(&self) -> ControllerConnection {
         let voter = self.voter.get().expect("the voter starts before its listener").clone();
-        ControllerConnection { voter, id: self.next_id.replace(self.next_id.get() + 1) }
+        ControllerConnection { voter, id: self.next_id.replace(self.next_id.get() + 1), is_forwarded: false }
     }
 }

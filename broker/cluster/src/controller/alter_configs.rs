@@ -273,6 +273,21 @@ impl Controller {
     }
 }
 
+impl ResourceChanges {
+    /// Whether the changes cordon a log directory that is not cordoned yet.
+    pub fn adds_cordons(&self, image: &Image) -> bool {
+        let configs = image.configs.of(ResourceKind::Broker, &self.name);
+        let current = configs.and_then(|it| it.get(CORDONED_LOG_DIRS)).unwrap_or_default();
+        let is_new = |dir: &str| !dir.is_empty() && current.split(',').all(|it| it.trim() != dir);
+        let adds = |change: &Change| {
+            change.name == CORDONED_LOG_DIRS
+                && [operation::SET, operation::APPEND].contains(&change.operation)
+                && change.value.as_deref().unwrap_or_default().split(',').map(str::trim).any(is_new)
+        };
+        self.kind == ResourceKind::Broker.code() && self.changes.iter().any(adds)
+    }
+}
+
 impl AlterConfigs {
     /// The checks that a broker runs locally before it forwards the request to a remote controller.
     pub fn prevalidate(&self, image: &Image, node_id: i32, statics: &Overrides) -> Outcomes {
@@ -626,6 +641,26 @@ mod tests {
         let current = || current.split(',').filter(|part| !part.is_empty());
         assert_eq!(append_items(current(), given).join(","), appended);
         assert_eq!(subtract_items(current(), given).join(","), subtracted);
+    }
+
+    #[test]
+    fn only_a_directory_that_is_not_listed_is_a_new_cordon() {
+        let (mut image, target) = (Image::new("c"), Target { kind: ResourceKind::Broker, name: "2".into() });
+        image.apply(&config_record(&target, CORDONED_LOG_DIRS, Some("/a, /b")), 0).unwrap();
+        for (name, operation, value, adds) in [
+            ("2", operation::SET, "/b", false),
+            ("2", operation::SET, "", false),
+            ("2", operation::SUBTRACT, "/c", false),
+            ("2", operation::SET, "/a,/c", true),
+            ("2", operation::APPEND, "*", true),
+            ("3", operation::SET, "/a", true),
+        ] {
+            let changes =
+                vec![Change { name: CORDONED_LOG_DIRS.into(), operation, value: Some(value.into()) }];
+            let resource =
+                ResourceChanges { kind: target.kind.code(), name: name.into(), changes, replaces_all: false };
+            assert_eq!(resource.adds_cordons(&image), adds, "{resource:?}");
+        }
     }
 
     #[test]
