@@ -282,6 +282,7 @@ impl Quorum {
             ));
         }
         let claim = result.as_ref().ok().and_then(|it| it.claim(&self.settings.listener));
+        let named = claim.as_ref().and_then(|claim| claim.endpoints.first()).map(voters::address);
         let is_current = claim.is_some_and(|claim| self.observe(claim));
         // Any response can name an epoch and its leader. The rest matters only to the state that sent it.
         if sent.generation != self.generation {
@@ -289,9 +290,10 @@ impl Quorum {
         }
         match sent.purpose {
             Purpose::Vote(id) => self.count_vote(channel, id, is_current, result),
-            Purpose::Begin => {}
+            Purpose::Announcement => {}
             Purpose::End(id) if is_current => self.record_farewell(id),
             Purpose::Discovery if is_current && error.is_none() => self.follow(),
+            Purpose::Discovery if error == ErrorCode::UNKNOWN_LEADER_EPOCH => self.report_later_epoch(named),
             Purpose::End(_) | Purpose::Discovery => self.back_off(channel, election::STAGGER_MS),
             Purpose::Fetch => self.handle_fetched(channel, sent.at_ms, is_current, result),
             Purpose::Probe(token) => self.handle_probed(token, result),

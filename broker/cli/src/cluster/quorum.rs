@@ -73,7 +73,7 @@ struct AddController {
 struct RemoveController {
     /// The controller's node.id
     id: i32,
-    /// Remove it even if the other voters have no caught-up majority, which stops the quorum
+    /// Remove it even if the other voters are running but lag, which pauses the quorum
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -5,12 +5,13 @@ mod requests;
 use std::collections::BTreeMap;
 
 use protocol::error_code::ErrorCode;
+use protocol::ids::Uuid;
 
 use super::follower::Follower;
 use super::links::Purpose;
 use super::message::Claim;
 use super::voters::key;
-use super::{Channel, Election, Quorum, ReplicaKey, Response, SendError, State};
+use super::{Address, Channel, Election, Lane, Quorum, ReplicaKey, Response, SendError, State};
 
 /// The interval at which voters take turns to stand once their leader is known to be gone. It is long enough
 /// for a pre-vote to arrive, so that the next voter waits for its outcome.
@@ -253,6 +254,17 @@ impl Quorum {
             let earlier = ballot.votes.range(..self.local.voter_id).filter(|(_, it)| **it == Vote::Rejected);
             let retry_ms = self.now.monotonic_ms + (1 + 2 * earlier.count() as u64) * STAGGER_MS;
             ballot.deadline_ms = ballot.deadline_ms.min(retry_ms);
+        }
+    }
+
+    /// A node cannot follow the leader of an earlier epoch, and one that was removed while it was isolated
+    /// may know no current voter. A pre-vote moves the leader to this epoch, at the cost of one election.
+    pub(super) fn report_later_epoch(&mut self, leader: Option<Address>) {
+        let Some(address) = leader else { return };
+        let channel = Channel { address, lane: Lane::Election };
+        if self.is_ready(&channel) {
+            let anyone = ReplicaKey { id: -1, directory_id: Uuid::ZERO };
+            self.send(channel, Purpose::Announcement, self.vote_request(anyone, true));
         }
     }
 

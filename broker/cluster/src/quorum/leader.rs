@@ -14,7 +14,7 @@ use protocol::records::control::ControlRecord;
 
 use super::links::Purpose;
 use super::membership::VoterChange;
-use super::voters::key;
+use super::voters::{VoterSet, key};
 use super::{Effect, Election, Origin, ProposeError, Quorum, ReplicaKey, State, Token, Write};
 use crate::metadata::control::KRAFT_VERSION;
 use fetches::ParkedFetches;
@@ -60,6 +60,7 @@ impl Leader {
 impl Quorum {
     pub(super) fn become_leader(&mut self, granting: Vec<i32>) {
         self.election = Election { leader_id: Some(self.local.voter_id), voted: None, ..self.election };
+        self.has_joined |= self.is_voter();
         let leader = Leader { since_ms: self.now.monotonic_ms, granting, ..Leader::default() };
         self.enter(State::Leader(Box::new(leader)));
     }
@@ -137,13 +138,18 @@ impl Quorum {
     /// A leader that is isolated resigns, so that brokers look for its successor and its followers help to
     /// elect one.
     fn has_lost_majority(&mut self) -> bool {
-        let State::Leader(leader) = &self.state else { return false };
-        let contact_ms =
-            self.voter_set().reached_by_majority(|voter| match voter.names(self.settings.local) {
-                true => u64::MAX,
-                false => leader.progress(voter).map_or(leader.since_ms, |it| it.fetch_ms),
-            });
-        contact_ms != u64::MAX && self.is_due(contact_ms + self.settings.timeouts.fetch_ms * 3 / 2)
+        self.majority_expiry_ms(self.voter_set()).is_some_and(|at_ms| self.is_due(at_ms))
+    }
+
+    /// When the leader stops counting on a majority of `voters`, unless they fetch again. `None` if it needs
+    /// no other node.
+    pub(super) fn majority_expiry_ms(&self, voters: &VoterSet) -> Option<u64> {
+        let State::Leader(leader) = &self.state else { return None };
+        let contact_ms = voters.reached_by_majority(|voter| match voter.names(self.settings.local) {
+            true => u64::MAX,
+            false => leader.progress(voter).map_or(leader.since_ms, |it| it.fetch_ms),
+        });
+        (contact_ms != u64::MAX).then(|| contact_ms + self.settings.timeouts.fetch_ms * 3 / 2)
     }
 
     /// Sends BeginQuorumEpoch to the voters that do not fetch.
@@ -158,7 +164,7 @@ impl Quorum {
                 && let State::Leader(leader) = &mut self.state
             {
                 leader.begun_ms.insert(voter.voter_id, self.now.monotonic_ms);
-                self.send(channel, Purpose::Begin, self.begin_request(key(voter)));
+                self.send(channel, Purpose::Announcement, self.begin_request(key(voter)));
             }
         }
     }

@@ -26,7 +26,8 @@ pub(super) struct Sent {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
     Vote(i32),
-    Begin,
+    /// Announces an epoch. Nothing waits for the response.
+    Announcement,
     End(i32),
     /// A Fetch that only looks for the leader.
     Discovery,

@@ -130,6 +130,13 @@ impl Quorum {
             );
             return Some(change_response(false, Err((ErrorCode::VOTER_NOT_FOUND, Some(why)))));
         }
+        // The new voters apply at once. Without their majority, nothing could commit or undo the change.
+        if self.majority_expiry_ms(&rest).is_some_and(|at_ms| at_ms <= self.now.monotonic_ms) {
+            let why = format!(
+                "Cannot remove {voter}: too few of the other voters are running; start or remove those first"
+            );
+            return Some(change_response(false, Err((ErrorCode::REQUEST_TIMED_OUT, Some(why)))));
+        }
         self.begin_change(token, true, Stage::Appended);
         self.append_control(&[rest.to_record()], Origin::VoterChange);
         None

@@ -1,5 +1,7 @@
 //! What the simulation does not reach: a node that is alone, mistaken requests, and malformed messages.
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
 use protocol::ids::Uuid;
 use protocol::messages::*;
 use protocol::records::batch::batches;
@@ -261,6 +263,136 @@ fn observers_are_described_until_they_expire() {
     };
     assert_eq!(observers_at(300_009), [observer]);
     assert_eq!(observers_at(300_010), []);
+}
+
+/// Nodes 1 to 3 on a network without delays. Node 1 starts as the only voter, and the others join by
+/// themselves.
+struct Trio {
+    nodes: Vec<Quorum>,
+    /// Every batch that a node has appended. Tests cause no divergence, so all logs are a prefix of it.
+    log: BTreeMap<i64, Bytes>,
+    calls: BTreeMap<Token, (usize, Channel)>,
+    last_token: Token,
+    now_ms: u64,
+    stopped: Option<usize>,
+}
+
+impl Trio {
+    fn new() -> Self {
+        let bootstrap: Vec<Address> = (1..=3).map(|port| Address { host: "host".into(), port }).collect();
+        let node = |id| {
+            let first = LogIndex::new(None, &quorum_of(&settings(1))).unwrap();
+            let log = if id == 1 { first } else { LogIndex::default() };
+            let settings = Settings { bootstrap: bootstrap.clone(), seed: id as u64, ..settings(id) };
+            Quorum::new(settings, Recovered { log, ..Recovered::default() })
+        };
+        let (nodes, log, calls) = ((1..=3).map(node).collect(), BTreeMap::new(), BTreeMap::new());
+        let mut trio = Self { nodes, log, calls, last_token: 0, now_ms: 0, stopped: None };
+        trio.run_for(2000);
+        assert_eq!(trio.voters(), [1, 2, 3]);
+        trio
+    }
+
+    fn voters(&self) -> Vec<i32> {
+        let leader = self.nodes.iter().find(|it| it.established_epoch().is_some()).unwrap();
+        let ids: BTreeSet<i32> = leader.voters().iter().map(|it| it.voter_id).collect();
+        ids.into_iter().collect()
+    }
+
+    fn run_for(&mut self, duration_ms: u64) {
+        for _ in 0..duration_ms / 10 {
+            self.now_ms += 10;
+            (0..3).for_each(|at| self.deliver(at, Input::Tick));
+        }
+    }
+
+    fn request_removal(&mut self, id: i32) {
+        self.deliver(0, Input::Request { token: 0, listener: LISTENER.into(), request: remove(key(id)) });
+    }
+
+    fn deliver(&mut self, at: usize, input: Input) {
+        let mut inputs = VecDeque::from([(at, input)]);
+        while let Some((at, input)) = inputs.pop_front() {
+            if self.stopped != Some(at) {
+                let effects = step(&mut self.nodes[at], self.now_ms, input);
+                inputs.extend(effects.into_iter().filter_map(|effect| self.execute(at, effect)));
+            }
+        }
+    }
+
+    fn execute(&mut self, at: usize, effect: Effect) -> Option<(usize, Input)> {
+        let (token, response) = match effect {
+            Effect::Append { batches: bytes } => {
+                self.log.insert(batches(&bytes).next()?.unwrap().base_offset(), bytes.clone());
+                return None;
+            }
+            Effect::Send { channel, request, .. } => {
+                let to = usize::from(channel.address.port) - 1;
+                self.last_token += 1;
+                self.calls.insert(self.last_token, (at, channel));
+                return Some((
+                    to,
+                    Input::Request { token: self.last_token, listener: LISTENER.into(), request },
+                ));
+            }
+            Effect::Respond { token, response } => (token, response),
+            Effect::RespondWithRecords { token, read } => {
+                let records = self.log[&read.offset].clone();
+                (token, read.into_response(Some(records)))
+            }
+            _ => return None,
+        };
+        let (from, channel) = self.calls.remove(&token)?;
+        Some((from, Input::Response { channel, result: Ok(response) }))
+    }
+}
+
+#[test]
+fn a_removed_leader_does_not_join_again() {
+    let mut trio = Trio::new();
+    trio.request_removal(1);
+    trio.run_for(10_000);
+    assert_eq!((trio.voters(), trio.nodes[0].leadership().role), (vec![2, 3], Role::Follower));
+}
+
+#[test]
+fn a_voter_is_not_removed_if_the_others_have_no_majority() {
+    let mut trio = Trio::new();
+    trio.stopped = Some(2);
+    trio.run_for(4000);
+    let response = exchange(&mut trio.nodes[0], trio.now_ms, remove(key(2)));
+    assert_eq!((response.unwrap().error(), trio.voters()), (ErrorCode::REQUEST_TIMED_OUT, vec![1, 2, 3]));
+    trio.request_removal(3);
+    assert_eq!(trio.voters(), [1, 2]);
+}
+
+#[test]
+fn a_removed_voter_in_a_later_epoch_follows_again() {
+    let mut trio = Trio::new();
+    trio.request_removal(3);
+    trio.run_for(1000);
+    let Request::Vote(mut request) = vote(|it| it.replica_epoch = 7) else { unreachable!() };
+    request.voter_id = 3;
+    trio.deliver(2, Input::Request { token: 0, listener: LISTENER.into(), request: Request::Vote(request) });
+    trio.run_for(10_000);
+    let Leadership { role, epoch, .. } = trio.nodes[2].leadership();
+    assert_eq!((role, epoch, trio.voters()), (Role::Follower, 8, vec![1, 2]));
+}
+
+#[test]
+fn a_replica_truncates_a_later_epoch_before_it_gets_an_earlier_snapshot() {
+    let snapshot = SnapshotId { end_offset: 100, epoch: 2 };
+    let log = LogIndex::new(Some(snapshot), &quorum_of(&settings(1))).unwrap();
+    let election = Election { epoch: 3, leader_id: Some(1), voted: None };
+    let mut leader = Quorum::new(settings(1), Recovered { election, log, takes_over: false });
+    step(&mut leader, 0, Input::Tick);
+    let mut position = |request| {
+        let Some(Response::Fetch(response)) = exchange(&mut leader, 0, request) else { panic!() };
+        let partition = &response.responses[0].partitions[0];
+        (partition.diverging_epoch.epoch, partition.snapshot_id.end_offset)
+    };
+    assert_eq!(position(fetch(|_, it| (it.current_leader_epoch, it.last_fetched_epoch) = (4, 3))), (2, -1));
+    assert_eq!(position(fetch(|_, it| (it.current_leader_epoch, it.last_fetched_epoch) = (4, 2))), (-1, 100));
 }
 
 /// The messages that result from changing any one byte to an extreme value, and that still decode.

@@ -16,7 +16,7 @@ const RECOVERY_TIMEOUTS_MAX: u64 = 40;
 impl World {
     pub(super) fn check_liveness(&mut self) {
         self.stop_faults();
-        if self.has_stranded_node() {
+        if !self.has_pre_votes() && self.has_stranded_node() {
             self.coverage.stranded_runs += 1;
             return;
         }
@@ -39,8 +39,12 @@ impl World {
         self.run_for(3 * self.plan.timeouts.fetch_ms);
     }
 
-    /// A limit of KRaft: only a vote request raises a voter's epoch. A removed voter that is in a later epoch
-    /// than the leader, and knows none of the current voters, cannot follow until they reach that epoch.
+    fn has_pre_votes(&self) -> bool {
+        self.plan.release.is_none_or(|it| it == Release::Latest)
+    }
+
+    /// Without pre-votes, a removed voter that is in a later epoch than the leader, and knows none of the
+    /// current voters, cannot follow until they reach that epoch.
     fn has_stranded_node(&self) -> bool {
         let Some(leader) = self.established_leader() else { return false };
         self.nodes.iter().any(|node| {
@@ -115,7 +119,7 @@ impl World {
         } else {
             self.kill(id, true)
         }
-        let has_pre_votes = self.plan.release.is_none_or(|it| it == Release::Latest);
+        let has_pre_votes = self.has_pre_votes();
         let limit_ms = match (has_pre_votes, is_graceful) {
             (true, true) => HANDOVER_MAX_MS,
             (true, false) => FAILOVER_MAX_MS,

@@ -92,7 +92,9 @@ impl Quorum {
     fn position(&self, offset: i64, last_epoch: i32) -> Position {
         let found = self.log.end_of_epoch(last_epoch);
         // Kafka: an empty replica starts from the snapshot even if the log is complete.
-        let is_before_start = offset == 0 || offset < self.log.start_offset() || found.is_none();
+        // A replica whose last epoch the leader lacks truncates first, or the snapshot could be less recent.
+        let is_before_start = offset == 0
+            || found.is_none_or(|(epoch, _)| epoch == last_epoch && offset < self.log.start_offset());
         if let Some(snapshot) = self.log.snapshot().filter(|_| is_before_start) {
             return Position::BeforeStart(snapshot);
         }
