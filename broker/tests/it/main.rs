@@ -16,6 +16,7 @@ mod config_check;
 mod connecting;
 mod connection_migration;
 mod consume;
+mod controller_listener;
 mod controllers;
 mod core_nodes;
 mod core_usage;
