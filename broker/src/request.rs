@@ -73,7 +73,7 @@ pub(crate) enum CloseReason {
     AuthenticationFailed,
     /// A starting controller cannot authorize a caller that is not a super user.
     AclsNotLoaded,
-    /// A starting controller cannot verify a SCRAM login.
+    /// A starting controller cannot verify SCRAM credentials.
     CredentialsNotLoaded,
 }
 

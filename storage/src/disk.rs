@@ -88,8 +88,8 @@ pub trait Disk {
     /// Fsyncs a directory, which makes creations, renames and removals in it durable.
     fn sync_dir(&self, path: &str) -> LocalFuture<'_, io::Result<()>>;
     fn space(&self) -> io::Result<Space>;
-    /// The same directory, with operations that start ahead of all queued ones. It is for small amounts of I/O
-    /// that must meet a deadline under any load. `None` if this disk has no queue to overtake.
+    /// The same directory, with operations that start ahead of all queued ones. It is for small amounts of
+    /// I/O that must meet a deadline under any load. `None` if this disk has no queue to overtake.
     fn urgent(&self) -> Option<Rc<dyn Disk>> {
         None
     }

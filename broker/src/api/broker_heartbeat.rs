@@ -1,6 +1,6 @@
 //! BrokerHeartbeat (63), versions 0-2.
 //!
-//! Renews a broker's session, and asks to be unfenced or to shut down (KIP-631). v1: offline log directories
+//! Renews a broker's session, and requests unfencing or a shutdown (KIP-631). v1: offline log directories
 //! (KIP-858). v2: cordoned log directories (KIP-1066).
 
 use std::rc::Rc;

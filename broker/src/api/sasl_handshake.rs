@@ -22,7 +22,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<SaslHa
     let sasl = shard.auth.sasl(caller);
     let mechanism = Mechanism::from_name(&request.body.mechanism)
         .filter(|mechanism| sasl.is_some_and(|sasl| sasl.mechanisms.contains(mechanism)));
-    // Close instead of failing the login, which clients do not retry.
+    // Close instead of failing authentication, which clients do not retry.
     if mechanism.is_some_and(|it| it.name().starts_with("SCRAM")) && !caller.is_image_loaded() {
         return Reply::Close(CloseReason::CredentialsNotLoaded);
     }

@@ -1,7 +1,7 @@
 //! Vote (52), versions 0-2.
 //!
-//! A candidate asks for a vote (KIP-595). v1: directory ids and the leader's endpoint (KIP-853). v2: pre-votes
-//! (KIP-996).
+//! A candidate requests a vote (KIP-595). v1: directory ids and the leader's endpoint (KIP-853). v2:
+//! pre-votes (KIP-996).
 
 use std::rc::Rc;
 

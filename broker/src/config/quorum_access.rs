@@ -29,8 +29,8 @@ pub(super) fn check(
     let is_anonymous = listener.protocol == SecurityProtocol::Plaintext;
     let remedy = match is_anonymous {
         true if !super_users.contains(&Principal::anonymous()) => format!(
-            "secure listener {} with TLS or SASL and add the controllers' principals to `super.users`, or add \
-             User:ANONYMOUS",
+            "secure listener {} with TLS or SASL and add the controllers' principals to `super.users`, or \
+             add User:ANONYMOUS",
             listener.name
         ),
         false if super_users.is_empty() => "add their principals to `super.users`".to_owned(),

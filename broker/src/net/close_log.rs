@@ -28,7 +28,7 @@ pub(super) fn rejected_request(connections: &Connections, caller: &Caller, reaso
             caller.principal()
         ),
         CloseReason::CredentialsNotLoaded => {
-            "a SCRAM login cannot be verified until this controller has caught up with the quorum".to_owned()
+            "SCRAM is unavailable until this controller has caught up with the quorum".to_owned()
         }
         // These are logged where they occur.
         CloseReason::Unencodable | CloseReason::NotAuthenticated | CloseReason::AuthenticationFailed => {

@@ -11,7 +11,7 @@ use super::listener::accept_all;
 use crate::metadata::Voter;
 use crate::shard::Shard;
 
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Core 0 only: accepts connections on the bound controller listeners, until
 /// `Connections::close_controller_listener` is called.
@@ -25,14 +25,14 @@ pub(crate) fn accept(shard: &Rc<Shard>, voter: &Rc<Voter>) {
     shard.connections.controller_listener.set_voter(voter);
     let (shard, voter) = (shard.clone(), voter.clone());
     let serving = async move {
-        // Order: before the first login, because clients do not retry after failed authentication.
+        // Order: before the first client, because clients do not retry after failed authentication.
         refresh_jwks(&shard).await;
         for (index, socket) in sockets {
             host().spawn(Class::Append, Box::pin(accept_all(shard.clone(), socket, index)));
         }
         // The periodic tasks start only when the node has the metadata, which may take indefinitely long.
         while !voter.is_caught_up() && !shard.context.is_closing() {
-            host().sleep(UPKEEP_INTERVAL).await;
+            host().sleep(CHECK_INTERVAL).await;
             shard.connections.close_expired();
             shard.connections.close_stalled();
             refresh_jwks(&shard).await;

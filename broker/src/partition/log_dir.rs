@@ -174,8 +174,8 @@ impl LogDir {
         disks.iter().zip(locations).map(|pair| Rc::new(log_dir(pair))).collect()
     }
 
-    /// The disk for the metadata log. Its I/O overtakes that of partitions, which could otherwise delay a vote
-    /// or an acknowledgement until the quorum times out.
+    /// The disk for the metadata log. Its I/O overtakes that of partitions, which could otherwise delay a
+    /// vote or an acknowledgement until the quorum times out.
     pub(crate) fn urgent_disk(&self) -> Rc<dyn Disk> {
         self.disk.urgent().unwrap_or_else(|| self.disk.clone())
     }

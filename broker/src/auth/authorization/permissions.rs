@@ -173,8 +173,8 @@ mod tests {
         text.extend(UNRESTRICTED_APIS.iter().map(|api| format!("| {} | | |\n", api.name())));
         text.push_str(
             "\n## Controllers\n\nA controller requires the same permissions for the APIs that it shares with \
-             brokers, and also these.\nIncrementalAlterConfigs needs CLUSTER_ACTION only for the controller's \
-             logger levels. The request inside an\nEnvelope is authorized again, for the client that sent \
+             brokers, and also these.\nIncrementalAlterConfigs needs CLUSTER_ACTION only for the \
+             controller's logger levels. The request inside an\nEnvelope is authorized again, for the client that sent \
              it.\n\n| API | Operation | On |\n|--|--|--|\n",
         );
         text.extend(CONTROLLER_PERMISSIONS.iter().map(row));
