@@ -5,6 +5,7 @@
 //! loss drops the end of the local log, that part is fetched again. The entire log is fetched again if it is
 //! missing, corrupt or diverges from the controllers' log.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ pub(crate) struct Observer {
     millstream_ran_last: bool,
     /// There was no local log, so it is unknown which software ran last.
     is_new: bool,
+    /// Nothing more may be appended, because the log does not reject appends while it closes.
+    is_closing: Cell<bool>,
 }
 
 const FETCH_MAX_BYTES: i32 = 1 << 20;
@@ -111,6 +114,7 @@ impl Observer {
             maintenance: MetadataMaintenance::new(disk.clone(), log.clone(), node.metadata_log, newest)
                 .await?,
             is_new: log.end_offset() == 0,
+            is_closing: Cell::new(false),
             disk,
             log,
             feed,
@@ -168,6 +172,7 @@ impl Observer {
 
     /// Closes the local log, leaving its files as Kafka would.
     pub(crate) async fn close(&self) -> Result<(), ControllerError> {
+        self.is_closing.set(true);
         self.log.close().await?;
         Ok(())
     }

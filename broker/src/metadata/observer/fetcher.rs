@@ -75,7 +75,9 @@ impl Fetcher {
                 });
             let fetched = self.fetch(&mut peer).await;
             cached_peer = Some(peer);
-            self.write_backlog().await;
+            if !observer.is_closing.get() {
+                self.write_backlog().await;
+            }
             match fetched {
                 Ok(FetchOutcome::FromLeader) => self.record_success(),
                 Ok(FetchOutcome::Redirect) => {}

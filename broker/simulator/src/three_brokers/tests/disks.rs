@@ -102,6 +102,22 @@ fn a_missing_corrupt_or_diverged_metadata_log_is_fetched_again() {
     }
 }
 
+/// Regression test: records that arrived while the log was closing left its segment preallocated.
+#[test]
+fn a_shutdown_trims_the_metadata_log_although_records_keep_arriving() {
+    for seed in 0..6 {
+        let mut run = Run::new(World::new(seed, false));
+        run.controllers[0].crash(Crash::Killed);
+        run.controllers[0].settings.push("metadata.max.idle.interval.ms=100".to_owned());
+        run.nodes[1].disk_us_max = 5000;
+        run.wait_for_all();
+        run.nodes[1].sync_delay.set(Duration::from_millis(150));
+        assert!(run.nodes[1].stop(TIMEOUT));
+        let segment = run.nodes[1].disk.contents(METADATA_SEGMENT).unwrap();
+        assert!(batches(&segment).all(|batch| batch.is_ok()), "seed {seed}");
+    }
+}
+
 #[test]
 fn nothing_is_left_of_a_replica_that_was_moved_away_while_its_broker_was_down() {
     for (seed, how) in (0..).zip(["away", "away behind a snapshot", "away and back"]) {
