@@ -171,6 +171,7 @@ impl Clients {
         let mut reader = CommittedReader::new(0, self.history.clone(), self.ledger.clone());
         let (brokers, is_stopping, mut epoch) = (self.brokers.clone(), self.is_stopping.clone(), 0);
         self.spawn(retry_until_ok(async move || {
+            epoch = reader.leader_epoch().max(epoch);
             let mut client = Client::connect_to_leader(&brokers, (LEDGER, 0), &mut epoch, "reader").await?;
             while !is_stopping.get() {
                 reader.read(&mut client, 1000).await?;

@@ -27,6 +27,11 @@ impl CommittedReader {
         Self { partition, history, ledger, position: 0, count: 0, last_stable_offset: 0 }
     }
 
+    /// The leader epoch of the last batch that was read.
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.history.epoch_before((LEDGER, self.partition), self.position)
+    }
+
     /// Sends one fetch and returns the high watermark.
     pub(crate) async fn read(&mut self, client: &mut Client, wait_ms: i32) -> io::Result<i64> {
         let request = fetch_request((LEDGER, self.partition), self.position, wait_ms);

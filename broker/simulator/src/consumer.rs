@@ -65,6 +65,7 @@ impl Consumer {
             Client::connect_to_coordinator(&self.brokers, CoordinatorType::Group, &self.group()).await?;
         let mut position = self.fetch_committed_offset(&mut group, committed).await?;
         let topic_partition = (&*self.topic, self.partition);
+        self.leader_epoch = self.leader_epoch.max(self.history.epoch_before(topic_partition, position));
         let mut client =
             Client::connect_to_leader(&self.brokers, topic_partition, &mut self.leader_epoch, "consumer")
                 .await?;

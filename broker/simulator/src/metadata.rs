@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cluster::metadata::topics::LeaderRecovery;
-use cluster::metadata::{Image, NO_LEADER, Partition, Topic};
+use cluster::metadata::{Image, MetadataRecord, NO_LEADER, Partition, Topic};
 use millstream::simulated::{with_committed, with_image};
 use protocol::records::batch::BatchView;
 use storage::data_dir::partition_dir_name;
@@ -13,7 +13,7 @@ use storage::format::METADATA_LOG;
 
 use crate::node::Node;
 use crate::stored_log::StoredLog;
-use crate::topology::CLUSTER_ID;
+use crate::topology::{CLUSTER_ID, FIRST_CONTROLLER};
 
 /// All that any node has treated as committed.
 pub(crate) struct MetadataHistory {
@@ -79,12 +79,17 @@ impl Metadata {
 
     /// Describes how the metadata that a node has applied differs from this, if it does.
     pub(crate) fn difference_at(&self, node: &Node) -> Option<String> {
-        let differing = |image: &Image| {
-            let (ours, theirs): (Vec<_>, Vec<_>) = (self.0.records().collect(), image.records().collect());
+        let differing = |image: &Image, has_partitions: bool| {
+            let is_kept = |it: &MetadataRecord| has_partitions || !matches!(it, MetadataRecord::Partition(_));
+            let (ours, theirs): (Vec<_>, Vec<_>) =
+                (self.0.records().filter(is_kept).collect(), image.records().collect());
             let at = (0..ours.len().max(theirs.len())).find(|at| ours.get(*at) != theirs.get(*at))?;
             Some(format!("node {} has {:?} instead of {:?}", node.id, theirs.get(at), ours.get(at)))
         };
-        let found = node.inspect(|| with_committed(differing).flatten().or_else(|| with_image(differing)));
+        // The cores of a controller-only node have no use for partitions.
+        let on_core = || with_image(|image| differing(image, node.id < FIRST_CONTROLLER));
+        let found =
+            node.inspect(|| with_committed(|image| differing(image, true)).flatten().or_else(on_core));
         found.unwrap_or_else(|| Some(format!("node {} is not running", node.id)))
     }
 

@@ -53,12 +53,17 @@ impl Run {
     }
 
     /// Starts the controller. Like Apache Kafka's, it fences a dead broker only when its session expires, and it
-    /// leaves leaders where a test has put them.
+    /// leaves leaders where a test has put them. It writes no no-op records, which would use up disk faults.
     fn with_topology(world: World, topology: Topology, settings: &[&str]) -> Self {
         let mut run = Self::of(world, topology, &[&SHORT_SESSIONS[..1], settings].concat());
-        let own = [SHORT_SESSIONS[1], "fast_failover=false", "auto.leader.rebalance.enable=false"];
+        let own = [
+            SHORT_SESSIONS[1],
+            "fast_failover=false",
+            "auto.leader.rebalance.enable=false",
+            "metadata.max.idle.interval.ms=0",
+            "default.replication.factor=3",
+        ];
         run.controllers[0].settings.extend(own.map(str::to_owned));
-        run.controllers[0].settings.push("default.replication.factor=3".to_owned());
         run.controllers[0].disk_us_max = 0;
         run.start_controllers();
         run.set_initial_features();

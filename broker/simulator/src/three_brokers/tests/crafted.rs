@@ -42,7 +42,9 @@ impl Run {
     /// Restarts the only controller with settings that replace its log by a snapshot, and then without them.
     pub(super) fn take_snapshot(&mut self) {
         let (last_offset, usual) = (self.metadata().image().offset, self.controllers[0].settings.clone());
-        self.restart_controller([usual.clone(), FREQUENT_SNAPSHOTS.map(str::to_owned).into()].concat());
+        // Only a second snapshot replaces the log, so there have to be new records.
+        let settings = FREQUENT_SNAPSHOTS.into_iter().chain(["metadata.max.idle.interval.ms=500"]);
+        self.restart_controller(usual.iter().cloned().chain(settings.map(str::to_owned)).collect());
         self.eventually(|run| {
             let oldest = run.controllers[0].snapshots().first().map(|(end_offset, _)| *end_offset);
             (oldest <= Some(last_offset + 1)).then(|| format!("the oldest snapshot ends at {oldest:?}"))

@@ -194,7 +194,7 @@ fn brokers_become_ready_one_by_one_in_a_cold_start() {
     cluster.0.stop_controller();
     cluster.node(1).start(2);
     cluster.run_seconds(1);
-    assert_eq!(cluster.readiness(1), "the controller has not unfenced this broker");
+    assert_eq!(cluster.readiness(1), "the node is starting, or waits for the metadata quorum");
 }
 
 #[test]
