@@ -75,8 +75,8 @@ impl History {
         assert!(before <= epoch, "the leader epoch of {topic}-{partition} goes back at {offset}");
     }
 
-    /// The leader epoch of the last fetched batch below `position`. Kafka: a consumer that is at this position
-    /// ignores older metadata (KIP-320), which may name a leader whose log ends earlier.
+    /// The leader epoch of the last fetched batch below `position`. Kafka: a consumer that is at this
+    /// position ignores older metadata (KIP-320), which may name a leader whose log ends earlier.
     pub(crate) fn epoch_before(&self, (topic, partition): (&str, i32), position: i64) -> i32 {
         let all = self.batches.borrow();
         let last = all.get(&(topic.to_owned(), partition)).and_then(|it| it.range(..position).next_back());

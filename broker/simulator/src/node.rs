@@ -1,4 +1,5 @@
-//! A simulated host with one data directory, on which a broker or a controller is started, stopped and killed.
+//! A simulated host with one data directory, on which a broker or a controller is started, stopped and
+//! killed.
 
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,5 +1,5 @@
-//! An operator's host, which sends admin requests. It is never partitioned, so that its requests do not arrive
-//! long after the state that they were meant for.
+//! An operator's host, which sends admin requests. It is never partitioned, so that its requests do not
+//! arrive long after the state that they were meant for.
 
 use std::cell::Cell;
 use std::fmt::Debug;

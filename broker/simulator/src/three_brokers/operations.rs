@@ -54,8 +54,8 @@ impl Run {
     }
 
     /// Gives every registered broker a replica of every partition. Kafka: a broker that has missed both the
-    /// removal of a compacted replica and its return cannot know that it lacks tombstones, so an operator waits
-    /// until it has applied the first.
+    /// removal of a compacted replica and its return cannot know that it lacks tombstones, so an operator
+    /// waits until it has applied the first.
     pub(super) fn restore_replicas(&self) {
         let has_applied = |id: i32, partition: &Partition| {
             let is_current = |image: &Image| {
@@ -94,8 +94,8 @@ impl Run {
         }
     }
 
-    /// Elects a replica outside the ISR for the topic's first partition, if that has no leader. Returns the new
-    /// leader epoch, unless the election has certainly not happened.
+    /// Elects a replica outside the ISR for the topic's first partition, if that has no leader. Returns the
+    /// new leader epoch, unless the election has certainly not happened.
     pub(super) fn elect_uncleanly(&self, topic: &str) -> Option<i32> {
         let before = self.metadata().first_partition(topic).filter(|it| it.leader == NO_LEADER)?.leader_epoch;
         self.active_controller()?;

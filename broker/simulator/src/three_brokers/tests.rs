@@ -52,8 +52,9 @@ impl Run {
         Self::with_topology(world, ONE_CONTROLLER, settings)
     }
 
-    /// Starts the controller. Like Apache Kafka's, it fences a dead broker only when its session expires, and it
-    /// leaves leaders where a test has put them. It writes no no-op records, which would use up disk faults.
+    /// Starts the controller. Like Apache Kafka's, it fences a dead broker only when its session expires, and
+    /// it leaves leaders where a test has put them. It writes no no-op records, which would use up disk
+    /// faults.
     fn with_topology(world: World, topology: Topology, settings: &[&str]) -> Self {
         let mut run = Self::of(world, topology, &[&SHORT_SESSIONS[..1], settings].concat());
         let own = [

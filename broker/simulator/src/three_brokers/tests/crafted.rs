@@ -1,5 +1,5 @@
-//! Puts a cluster into exact states, which requests would reach slowly or which only Apache Kafka's controllers
-//! write.
+//! Puts a cluster into exact states, which requests would reach slowly or which only Apache Kafka's
+//! controllers write.
 
 use cluster::metadata::{Partition, Topic};
 
