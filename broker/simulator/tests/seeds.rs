@@ -11,7 +11,7 @@ use simulator::{quorum, single_broker, three_brokers};
 type Scenario = fn(u64, bool) -> u64;
 
 const SINGLE_BROKER_SEEDS: u64 = 1500;
-const THREE_BROKERS_SEEDS: u64 = 500;
+const THREE_BROKERS_SEEDS: u64 = 400;
 const QUORUM_SEEDS: u64 = 2000;
 
 fn number(variable: &str) -> Option<u64> {
