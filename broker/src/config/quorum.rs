@@ -30,8 +30,8 @@ pub(crate) struct QuorumConfig {
     pub(crate) unclean_election_interval: Duration,
     /// Whether a refused connection counts as proof that a node is down.
     pub(crate) fast_failover: bool,
-    /// In bytes per second; `None` if automatic balancing is off.
-    pub(crate) auto_balance_throttle: Option<u64>,
+    pub(crate) auto_balance: bool,
+    pub(crate) auto_balance_byte_rate: u64,
 }
 
 pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
@@ -65,7 +65,8 @@ pub(super) fn read(values: &Values, problems: &mut Vec<Problem>) -> QuorumConfig
             .then_some(rebalance_interval),
         unclean_election_interval: Duration::from_millis(number("unclean.leader.election.interval.ms")),
         fast_failover: values.boolean("fast_failover"),
-        auto_balance_throttle: values.boolean("auto_balance").then(|| number("auto_balance_byte_rate")),
+        auto_balance: values.boolean("auto_balance"),
+        auto_balance_byte_rate: number("auto_balance_byte_rate"),
     }
 }
 

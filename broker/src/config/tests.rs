@@ -493,7 +493,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         ("group.consumer.min.heartbeat.interval.ms", _) => "4000",
         ("group.consumer.session.timeout.ms", _) => "50000",
         ("group.consumer.min.session.timeout.ms", _) => "44000",
-        ("http_tls" | "http_login", _) => "true",
+        ("auto_balance" | "http_tls" | "http_login", _) => "true",
         ("max.connections.per.ip.overrides", _) => "'127.0.0.1:1'",
         ("http_listen", _) => "'127.0.0.1:1'",
         ("replica.selector.class", _) => "'org.apache.kafka.common.replica.RackAwareReplicaSelector'",
@@ -577,7 +577,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 continue;
             }
             // These have their own tests.
-            ("config.providers" | "default.replication.factor", _) => continue,
+            ("config.providers" | "cordoned.log.dirs" | "default.replication.factor", _) => continue,
             (name, _) if name.starts_with("sasl.") || name.starts_with("delegation.token.") => continue,
             (_, kind) => another(name, kind),
         };

@@ -18,13 +18,14 @@ const TICKS_PER_REMINDER: u64 = 600;
 
 /// Balances whenever this controller is active, until the node shuts down.
 pub(super) async fn run(context: Rc<CoreContext>, voter: Rc<Voter>) {
-    let failures = FailureStreak::default();
+    let (config, failures) = (&context.config.quorum, FailureStreak::default());
+    let throttle = config.auto_balance.then_some(config.auto_balance_byte_rate);
     while !context.is_closing() {
         let Some(epoch) = voter.active_epoch() else {
             voter.changed().await;
             continue;
         };
-        let mut term = Term::new(context.config.quorum.auto_balance_throttle);
+        let mut term = Term::new(throttle);
         while voter.active_epoch() == Some(epoch) && !context.is_closing() {
             if !term.balancer.is_needed(voter.state().image()) {
                 voter.changed().await;
@@ -38,7 +39,7 @@ pub(super) async fn run(context: Rc<CoreContext>, voter: Rc<Voter>) {
                     if let Some(failing_for) = failures.failed(host().now_ns()) {
                         tracing::warn!(%error, ?failing_for, "failed to balance the cluster; retrying");
                     }
-                    term = Term::new(context.config.quorum.auto_balance_throttle);
+                    term = Term::new(throttle);
                 }
             }
             host().sleep(TICK).await;
