@@ -1,7 +1,7 @@
 //! The sessions of the brokers: the active controller's transient state, which it rebuilds from heartbeats
 //! after each election.
 //!
-//! Whether a broker is fenced is recorded in the metadata. A session only tells when that has to change:
+//! Whether a broker is fenced is recorded in the metadata. A session only decides when that has to change:
 //! at the broker's request ([`heartbeat`]), when its heartbeats stop, or as soon as its process is known to
 //! be gone ([`detector`]).
 

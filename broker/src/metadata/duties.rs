@@ -104,7 +104,7 @@ impl ControllerDuties {
                     }
                     Err(error) => {
                         if let Some(failing_for) = failures.failed(host().now_ns()) {
-                            tracing::warn!(%error, ?failing_for, "the controller failed to {action}; retrying");
+                            tracing::warn!(%error, ?failing_for, "failed to {action}; retrying");
                         }
                     }
                 }

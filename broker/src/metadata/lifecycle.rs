@@ -44,7 +44,7 @@ pub(crate) struct BrokerLifecycle {
     offline_dirs: RefCell<Vec<Uuid>>,
     /// The ids of the cordoned log directories; `None` leaves the registration as it is.
     cordoned_dirs: RefCell<Option<Vec<Uuid>>>,
-    /// Notified when the controller should hear from this broker before the next heartbeat is due.
+    /// Notified to send a heartbeat before the next one is due.
     news: Notifier,
 }
 
@@ -233,8 +233,8 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Call after metadata has been applied. The controller hears at once from a broker that it has fenced,
-    /// and from every broker while another one waits for them in order to shut down.
+    /// Call after metadata has been applied. Sends a heartbeat at once if this broker has been fenced, or if
+    /// another one waits for its progress in order to shut down.
     pub(crate) fn record_applied(&self, image: &Image) {
         if self.target.get() != TargetState::Serving {
             return;

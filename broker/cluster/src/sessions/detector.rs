@@ -1,4 +1,4 @@
-//! Tells a dead process from a dropped connection, so that a broker can be fenced before its session expires.
+//! Distinguishes a dead process from a dropped connection, to fence a broker before its session expires.
 //!
 //! The only proof is a refused connection at an address where the same incarnation has accepted one. A
 //! timeout may be a slow network. An address that never accepted may be unreachable from here, or not open

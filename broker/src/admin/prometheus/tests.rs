@@ -170,6 +170,8 @@ fn complete_scrape() -> Scrape {
     let holder = Holder { user: "alice".into(), client_id: "".into() };
     let waited = Throttled { times: 3, time_ms: 1500 };
     with_groups.state.quotas.add(QuotaType::Produce, Some(&holder), waited);
+    let controller = ControllerState { role: "leader", voter_lags: vec![(2, 7)], ..Default::default() };
+    with_groups.state.controller = Some(controller);
     let scrape = scrape_of(vec![Some(busy_snapshot()), None, Some(with_groups)]);
     assert!(scrape.topics.is_empty(), "a sum without one of the cores is not exported");
     let process = crate::admin::process::read();
@@ -209,6 +211,8 @@ fn output_conforms_to_open_metrics() {
     assert_eq!(of("millstream_group_lag", "", &partition_labels), 3.0);
     assert_eq!(of("millstream_group_committed_offset", "", &partition_labels), 7.0);
     assert_eq!(families["millstream_group_lag"].samples.len(), 1, "no lag without an end offset");
+    assert_eq!(of("millstream_quorum_voter_lag", "", &[("voter", "2")]), 7.0);
+    assert_eq!(of("millstream_quorum_commit_seconds", "_bucket", &[("le", "+Inf")]), 0.0);
     let mut samples = families.values().flat_map(|family| &family.samples);
     assert!(samples.all(|(_, labels, _)| labels.get("core").is_none_or(|core| core != "1")));
 }

@@ -1,4 +1,4 @@
-//! ControllerRegistration: tells the cluster this controller's endpoints and the features that it supports.
+//! ControllerRegistration: publishes this controller's endpoints and the features that it supports.
 
 use std::rc::Rc;
 use std::time::Duration;

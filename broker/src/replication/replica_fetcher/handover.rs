@@ -1,8 +1,8 @@
 //! Keeps a replica fetcher from delaying writes after a leader change.
 //!
 //! The new leader acknowledges nothing until its followers fetch in the new epoch. But the fetcher may be in
-//! a long poll without that partition, or may ask a moment before the leader knows and then back off. So for
-//! a short time after the change all its waits are short, and a long one that is under way is abandoned.
+//! a long poll without that partition, or may fetch a moment before the leader knows and then back off. So for
+//! a short time after the change all its waits are short, and a long one in progress is abandoned.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -32,12 +32,12 @@ impl Handover {
         }
     }
 
-    fn is_under_way(&self) -> bool {
+    fn is_in_progress(&self) -> bool {
         host().now_ns() < self.until_ns.get()
     }
 
     pub(super) fn shorten(&self, usual: Duration, partitions: usize) -> Duration {
-        if self.is_under_way() { usual.min(pause(partitions)) } else { usual }
+        if self.is_in_progress() { usual.min(pause(partitions)) } else { usual }
     }
 
     /// Awaits `waiting`, or returns `None` shortly after a handover has started. A wait that starts during a
@@ -48,7 +48,7 @@ impl Handover {
         partitions: usize,
     ) -> Option<T> {
         let (mut waiting, mut grace) = (pin!(waiting), None);
-        let (is_short, until_ns) = (self.is_under_way(), self.until_ns.get());
+        let (is_short, until_ns) = (self.is_in_progress(), self.until_ns.get());
         poll_fn(|context| {
             if let Poll::Ready(output) = waiting.as_mut().poll(context) {
                 return Poll::Ready(Some(output));
