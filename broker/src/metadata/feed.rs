@@ -70,6 +70,8 @@ struct State {
     has_gap: bool,
     /// Why no metadata arrives at present.
     failure: Option<String>,
+    /// A controller's last write failed. Unlike a broker-only node, it hands out only what it has written.
+    is_unwritable: bool,
     /// Why no more metadata will ever arrive.
     end: Option<CatchUpError>,
 }
@@ -266,6 +268,14 @@ impl MetadataFeed {
 
     pub(super) fn set_failure(&self, cause: Option<String>) {
         self.state.borrow_mut().failure = cause;
+    }
+
+    pub(super) fn set_unwritable(&self, is_unwritable: bool) {
+        self.state.borrow_mut().is_unwritable = is_unwritable;
+    }
+
+    pub(super) fn is_unwritable(&self) -> bool {
+        self.state.borrow().is_unwritable
     }
 
     /// Records that no more metadata will arrive.

@@ -202,12 +202,27 @@ impl BrokerLifecycle {
         if response.error_code != 0 {
             return Err(describe_error(response.error_code));
         }
+        if target == TargetState::Serving && request.want_fence && response.is_fenced {
+            self.exit_if_stuck_as_leader();
+        }
         let is_delayed = target == TargetState::Serving && self.feed.staleness_reason().is_some();
         self.health.succeeded(request.current_metadata_offset, is_delayed, pause, host().now_ns());
         self.feed.metrics().membership.is_fenced.set(response.is_fenced);
         let is_settled = target != TargetState::ShutDown && response.is_fenced == request.want_fence;
         self.last_response.replace(response);
         Ok(is_settled)
+    }
+
+    /// A combined node that cannot write its metadata log never learns who has taken over its partitions, and
+    /// would keep their clients. After a restart it accepts none until it has caught up. Kafka: halts too.
+    fn exit_if_stuck_as_leader(&self) {
+        if self.feed.is_unwritable() && self.health.appears_unfenced() {
+            tracing::error!(
+                "this broker is fenced and cannot write the metadata log; exiting, so that its clients move \
+                 to the new leaders. Free space on the disk of the metadata log, and start the node again"
+            );
+            host().exit(1);
+        }
     }
 
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {

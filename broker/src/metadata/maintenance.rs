@@ -112,7 +112,7 @@ impl MetadataMaintenance {
             let (last_snapshot, new_bytes, offset) =
                 (self.last_snapshot.get(), self.new_bytes.get(), snapshot_offset().await);
             if last_snapshot.map_or(0, |last_snapshot| last_snapshot.offset) < offset
-                && let Some(id) = self.take_snapshot(offset).await?
+                && let Some(id) = self.take_snapshot(last_snapshot, offset).await?
             {
                 // A newer snapshot may have been fetched meanwhile.
                 if self.last_snapshot.get() == last_snapshot {
@@ -137,9 +137,17 @@ impl MetadataMaintenance {
         Ok(())
     }
 
-    /// Takes none if `offset` is inside a metadata transaction, whose records the snapshot would lose.
-    async fn take_snapshot(&self, offset: i64) -> Result<Option<SnapshotId>, ControllerError> {
-        let (disk, last_snapshot) = (&*self.disk, self.last_snapshot.get());
+    /// Takes none if `offset` is inside a metadata transaction, whose records the snapshot would lose, or if
+    /// one was fetched since `last_snapshot`: its newer state must not be stored under `offset`.
+    async fn take_snapshot(
+        &self,
+        last_snapshot: Option<SnapshotId>,
+        offset: i64,
+    ) -> Result<Option<SnapshotId>, ControllerError> {
+        if self.last_snapshot.get() != last_snapshot {
+            return Ok(None);
+        }
+        let disk = &*self.disk;
         let epoch = self.log.epoch_at(offset - 1).or_else(|| self.log.latest_epoch());
         let id = SnapshotId { offset, epoch: epoch.unwrap_or(0) };
         let mut image = Image::new("");

@@ -140,7 +140,18 @@ impl BrokerMonitor {
     /// A command is rejected only if the registration has changed meanwhile, which the response then shows.
     async fn commit(&self, broker: i32, transition: &mut Transition) -> Result<(), ControllerError> {
         for command in std::mem::take(&mut transition.commands) {
-            match self.voter.decide_with(|controller, _| decide(controller, command)).await? {
+            let deciding = self.voter.decide_streaming(|controller, emit| match command {
+                Command::FenceBroker(it) => Reply::FenceBroker(controller.fence_broker_into(&it, emit)),
+                Command::StartControlledShutdown(it) => {
+                    Reply::StartControlledShutdown(controller.start_controlled_shutdown_into(&it, emit))
+                }
+                command => {
+                    let Decision { records, reply } = decide(controller, command);
+                    records.into_iter().for_each(emit);
+                    reply
+                }
+            });
+            match deciding.await? {
                 Reply::UnfenceBroker(Ok(())) => tracing::info!(broker, "unfenced a broker"),
                 Reply::FenceBroker(Ok(())) => tracing::info!(broker, "fenced a broker at its request"),
                 Reply::StartControlledShutdown(Ok(())) => {
@@ -192,11 +203,11 @@ impl BrokerMonitor {
 
     async fn fence_failed_broker(self: Rc<Self>) {
         // Order: the broker is chosen under the lock, because a heartbeat may arrive during the wait for it.
-        let fencing = self.voter.decide_with(|controller, _| {
-            match self.with_sessions(controller, |it| it.failed_broker(controller.image())) {
-                Some(failed) => decide(controller, Command::FenceBroker(failed.0)).map(|_| Some(failed)),
-                None => Decision::reply_only(None),
-            }
+        let fencing = self.voter.decide_streaming(|controller, emit| {
+            let failed = self.with_sessions(controller, |it| it.failed_broker(controller.image()))?;
+            // The sessions have just checked the broker's epoch.
+            let _ = controller.fence_broker_into(&failed.0, emit);
+            Some(failed)
         });
         match fencing.await {
             Ok(fenced) => {

@@ -29,6 +29,7 @@ use crate::promise::{Notified, Notifier};
 mod committed;
 mod decide;
 mod driver;
+mod encoder;
 mod peers;
 mod report;
 mod store;
@@ -118,13 +119,14 @@ impl Voter {
                  here, so its Apache Kafka cannot continue with this data"
             );
         }
+        warn_of_ignored_voters(&quorum, node);
         let maintenance =
             MetadataMaintenance::new(disk.clone(), log.clone(), node.metadata_log, contents.newest()).await?;
         let store = Rc::new(MetadataStore::new(disk, log.clone(), maintenance, quorum_state, node));
         let active = ActiveController::new(Vec::new(), credentials.clone(), 0);
         let changes = Rc::<Notifier>::default();
         let committed = Rc::new(CommittedState::new(contents, log, active, metrics, changes.clone()));
-        let peers = Peers::new(node.settings.node_id, credentials);
+        let peers = Peers::new(node, credentials);
         let driver =
             QuorumDriver::new(quorum, takes_over, store.clone(), peers, committed.clone(), changes.clone());
         Ok(Self {
@@ -266,5 +268,21 @@ impl Voter {
         self.driver.close().await;
         self.store.log.close().await?;
         Ok(())
+    }
+}
+
+/// Nodes that are new to a dynamic quorum and know only the setting could elect a second leader.
+fn warn_of_ignored_voters(quorum: &Quorum, node: &Node) {
+    let is_voter = |id: &i32| quorum.voters().iter().any(|voter| voter.voter_id == *id);
+    let configured = &node.quorum.static_voters;
+    if configured.len() > 1
+        && let Some((id, _)) = configured.iter().find(|(id, _)| !is_voter(id))
+    {
+        tracing::warn!(
+            "`controller.quorum.voters` lists node {id}, but is ignored because the metadata log names the \
+             voters. New controllers with this setting can elect a second leader: replace it with \
+             `controller.quorum.bootstrap.servers` on all nodes, and run `millstream cluster quorum \
+             add-controller`"
+        );
     }
 }

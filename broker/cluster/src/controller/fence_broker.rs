@@ -6,7 +6,7 @@
 use protocol::messages::BrokerRegistrationChangeRecord;
 
 use super::proposal::Proposal;
-use super::{ApiError, Controller, reject};
+use super::{ApiError, Controller};
 use crate::machine::Decision;
 use crate::metadata::MetadataRecord;
 
@@ -20,20 +20,30 @@ pub struct BrokerEpoch {
 impl Controller {
     /// Removes a broker from its leaderships and ISRs, and then fences it.
     pub fn fence_broker(&self, command: &BrokerEpoch) -> Decision<MetadataRecord, Result<(), ApiError>> {
+        let mut records = Vec::new();
+        let reply = self.fence_broker_into(command, &mut |record| records.push(record));
+        Decision { records, reply }
+    }
+
+    /// Like [`Self::fence_broker`], but passes on one record at a time: there is one for each of the broker's
+    /// partitions, and a record is several times the size of its encoding.
+    pub fn fence_broker_into(
+        &self,
+        command: &BrokerEpoch,
+        emit: &mut dyn FnMut(MetadataRecord),
+    ) -> Result<(), ApiError> {
         let BrokerEpoch { broker_id, broker_epoch } = *command;
-        if let Err(rejected) = self.check_broker_epoch(broker_id, broker_epoch) {
-            return reject(rejected);
-        }
-        let mut records: Vec<MetadataRecord> = self.remove_from_isrs(broker_id).collect();
+        self.check_broker_epoch(broker_id, broker_epoch)?;
+        self.remove_from_isrs(broker_id).for_each(&mut *emit);
         if !self.image.brokers[&broker_id].is_fenced {
-            records.push(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
+            emit(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
                 broker_id,
                 broker_epoch,
                 fenced: 1,
                 ..BrokerRegistrationChangeRecord::default()
             }));
         }
-        Decision { records, reply: Ok(()) }
+        Ok(())
     }
 
     /// Bars a broker from elections and ISRs until it registers again, and then removes it from them.
@@ -41,21 +51,29 @@ impl Controller {
         &self,
         command: &BrokerEpoch,
     ) -> Decision<MetadataRecord, Result<(), ApiError>> {
-        let BrokerEpoch { broker_id, broker_epoch } = *command;
-        if let Err(rejected) = self.check_broker_epoch(broker_id, broker_epoch) {
-            return reject(rejected);
-        }
         let mut records = Vec::new();
+        let reply = self.start_controlled_shutdown_into(command, &mut |record| records.push(record));
+        Decision { records, reply }
+    }
+
+    /// Like [`Self::start_controlled_shutdown`], but passes on one record at a time.
+    pub fn start_controlled_shutdown_into(
+        &self,
+        command: &BrokerEpoch,
+        emit: &mut dyn FnMut(MetadataRecord),
+    ) -> Result<(), ApiError> {
+        let BrokerEpoch { broker_id, broker_epoch } = *command;
+        self.check_broker_epoch(broker_id, broker_epoch)?;
         if !self.image.brokers[&broker_id].is_in_controlled_shutdown {
-            records.push(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
+            emit(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
                 broker_id,
                 broker_epoch,
                 in_controlled_shutdown: 1,
                 ..BrokerRegistrationChangeRecord::default()
             }));
         }
-        records.extend(self.remove_from_isrs(broker_id));
-        Decision { records, reply: Ok(()) }
+        self.remove_from_isrs(broker_id).for_each(emit);
+        Ok(())
     }
 
     pub(super) fn remove_from_isrs(&self, broker: i32) -> impl Iterator<Item = MetadataRecord> {

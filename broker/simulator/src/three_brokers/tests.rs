@@ -7,6 +7,7 @@ mod crafted;
 mod disks;
 mod fetches;
 mod followers;
+mod full_metadata;
 mod last_replica;
 mod metrics;
 mod overlap;

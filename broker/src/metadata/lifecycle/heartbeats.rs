@@ -75,6 +75,11 @@ impl HeartbeatHealth {
         true
     }
 
+    /// Whether the applied metadata shows this run as unfenced.
+    pub(super) fn appears_unfenced(&self) -> bool {
+        self.is_fenced.get() == Some(false)
+    }
+
     /// Records the fencing state that the metadata shows while this broker wants to serve. Returns whether
     /// the broker has just been fenced.
     pub(super) fn record_fenced(&self, is_fenced: bool, metrics: &MembershipMetrics, now_ns: u64) -> bool {

@@ -26,6 +26,7 @@ pub(super) fn starting_point(
         has_static_peers: static_voters.len() > 1,
         writer: stored.writer,
         led_last: stored.leader_id == Some(id),
+        has_records: log.end_offset() > 0,
     };
     let listed: Option<Vec<_>> = log.voters().map(|voters| {
         voters.iter().map(|it| ReplicaKey { id: it.voter_id, directory_id: it.voter_directory_id }).collect()
@@ -66,6 +67,8 @@ struct Evidence {
     writer: Writer,
     /// `quorum-state` names this node as the leader.
     led_last: bool,
+    /// If not, any voters come from formatting, and their quorum runs elsewhere or is yet to start.
+    has_records: bool,
 }
 
 impl Evidence {
@@ -84,9 +87,11 @@ impl Evidence {
         // The log was moved to another directory. A node that is catching up with a new disk may see the
         // same old record, but has never led.
         let is_moved = is_listed && voters.len() == 1;
+        // A broker's copy of the log, started alone.
+        let is_copy = !is_listed && self.has_records;
         match self.writer {
             Writer::Standalone if self.led_last => true,
-            Writer::Standalone | Writer::Other => self.is_founder && (is_moved || !is_listed),
+            Writer::Standalone | Writer::Other => self.is_founder && (is_moved || is_copy),
             Writer::Unknown => self.is_founder && is_moved,
             // A voter that was removed stays removed, even if it led the quorum until then.
             Writer::SoleVoter | Writer::Voter => self.led_last && is_moved,
@@ -105,7 +110,14 @@ mod tests {
     }
 
     fn evidence(writer: Writer, is_founder: bool, led_last: bool) -> Evidence {
-        Evidence { local: key(1, 1), is_founder, has_static_peers: false, writer, led_last }
+        Evidence {
+            local: key(1, 1),
+            is_founder,
+            has_static_peers: false,
+            writer,
+            led_last,
+            has_records: true,
+        }
     }
 
     #[test]
@@ -126,6 +138,8 @@ mod tests {
         ] {
             assert_eq!(evidence.takes_over(voters), takes_over, "{case}");
         }
+        let formatted = Evidence { has_records: false, ..evidence(Writer::Other, true, false) };
+        assert!(!formatted.takes_over(foreign), "formatted with --initial-controllers that omit this node");
     }
 
     #[test]

@@ -10,21 +10,17 @@ use cluster::metadata::features::METADATA_VERSION;
 use cluster::metadata::{Image, METADATA_VERSION_MIN, MetadataRecord};
 use cluster::quorum::Input;
 use protocol::messages::AbortTransactionRecord;
-use protocol::records::batch::BatchHeader;
-use protocol::records::builder::BatchBuilder;
 use reactor::host;
 use reactor::timeout::with_deadline;
 
 use super::Voter;
-use super::committed::may_split;
+use super::encoder::DecisionEncoder;
 use super::unclean::UncleanElections;
 use crate::metadata::ControllerError;
 use crate::partition::records::STEP_NS;
 
 /// A quorum that commits nothing replaces its leader much sooner, so this only ends the wait for a slow one.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
-/// Half of the largest batch that Apache Kafka writes and fetches.
-const BATCH_BYTES: usize = 4 << 20;
 const ACTIVATION_BACKOFF: Duration = Duration::from_secs(1);
 
 impl Voter {
@@ -41,6 +37,27 @@ impl Voter {
         let epoch = self.wait_until_ready(deadline_ns).await?;
         let Decision { records, reply } = decide(&self.state(), self.applied_end_offset());
         self.commit(epoch, records, deadline_ns).await?;
+        Ok(reply)
+    }
+
+    /// Like [`Self::decide_with`], for a decision that changes very many partitions. Each record is encoded
+    /// as `decide` emits it, so that they are never all in memory.
+    pub(crate) async fn decide_streaming<R>(
+        self: &Rc<Self>,
+        decide: impl FnOnce(&Controller, &mut dyn FnMut(MetadataRecord)) -> R,
+    ) -> Result<R, ControllerError> {
+        let deadline_ns = self.deadline_ns();
+        let _guard = self.decisions.acquire().await;
+        let epoch = self.wait_until_ready(deadline_ns).await?;
+        let (mut encoder, mut unclean) = (self.encoder(), UncleanElections::default());
+        let reply = {
+            let state = self.state();
+            decide(&state, &mut |record| {
+                unclean.add(&record, state.image());
+                encoder.push(record);
+            })
+        };
+        self.commit_batches(epoch, encoder.finish(), unclean, deadline_ns).await?;
         Ok(reply)
     }
 
@@ -68,20 +85,33 @@ impl Voter {
         self.applied_end_offset() >= self.driver.quorum().end_offset()
     }
 
+    fn encoder(&self) -> DecisionEncoder {
+        DecisionEncoder::new(self.state().image().metadata_version(), host().wall_ms())
+    }
+
     async fn commit(
         &self,
         epoch: i32,
         records: Vec<MetadataRecord>,
         deadline_ns: Option<u64>,
     ) -> Result<(), ControllerError> {
-        if records.is_empty() {
+        let mut unclean = UncleanElections::default();
+        records.iter().for_each(|record| unclean.add(record, self.state().image()));
+        let encoder = encode(records, self.encoder()).await;
+        self.commit_batches(epoch, encoder.finish(), unclean, deadline_ns).await
+    }
+
+    async fn commit_batches(
+        &self,
+        epoch: i32,
+        batches: Vec<u8>,
+        unclean: UncleanElections,
+        deadline_ns: Option<u64>,
+    ) -> Result<(), ControllerError> {
+        if batches.is_empty() {
             return Ok(());
         }
-        let (base_offset, metadata_version) =
-            (self.applied_end_offset(), self.state().image().metadata_version());
-        let (started_ns, unclean) =
-            (host().now_ns(), UncleanElections::among(&records, self.state().image()));
-        let batches = encode(records, metadata_version).await;
+        let (base_offset, started_ns) = (self.applied_end_offset(), host().now_ns());
         // Order: this wait has no deadline, because the next decision must know where the log ends.
         let proposing = self.driver.propose(|token| Input::Propose { token, epoch, base_offset, batches });
         self.wait_until_applied(epoch, proposing.await?, deadline_ns).await?;
@@ -156,25 +186,17 @@ fn missing_records(
     Ok(missing)
 }
 
-/// Encodes records as one batch, or as several if they are very many. The quorum assigns the offsets.
-async fn encode(records: Vec<MetadataRecord>, metadata_version: i16) -> Vec<u8> {
-    const FITS: &str = "the records of one request fit into a batch";
-    let (now_ms, mut started_ns) = (host().wall_ms(), host().now_ns());
-    let (mut bytes, mut batch) = (Vec::new(), BatchBuilder::new(BatchHeader::default()));
-    let mut records = records.into_iter().peekable();
-    while let Some(mut record) = records.next() {
-        record.lower_to(metadata_version);
-        batch.append(now_ms, None, Some(&record.to_bytes_of(metadata_version)), &[]).expect(FITS);
-        let is_full = batch.uncompressed_bytes() >= BATCH_BYTES;
-        if records.peek().is_none_or(|next| is_full && may_split(&record, next)) {
-            let full = std::mem::replace(&mut batch, BatchBuilder::new(BatchHeader::default()));
-            bytes.extend(full.build().expect(FITS));
-        } else if host().now_ns() - started_ns > STEP_NS {
+/// Yields often, because there may be very many records.
+async fn encode(records: Vec<MetadataRecord>, mut encoder: DecisionEncoder) -> DecisionEncoder {
+    let mut started_ns = host().now_ns();
+    for record in records {
+        encoder.push(record);
+        if host().now_ns() - started_ns > STEP_NS {
             host().breathe().await;
             started_ns = host().now_ns();
         }
     }
-    bytes
+    encoder
 }
 
 async fn within<T>(

@@ -319,6 +319,7 @@ impl QuorumDriver {
 
     fn write_failed(&self, error: ControllerError) {
         self.committed.feed().set_failure(Some(format!("the metadata log cannot be written: {error}")));
+        self.committed.feed().set_unwritable(true);
         self.report.write_failed(error);
         self.changes.notify_all();
     }
@@ -333,8 +334,8 @@ impl QuorumDriver {
     }
 
     async fn append(&self, batches: &[u8]) -> Result<Input, ControllerError> {
-        let end_offset = self.store.log.end_offset();
-        match self.store.append(batches).await {
+        let (end_offset, is_sole_voter) = (self.store.log.end_offset(), self.quorum().is_sole_voter());
+        match self.store.append(batches, is_sole_voter).await {
             Ok(()) => {
                 self.report.write_succeeded();
                 self.committed.feed().record_progress();
@@ -383,7 +384,7 @@ impl QuorumDriver {
     fn send(self: &Rc<Self>, channel: Channel, request: Request, timeout_ms: u64) {
         let driver = self.clone();
         let sending = async move {
-            let result = driver.peers.send(&channel, &request, Duration::from_millis(timeout_ms)).await;
+            let result = driver.peers.send(&channel, request, Duration::from_millis(timeout_ms)).await;
             driver.submit(Input::Response { channel, result });
         };
         host().spawn(Class::Append, Box::pin(sending));
@@ -421,6 +422,7 @@ impl QuorumDriver {
             None => feed.active().forget_leader(),
         }
         feed.set_failure(self.report.check(leadership));
+        feed.set_unwritable(self.report.write_failure().is_some());
         if let Some(as_of_ms) = quorum.current_as_of_ms() {
             feed.record_high_watermark(quorum.high_watermark(), as_of_ms * NS_PER_MS);
         }

@@ -9,9 +9,12 @@ use cluster::quorum::{Channel, Request, Response, SendError};
 use reactor::host;
 use reactor::log_limit::FailureStreak;
 
+use crate::metadata::Node;
+
 pub(super) struct Peers {
     client_id: String,
     credentials: Credentials,
+    snapshot_bytes_max: i32,
     /// The channels without a request in flight.
     idle: RefCell<BTreeMap<Channel, Link>>,
 }
@@ -25,23 +28,31 @@ struct Link {
 const IDLE_MAX: usize = 64;
 
 impl Peers {
-    pub(super) fn new(node_id: i32, credentials: Credentials) -> Self {
-        Self { client_id: format!("raft-client-{node_id}"), credentials, idle: RefCell::default() }
+    pub(super) fn new(node: &Node, credentials: Credentials) -> Self {
+        Self {
+            client_id: format!("raft-client-{}", node.settings.node_id),
+            credentials,
+            snapshot_bytes_max: node.quorum.fetch_snapshot_max_bytes,
+            idle: RefCell::default(),
+        }
     }
 
     pub(super) async fn send(
         &self,
         channel: &Channel,
-        request: &Request,
+        mut request: Request,
         timeout: Duration,
     ) -> Result<Response, SendError> {
+        if let Request::FetchSnapshot(it) = &mut request {
+            it.max_bytes = self.snapshot_bytes_max;
+        }
         let idle = self.idle.borrow_mut().remove(channel);
         let mut link = idle.unwrap_or_else(|| {
             let address = Address { host: channel.address.host.clone(), port: channel.address.port };
             let peer = Peer::new(address, &*self.client_id, &self.credentials);
             Link { peer, failures: FailureStreak::default() }
         });
-        let result = link.send(request, timeout).await;
+        let result = link.send(&request, timeout).await;
         let mut idle = self.idle.borrow_mut();
         if idle.len() >= IDLE_MAX {
             idle.clear();

@@ -65,13 +65,13 @@ impl MetadataStore {
     }
 
     /// Appends batches that have their offsets. After an error, some of them may remain in the log.
-    pub(super) async fn append(&self, bytes: &[u8]) -> Result<(), Error> {
+    pub(super) async fn append(&self, bytes: &[u8], is_sole_voter: bool) -> Result<(), Error> {
         match self.append_missing(bytes).await {
             // Deleting topics is the way out of a full disk, so it may use the space that is reserved for the
-            // next startup.
+            // next startup. With other voters, a deletion comes only after an election and earlier records.
             Err(error)
                 if error.is_full()
-                    && deletes_topic(bytes).await
+                    && (!is_sole_voter || deletes_topic(bytes).await)
                     && self.disk.remove(BALLAST).await.is_ok() =>
             {
                 self.append_missing(bytes).await?;

@@ -5,6 +5,7 @@ use cluster::metadata::{Image, MetadataRecord};
 
 use crate::metrics::controller::ControllerMetrics;
 
+#[derive(Default)]
 pub(super) struct UncleanElections {
     count: usize,
     /// The names of the first partitions.
@@ -15,17 +16,13 @@ const EXAMPLES_MAX: usize = 20;
 
 impl UncleanElections {
     /// Only an unclean election marks a leader as recovering.
-    pub(super) fn among(records: &[MetadataRecord], image: &Image) -> Self {
-        let mut elections = Self { count: 0, examples: Vec::new() };
-        for record in records {
-            let MetadataRecord::PartitionChange(change) = record else { continue };
-            if change.leader_recovery_state == LeaderRecovery::Recovering.code() {
-                elections.count += 1;
-                let topic = image.topics.by_id(change.topic_id).filter(|_| elections.count <= EXAMPLES_MAX);
-                elections.examples.extend(topic.map(|it| format!("{}-{}", it.name, change.partition_id)));
-            }
+    pub(super) fn add(&mut self, record: &MetadataRecord, image: &Image) {
+        let MetadataRecord::PartitionChange(change) = record else { return };
+        if change.leader_recovery_state == LeaderRecovery::Recovering.code() {
+            self.count += 1;
+            let topic = image.topics.by_id(change.topic_id).filter(|_| self.count <= EXAMPLES_MAX);
+            self.examples.extend(topic.map(|it| format!("{}-{}", it.name, change.partition_id)));
         }
-        elections
     }
 
     /// Call once the records are committed.

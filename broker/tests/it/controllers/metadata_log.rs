@@ -41,7 +41,7 @@ fn topics(server: &Server) -> Vec<String> {
 fn a_voter_behind_the_log_start_fetches_a_snapshot_of_an_upgraded_quorum() {
     let small = "metadata.log.max.record.bytes.between.snapshots=1000\n\
                  internal.metadata.log.segment.bytes=1000\nmetadata.max.retention.bytes=1\n\
-                 controller.quorum.fetch.max.bytes=700";
+                 controller.quorum.fetch.max.bytes=700\ncontroller.quorum.fetch.snapshot.max.bytes=700";
     let [mut leader, other, mut behind] = start_quorum("snapshot", small);
     let upgrade = ["cluster", "features", "upgrade", "--feature", "kraft.version=1"];
     wait_until(TIMEOUT, "every voter has reported its directory", || leader.run(&upgrade, b"").code == 0);
