@@ -193,6 +193,7 @@ fn a_running_active_controller_is_decommissioned() {
     second.ok("topic create fresh --partitions 2 --replication-factor 2");
     assert_eq!(second.json("cluster decommission 1")["moves"].as_array().unwrap().len(), 2);
 
+    assert!(second.run("cluster decommission 1 --dry-run").err.contains("a quorum of two voters"));
     second.ok("cluster decommission 1 --yes");
     wait_until(TIMEOUT, "it is unregistered", || second.brokers("id") == json!([2, 3]));
     assert_eq!((second.voters(), second.brokers("holds")), (vec![2, 3], json!([5, 5])));

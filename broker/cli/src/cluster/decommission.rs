@@ -74,6 +74,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     if details.removes_voter {
         voters::check_removable(&mut client, &quorum, id)?;
+        voters::warn_of_last_spare(&quorum);
     }
     if arguments.plan_output.is_requested() {
         return arguments.plan_output.write(&arguments.consent, &planned, &details);

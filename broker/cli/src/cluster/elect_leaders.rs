@@ -15,14 +15,17 @@ use crate::consent::{Consent, DRY_RUN};
 use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output, count, remark};
 use crate::selection::{PartitionSelection, partitions_of, read_file};
+use candidates::Reordering;
+
+mod candidates;
 
 #[derive(clap::Args)]
 #[command(group(ArgGroup::new("which").args(["selections", "topic", "all", "path_to_json_file"])
     .required(true)))]
 #[command(
     after_help = "A preferred election returns the leadership to a partition's first replica, if it is in \
-    sync. An unclean election gives a partition without a leader to any running replica, and loses the \
-    records that this replica lacks; it prompts for confirmation.
+    sync. An unclean election gives a partition without a leader to the running replica with the most \
+    complete log, and loses the records that this replica lacks; it prompts for confirmation.
 
 Examples:
   millstream cluster elect-leaders --all
@@ -111,14 +114,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let needed = selected.iter().filter(|(_, it)| is_needed(it)).map(|(topic, it)| (topic.clone(), it.index));
     let mut elected: Vec<TopicPartition> = needed.collect();
+    let mut reordering =
+        if is_unclean { Reordering::plan(&mut client, &selected) } else { Reordering::default() };
     let executed = match is_unclean && !elected.is_empty() {
         true => arguments.consent.confirm(&unclean_action(elected.len()), "unclean")?,
         false => !arguments.consent.dry_run,
     };
-    let mut errors = Vec::new();
+    let (mut errors, mut unrestored) = (Vec::new(), Vec::new());
     if executed && !elected.is_empty() {
         let election = if is_unclean { Election::Unclean } else { Election::Preferred };
-        let results = client.retry(|client| client.elect_leaders(election, &elected))?;
+        reordering.apply(&mut client)?;
+        let results = client.retry(|client| client.elect_leaders(election, &elected));
+        unrestored = reordering.revert(&mut client);
+        let results = results?;
         elected.retain(|partition| results.get(partition).is_some_and(Result::is_ok));
         let is_failure = |error: &ClientError| error.code() != Some(ErrorCode::ELECTION_NOT_NEEDED);
         errors.extend(results.into_values().filter_map(Result::err).filter(is_failure));
@@ -126,6 +134,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let not_needed = selected.len().saturating_sub(elected.len() + errors.len());
     let elected = elected.into_iter().map(|(topic, index)| Row { topic, index }).collect();
     print(&Listing { version: JSON_VERSION, executed, elected, not_needed }, arguments.json)?;
+    errors.append(&mut unrestored);
     report_all(errors)
 }
 

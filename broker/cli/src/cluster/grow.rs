@@ -73,7 +73,7 @@ const ROUNDS_MAX: usize = 3;
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut client = arguments.brokers.connect()?;
     await_brokers(&mut client, arguments.replicas.map_or(1, usize::from))?;
-    let quorum = client.retry(Client::quorum)?;
+    let quorum = voters::settled_quorum(&mut client)?;
     let candidates = candidates(&client, &quorum, arguments)?;
     let survey = Survey::collect_settled(&mut client)?;
     let brokers = usable_brokers(&survey)?;

@@ -57,7 +57,7 @@ struct AddController {
     /// it has registered]
     #[arg(long = "listener", value_name = "NAME://HOST:PORT", value_parser = voters::listener)]
     listeners: Vec<Listener>,
-    /// The controller's directory ID; needed only if several observers have its node ID
+    /// The controller's directory ID; needed only if several running observers have its node ID
     #[arg(long, value_name = "ID")]
     directory_id: Option<Uuid>,
     /// Only show what would be done
@@ -162,7 +162,7 @@ fn row<'a>(replica: &'a QuorumReplica, role: &'static str) -> Row<'a> {
 
 fn add(arguments: &AddController) -> Result<(), Failure> {
     let (id, mut client) = (arguments.id, arguments.brokers.connect()?);
-    let quorum = client.retry(Client::quorum)?;
+    let quorum = voters::settled_quorum(&mut client)?;
     let is_named = |it: &&QuorumReplica| {
         it.id == id && arguments.directory_id.is_none_or(|wanted| wanted == it.directory_id)
     };
@@ -215,6 +215,7 @@ fn remove(arguments: &RemoveController) -> Result<(), Failure> {
     if !arguments.force {
         voters::check_removable(&mut client, &quorum, id)?;
     }
+    voters::warn_of_last_spare(&quorum);
     if !arguments.consent.confirm(&format!("removing controller {id}"), &id.to_string())? {
         return print_message(&format!("controller {id} would be removed"));
     }

@@ -1,5 +1,6 @@
 //! `millstream cluster restart-check`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::admin::{Backoff, Client};
@@ -100,9 +101,14 @@ fn check_exists(client: &mut Client, id: i32) -> Result<(), Failure> {
 fn check(client: &mut Client, id: i32) -> Result<Verdict, Failure> {
     // Order: the observation takes time, so the partitions are read after it.
     let quorum = voters::observe(client, |it| it.risk_of_stopping(id).is_none())?;
-    let topics = client.retry(Client::topics)?;
+    let mut topics = client.retry(Client::topics)?;
     let min_isr =
         client.retry(|client| client.min_insync_replicas(topics.iter().map(|it| it.name.clone())))?;
+    if min_isr.len() < topics.len() {
+        // A topic may have been deleted in between.
+        let existing: BTreeSet<_> = client.retry(Client::topics)?.into_iter().map(|it| it.name).collect();
+        topics.retain(|it| existing.contains(&it.name));
+    }
     if let Some(topic) = topics.iter().find(|it| !min_isr.contains_key(&it.name)) {
         let failure = Failure::failed(format!("cannot read min.insync.replicas of topic {}", topic.name));
         return Err(failure.hint("the check needs the permission DESCRIBE_CONFIGS on all topics"));

@@ -1,5 +1,8 @@
 //! Finds the controllers that wait to become voters, changes the voters, and observes the quorum's majority.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use client::admin::cluster::{Quorum, QuorumReplica};
 use client::admin::{Backoff, Client};
 use client::error::ClientError;
@@ -8,10 +11,14 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::add_raft_voter_request::Listener;
 
+use super::note;
 use crate::failure::Failure;
 
 /// A node that has not fetched for this long is taken to be down. A healthy one fetches every half second.
 pub(super) const FETCH_AGE_MAX_MS: i64 = 10_000;
+/// Of two observers with one node ID, one that is silent for this long is the node's former disk.
+const REPLACED_AGE_MS: i64 = 2000;
+const REPLACED_WAIT: Duration = Duration::from_secs(4);
 
 /// A controller that can be added to the voters.
 pub(super) struct Candidate {
@@ -26,7 +33,25 @@ pub(super) fn is_voter(quorum: &Quorum, id: i32) -> bool {
 
 /// Returns the observers that are running. The leader lists stopped ones for some minutes.
 pub(super) fn running_observers(quorum: &Quorum) -> impl Iterator<Item = &QuorumReplica> {
-    quorum.observers.iter().filter(|it| it.since_last_fetch_ms.is_some_and(|ms| ms <= FETCH_AGE_MAX_MS))
+    let has_fetched = |it: &QuorumReplica, age_ms: i64| it.since_last_fetch_ms.is_some_and(|ms| ms <= age_ms);
+    quorum.observers.iter().filter(move |it| {
+        let is_successor = |other: &QuorumReplica| other.id == it.id && has_fetched(other, REPLACED_AGE_MS);
+        has_fetched(it, REPLACED_AGE_MS)
+            || has_fetched(it, FETCH_AGE_MAX_MS) && !quorum.observers.iter().any(is_successor)
+    })
+}
+
+/// Describes the quorum, after waiting briefly for a disk that has just been replaced to fall silent.
+pub(super) fn settled_quorum(client: &mut Client) -> Result<Quorum, ClientError> {
+    let mut backoff = Backoff::new(REPLACED_WAIT);
+    loop {
+        let quorum = client.retry(Client::quorum)?;
+        let mut ids = BTreeSet::new();
+        let is_settled = running_observers(&quorum).all(|it| ids.insert(it.id));
+        if is_settled || !backoff.wait() {
+            return Ok(quorum);
+        }
+    }
 }
 
 /// Returns the registered controllers with their endpoints. Only a controller listener reports them, so this
@@ -97,6 +122,13 @@ pub(super) fn check_removable(client: &mut Client, quorum: &Quorum, id: i32) -> 
     }
 }
 
+/// Call before a voter is removed.
+pub(super) fn warn_of_last_spare(quorum: &Quorum) {
+    if quorum.voters.len() == 3 {
+        note(format_args!("warning: a quorum of two voters stops if either of them does; add a third"));
+    }
+}
+
 /// Samples the quorum until `is_sufficient` holds, or more samples are of no use.
 pub(super) fn observe(
     client: &mut Client,
@@ -120,4 +152,26 @@ pub(super) fn listener(text: &str) -> Result<Listener, &'static str> {
     });
     let is_complete = |it: &Listener| !it.name.is_empty() && !it.host.is_empty();
     parsed.filter(is_complete).ok_or("expected NAME://HOST:PORT, such as CONTROLLER://controller-2:9093")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replaced_disk_is_not_a_running_observer() {
+        let observer = |(id, age_ms)| QuorumReplica {
+            id,
+            directory_id: Uuid::ZERO,
+            log_end_offset: None,
+            endpoints: Vec::new(),
+            lag: 0,
+            since_last_fetch_ms: Some(age_ms),
+        };
+        let observers =
+            [(2, 3000), (2, 400), (3, 3000), (4, 11_000), (5, 100), (5, 200)].map(observer).into();
+        let quorum = Quorum { leader: 1, epoch: 1, high_watermark: 0, voters: Vec::new(), observers };
+        let running = running_observers(&quorum).map(|it| (it.id, it.since_last_fetch_ms.unwrap()));
+        assert_eq!(running.collect::<Vec<_>>(), [(2, 400), (3, 3000), (5, 100), (5, 200)]);
+    }
 }

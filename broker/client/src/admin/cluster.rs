@@ -55,6 +55,14 @@ pub struct QuorumReplica {
     pub since_last_fetch_ms: Option<i64>,
 }
 
+/// The end of a replica's log.
+#[derive(Clone, Copy, Debug)]
+pub struct LogEnd {
+    /// The log's latest leader epoch. Apache Kafka, and a log that has none, report the partition's.
+    pub epoch: i32,
+    pub offset: i64,
+}
+
 const METADATA_TOPIC: &str = "__cluster_metadata";
 const BROKER_ENDPOINT_TYPE: i8 = 1;
 const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
@@ -138,6 +146,15 @@ impl Client {
         node: i32,
         topic_partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        Ok(self.log_ends(node, topic_partitions)?.into_iter().map(|(key, end)| (key, end.offset)).collect())
+    }
+
+    /// Like [`Self::log_end_offsets`], with the leader epochs.
+    pub fn log_ends(
+        &mut self,
+        node: i32,
+        topic_partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, LogEnd>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
         for (topic, index) in topic_partitions {
             topics.entry(topic).or_default().push(ListOffsetsPartition {
@@ -157,8 +174,10 @@ impl Client {
         let response: ListOffsetsResponse = self.request(Target::Node(node), &request, i16::MAX)?;
         let mut ends = BTreeMap::new();
         for topic in response.topics {
-            let succeeded = topic.partitions.iter().filter(|partition| partition.error_code == 0);
-            ends.extend(succeeded.map(|it| ((topic.name.clone(), it.partition_index), it.offset)));
+            for it in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
+                let end = LogEnd { epoch: it.leader_epoch, offset: it.offset };
+                ends.insert((topic.name.clone(), it.partition_index), end);
+            }
         }
         Ok(ends)
     }

@@ -75,3 +75,38 @@ fn quorum_is_rebuilt_from_one_survivor_and_from_a_backup() {
     produce_round(&servers[0], "b");
     assert_eq!(consumed(&servers[2], "orders"), ["a0", "a1", "a2", "b0", "b1", "b2"]);
 }
+
+#[test]
+fn unclean_election_chooses_the_most_complete_replica() {
+    let nodes = [1, 2, 3, 4].map(|id| Node::new("unclean", id));
+    let settings = format!("cluster_id={CLUSTER_ID}\ncontroller.quorum.voters=1@{}", nodes[0].controller);
+    let mut servers = nodes
+        .each_ref()
+        .map(|node| node.configure(if node.id == 1 { COMBINED } else { "broker" }, &settings));
+    start_together(&mut servers);
+    let [observer, stale, complete, lost] = &mut servers;
+    let until_partition = |row: &str| {
+        wait_until(TIMEOUT, row, || {
+            let described = observer.run(&["topic", "describe", "orders"], b"").out;
+            described.lines().any(|line| line.starts_with("0\t") && line.contains(row))
+        });
+    };
+    observer.stdout_of(&["topic", "create", "orders", "--replica-assignment", "2:3:4"], "");
+    observer.stdout_of(&["produce", "orders"], "a\n");
+    stale.kill();
+    until_partition("\t2,3,4\t3,4\t");
+    observer.stdout_of(&["produce", "orders"], "b\n");
+    complete.kill();
+    until_partition("\t2,3,4\t4\t");
+    lost.kill();
+    until_partition("\t2,3,4\tnone\t");
+    stale.start_again();
+    complete.start_again();
+    wait_until(TIMEOUT, "both brokers are unfenced", || {
+        observer.run(&["cluster", "status"], b"").out.matches("\tup\t").count() == 3
+    });
+
+    observer.stdout_of(&["cluster", "elect-leaders", "orders", "--election-type", "unclean", "--yes"], "");
+    assert_eq!(consumed(observer, "orders"), ["a", "b"]);
+    until_partition("\t2,3,4\t");
+}
