@@ -206,7 +206,7 @@ impl Additions {
         if given.is_none() {
             self.add(USERS, MECHANISMS, DEFAULT_MECHANISMS.to_owned());
         }
-        if given.unwrap_or(DEFAULT_MECHANISMS).contains("SCRAM") {
+        if self.used.contains(USERS) && given.unwrap_or(DEFAULT_MECHANISMS).contains("SCRAM") {
             self.warnings.push(format!(
                 "the users in {USERS} can authenticate only with PLAIN: create SCRAM credentials with \
                  `millstream user add` or `millstream format --add-scram`"
@@ -332,6 +332,19 @@ mod tests {
         let config = load(&format!("{plain} {given} {own}"), NO_FILES).unwrap();
         assert_eq!(users(&config, "CLIENT"), "carol:c");
         assert!(config.warnings[0].contains("KAFKA_CLIENT_USERS"), "{:?}", config.warnings);
+    }
+
+    #[test]
+    fn controller_gets_its_user_from_variables() {
+        let variables = "KAFKA_CFG_PROCESS_ROLES=controller KAFKA_CFG_NODE_ID=0 \
+                         KAFKA_CFG_LISTENERS=CONTROLLER://:1 \
+                         KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:1,1@b:1 \
+                         KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER \
+                         KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:SASL_PLAINTEXT \
+                         KAFKA_CONTROLLER_USER=node KAFKA_CONTROLLER_PASSWORD=p";
+        let config = load(variables, NO_FILES).unwrap();
+        assert_eq!(users(&config, "CONTROLLER"), "node:p");
+        assert_eq!(config.warnings, [""; 0]);
     }
 
     #[test]

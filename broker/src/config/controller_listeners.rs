@@ -1,5 +1,7 @@
 //! The listeners in `controller.listener.names`, which a node with the controller role serves.
 
+use std::collections::BTreeSet;
+
 use cluster::metadata::SecurityProtocol;
 
 use super::listeners::{self, Endpoint, Listener, PROTOCOLS, is_loopback, is_wildcard};
@@ -7,6 +9,7 @@ use super::quorum::QuorumConfig;
 use super::values::{Problem, Values};
 
 const NAMES: &str = "controller.listener.names";
+const CLIENT_AUTH: &str = "ssl.client.auth";
 const OPEN: &str = "open_controller_listener";
 
 /// Returns the controller listeners in the order of their names. `clients` are the other listeners.
@@ -75,11 +78,8 @@ pub(super) fn check_optional(
         return Err(values.problem("http_listen", "`http_listen` has the same port"));
     }
     let is_covered = |controller: &Listener| {
-        clients.iter().any(|client| {
-            let is_as_reachable =
-                is_loopback(&controller.host) || is_wildcard(&client.host) || client.host == controller.host;
-            is_as_reachable && (authenticates(values, controller) || !authenticates(values, client))
-        })
+        let covers = |client| is_within_reach(controller, client) && is_as_strict(values, controller, client);
+        clients.iter().any(covers)
     };
     let message = match values.text(OPEN).as_deref() {
         Some("off") => format!("`{OPEN}` is off"),
@@ -92,10 +92,40 @@ pub(super) fn check_optional(
     Err(values.problem(OPEN, message))
 }
 
-fn authenticates(values: &Values, listener: &Listener) -> bool {
-    let client_auth = values.narrowed_to(&listener.name).text("ssl.client.auth");
-    listener.protocol.uses_sasl()
-        || (listener.protocol.is_encrypted() && client_auth.as_deref() == Some("required"))
+/// Whether every network that reaches `controller` reaches `client` too.
+fn is_within_reach(controller: &Listener, client: &Listener) -> bool {
+    let has_ipv6 = |host: &str| host.is_empty() || host.contains(':');
+    is_loopback(&controller.host)
+        || client.host == controller.host
+        || (is_wildcard(&client.host) && (has_ipv6(&client.host) || !has_ipv6(&controller.host)))
+}
+
+/// Whether `controller` demands each kind of credential that `client` does, and inherits no general setting
+/// that `client` overrides, such as a trust store that admits a whole company.
+fn is_as_strict(values: &Values, controller: &Listener, client: &Listener) -> bool {
+    let own_settings = |listener: &Listener| -> BTreeSet<&str> {
+        let own = values.scoped().into_iter().filter(|it| it.listener.eq_ignore_ascii_case(&listener.name));
+        own.map(|it| it.name).filter(|name| selects_clients(name)).collect()
+    };
+    let (needs_sasl, needs_certificate) = (client.protocol.uses_sasl(), requires_certificate(values, client));
+    let demands_as_much = (!needs_sasl || controller.protocol.uses_sasl())
+        && (!needs_certificate || requires_certificate(values, controller));
+    !(needs_sasl || needs_certificate)
+        || (demands_as_much && own_settings(client).is_subset(&own_settings(controller)))
+}
+
+fn selects_clients(setting: &str) -> bool {
+    ["sasl.", "ssl.truststore.location", "ssl.truststore.certificates", "ssl.principal."]
+        .iter()
+        .any(|prefix| setting.starts_with(prefix))
+        && !setting.starts_with("sasl.mechanism.")
+}
+
+/// Kafka: a SASL listener requests certificates only if the setting has its listener prefix.
+fn requires_certificate(values: &Values, listener: &Listener) -> bool {
+    listener.protocol.is_encrypted()
+        && (!listener.protocol.uses_sasl() || values.is_given_for(&listener.name, CLIENT_AUTH))
+        && values.narrowed_to(&listener.name).text(CLIENT_AUTH).as_deref() == Some("required")
 }
 
 /// Rejects `open_controller_listener=off` on a controller of a cluster.

@@ -26,7 +26,9 @@ pub(super) fn check(
         return Err(values.problem(MECHANISM, message));
     }
     let Some(Authorizer { super_users, .. }) = authorizer else { return Ok(()) };
-    let is_anonymous = listener.protocol == SecurityProtocol::Plaintext;
+    let client_auth = values.narrowed_to(&listener.name).text("ssl.client.auth");
+    let is_anonymous = listener.protocol == SecurityProtocol::Plaintext
+        || (listener.protocol == SecurityProtocol::Ssl && client_auth.as_deref() == Some("none"));
     let remedy = match is_anonymous {
         true if !super_users.contains(&Principal::anonymous()) => format!(
             "secure listener {} with TLS or SASL and add the controllers' principals to `super.users`, or \

@@ -97,10 +97,14 @@ With empty data directories, a controller does the following. To choose otherwis
 So once a quorum has several voters, **list all of them on every controller**. One that lists only itself and then loses its disk
 starts a second cluster.
 
-A controller listener gives control over all metadata. A single node opens it only if that admits nobody new: some client listener
-must be reachable from the same networks, and must not require authentication unless the controller listener does too. Otherwise, or
-if the listener or the inter-broker listener is not usable, it stays closed, a note at startup gives the reason, and no node can join.
-`open_controller_listener=on` skips the check of access.
+A controller listener gives control over all metadata. A single node opens it only if it is as strict as some client listener:
+
+- That listener is reachable from the same networks. `0.0.0.0` does not cover an empty host, which includes IPv6.
+- If that listener requires SASL or a client certificate, the controller listener requires the same.
+- If that listener has SASL settings, a trust store or mapping rules of its own, so has the controller listener.
+
+Otherwise, or if the listener or the inter-broker listener is not usable, it stays closed, a note at startup gives the reason, and no
+node can join. `open_controller_listener=on` skips the check of access.
 
 ## Units
 
@@ -166,6 +170,7 @@ warning names those that it ignores. Bitnami's own variables supply settings tha
 | `kafka.keystore.jks` and `kafka.truststore.jks` in `/bitnami/kafka/config/certs` or `/opt/bitnami/kafka/config/certs` | The stores of the TLS listeners. If they are mounted, `ssl.client.auth` defaults to `required`, even if a variable names the key store |
 | `KAFKA_TLS_TYPE=PEM` | Use `kafka.keystore.pem`, `kafka.keystore.key` and `kafka.truststore.pem` instead |
 | `KAFKA_CERTIFICATE_PASSWORD`, `KAFKA_TLS_TRUSTSTORE_FILE` | The password of the stores and the key; another trust store |
+| `KAFKA_INITIAL_CONTROLLERS` | Not read. Run `millstream format --initial-controllers` first, or set `KAFKA_CFG_CONTROLLER_QUORUM_VOTERS` |
 "#;
 
 /// Returns the complete document.

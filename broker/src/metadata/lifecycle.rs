@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use reactor::host;
 
-use cluster::metadata::{Broker, Image};
+use cluster::metadata::{Broker, Image, MetadataRecord};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::{
@@ -59,6 +59,7 @@ enum TargetState {
     ShutDown,
 }
 
+const EXIT_FAILURE: i32 = 1;
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The short polling interval used, as in Kafka, while a starting broker catches up and during a controlled
 /// shutdown.
@@ -246,6 +247,23 @@ impl BrokerLifecycle {
             offline_log_dirs: self.offline_dirs.borrow().clone(),
             cordoned_log_dirs: self.cordoned_dirs.borrow().clone(),
         }
+    }
+
+    /// Whether the record registers another process under this broker's id. That happens if this one was
+    /// frozen or unreachable for longer than its session.
+    pub(crate) fn is_replaced_by(&self, record: &MetadataRecord) -> bool {
+        let MetadataRecord::RegisterBroker(it) = record else { return false };
+        let has_served = matches!(self.target.get(), TargetState::Serving | TargetState::ShutDown);
+        has_served && it.broker_id == self.node_id && it.broker_epoch > self.broker_epoch.get()
+    }
+
+    /// Exits without a clean shutdown, which would act in the successor's name.
+    pub(crate) fn exit_as_replaced(&self) -> ! {
+        tracing::error!(
+            broker = self.node_id,
+            "another process has registered with this node.id; exiting. Run only one of the two"
+        );
+        host().exit(EXIT_FAILURE)
     }
 
     /// Call after metadata has been applied. Sends a heartbeat at once if this broker has been fenced, or if

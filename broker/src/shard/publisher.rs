@@ -71,6 +71,12 @@ impl StepwisePublisher {
             // Control records may have changed `kraft.version`.
             return publish(&context.mailbox, CommittedRecords { records, kraft_version }).await;
         }
+        // Order: before any core applies them, or this process would lead and fetch in its successor's name.
+        if let Some(lifecycle) = self.controller.upgrade().and_then(|it| it.lifecycle())
+            && records.iter().any(|(_, record)| lifecycle.is_replaced_by(record))
+        {
+            lifecycle.exit_as_replaced();
+        }
         // Order: a removed partition's directory is moved away before a later record creates another with the
         // same name.
         for records in records.split_inclusive(|(_, record)| is_apply_barrier(record, node_id)) {

@@ -222,3 +222,26 @@ fn single_node_starts_although_its_controller_port_is_taken() {
     assert_eq!(server.listening(), [node.clients]);
     server.stdout_of(&["produce", "orders"], "a\n");
 }
+
+#[test]
+fn broker_exits_when_another_process_has_taken_its_id() {
+    let controller = [Node::new("replaced", 1)];
+    let settings =
+        format!("{}\ncluster_id={CLUSTER_ID}\nbroker.session.timeout.ms=600", bootstrap_servers(&controller));
+    let mut leader = controller[0].configure("controller", &settings);
+    leader.spawn();
+    let (old, new) = (Node::new("replaced-old", 2), Node::new("replaced-new", 2));
+    let mut old = old.configure("broker", &settings).started();
+    let pid = old.pid().to_string();
+    let signal = |name: &str| {
+        let command = format!("kill -{name} {pid}");
+        assert!(std::process::Command::new("sh").args(["-c", &command]).status().unwrap().success());
+    };
+    signal("STOP");
+    let mut new = new.configure("broker", &settings);
+    start_together(std::slice::from_mut(&mut new));
+    signal("CONT");
+    assert_eq!(old.until_exit().code(), Some(1));
+    assert!(old.log().contains("another process has registered with this node.id"), "{}", old.log());
+    new.assert_alive();
+}

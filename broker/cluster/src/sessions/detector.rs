@@ -122,12 +122,16 @@ impl WatchedBroker {
     }
 }
 
-/// Loopback addresses come last, because on another machine they lead to another process. Listeners without
-/// TLS come first, because a probe costs them the least.
+/// Loopback addresses count only if the broker has no others: on another machine they lead to another
+/// process, whose end would fence this broker. Listeners without TLS come first, because a probe costs them
+/// the least.
 fn ranked_endpoints(broker: &Broker) -> Vec<Endpoint> {
     let is_loopback =
         |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let mut endpoints = broker.endpoints.clone();
-    endpoints.sort_by_key(|it| (is_loopback(&it.host), it.protocol.is_encrypted()));
+    if endpoints.iter().any(|it| !is_loopback(&it.host)) {
+        endpoints.retain(|it| !is_loopback(&it.host));
+    }
+    endpoints.sort_by_key(|it| it.protocol.is_encrypted());
     endpoints
 }

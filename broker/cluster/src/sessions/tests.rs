@@ -329,11 +329,11 @@ fn listener_that_has_not_opened_yet_proves_nothing() {
 }
 
 #[test]
-fn registered_endpoints_are_tried_with_loopback_last() {
+fn registered_endpoints_are_tried_without_loopback() {
     let mut cluster = Cluster::new(true);
     let probes = cluster.sessions.take_probes(cluster.controller.image());
     let ProbeTarget::Endpoints(endpoints) = &probes[0].target else { panic!("{probes:?}") };
-    assert_eq!(endpoints.iter().map(|it| &*it.listener).collect::<Vec<_>>(), ["INTERNAL", "TLS", "LOCAL"]);
+    assert_eq!(endpoints.iter().map(|it| &*it.listener).collect::<Vec<_>>(), ["INTERNAL", "TLS"]);
     assert_eq!(cluster.sessions.take_probes(cluster.controller.image()), [], "one probe at a time");
 }
 

@@ -100,6 +100,8 @@ fn single_node_opens_its_controller_listener_only_if_that_grants_no_access() {
         ("listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://localhost:2".to_owned(), None),
         ("listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://:2".to_owned(), exposed),
         ("listeners=PLAINTEXT://10.0.0.1:1,CONTROLLER://:2".to_owned(), exposed),
+        ("listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://:2".to_owned(), exposed),
+        ("listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://0.0.0.0:2".to_owned(), None),
         ("listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://:2 open_controller_listener=on".to_owned(), None),
         (format!("{SASL_CLIENTS} listeners=IN://:1,CONTROLLER://127.0.0.1:2"), exposed),
         (format!("{SASL_CLIENTS} listeners=IN://:1,OPEN://127.0.0.1:3,CONTROLLER://:2"), exposed),
@@ -118,6 +120,40 @@ fn single_node_opens_its_controller_listener_only_if_that_grants_no_access() {
     }
     let without = load("node.id=1");
     assert!(without.notes.is_empty() && without.growth_obstacle.is_some());
+}
+
+#[test]
+fn single_node_keeps_a_controller_listener_closed_that_takes_other_credentials() {
+    let own_store = |listener| format!("listener.name.{listener}.ssl.truststore.location=/{listener}.pem");
+    for (client, controller, more, is_open) in [
+        ("SSL", "SSL", String::new(), true),
+        ("SASL_SSL", "SASL_SSL", String::new(), true),
+        ("SASL_SSL", "SSL", String::new(), false),
+        ("SSL", "SASL_SSL", String::new(), false),
+        ("SASL_SSL", "SASL_SSL", "listener.name.in.ssl.client.auth=required".to_owned(), false),
+        ("SASL_SSL", "SASL_SSL", "listener.name.in.sasl.enabled.mechanisms=SCRAM-SHA-512".to_owned(), false),
+        ("SSL", "SSL", own_store("in"), false),
+        ("SSL", "SSL", format!("{} {}", own_store("in"), own_store("controller")), true),
+    ] {
+        let properties = format!(
+            "listeners=IN://:1,CONTROLLER://:2 inter.broker.listener.name=IN ssl.client.auth=required \
+             listener.security.protocol.map=IN:{client},CONTROLLER:{controller} ssl.keystore.location=/k.pem \
+             ssl.truststore.location=/ca.pem sasl.enabled.mechanisms=SCRAM-SHA-256 {more}"
+        );
+        let obstacle = load(&properties).growth_obstacle;
+        assert_eq!(obstacle.is_none(), is_open, "{properties}: {obstacle:?}");
+    }
+}
+
+#[test]
+fn controllers_without_client_certificates_are_anonymous() {
+    let properties = format!(
+        "{VOTERS} {BOTH} listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL \
+         ssl.keystore.location=/k.pem ssl.truststore.location=/ca.pem super.users=User:CN=node \
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    );
+    assert!(try_load(&properties).unwrap_err().contains("or add User:ANONYMOUS"));
+    load(&format!("{properties} ssl.client.auth=required"));
 }
 
 #[test]
