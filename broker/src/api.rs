@@ -11,7 +11,7 @@ use protocol::primitives::Reader;
 use crate::connections::Caller;
 use crate::metadata::client::forward::is_forwarded;
 use crate::request::{
-    CloseReason, Reply, Request, authentication_failed, parse, track_offset_write, unsupported,
+    CloseReason, Reply, Request, authentication_failed, forward, parse, track_offset_write, unsupported,
 };
 use crate::shard::Shard;
 
@@ -61,7 +61,6 @@ mod expire_delegation_token;
 mod fetch;
 mod fetch_snapshot;
 mod find_coordinator;
-mod forward;
 mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -74,7 +73,6 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
-mod metadata_fetch;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
@@ -239,7 +237,7 @@ const BROKER_APIS: &[Api] = &[
 
 /// The APIs of a controller listener. It also serves those of [`BROKER_APIS`] that Kafka's controllers serve.
 const CONTROLLER_APIS: &[Api] = &[
-    Api { key: ApiKey::Fetch, handle: |s, c, r| decoded(s, c, r, metadata_fetch::handle) },
+    Api { key: ApiKey::Fetch, handle: |s, c, r| decoded(s, c, r, fetch::metadata_log::handle) },
     Api { key: ApiKey::Vote, handle: |s, c, r| decoded(s, c, r, vote::handle) },
     Api { key: ApiKey::BeginQuorumEpoch, handle: |s, c, r| decoded(s, c, r, begin_quorum_epoch::handle) },
     Api { key: ApiKey::EndQuorumEpoch, handle: |s, c, r| decoded(s, c, r, end_quorum_epoch::handle) },

@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::connections::Caller;
 use crate::metrics::Metrics;
 
+pub(crate) mod forward;
 pub(crate) mod group;
 pub(crate) mod offset_commit;
 pub(crate) mod quorum;

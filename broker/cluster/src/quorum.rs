@@ -24,6 +24,7 @@ mod settings;
 mod status;
 #[cfg(test)]
 mod tests;
+mod voter_change;
 mod voters;
 
 use bytes::Bytes;
@@ -294,7 +295,7 @@ impl Quorum {
             Purpose::End(id) if is_current => self.record_farewell(id),
             Purpose::Discovery if is_current && error.is_none() => self.follow(),
             Purpose::Discovery if error == ErrorCode::UNKNOWN_LEADER_EPOCH => self.report_later_epoch(named),
-            Purpose::End(_) | Purpose::Discovery => self.back_off(channel, election::STAGGER_MS),
+            Purpose::End(_) | Purpose::Discovery => self.back_off(channel, STAGGER_MS),
             Purpose::Fetch => self.handle_fetched(channel, sent.at_ms, is_current, result),
             Purpose::Probe(token) => self.handle_probed(token, result),
             Purpose::Membership => self.handle_membership_result(result.map(|_| error)),

@@ -27,6 +27,7 @@ use crate::replication::throttles::ThrottleSide;
 use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
 
+pub(crate) mod metadata_log;
 mod response;
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>) -> Reply {

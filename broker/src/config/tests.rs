@@ -505,6 +505,21 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
     }
 }
 
+/// The settings that apply only to a member of a cluster.
+const OF_MEMBERS: &[&str] = &[
+    "controller.quorum.voters",
+    "controller.quorum.bootstrap.servers",
+    "controller.listener.names",
+    "controlled.shutdown.enable",
+    "broker.heartbeat.interval.ms",
+    "broker.session.timeout.ms",
+    "initial.broker.registration.timeout.ms",
+    "inter.broker.listener.name",
+    "security.inter.broker.protocol",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+];
+
 /// A setting marked as honored must reach the code: changing its value must change the configuration.
 #[test]
 fn honoured_settings_change_what_the_broker_starts_with() {
@@ -520,21 +535,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(shown(MEMBER), before);
                 continue;
             }
-            // These apply only to a broker with external controllers.
-            (
-                "controller.quorum.voters"
-                | "controller.quorum.bootstrap.servers"
-                | "controller.listener.names"
-                | "controlled.shutdown.enable"
-                | "broker.heartbeat.interval.ms"
-                | "broker.session.timeout.ms"
-                | "initial.broker.registration.timeout.ms"
-                | "inter.broker.listener.name"
-                | "security.inter.broker.protocol"
-                | "offsets.topic.replication.factor"
-                | "transaction.state.log.replication.factor",
-                _,
-            ) => {
+            (name, _) if OF_MEMBERS.contains(&name) => {
                 of_members.push(name);
                 continue;
             }

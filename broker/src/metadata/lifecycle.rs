@@ -222,7 +222,7 @@ impl BrokerLifecycle {
                 "this broker is fenced and cannot write the metadata log; exiting, so that its clients move \
                  to the new leaders. Free space on the disk of the metadata log, and start the node again"
             );
-            host().exit(1);
+            host().exit(EXIT_FAILURE);
         }
     }
 

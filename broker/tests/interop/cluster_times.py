@@ -43,7 +43,7 @@ def create(admin, topic, count):
 
 
 def partitions(admin, topic):
-    """Returns no partitions if the broker that was asked is down."""
+    """Returns no partitions if the broker that was queried is down."""
     try:
         return admin.list_topics(topic, timeout=10).topics[topic].partitions
     except KafkaException:

@@ -10,12 +10,9 @@ use protocol::ids::Uuid;
 use super::follower::Follower;
 use super::links::Purpose;
 use super::message::Claim;
+use super::settings::STAGGER_MS;
 use super::voters::key;
 use super::{Address, Channel, Election, Lane, Quorum, ReplicaKey, Response, SendError, State};
-
-/// The interval at which voters take turns to stand once their leader is known to be gone. It is long enough
-/// for a pre-vote to arrive, so that the next voter waits for its outcome.
-pub(super) const STAGGER_MS: u64 = 40;
 
 /// One round of pre-votes or votes.
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::fetch_snapshot_response::PartitionSnapshot;
 use protocol::messages::{FetchRequest, FetchSnapshotRequest, fetch_snapshot_request};
 
-use super::election::STAGGER_MS;
 use super::links::Purpose;
 use super::message::{TOPIC, TOPIC_ID};
+use super::settings::STAGGER_MS;
 use super::{
     Address, Channel, Effect, Lane, LogIndex, Origin, Quorum, Request, Response, SendError, SnapshotId,
     State, Write, voters,

@@ -13,7 +13,7 @@ use protocol::records::builder::BatchBuilder;
 use protocol::records::control::ControlRecord;
 
 use super::links::Purpose;
-use super::membership::VoterChange;
+use super::voter_change::VoterChange;
 use super::voters::{VoterSet, key};
 use super::{Effect, Election, Origin, ProposeError, Quorum, ReplicaKey, State, Token, Write};
 use crate::metadata::control::KRAFT_VERSION;

@@ -7,6 +7,7 @@ use protocol::messages::*;
 use super::leader::{Leader, version_record};
 use super::links::Purpose;
 use super::message::endpoints;
+use super::voter_change::{Stage, VoterChange};
 use super::voters::{self, VoterSet, key};
 use super::{
     Address, Channel, Effect, Lane, Origin, ProposeError, Quorum, ReplicaKey, Request, Response, SendError,
@@ -14,25 +15,6 @@ use super::{
 };
 use crate::metadata::control::KRAFT_VERSION;
 use crate::metadata::features;
-
-/// An AddRaftVoter or RemoveRaftVoter request in progress.
-#[derive(Debug)]
-pub(super) struct VoterChange {
-    token: Token,
-    is_addition: bool,
-    acks_when_committed: bool,
-    deadline_ms: u64,
-    stage: Stage,
-}
-
-#[derive(Debug)]
-enum Stage {
-    /// The new voter has yet to be queried for the levels of `kraft.version` that it supports.
-    Unprobed(Voter, Channel),
-    Probing(Voter),
-    /// The voters record is in the log.
-    Appended,
-}
 
 type Rejection = (ErrorCode, Option<String>);
 

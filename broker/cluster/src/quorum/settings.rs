@@ -106,3 +106,7 @@ impl fmt::Display for Address {
         write!(f, "{}:{}", self.host, self.port)
     }
 }
+
+/// The interval at which voters take turns to stand once their leader is known to be gone. It is long enough
+/// for a pre-vote to arrive, so that the next voter waits for its outcome.
+pub(super) const STAGGER_MS: u64 = 40;

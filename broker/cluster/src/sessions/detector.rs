@@ -5,8 +5,8 @@
 //! yet: Apache Kafka's brokers listen only after they are unfenced. Standby controllers look for such an
 //! address too, because a broker may die together with the active controller.
 
+use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
 
 use crate::controller::BrokerEpoch;
 use crate::machine::Uptime;

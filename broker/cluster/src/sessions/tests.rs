@@ -1,4 +1,4 @@
-use std::net::SocketAddr;
+use core::net::SocketAddr;
 
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;

@@ -1,8 +1,8 @@
 //! Keeps a replica fetcher from delaying writes after a leader change.
 //!
 //! The new leader acknowledges nothing until its followers fetch in the new epoch. But the fetcher may be in
-//! a long poll without that partition, or may fetch a moment before the leader knows and then back off. So for
-//! a short time after the change all its waits are short, and a long one in progress is abandoned.
+//! a long poll without that partition, or may fetch a moment before the leader knows and then back off. So
+//! for a short time after the change all its waits are short, and a long one in progress is abandoned.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;

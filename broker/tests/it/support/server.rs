@@ -207,7 +207,7 @@ impl Server {
         self.until_exit()
     }
 
-    /// Waits for a broker that was asked to stop.
+    /// Waits for a broker that is shutting down.
     pub(crate) fn until_exit(&mut self) -> ExitStatus {
         let started = Instant::now();
         loop {
