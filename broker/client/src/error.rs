@@ -77,7 +77,10 @@ impl ClientError {
     pub fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Self> {
         match ErrorCode(code) {
             ErrorCode::NONE => Ok(()),
-            code => Err(Self::Rejected { what: what(), code, message: message.map(str::to_owned) }),
+            code => {
+                let message = message.filter(|it| !it.is_empty()).map(str::to_owned);
+                Err(Self::Rejected { what: what(), code, message })
+            }
         }
     }
 

@@ -30,6 +30,8 @@ pub struct QuorumObservation {
     began: Option<(i32, i64)>,
     voters: Vec<i32>,
     caught_up: Vec<i32>,
+    /// Those that have fetched, whether or not they have caught up.
+    running: Vec<i32>,
 }
 
 /// What would suffer if the node were stopped.
@@ -90,6 +92,9 @@ impl QuorumObservation {
         let caught_up =
             log.current_voters.iter().filter(|it| is_leader(it) || it.last_caught_up_timestamp > since_ms);
         self.caught_up = caught_up.map(|it| it.replica_id).collect();
+        let running =
+            log.current_voters.iter().filter(|it| is_leader(it) || it.last_fetch_timestamp > since_ms);
+        self.running = running.map(|it| it.replica_id).collect();
         self.voters = log.current_voters.iter().map(|it| it.replica_id).collect();
     }
 
@@ -100,6 +105,13 @@ impl QuorumObservation {
     /// As [`Self::risk_of_stopping`], for a node that leaves the voters, which lowers the majority.
     pub fn risk_of_removing(&self, node: i32) -> Option<QuorumRisk> {
         self.risk(node, self.voters.iter().filter(|id| **id != node).count())
+    }
+
+    /// Whether a majority of the other voters is running, so that they can commit the node's removal once
+    /// they have caught up.
+    pub fn can_outlast(&self, node: i32) -> bool {
+        let others = |ids: &[i32]| ids.iter().filter(|id| **id != node).count();
+        others(&self.running) > others(&self.voters) / 2
     }
 
     /// Whether further samples cannot improve the verdict.
@@ -182,6 +194,16 @@ mod tests {
         assert_eq!(two.risk_of_stopping(2), Some(QuorumRisk { remaining: vec![1], needed: 2 }));
         assert_eq!(two.risk_of_removing(2), None);
         assert!(observed(&[sample(1, &[1000])]).risk_of_removing(1).is_some());
+    }
+
+    #[test]
+    fn lagging_voter_is_running_but_a_silent_one_is_not() {
+        let (first, mut second) = (sample(1, &[1000, 999, 999]), sample(1, &[3000, 2900, 999]));
+        let third_is_down = observed(&[first.clone(), second.clone()]);
+        assert_eq!([1, 2, 3].map(|id| third_is_down.can_outlast(id)), [false, false, true]);
+        second.current_voters[2].last_fetch_timestamp = 2900;
+        let third_lags = observed(&[first, second]);
+        assert!(third_lags.can_outlast(2) && third_lags.risk_of_removing(2).is_some());
     }
 
     #[test]

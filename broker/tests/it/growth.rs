@@ -36,8 +36,8 @@ impl Node {
         Self { server, controller, http }
     }
 
-    fn single() -> Self {
-        let mut node = Self::spawn(1, "");
+    fn single(settings: &str) -> Self {
+        let mut node = Self::spawn(1, settings);
         node.server.until_ready();
         node
     }
@@ -125,7 +125,7 @@ fn send(producer: &ThreadedProducer<DefaultProducerContext>, text: &str) {
 
 #[test]
 fn a_single_node_grows_to_three_and_can_then_be_lost() {
-    let mut first = Node::single();
+    let mut first = Node::single("");
     first.fill();
     first.ok("group reset-offsets billing --topic orders --to 1 --execute");
     let mut config = ClientConfig::new();
@@ -165,6 +165,7 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
         wait_until(TIMEOUT, "node 1 is fenced", || second.brokers("is_fenced")[0] == true);
         let over_http = scope.spawn(|| second.get("/readyz?restart"));
         let refused = scope.spawn(|| third.run("cluster restart-check 2"));
+        let forced = scope.spawn(|| third.run("cluster quorum remove-controller 2 --force --yes"));
         let expected = ["after", "before", "plain"].map(|text| [0, 1, 2].map(|it| format!("{text} {it}")));
         wait_until(TIMEOUT, "all records are read", || second.committed_records() == expected.concat());
         let offsets = second.ok("group reset-offsets billing --to-current --export");
@@ -173,17 +174,22 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
         assert!(status == 503 && reason.contains("1 of the 2 caught-up voters"), "{reason}");
         assert!(reason.contains("9 partitions would be under min.insync.replicas"), "{reason}");
         fails(&refused.join().unwrap(), 1, &reason);
+        fails(&forced.join().unwrap(), 1, "too few voters are running");
     });
     assert_eq!((second.get("/readyz").0, third.get("/readyz").0), (200, 200));
 }
 
 #[test]
 fn a_running_active_controller_is_decommissioned() {
-    let first = Node::single();
+    let first = Node::single("min.insync.replicas = 2\n");
     first.fill();
     let [second, third] = first.join_two();
     assert_eq!(second.ok("cluster quorum add-controller 2"), "controller 2 added\n");
     fails(&second.run("cluster quorum add-controller 4"), 1, "node 4 is not an observer");
+    let warning = "min.insync.replicas=2 in the configuration of node 1 has no effect";
+    assert!(second.run("cluster grow --replicas 2 --dry-run").err.contains(warning));
+    let raised = second.run("cluster grow --replicas 3 --dry-run");
+    assert!(raised.code == 0 && !raised.err.contains(warning), "{raised:?}");
     second.ok("cluster grow --replicas 2 --yes");
     assert_eq!(third.get("/readyz?restart"), (200, "ok".to_owned()));
     fails(&third.run("config set broker 3 cordoned.log.dirs=/nowhere"), 1, "/nowhere is not in log.dirs");

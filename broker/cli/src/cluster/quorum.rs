@@ -212,7 +212,9 @@ fn remove(arguments: &RemoveController) -> Result<(), Failure> {
     let (id, mut client) = (arguments.id, arguments.brokers.connect()?);
     let quorum = client.retry(Client::quorum)?;
     let voter = quorum.voters.iter().find(|it| it.id == id).ok_or_else(|| not_in_quorum(id, "a voter"))?;
-    if !arguments.force {
+    if arguments.force {
+        voters::check_removable_by_force(&mut client, &quorum, id)?;
+    } else {
         voters::check_removable(&mut client, &quorum, id)?;
     }
     voters::warn_of_last_spare(&quorum);

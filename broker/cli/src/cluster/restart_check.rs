@@ -72,15 +72,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             break (verdict, problems);
         }
         if !std::mem::replace(&mut is_noted, true) {
-            note(format_args!("waiting, because without node {id} {}", problems.join("; ")));
+            note(format_args!("waiting, because without node {id}, {}", problems.join("; ")));
         }
     };
     print(id, &verdict, problems.is_empty(), arguments.json)?;
     if problems.is_empty() {
         return Ok(());
     }
-    Err(Failure::failed(format!("node {id} cannot be stopped safely: {}", problems.join("; ")))
-        .hint("`millstream cluster status` shows what is down or catching up"))
+    Err(Failure::failed(format!("node {id} cannot be stopped safely: {}", problems.join("; "))).hint(
+        "`millstream cluster status` shows what is down or catching up; if nothing is, there are too few \
+         replicas or voters, which `millstream cluster grow` adds",
+    ))
 }
 
 fn wait(text: &str) -> Result<Duration, String> {

@@ -110,16 +110,32 @@ pub(super) fn remove(client: &mut Client, voter: &QuorumReplica) -> Result<(), C
 
 /// Fails unless the other voters can carry on. Without a majority, not even the removal could be committed.
 pub(super) fn check_removable(client: &mut Client, quorum: &Quorum, id: i32) -> Result<(), Failure> {
-    check_dynamic(quorum)?;
-    if quorum.voters.len() == 1 {
-        let failure = Failure::failed(format!("node {id} is the only voter of the controller quorum"));
-        return Err(failure.hint("add another with `millstream cluster quorum add-controller` first"));
-    }
+    check_shrinkable(quorum, id)?;
     match observe(client, |it| it.risk_of_removing(id).is_none())?.risk_of_removing(id) {
         None => Ok(()),
         Some(risk) => Err(Failure::failed(format!("without node {id}, {risk}"))
             .hint("start or remove the voters that `millstream cluster quorum describe` shows as lagging")),
     }
+}
+
+/// Like [`check_removable`], but the other voters may lag. The leader's own check takes a voter that has just
+/// died for running, and a removal that it accepts cannot be undone without that voter.
+pub(super) fn check_removable_by_force(client: &mut Client, quorum: &Quorum, id: i32) -> Result<(), Failure> {
+    check_shrinkable(quorum, id)?;
+    if observe(client, |it| it.can_outlast(id))?.can_outlast(id) {
+        return Ok(());
+    }
+    Err(Failure::failed(format!("without node {id}, too few voters are running to form a majority"))
+        .hint("start or remove the voters that `millstream cluster status` shows as not fetching"))
+}
+
+fn check_shrinkable(quorum: &Quorum, id: i32) -> Result<(), Failure> {
+    check_dynamic(quorum)?;
+    if quorum.voters.len() == 1 {
+        let failure = Failure::failed(format!("node {id} is the only voter of the controller quorum"));
+        return Err(failure.hint("add another with `millstream cluster quorum add-controller` first"));
+    }
+    Ok(())
 }
 
 /// Call before a voter is removed.

@@ -64,6 +64,8 @@ pub struct LogEnd {
 }
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
+const NO_ACTIVE_CONTROLLER: &str =
+    "no active controller responds; check that a majority of the controllers is running";
 const BROKER_ENDPOINT_TYPE: i8 = 1;
 const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
 /// The last DescribeCluster version that cannot include fenced brokers.
@@ -120,13 +122,19 @@ impl Client {
         let response: DescribeQuorumResponse =
             self.request(Target::Any, &describe_quorum_request(), i16::MAX)?;
         let what = || "cannot describe the controllers".to_owned();
-        ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        let check = |code: i16, message: Option<&str>| match ErrorCode(code) {
+            ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_LEADER_OR_FOLLOWER => {
+                ClientError::check(code, Some(NO_ACTIVE_CONTROLLER), what)
+            }
+            _ => ClientError::check(code, message, what),
+        };
+        check(response.error_code, response.error_message.as_deref())?;
         let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let partition = partition.unwrap_or_default();
         if partition.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER.0 {
             self.follow_active_controller();
         }
-        ClientError::check(partition.error_code, partition.error_message.as_deref(), what)?;
+        check(partition.error_code, partition.error_message.as_deref())?;
         Ok((partition, response.nodes))
     }
 

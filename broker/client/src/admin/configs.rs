@@ -125,13 +125,34 @@ impl Client {
         resource: &Resource,
         names: &[String],
     ) -> Result<Vec<Setting>, ClientError> {
+        let mut settings: Vec<Setting> =
+            self.request_configs(resource, names, false)?.into_iter().map(Setting::of).collect();
+        settings.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(settings)
+    }
+
+    /// Returns a setting's value in a broker's configuration file, even if a dynamic one overrides it.
+    pub fn static_value(&mut self, broker: i32, name: &str) -> Result<Option<String>, ClientError> {
+        let resource = Resource { kind: ResourceKind::Broker, name: broker.to_string() };
+        let configs = self.request_configs(&resource, &[name.to_owned()], true)?;
+        let mut synonyms = configs.into_iter().flat_map(|it| it.synonyms);
+        Ok(synonyms.find(|it| it.source == Source::Static.code()).and_then(|it| it.value))
+    }
+
+    fn request_configs(
+        &mut self,
+        resource: &Resource,
+        names: &[String],
+        include_synonyms: bool,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
         self.check_exists(resource)?;
         let requested = DescribeConfigsResource {
             resource_type: resource.kind.code(),
             resource_name: resource.name.clone(),
             configuration_keys: Some(names.to_vec()).filter(|names| !names.is_empty()),
         };
-        let request = DescribeConfigsRequest { resources: vec![requested], ..Default::default() };
+        let request =
+            DescribeConfigsRequest { resources: vec![requested], include_synonyms, ..Default::default() };
         let response = self.retry(|client| {
             let response: DescribeConfigsResponse = client.request(resource.target(), &request, i16::MAX)?;
             for result in &response.results {
@@ -140,10 +161,7 @@ impl Client {
             }
             Ok(response)
         })?;
-        let mut settings: Vec<Setting> =
-            response.results.into_iter().flat_map(|result| result.configs).map(Setting::of).collect();
-        settings.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(settings)
+        Ok(response.results.into_iter().flat_map(|result| result.configs).collect())
     }
 
     pub fn alter_configs(

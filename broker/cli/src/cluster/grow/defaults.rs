@@ -8,8 +8,8 @@ use client::error::ClientError;
 use cluster::transactions::TRANSACTIONS_TOPIC;
 use serde::Serialize;
 
-use crate::cluster::ids;
 use crate::cluster::survey::Survey;
+use crate::cluster::{ids, note};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -55,8 +55,10 @@ impl MinIsrChange {
             )));
         }
         let mut is_cluster_wide = false;
-        for broker in &survey.brokers {
-            is_cluster_wide |= is_below(describe(client, broker.node.id, &[MIN_ISR])?.get(MIN_ISR), value);
+        for id in survey.brokers.iter().map(|it| it.node.id) {
+            let current = describe(client, id, &[MIN_ISR])?.get(MIN_ISR).and_then(|it| it.parse().ok());
+            is_cluster_wide |= current.is_some_and(|it| it < value);
+            warn_if_overridden(client, id, current.unwrap_or(value).max(value))?;
         }
         let topics = has_topic(survey, TRANSACTIONS_TOPIC).then(|| TRANSACTIONS_TOPIC.to_owned());
         let current = client.retry(|client| client.min_insync_replicas(topics.iter().cloned()))?;
@@ -84,6 +86,18 @@ impl MinIsrChange {
         ];
         all.into_iter().filter(|it| it.0).map(|(_, kind, name)| Resource { kind, name: name.to_owned() })
     }
+}
+
+/// A cluster that began as a single node has a cluster-wide value of 1, whatever its file says.
+fn warn_if_overridden(client: &mut Client, id: i32, effective: usize) -> Result<(), ClientError> {
+    let configured = client.static_value(id, MIN_ISR)?.and_then(|it| it.trim().parse::<usize>().ok());
+    if let Some(configured) = configured.filter(|it| *it > effective) {
+        note(format_args!(
+            "warning: {MIN_ISR}={configured} in the configuration of node {id} has no effect, because the \
+             cluster-wide value of {effective} overrides it; --min-insync-replicas raises that"
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the settings that would give a topic fewer than `replicas` replicas, or that name too few
