@@ -61,6 +61,8 @@ struct Session {
     epoch: i64,
     expires_ms: i64,
     is_down: bool,
+    /// A restarted process of this broker waits to be registered.
+    has_successor: bool,
     /// The connection of the last heartbeat, while it is open.
     connection: Option<u64>,
     /// The offset that the broker last reported as applied.
@@ -128,18 +130,37 @@ impl BrokerSessions {
     }
 
     /// Whether the registered incarnation of the broker may still be running, so that another one must be
-    /// rejected. It is not, if the newcomer holds the lock of one of its directories and no heartbeat
-    /// connection contradicts that.
+    /// rejected.
     pub fn is_id_in_use(&self, image: &Image, request: &BrokerRegistrationRequest) -> bool {
         let Some(broker) = image.brokers.get(&request.broker_id) else { return false };
         if self.role.local_broker == Some(broker.id) {
             return true;
         }
         let Some(session) = self.sessions.get(&broker.id) else { return false };
-        let is_restart = self.detector.is_some()
-            && session.connection.is_none()
-            && broker.log_dirs.iter().any(|dir| request.log_dirs.contains(dir));
-        session.expires_ms > self.clock_ms && !is_restart
+        session.expires_ms > self.clock_ms && !self.is_restart(broker, request)
+    }
+
+    /// Whether the newcomer holds the lock of one of the broker's directories, and no heartbeat connection
+    /// contradicts that.
+    fn is_restart(&self, broker: &Broker, request: &BrokerRegistrationRequest) -> bool {
+        self.detector.is_some()
+            && self.sessions.get(&broker.id).is_some_and(|session| session.connection.is_none())
+            && broker.log_dirs.iter().any(|dir| request.log_dirs.contains(dir))
+    }
+
+    /// Returns a missing broker that must return or be fenced before this restarted one may register. A
+    /// registration takes the broker out of its ISRs, and a partition can then only be led by the member that
+    /// left last. After a power cut of the whole cluster, that must not be the machine that stays down.
+    pub fn awaited_broker(&mut self, image: &Image, request: &BrokerRegistrationRequest) -> Option<i32> {
+        let broker = image.brokers.get(&request.broker_id)?;
+        if broker.is_fenced || !self.is_restart(broker, request) {
+            return None;
+        }
+        self.sessions.get_mut(&broker.id)?.has_successor = true;
+        let is_missing = |(id, session): &(&i32, &Session)| {
+            is_unfenced(image, **id) && session.connection.is_none() && !session.has_successor
+        };
+        self.sessions.iter().find(is_missing).map(|(id, _)| *id)
     }
 
     /// Returns whether the connection carried a broker's heartbeats. That broker is then probed.
@@ -172,16 +193,21 @@ impl BrokerSessions {
     }
 
     /// Returns a broker that has to be fenced. Brokers are fenced one at a time, so that the elections for
-    /// each see the outcome of those before.
+    /// each see the outcome of those before. Those that have restarted come last, and so stay eligible.
     pub fn failed_broker(&self, image: &Image) -> Option<(BrokerEpoch, Failure)> {
         let has_failed = |(id, session): &(&i32, &Session)| {
-            let is_unfenced = image.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
-            is_unfenced && session.expires_ms <= self.clock_ms && self.role.local_broker != Some(**id)
+            let is_expired = session.expires_ms <= self.clock_ms;
+            is_expired && is_unfenced(image, **id) && self.role.local_broker != Some(**id)
         };
-        let (&broker_id, session) = self.sessions.iter().find(has_failed)?;
+        let failed = self.sessions.iter().filter(has_failed);
+        let (&broker_id, session) = failed.min_by_key(|(_, session)| session.has_successor)?;
         let failure = if session.is_down { Failure::Down } else { Failure::SessionExpired };
         Some((BrokerEpoch { broker_id, broker_epoch: session.epoch }, failure))
     }
+}
+
+fn is_unfenced(image: &Image, broker_id: i32) -> bool {
+    image.brokers.get(&broker_id).is_some_and(|broker| !broker.is_fenced)
 }
 
 /// Whether the broker's heartbeat connection has closed, or it has not contacted this controller yet.
@@ -195,6 +221,7 @@ impl Session {
             epoch: broker.epoch,
             expires_ms,
             is_down: false,
+            has_successor: false,
             connection: None,
             metadata_offset: -1,
             shutdown_offset: None,

@@ -78,20 +78,32 @@ impl BrokerMonitor {
         spawn_task(async move {
             let broker = request.broker_id;
             let deciding = self.voter.decide_with(|controller, epoch| {
-                let session_is_valid =
-                    self.with_sessions(controller, |it| it.is_id_in_use(controller.image(), &request));
-                decide(
-                    controller,
-                    Command::RegisterMember(RegisterBroker { request, epoch, session_is_valid }),
-                )
+                let image = controller.image();
+                let (awaited, session_is_valid) = self.with_sessions(controller, |it| {
+                    (it.awaited_broker(image, &request), it.is_id_in_use(image, &request))
+                });
+                if let Some(missing) = awaited {
+                    return Decision { records: Vec::new(), reply: Err(self.defer(broker, missing)) };
+                }
+                let command = Command::RegisterMember(RegisterBroker { request, epoch, session_is_valid });
+                let Decision { records, reply } = decide(controller, command);
+                Decision { records, reply: Ok(reply) }
             });
-            let Reply::RegisterMember(result) = self.wait_for_turn(broker, deciding).await? else {
+            let Reply::RegisterMember(result) = self.wait_for_turn(broker, deciding).await?? else {
                 unreachable!("a reply has the name of its command")
             };
             let broker_epoch = result.map_err(|rejection| self.log_rejection(broker, &rejection))?;
             tracing::info!(broker, broker_epoch, "registered a broker");
             Ok(broker_epoch)
         })
+    }
+
+    /// Returns the error with which Apache Kafka, too, has a broker wait after a crash.
+    fn defer(&self, broker: i32, missing: i32) -> ErrorCode {
+        if self.rejections.admit(format!("{broker} deferred"), host().now_ns()).is_some() {
+            tracing::info!(broker, missing, "a restarted broker waits until another returns or is fenced");
+        }
+        ErrorCode::DUPLICATE_BROKER_REGISTRATION
     }
 
     fn log_rejection(&self, broker: i32, rejection: &ApiError) -> ErrorCode {

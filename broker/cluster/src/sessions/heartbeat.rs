@@ -35,7 +35,7 @@ impl BrokerSessions {
         let broker = self.sender(controller.image(), request)?;
         let expires_ms = self.clock_ms + self.timeout_ms;
         let session = self.sessions.entry(broker.id).or_insert_with(|| Session::new(broker, expires_ms));
-        (session.expires_ms, session.is_down) = (expires_ms, false);
+        (session.expires_ms, session.is_down, session.has_successor) = (expires_ms, false, false);
         session.connection = Some(connection);
         session.metadata_offset = request.current_metadata_offset;
         session.shutdown_offset.take_if(|_| broker.is_fenced);

@@ -112,6 +112,9 @@ impl Cluster {
             log_dirs: log_dirs.to_vec(),
             ..BrokerRegistrationRequest::default()
         };
+        if self.sessions.awaited_broker(self.controller.image(), &request).is_some() {
+            return Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION);
+        }
         let session_is_valid = self.sessions.is_id_in_use(self.controller.image(), &request);
         match self.decide(Command::RegisterMember(RegisterBroker { request, epoch, session_is_valid })) {
             Reply::RegisterMember(result) => result.map_err(|rejection| rejection.code),
@@ -180,6 +183,13 @@ impl Cluster {
             ids.iter().for_each(|id| _ = self.heartbeat(*id));
             self.run_until(end_ms.min(self.now_ms + 1000));
         }
+    }
+
+    /// Replaces the controller with one that has heard from no broker.
+    fn cut_power(&mut self) {
+        self.outcomes = (1..=3).map(|id| (id, ProbeOutcome::Refused)).collect();
+        self.sessions = BrokerSessions::new(TIMEOUT_MS, true, Uptime(self.now_ms));
+        self.update();
     }
 
     fn leader(&self) -> i32 {
@@ -364,6 +374,36 @@ fn restarted_broker_registers_at_once_and_an_impostor_does_not() {
     cluster.sessions.connection_closed(2);
     cluster.run_until(1001);
     cluster.register(2, &dirs(8)).expect("the previous incarnation is known to be gone");
+}
+
+#[test]
+fn after_a_power_cut_the_broker_that_stays_down_leaves_the_isr_first() {
+    for (lost, returned) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
+        let mut cluster = Cluster::new(true);
+        cluster.cut_power();
+        for id in returned {
+            assert_eq!(cluster.register(id, &dirs(id)), Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION));
+        }
+        cluster.register(lost, &dirs(9)).expect_err("a new disk is no restart");
+        cluster.run_until(TIMEOUT_MS);
+        assert_eq!(cluster.fencings[0], (TIMEOUT_MS, lost, Failure::SessionExpired));
+        for id in returned {
+            cluster.register(id, &dirs(id)).unwrap();
+            cluster.heartbeat(id);
+        }
+        assert_eq!(cluster.leader(), returned[1]);
+    }
+}
+
+#[test]
+fn after_a_power_cut_nobody_waits_once_all_brokers_are_accounted_for() {
+    let mut cluster = Cluster::new(true);
+    cluster.cut_power();
+    cluster.heartbeat(3);
+    cluster.register(1, &dirs(1)).expect_err("broker 2 is missing");
+    cluster.register(2, &dirs(2)).unwrap();
+    cluster.register(1, &dirs(1)).unwrap();
+    assert_eq!(cluster.leader(), 3);
 }
 
 #[test]

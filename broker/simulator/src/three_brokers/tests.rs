@@ -11,6 +11,7 @@ mod full_metadata;
 mod last_replica;
 mod metrics;
 mod overlap;
+mod power_cut;
 
 use std::cell::RefCell;
 use std::time::Duration;
