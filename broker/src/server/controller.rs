@@ -154,17 +154,17 @@ pub(super) async fn leave(shard: &Shard, voter: &Voter, timeout: Duration) {
     let is_any_other_broker = |check: fn(&Broker) -> bool| {
         voter.state().image().brokers.values().any(|it| it.id != shard.context.config.node_id && check(it))
     };
-    let giving_up = async {
+    let alone_for = async |duration| {
         while is_any_other_broker(Broker::is_active) {
             voter.changed().await;
         }
-        host().sleep(LINGER_MAX).await;
+        host().sleep(duration).await;
     };
     if let Some(lifecycle) = shard.controller.lifecycle() {
         tokio::select! {
             biased;
             () = lifecycle.controlled_shutdown(timeout) => {}
-            () = giving_up => tracing::info!("no other broker is active; stopping without a handover"),
+            () = alone_for(LINGER_MAX) => tracing::info!("no other broker is active; stopping without a handover"),
         }
     }
     // Other brokers that are stopping too need a majority for their controlled shutdown.
@@ -176,8 +176,9 @@ pub(super) async fn leave(shard: &Shard, voter: &Voter, timeout: Duration) {
         }
     };
     with_timeout(LINGER_MAX, lingering).await;
-    match is_any_other_broker(Broker::is_active) {
-        true => voter.resign().await,
-        false => _ = with_timeout(IDLE_HANDOVER_MAX, voter.resign()).await,
+    tokio::select! {
+        biased;
+        () = voter.resign() => {}
+        () = alone_for(IDLE_HANDOVER_MAX) => {}
     }
 }
