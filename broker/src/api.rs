@@ -278,7 +278,10 @@ pub(crate) fn dispatch(shard: &Rc<Shard>, caller: &Caller, frame: Bytes) -> Repl
     }
     // Close instead of denying, because clients retry after a disconnect but not after a denial.
     if !shard.auth.can_authorize(caller) && !SESSION_APIS.contains(&key) {
-        return Reply::Close(CloseReason::AclsNotLoaded);
+        return Reply::Close(match key {
+            ApiKey::Vote => CloseReason::VoterNotSuperUser,
+            _ => CloseReason::AclsNotLoaded,
+        });
     }
     if let Some(raw_frame) =
         raw_frame.filter(|_| is_forwarded(key) && !is_token_request_denied(shard, caller, key))

@@ -74,6 +74,8 @@ pub(crate) enum CloseReason {
     AuthenticationFailed,
     /// A starting controller cannot authorize a caller that is not a super user.
     AclsNotLoaded,
+    /// The same for a caller that requests a vote. Unlike a broker, it cannot just wait for a leader.
+    VoterNotSuperUser,
     /// A starting controller cannot verify SCRAM credentials.
     CredentialsNotLoaded,
 }

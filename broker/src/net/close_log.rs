@@ -27,6 +27,7 @@ pub(super) fn rejected_request(connections: &Connections, caller: &Caller, reaso
              principal of a controller, add it to `super.users`",
             caller.principal()
         ),
+        CloseReason::VoterNotSuperUser => return voter_not_super_user(connections, caller),
         CloseReason::CredentialsNotLoaded => {
             "SCRAM is unavailable until this controller has caught up with the quorum".to_owned()
         }
@@ -42,6 +43,18 @@ fn report(connections: &Connections, caller: &Caller, cause: String, reason: &dy
     if let Some(suppressed) = connections.close_log.admit(cause, host().now_ns()) {
         let (peer, listener) = (caller.peer, &*caller.listener);
         tracing::info!(%peer, listener, %reason, suppressed, "disconnected a client");
+    }
+}
+
+fn voter_not_super_user(connections: &Connections, caller: &Caller) {
+    if let Some(suppressed) = connections.close_log.admit("vote".to_owned(), host().now_ns()) {
+        tracing::warn!(
+            peer = %caller.peer,
+            suppressed,
+            "rejected a vote request, because controllers must be super users to elect a leader: add {} to \
+             `super.users` on all controllers",
+            caller.principal()
+        );
     }
 }
 

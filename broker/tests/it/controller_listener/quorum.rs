@@ -91,6 +91,9 @@ fn only_super_users_are_served_until_the_acls_are_loaded() {
     assert!(describe("bob").is_err() && scram().is_err());
     let log = nodes[0].server.log();
     assert!(log.contains("User:bob cannot be authorized until this controller has caught up"), "{log}");
+    assert!(log_in(address, "bob").try_call::<_, m::VoteResponse>(2, &m::VoteRequest::default()).is_err());
+    let log = nodes[0].server.log();
+    assert!(log.lines().any(|it| it.contains("WARN") && it.contains("add User:bob to `super")), "{log}");
 
     start_listening(&mut nodes[1]);
     let leader = active(&nodes[0], 2);
