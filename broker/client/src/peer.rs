@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use protocol::api_key::ApiKey;
 use protocol::messages::Message;
-use reactor::offload::offload;
+use reactor::offload::{offload, offload_lookup};
 use reactor::timeout::with_timeout;
 use reactor::{Conn, host};
 use security::sasl::credentials::ClientCredentials;
@@ -314,8 +314,10 @@ pub async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
         return Ok(vec![SocketAddr::new(ip, address.port)]);
     }
     let host_and_port = (address.host.clone(), address.port);
-    offload(move || host_and_port.to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string()))
-        .await
+    offload_lookup(move || {
+        host_and_port.to_socket_addrs().map(Iterator::collect).map_err(|error| error.to_string())
+    })
+    .await
 }
 
 #[cfg(test)]
@@ -337,6 +339,25 @@ mod tests {
         let response = ApiVersionsResponse::default();
         let frame = frame::response_frame(ApiKey::ApiVersions, 3, 1, &response).unwrap();
         conn.write(&[frame]).await.unwrap();
+    }
+
+    #[test]
+    fn a_name_is_resolved_while_all_workers_are_busy() {
+        let main = || -> LocalFuture<'static, ()> {
+            Box::pin(async {
+                let occupy = |_| {
+                    let (held, released) = std::sync::mpsc::channel::<()>();
+                    (held, host().offload(Box::new(move || _ = released.recv())))
+                };
+                let occupied: Vec<_> = (0..8).map(occupy).collect();
+                let name = Address { host: "localhost".to_owned(), port: 1 };
+                let resolved = with_timeout(Duration::from_secs(30), resolve(&name)).await;
+                assert!(resolved.unwrap().unwrap()[0].ip().is_loopback());
+                drop(occupied);
+            })
+        };
+        let plan = Plan { kind: Kind::Portable, pin: Pin::Off, ..Plan::new(1, Vec::new()) };
+        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
     }
 
     #[test]

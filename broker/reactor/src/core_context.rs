@@ -20,10 +20,12 @@ use crate::host::Job;
 use crate::limits;
 use crate::mailbox::Mailbox;
 use crate::plan::{CorePlan, DataDir};
-use crate::pool::Pool;
+use crate::pool::{Pool, Priority};
 use crate::sys;
 
 const CORES_PER_HANDSHAKE_THREAD: usize = 4;
+/// The lookups of a lost node's name may hang, and must leave threads for the others.
+const LOOKUP_THREADS_MAX: usize = 16;
 
 /// State shared by all cores of a runtime and by its handles.
 pub(crate) struct Shared {
@@ -35,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) workers: Pool,
     /// Threads for short computations. They run at the same priority as cores, so there are few of them.
     pub(crate) handshakes: Pool,
+    /// Threads for the lookups that connections to other nodes need. A single node starts none.
+    lookups: Pool,
     pub(crate) dirs: Vec<DataDir>,
     /// Each open file in a data directory holds a clone, so the reference count tracks the number of open
     /// files.
@@ -60,6 +64,7 @@ impl Shared {
                 cores.div_ceil(CORES_PER_HANDSHAKE_THREAD),
                 helper_cpus.clone(),
             ),
+            lookups: Pool::new("lookup", LOOKUP_THREADS_MAX, helper_cpus.clone()),
             workers: Pool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
             dirs,
             files_open: Arc::default(),
@@ -142,8 +147,12 @@ impl CoreContext {
         Box::pin(self.shared.workers.run(self.mailbox(), work))
     }
 
-    pub(crate) fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        Box::pin(self.shared.handshakes.run(self.mailbox(), work))
+    pub(crate) fn offload_promptly(&self, priority: Priority, work: Job) -> LocalFuture<'static, ()> {
+        Box::pin(self.shared.handshakes.run_with(priority, self.mailbox(), work))
+    }
+
+    pub(crate) fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
+        Box::pin(self.shared.lookups.run(self.mailbox(), work))
     }
 
     /// The maximum number of connections that leaves enough descriptors for files.

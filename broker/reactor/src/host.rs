@@ -68,6 +68,15 @@ pub trait Host {
     fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
         self.offload(work)
     }
+    /// Like [`Host::offload_promptly`], but ahead of the work that waits: for a connection between nodes.
+    fn offload_urgently(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.offload_promptly(work)
+    }
+    /// Like [`Host::offload`], for a lookup in DNS or in a file that a connection to another node waits for.
+    /// It may block, but is neither queued behind long jobs nor starved by busy cores.
+    fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.offload(work)
+    }
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>>;
     /// Connects to a peer. Only the kernel's timeout applies, so callers should add their own.
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>>;

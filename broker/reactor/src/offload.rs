@@ -16,6 +16,16 @@ pub async fn offload_promptly<T: Send + 'static>(work: impl FnOnce() -> T + Send
     run_offloaded(work, |job| host().offload_promptly(job)).await
 }
 
+/// Like [`offload_promptly`], for a handshake between nodes, which overtakes those of clients.
+pub async fn offload_urgently<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_offloaded(work, |job| host().offload_urgently(job)).await
+}
+
+/// Like [`offload`], for a lookup in DNS or in a file that a connection to another node waits for.
+pub async fn offload_lookup<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_offloaded(work, |job| host().offload_lookup(job)).await
+}
+
 async fn run_offloaded<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
     submit: impl FnOnce(Job) -> LocalFuture<'static, ()>,
@@ -52,7 +62,27 @@ mod tests {
     }
 
     #[test]
-    fn handshakes_do_not_wait_behind_long_work() {
+    fn handshakes_of_nodes_overtake_those_of_clients() {
+        let main = || -> LocalFuture<'static, ()> {
+            Box::pin(async {
+                let ((held, released), (report, reports)) = (mpsc::channel::<()>(), mpsc::channel());
+                let job = |name: &'static str| -> Job {
+                    let report = report.clone();
+                    Box::new(move || report.send(name).unwrap())
+                };
+                drop(host().offload_promptly(Box::new(move || _ = released.recv())));
+                let client = host().offload_promptly(job("client"));
+                drop((host().offload_urgently(job("node")), held));
+                client.await;
+                assert_eq!(reports.try_iter().collect::<Vec<_>>(), ["node", "client"]);
+            })
+        };
+        let plan = Plan { pin: Pin::Off, ..Plan::new(1, Vec::new()) };
+        start(plan, Arc::new(main)).unwrap().join().unwrap();
+    }
+
+    #[test]
+    fn handshakes_and_lookups_do_not_wait_behind_long_work() {
         let main = || -> LocalFuture<'static, ()> {
             Box::pin(async {
                 let occupy = |_| {
@@ -61,6 +91,7 @@ mod tests {
                 };
                 let occupied: Vec<_> = (0..8).map(occupy).collect();
                 assert_eq!(with_timeout(Duration::from_secs(60), offload_promptly(|| 7)).await, Some(7));
+                assert_eq!(with_timeout(Duration::from_secs(60), offload_lookup(|| 7)).await, Some(7));
                 drop(occupied);
             })
         };

@@ -23,6 +23,7 @@ use crate::core_context::CoreContext;
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
 use crate::plan::{Kind, Layout};
+use crate::pool::Priority;
 use crate::socket;
 
 impl Wakeup for Arc<Notify> {
@@ -157,7 +158,15 @@ impl Host for PortableHost {
     }
 
     fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_promptly(work)
+        self.ctx.offload_promptly(Priority::Normal, work)
+    }
+
+    fn offload_urgently(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.ctx.offload_promptly(Priority::Urgent, work)
+    }
+
+    fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.ctx.offload_lookup(work)
     }
 
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {

@@ -42,6 +42,7 @@ use crate::core_context::{CoreContext, GuardedTask};
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
 use crate::mailbox::{Mailbox, Wakeup};
 use crate::plan::{Kind, Layout};
+use crate::pool::Priority;
 use crate::socket;
 
 /// Creates a mailbox and the eventfd that wakes its core.
@@ -232,7 +233,15 @@ impl Host for RingHost {
     }
 
     fn offload_promptly(&self, work: Job) -> LocalFuture<'static, ()> {
-        self.ctx.offload_promptly(work)
+        self.ctx.offload_promptly(Priority::Normal, work)
+    }
+
+    fn offload_urgently(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.ctx.offload_promptly(Priority::Urgent, work)
+    }
+
+    fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.ctx.offload_lookup(work)
     }
 
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {

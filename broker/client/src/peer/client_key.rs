@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use reactor::offload::offload;
+use reactor::offload::offload_lookup;
 use rustls::ClientConfig;
 use security::tls::key::TlsKey;
 use security::tls::settings::SslSettings;
@@ -27,7 +27,7 @@ impl ClientKey {
     /// if they are unchanged. If loading fails, the previous keys stay in use.
     pub async fn reload(&self, settings: Option<SslSettings>) -> Arc<ClientConfig> {
         let Self { listener, key } = self.clone();
-        offload(move || {
+        offload_lookup(move || {
             let mut key = key.lock().expect("no holder of this lock panics");
             let settings = settings.unwrap_or_else(|| (*key.settings).clone());
             match key.reload(settings) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use reactor::offload::offload_promptly;
+use reactor::offload::{offload_promptly, offload_urgently};
 use reactor::timeout::with_timeout;
 use reactor::{Conn, Socket, host};
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -53,8 +53,12 @@ pub struct Session {
 
 impl Tls {
     /// Performs the server side of the handshake. Fails with `NotConnected` if the peer only checked that the
-    /// port is open.
-    pub async fn accept(inner: Rc<dyn Conn>, configs: Arc<ServerConfigs>) -> io::Result<Rc<Self>> {
+    /// port is open. An urgent handshake overtakes others, so that reconnecting clients delay no election.
+    pub async fn accept(
+        inner: Rc<dyn Conn>,
+        configs: Arc<ServerConfigs>,
+        is_urgent: bool,
+    ) -> io::Result<Rc<Self>> {
         let mut received = BytesMut::new();
         if inner.read(&mut received).await? == 0 {
             return Err(io::ErrorKind::NotConnected.into());
@@ -66,29 +70,31 @@ impl Tls {
         }
         let config = choose_config(&*inner, &configs, &mut received).await?;
         let handshake = Handshake::server(config).map_err(io::Error::other)?;
-        Self::run_handshake(inner, Box::new(handshake), received).await
+        Self::run_handshake(inner, Box::new(handshake), received, is_urgent).await
     }
 
-    /// Performs the client side of the handshake. `name` is the expected server name.
+    /// Performs the client side of the handshake with another node. `name` is the expected server name.
     pub async fn connect(inner: Rc<dyn Conn>, config: Arc<ClientConfig>, name: &str) -> io::Result<Rc<Self>> {
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         let handshake = Handshake::client(config, name).map_err(io::Error::other)?;
-        Self::run_handshake(inner, Box::new(handshake), BytesMut::new()).await
+        Self::run_handshake(inner, Box::new(handshake), BytesMut::new(), true).await
     }
 
     async fn run_handshake(
         inner: Rc<dyn Conn>,
         mut handshake: Box<Handshake>,
         mut received: BytesMut,
+        is_urgent: bool,
     ) -> io::Result<Rc<Self>> {
         loop {
             let (output, outcome);
-            (handshake, received, output, outcome) = offload_promptly(move || {
+            let step = move || {
                 let mut output = Vec::new();
                 let outcome = handshake.process(&mut received, &mut output);
                 (handshake, received, output, outcome)
-            })
-            .await;
+            };
+            (handshake, received, output, outcome) =
+                if is_urgent { offload_urgently(step).await } else { offload_promptly(step).await };
             let written = inner.write(&[output.into()]).await;
             outcome.map_err(|error| io::Error::other(explain(&error))).and(written)?;
             if handshake.is_complete() {
