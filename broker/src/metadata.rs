@@ -45,7 +45,7 @@ pub(crate) use duties::start_controller;
 pub(crate) use feed::MetadataFeed;
 pub(crate) use lifecycle::BrokerLifecycle;
 pub(crate) use node::Node;
-pub(crate) use quorum_state::{Epochs, recovered_quorum_state};
+pub(crate) use quorum_state::{Epochs, RECOVERY_EPOCH_GAP_MIN, recovered_quorum_state};
 pub(crate) use replay::ReplayedMetadata;
 pub(crate) use service::MetadataService;
 pub(crate) use voter::Voter;

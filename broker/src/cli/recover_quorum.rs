@@ -18,7 +18,7 @@ use storage::format::{META_PROPERTIES, METADATA_LOG, QUORUM_STATE, TEMP_SUFFIX};
 use super::check_data_dir::metadata::Metadata;
 use super::start::{SettingFlags, load_config};
 use crate::config::Config;
-use crate::metadata::recovered_quorum_state;
+use crate::metadata::{RECOVERY_EPOCH_GAP_MIN, recovered_quorum_state};
 use crate::server::dir_lock::DirLock;
 
 #[derive(clap::Args)]
@@ -72,7 +72,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     write(&dir.join(METADATA_LOG), &state).map_err(|error| failed(error.to_string()))?;
     output.line(&format!(
         "node {node_id} becomes the only voter at its next start. Remove {METADATA_LOG} from every other node \
-         before that one starts"
+         before you start it"
     ))?;
     output.flush()
 }
@@ -137,7 +137,7 @@ fn check_can_lead(config: &Config) -> Result<(), Failure> {
 /// backup. A wrong clock must not use up the range.
 fn recovery_epoch(known: i32, now_s: u64) -> i32 {
     let by_clock = i32::try_from(now_s.saturating_sub(YEAR_2025_S)).ok().filter(|it| *it < i32::MAX / 2);
-    known.saturating_add(EPOCH_GAP_MIN).max(by_clock.unwrap_or(0))
+    known.saturating_add(RECOVERY_EPOCH_GAP_MIN).max(by_clock.unwrap_or(0))
 }
 
 /// Replaces `quorum-state` atomically and durably. The file gets the directory's owner, also under root.
@@ -159,7 +159,6 @@ fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 const YEAR_2025_S: u64 = 1_735_689_600;
-const EPOCH_GAP_MIN: i32 = 1000;
 
 #[cfg(test)]
 mod tests {

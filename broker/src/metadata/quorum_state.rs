@@ -194,6 +194,13 @@ impl QuorumState {
         })
     }
 
+    /// Whether `recover-quorum` wrote this state, and its epoch is yet to reach the log.
+    pub(super) fn is_recovered(self, node_id: i32, log_epoch: i32) -> bool {
+        self.writer == Writer::Standalone
+            && self.leader_id == Some(node_id)
+            && self.epoch >= log_epoch.saturating_add(RECOVERY_EPOCH_GAP_MIN)
+    }
+
     pub(super) fn election(self) -> Election {
         Election { epoch: self.epoch, leader_id: self.leader_id, voted: self.voted }
     }
@@ -309,6 +316,9 @@ pub(super) async fn read_file(disk: &dyn Disk) -> Result<Option<Bytes>, Error> {
 fn path() -> String {
     format!("{METADATA_LOG}/{}", format::QUORUM_STATE)
 }
+
+/// How far `recover-quorum` raises the epoch at least.
+pub(crate) const RECOVERY_EPOCH_GAP_MIN: i32 = 1000;
 
 const LEADER_ID: &str = "leaderId";
 const LEADER_EPOCH: &str = "leaderEpoch";

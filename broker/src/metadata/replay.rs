@@ -45,6 +45,8 @@ pub(crate) struct ReplayedMetadata {
     index: LogIndex,
     is_joining: bool,
     is_sole_voter: bool,
+    /// This is the first start after `recover-quorum`.
+    pub(super) is_recovered: bool,
 }
 
 impl ReplayedMetadata {
@@ -87,6 +89,7 @@ impl ReplayedMetadata {
             index,
             is_joining,
             is_sole_voter,
+            is_recovered: quorum_state.is_recovered(node_id, epoch),
         })
     }
 

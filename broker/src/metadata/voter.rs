@@ -54,6 +54,8 @@ pub(crate) struct Voter {
     activated_epoch: Cell<Option<i32>>,
     /// What this node writes if it becomes the first leader of a new cluster.
     bootstrap_records: Vec<MetadataRecord>,
+    /// The quorum was rebuilt, and what the lost records may have issued is yet to be skipped.
+    is_recovering: Cell<bool>,
     epochs: Cell<Epochs>,
 }
 
@@ -109,6 +111,7 @@ impl Voter {
         credentials: Credentials,
     ) -> Result<Self, ControllerError> {
         let (settings, recovered) = replayed.starting_point(node);
+        let is_recovering = Cell::new(replayed.is_recovered);
         let ReplayedMetadata { disk, log, metrics, contents, quorum_state, bootstrap_records, .. } = replayed;
         let takes_over = recovered.takes_over;
         let quorum = Quorum::new(settings, recovered);
@@ -137,6 +140,7 @@ impl Voter {
             decisions: Lock::default(),
             activated_epoch: Cell::new(None),
             bootstrap_records,
+            is_recovering,
             epochs: Cell::new(quorum_state.epochs()),
         })
     }

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::controller::Controller;
+use cluster::controller::{Controller, RECORDS_MAX};
 use cluster::machine::Decision;
 use cluster::metadata::features::METADATA_VERSION;
 use cluster::metadata::{Image, METADATA_VERSION_MIN, MetadataRecord};
@@ -149,7 +149,7 @@ impl Voter {
         while let Ok(epoch) = self.wait_for(check).await {
             let missing = missing_records(self.state().image(), &self.bootstrap_records);
             let committed = match missing {
-                Ok(records) => self.commit(epoch, records, None).await,
+                Ok(records) => self.commit_first_records(epoch, records).await,
                 Err(error) => return self.driver.stop(error),
             };
             match committed {
@@ -162,6 +162,23 @@ impl Voter {
                 Err(_) => host().sleep(ACTIVATION_BACKOFF).await,
             }
         }
+    }
+
+    async fn commit_first_records(
+        &self,
+        epoch: i32,
+        records: Vec<MetadataRecord>,
+    ) -> Result<(), ControllerError> {
+        self.commit(epoch, records, None).await?;
+        if self.is_recovering.get() {
+            let skipping = self.state().skip_issued(epoch);
+            for batch in skipping.chunks(RECORDS_MAX) {
+                self.commit(epoch, batch.to_vec(), None).await?;
+            }
+            self.is_recovering.set(false);
+            tracing::info!("rebuilt the metadata quorum, and raised all leader epochs and producer ids");
+        }
+        Ok(())
     }
 }
 

@@ -64,6 +64,13 @@ fn quorum_is_rebuilt_from_one_survivor_and_from_a_backup() {
     servers[1].stdout_of(&elect, "");
     assert_eq!(consumed(&servers[0], "orders"), ["a0", "a1", "a2"]);
 
+    // These records have leader epochs and producer ids that the backup knows nothing of.
+    servers[0].stdout_of(&["cluster", "restart-check", "2", "--wait", "20s"], "");
+    servers[1].kill();
+    servers[1].start_again();
+    servers[0].stdout_of(&["cluster", "restart-check", "3", "--wait", "20s"], "");
+    produce_round(&servers[1], "b");
+
     // The backup is another node's, and older than the partitions.
     servers.iter_mut().for_each(Server::kill);
     nodes.iter().for_each(|node| fs::remove_dir_all(node.metadata_log()).unwrap());
@@ -72,8 +79,8 @@ fn quorum_is_rebuilt_from_one_survivor_and_from_a_backup() {
     servers.iter_mut().for_each(Server::start_again);
     until_voters(&servers[0], 3);
     servers[0].stdout_of(&elect, "");
-    produce_round(&servers[0], "b");
-    assert_eq!(consumed(&servers[2], "orders"), ["a0", "a1", "a2", "b0", "b1", "b2"]);
+    produce_round(&servers[0], "c");
+    assert_eq!(consumed(&servers[2], "orders"), ["a0", "a1", "a2", "b0", "b1", "b2", "c0", "c1", "c2"]);
 }
 
 #[test]
