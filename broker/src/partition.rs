@@ -78,6 +78,8 @@ pub(crate) struct Partition {
     follower: FollowerState,
     /// The log is corrupt and about to be recreated; nothing is fetched for it.
     pub(crate) is_awaiting_repair: Cell<bool>,
+    /// An offset has changed since the periodic replication check last found nothing to wait for.
+    pub(crate) needs_replication_check: Cell<bool>,
     /// Replication state; `None` while this is the only replica.
     replica: RefCell<Option<Rc<ReplicationState>>>,
     pub(crate) settings: RefCell<Rc<TopicSettings>>,
@@ -117,6 +119,7 @@ impl Partition {
             has_stale_checkpoints: Cell::new(false),
             follower: FollowerState::default(),
             is_awaiting_repair: Cell::new(false),
+            needs_replication_check: Cell::new(true),
             replica: RefCell::default(),
             settings: RefCell::new(settings),
             dir,

@@ -26,7 +26,9 @@ use crate::partition::kafka_checkpoints;
 use crate::partition::log_dir::LogDir;
 use crate::placement::PartitionId;
 
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+const CHECKPOINT_INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// A checkpoint visits every log, so the interval grows with their number.
+const CHECKPOINT_INTERVAL_PER_LOG: Duration = Duration::from_millis(1);
 /// How often to check whether the catalogue has been written.
 const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -223,7 +225,9 @@ impl Maintenance {
     /// file.
     pub(crate) async fn checkpoint_if_due(self: &Rc<Self>) {
         let now_ns = host().now_ns();
-        let is_due = now_ns - self.checkpointed_ns.get() >= CHECKPOINT_INTERVAL.as_nanos() as u64;
+        let logs = self.partitions.created().len() as u32;
+        let interval = CHECKPOINT_INTERVAL_MIN.max(CHECKPOINT_INTERVAL_PER_LOG * logs);
+        let is_due = now_ns - self.checkpointed_ns.get() >= interval.as_nanos() as u64;
         let mut has_recovered = false;
         for log_dir in &self.partitions.log_dirs {
             has_recovered |= log_dir.recovered.take();
@@ -251,7 +255,7 @@ impl Maintenance {
     pub(crate) async fn checkpoint(self: &Rc<Self>) {
         for log_dir in self.partitions.log_dirs.iter().filter(|log_dir| !log_dir.is_offline.get()) {
             let Some(guard) = self.lock_checkpoints().await else { return };
-            if !self.update_catalogue_entries(log_dir) {
+            if !self.update_catalogue_entries(log_dir).await {
                 continue;
             }
             if let Err(error) = self.write_catalogue(log_dir, None).await
@@ -278,16 +282,17 @@ impl Maintenance {
     }
 
     /// Updates the entries of the open logs in a log directory. Returns whether anything changed.
-    fn update_catalogue_entries(&self, log_dir: &Rc<LogDir>) -> bool {
+    async fn update_catalogue_entries(&self, log_dir: &Rc<LogDir>) -> bool {
         let mut changed = log_dir.is_catalogue_dirty.replace(false);
-        for partition in self.partitions.created().values() {
+        let updating = self.partitions.visit_in_steps(|partition| {
             if partition.is_stored_in(log_dir)
                 && let Some(log) = partition.log()
             {
                 changed |= log_dir.update_entry(log.checkpoint());
                 partition.maintain(&log);
             }
-        }
+        });
+        updating.await;
         changed
     }
 
@@ -328,7 +333,7 @@ impl Maintenance {
         self.recover_unopened_logs().await;
         let partitions: Vec<_> = self.partitions.created().values().cloned().collect();
         for log_dir in &self.partitions.log_dirs {
-            self.collect_high_watermarks(log_dir);
+            self.collect_high_watermarks(log_dir).await;
         }
         for partition in partitions {
             match partition.close().await {

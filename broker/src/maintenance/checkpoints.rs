@@ -12,7 +12,6 @@ use storage::format::{HIGH_WATERMARKS, LOG_STARTS};
 use tokio::sync::MutexGuard;
 
 use super::Maintenance;
-use crate::partition::Partition;
 use crate::partition::kafka_checkpoints::CheckpointedOffsets;
 use crate::partition::log_dir::LogDir;
 
@@ -112,20 +111,27 @@ impl Maintenance {
     }
 
     /// Records the current high watermarks of the replicated partitions in a log directory. Returns whether
-    /// any changed.
-    pub(super) fn collect_high_watermarks(&self, log_dir: &Rc<LogDir>) -> bool {
-        let mut checkpointed = log_dir.high_watermarks.borrow_mut();
-        let mut has_moved = false;
-        for partition in
-            self.partitions.created().values().filter(|it| !it.is_sole_replica() && it.is_stored_in(log_dir))
-        {
-            if let Some(log) = partition.log() {
-                let high_watermark = partition.high_watermark(&log);
-                has_moved |=
-                    checkpointed.insert(partition.dir().directory(), high_watermark) != Some(high_watermark);
+    /// any changed, and all of them.
+    pub(super) async fn collect_high_watermarks(&self, log_dir: &Rc<LogDir>) -> (bool, Vec<PartitionOffset>) {
+        let (mut has_moved, mut lines) = (false, Vec::new());
+        let collecting = self.partitions.visit_in_steps(|partition| {
+            if partition.is_sole_replica() || !partition.is_stored_in(log_dir) {
+                return;
             }
-        }
-        has_moved
+            let (mut checkpointed, directory) =
+                (log_dir.high_watermarks.borrow_mut(), partition.dir().directory());
+            let offset = match partition.log().map(|log| partition.high_watermark(&log)) {
+                Some(offset) => {
+                    has_moved |= checkpointed.insert(directory, offset) != Some(offset);
+                    Some(offset)
+                }
+                None => checkpointed.get(&directory).copied(),
+            };
+            let (topic, partition) = (partition.topic.to_string(), partition.index);
+            lines.extend(offset.map(|offset| PartitionOffset { topic, partition, offset }));
+        });
+        collecting.await;
+        (has_moved, lines)
     }
 
     /// Core 0 of a cluster member: writes the high watermark checkpoint, `replication-offset-checkpoint`, for
@@ -133,19 +139,20 @@ impl Maintenance {
     pub(crate) async fn save_high_watermarks(self: &Rc<Self>) {
         let Some(_guard) = self.lock_checkpoints().await else { return };
         let by_core = self.context.mailbox.on_every_core(|maintenance: &Rc<Self>| {
-            let by_core = |log_dir: &Rc<LogDir>| {
-                let has_moved = maintenance.collect_high_watermarks(log_dir);
-                (has_moved, maintenance.own_high_watermarks(log_dir))
-            };
-            Box::pin(std::future::ready(
-                maintenance.partitions.log_dirs.iter().map(by_core).collect::<Vec<_>>(),
-            ))
+            let maintenance = maintenance.clone();
+            Box::pin(async move {
+                let mut by_log_dir = Vec::new();
+                for log_dir in &maintenance.partitions.log_dirs {
+                    by_log_dir.push(maintenance.collect_high_watermarks(log_dir).await);
+                }
+                by_log_dir
+            })
         });
-        let by_core = by_core.await;
+        let mut by_core = by_core.await;
         for (dir_index, log_dir) in self.partitions.log_dirs.iter().enumerate() {
             if log_dir.has_unsaved_high_watermarks.get() || by_core.iter().any(|core| core[dir_index].0) {
                 let all: Vec<PartitionOffset> =
-                    by_core.iter().flat_map(|core| core[dir_index].1.clone()).collect();
+                    by_core.iter_mut().flat_map(|core| std::mem::take(&mut core[dir_index].1)).collect();
                 let written = write_atomically(&*log_dir.disk, HIGH_WATERMARKS, print_offsets(&all)).await;
                 log_dir.has_unsaved_high_watermarks.set(written.is_err());
                 if let Err(error) = written
@@ -155,17 +162,6 @@ impl Maintenance {
                 }
             }
         }
-    }
-
-    fn own_high_watermarks(&self, log_dir: &Rc<LogDir>) -> Vec<PartitionOffset> {
-        let checkpointed = log_dir.high_watermarks.borrow();
-        let partitions = self.partitions.created();
-        let replicated = partitions.values().filter(|it| !it.is_sole_replica() && it.is_stored_in(log_dir));
-        let line = |it: &Rc<Partition>| {
-            let offset = *checkpointed.get(&it.dir().directory())?;
-            Some(PartitionOffset { topic: it.topic.to_string(), partition: it.index, offset })
-        };
-        replicated.filter_map(line).collect()
     }
 
     fn log_starts(&self, log_dir: &LogDir) -> Vec<PartitionOffset> {

@@ -52,6 +52,19 @@ impl Partitions {
         self.created.borrow()
     }
 
+    /// Visits the created partitions in steps, between which other tasks run. Those that are created or
+    /// removed meanwhile may be left out.
+    pub(crate) async fn visit_in_steps(&self, mut visit: impl FnMut(&Rc<Partition>)) {
+        const PARTITIONS_PER_STEP: usize = 64;
+        let ids: Vec<PartitionId> = self.created().keys().copied().collect();
+        for (step, ids) in ids.chunks(PARTITIONS_PER_STEP).enumerate() {
+            if step > 0 {
+                host().breathe().await;
+            }
+            ids.iter().filter_map(|id| self.existing(*id)).for_each(|partition| visit(&partition));
+        }
+    }
+
     /// Returns a partition if it has been created.
     pub(crate) fn existing(&self, id: PartitionId) -> Option<Rc<Partition>> {
         self.created.borrow().get(&id).cloned()

@@ -464,6 +464,24 @@ impl Partition {
         leadership.shrink(log.durable_offset(), self.limits_of(&replica), now_ms())
     }
 
+    /// Whether time alone changes nothing: no ISR member can start to lag, the high watermark waits for
+    /// nobody, and a follower has no log start offset left to save and report.
+    pub(crate) fn is_replication_idle(&self) -> bool {
+        let (Some(replica), Some(log)) = (self.replica.borrow().clone(), self.log()) else { return true };
+        let end = log.durable_offset();
+        match &*replica.role.borrow() {
+            Role::Leader(Some(leadership)) => {
+                let has_all =
+                    |id: &i32| !leadership.has_replica(*id) || leadership.isr_member_has_reached(*id, end);
+                replica.high_watermark.get() >= end && leadership.isr().iter().all(has_all)
+            }
+            Role::Leader(None) => true,
+            Role::Follower { .. } => {
+                !self.is_truncating.get() && log.saved_start_offset() >= log.start_offset()
+            }
+        }
+    }
+
     /// Applies the controller's response to a proposed ISR change.
     pub(crate) fn complete_isr_change(&self, proposal: &IsrProposal, verdict: ProposalOutcome) {
         let Some(replica) = self.replica.borrow().clone() else { return };

@@ -138,6 +138,7 @@ impl Partition {
     /// Call after anything that may have moved a log offset or the high watermark. Consumers are not notified
     /// if only the end offset for followers moved, and no session is if nothing moved.
     pub(crate) fn notify_offsets(&self) {
+        self.needs_replication_check.set(true);
         if self.subscribers.list.borrow().is_empty() {
             return;
         }
@@ -150,6 +151,7 @@ impl Partition {
 
     /// Call after a change that offsets may not show: the log was truncated, replaced or closed.
     pub(crate) fn notify_all(&self) {
+        self.needs_replication_check.set(true);
         self.subscribers.offsets.set(self.offsets().unwrap_or_default());
         self.notify(true);
     }

@@ -20,17 +20,28 @@ impl Replication {
         host().spawn(Class::Append, Box::pin(concluding));
     }
 
-    /// Proposes to remove followers from the ISR that have lagged for too long.
+    /// Proposes to remove followers from the ISR that have lagged for too long. Idle partitions are
+    /// skipped, because a core may have tens of thousands.
     pub(crate) fn shrink_isrs(&self) {
-        let partitions: Vec<Rc<Partition>> = self.partitions.created().values().cloned().collect();
-        for partition in partitions {
+        let partitions: Vec<Rc<Partition>> = self
+            .partitions
+            .created()
+            .values()
+            .filter(|it| it.needs_replication_check.get())
+            .cloned()
+            .collect();
+        for partition in &partitions {
             // A follower that held back the high watermark because it was about to join the ISR may be gone
             // by now.
             partition.advance_high_watermark();
             if let Some(proposal) = partition.maybe_shrink_isr() {
-                self.send_isr_proposal(partition, proposal);
+                self.send_isr_proposal(partition.clone(), proposal);
             }
         }
+        // Order: this also reads `needs_replication_check`.
         self.check_follower_health();
+        for partition in partitions {
+            partition.needs_replication_check.set(!partition.is_replication_idle());
+        }
     }
 }

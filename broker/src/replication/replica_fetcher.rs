@@ -85,8 +85,8 @@ impl ReplicaFetcher {
 
     fn mark_unreported(&self) {
         let partitions = self.partitions.borrow();
-        let unreported =
-            partitions.iter().filter(|(_, it)| it.partition.next_fetch_position() != it.reported.get());
+        let changed = partitions.iter().filter(|(_, it)| it.partition.needs_replication_check.get());
+        let unreported = changed.filter(|(_, it)| it.partition.next_fetch_position() != it.reported.get());
         self.changed.borrow_mut().extend(unreported.map(|(leader_id, _)| leader_id));
     }
 }

@@ -116,7 +116,11 @@ impl Replication {
     /// Waits for the partitions' writes. One group commit makes all of them durable, so the loop effectively
     /// waits once.
     async fn until_written(&self, fetcher: &ReplicaFetcher, busy: &[Rc<FollowerState>]) {
-        for follower in busy.iter().take_while(|_| !self.context.is_closing()) {
+        for (index, follower) in busy.iter().enumerate().take_while(|_| !self.context.is_closing()) {
+            if index.is_multiple_of(CONCURRENT_OPENS) {
+                let next = busy[index..].iter().take(CONCURRENT_OPENS).map(|it| &it.partition);
+                next.filter(|it| !it.is_awaiting_repair.get()).for_each(|it| it.when_open(|_| ()));
+            }
             let partition = &follower.partition;
             if partition.is_awaiting_repair.get() {
                 self.back_off(fetcher, follower, &FetchError::Corrupt);
@@ -135,5 +139,7 @@ impl Replication {
     }
 }
 
+/// Opening a log takes several round trips to the file threads, so a broker with many opens them in groups.
+const CONCURRENT_OPENS: usize = 16;
 /// How long a fetch waits for logs to open or sync before it proceeds without them.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
