@@ -150,7 +150,7 @@ impl BrokerSessions {
 
     /// Returns a missing broker that must return or be fenced before this restarted one may register. A
     /// registration takes the broker out of its ISRs, and a partition can then only be led by the member that
-    /// left last. After a power cut of the whole cluster, that must not be the machine that stays down.
+    /// left last. After a power loss of the whole cluster, that must not be the machine that stays down.
     pub fn awaited_broker(&mut self, image: &Image, request: &BrokerRegistrationRequest) -> Option<i32> {
         let broker = image.brokers.get(&request.broker_id)?;
         if broker.is_fenced || !self.is_restart(broker, request) {

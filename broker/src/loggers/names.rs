@@ -51,6 +51,7 @@ pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
     ("millstream::metadata::service", "millstream::shard::publish"),
     ("millstream::metadata::voter", "millstream::controller"),
     ("millstream::metadata::voter::committed", "millstream::controller::committed"),
+    ("millstream::metadata::voter::decide", "millstream::controller::decide"),
     ("millstream::metadata::voter::driver", "millstream::controller::driver"),
     ("millstream::metadata::voter::peers", "millstream::controller::peers"),
     ("millstream::metadata::voter::report", "millstream::controller::report"),

@@ -35,6 +35,8 @@ PARTITIONS_PER_TOPIC = 1000
 # Leadership moves only because of the fault that is measured.
 SETTINGS = ["auto.leader.rebalance.enable=false"]
 TIMEOUT_S = 900
+# The options of kafka-server-start.sh. Those of the tests favor a quick start.
+JVM_OPTIONS = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15"
 
 
 def create(admin, topic, count):
@@ -168,6 +170,7 @@ def steady(cluster, _, seconds):
 def main():
     directory, kafka, ours, name, size, kinds = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3], sys.argv[4], int(sys.argv[5]), sys.argv[6:]
     measure = {"failover": failover, "catch-up": catch_up, "scale": scale, "steady": steady}[name]
+    os.environ.setdefault("JVM_OPTIONS", JVM_OPTIONS)
     for kind in kinds:
         place, brokers, controller = directory / kind.replace("/", "-"), kind.split("/")[0], kind.split("/")[-1]
         controllers = dict.fromkeys([CONTROLLER] if measure is scale else [1, 2, 3], controller)

@@ -9,7 +9,8 @@
 #   kafka.sh tool CLASS [argument ...]       runs a main class from the jars
 #
 # KAFKA_VERSION selects the version, KAFKA_LIB names an existing directory of jars, HEAP is the broker's heap
-# size, and METADATA_VERSION is the version that `start` formats with (by default the newest).
+# size, JVM_OPTIONS replaces all its JVM options, and METADATA_VERSION is the version that `start` formats
+# with (by default the newest).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 version=${KAFKA_VERSION:-4.4.0}
@@ -74,7 +75,8 @@ resume() {
     [ "$try" -lt 100 ] || { echo "port $port is taken" >&2; exit 2; }
     sleep 0.1
   done
-  nohup java -Xmx"${HEAP:-512m}" -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$lib/*" kafka.Kafka "$dir/server.properties" >> "$dir/server.log" 2>&1 < /dev/null &
+  # shellcheck disable=SC2086
+  nohup java ${JVM_OPTIONS:--Xmx${HEAP:-512m} -XX:+UseSerialGC -XX:TieredStopAtLevel=1} -cp "$lib/*" kafka.Kafka "$dir/server.properties" >> "$dir/server.log" 2>&1 < /dev/null &
   local pid=$!
   "$here/wait_for_broker.sh" "127.0.0.1:$port" 110 "$pid" || { kill -9 "$pid" 2> /dev/null || true; tail -20 "$dir/server.log" >&2; exit 2; }
   echo "$pid"

@@ -1,4 +1,4 @@
-//! After the quorum was rebuilt from an outdated log: skips the numbers that the lost records may have issued.
+//! After the quorum was rebuilt from an outdated log: skips the numbers that lost records may have issued.
 //!
 //! The partitions still hold them. A follower rejects batches of a leader epoch that it has not reached, and
 //! a leader would take the first batches of a reused producer id for duplicates.

@@ -185,8 +185,8 @@ impl Cluster {
         }
     }
 
-    /// Replaces the controller with one that has heard from no broker.
-    fn cut_power(&mut self) {
+    /// Replaces the controller with one that has received no heartbeat.
+    fn lose_power(&mut self) {
         self.outcomes = (1..=3).map(|id| (id, ProbeOutcome::Refused)).collect();
         self.sessions = BrokerSessions::new(TIMEOUT_MS, true, Uptime(self.now_ms));
         self.update();
@@ -377,10 +377,10 @@ fn restarted_broker_registers_at_once_and_an_impostor_does_not() {
 }
 
 #[test]
-fn after_a_power_cut_the_broker_that_stays_down_leaves_the_isr_first() {
+fn after_a_power_loss_the_broker_that_stays_down_leaves_the_isr_first() {
     for (lost, returned) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
         let mut cluster = Cluster::new(true);
-        cluster.cut_power();
+        cluster.lose_power();
         for id in returned {
             assert_eq!(cluster.register(id, &dirs(id)), Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION));
         }
@@ -396,9 +396,9 @@ fn after_a_power_cut_the_broker_that_stays_down_leaves_the_isr_first() {
 }
 
 #[test]
-fn after_a_power_cut_nobody_waits_once_all_brokers_are_accounted_for() {
+fn after_a_power_loss_nobody_waits_once_all_brokers_are_accounted_for() {
     let mut cluster = Cluster::new(true);
-    cluster.cut_power();
+    cluster.lose_power();
     cluster.heartbeat(3);
     cluster.register(1, &dirs(1)).expect_err("broker 2 is missing");
     cluster.register(2, &dirs(2)).unwrap();

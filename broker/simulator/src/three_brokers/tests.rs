@@ -11,7 +11,7 @@ mod full_metadata;
 mod last_replica;
 mod metrics;
 mod overlap;
-mod power_cut;
+mod power_loss;
 
 use std::cell::RefCell;
 use std::time::Duration;

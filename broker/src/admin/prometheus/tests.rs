@@ -170,7 +170,12 @@ fn complete_scrape() -> Scrape {
     let holder = Holder { user: "alice".into(), client_id: "".into() };
     let waited = Throttled { times: 3, time_ms: 1500 };
     with_groups.state.quotas.add(QuotaType::Produce, Some(&holder), waited);
-    let controller = ControllerState { role: "leader", voter_lags: vec![(2, 7)], ..Default::default() };
+    let controller = ControllerState {
+        role: "leader",
+        leader_id: Some(1),
+        voter_lags: vec![(2, 7)],
+        ..Default::default()
+    };
     with_groups.state.controller = Some(controller);
     let scrape = scrape_of(vec![Some(busy_snapshot()), None, Some(with_groups)]);
     assert!(scrape.topics.is_empty(), "a sum without one of the cores is not exported");

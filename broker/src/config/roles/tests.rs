@@ -95,13 +95,14 @@ fn mistakes_of_controllers_get_one_error() {
 #[test]
 fn single_node_opens_its_controller_listener_only_if_that_grants_no_access() {
     let exposed = Some("it would admit connections that no client listener admits");
+    let advertised = "advertised.listeners=PLAINTEXT://a:1,CONTROLLER://a:2";
     for (properties, obstacle) in [
         (BOTH.to_owned(), None),
         ("listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://localhost:2".to_owned(), None),
         ("listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://:2".to_owned(), exposed),
         ("listeners=PLAINTEXT://10.0.0.1:1,CONTROLLER://:2".to_owned(), exposed),
-        ("listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://:2".to_owned(), exposed),
-        ("listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://0.0.0.0:2".to_owned(), None),
+        (format!("{advertised} listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://:2"), exposed),
+        (format!("{advertised} listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://0.0.0.0:2"), None),
         ("listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://:2 open_controller_listener=on".to_owned(), None),
         (format!("{SASL_CLIENTS} listeners=IN://:1,CONTROLLER://127.0.0.1:2"), exposed),
         (format!("{SASL_CLIENTS} listeners=IN://:1,OPEN://127.0.0.1:3,CONTROLLER://:2"), exposed),

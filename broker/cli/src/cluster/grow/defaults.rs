@@ -88,7 +88,7 @@ impl MinIsrChange {
     }
 }
 
-/// A cluster that began as a single node has a cluster-wide value of 1, whatever its file says.
+/// A cluster that began as a single node has a cluster-wide value of 1, whatever its file sets.
 fn warn_if_overridden(client: &mut Client, id: i32, effective: usize) -> Result<(), ClientError> {
     let configured = client.static_value(id, MIN_ISR)?.and_then(|it| it.trim().parse::<usize>().ok());
     if let Some(configured) = configured.filter(|it| *it > effective) {
