@@ -1,9 +1,9 @@
 //! Bounds the size of the metadata log by Kafka's rules: takes snapshots and deletes the segments that they
 //! cover.
 //!
-//! A snapshot is built from what a startup would read: the previous snapshot and the log after it. It is
-//! therefore consistent even though commands continue to be decided. It is read and written in small steps,
-//! so nothing waits for it.
+//! A controller writes a clone of its committed state. Otherwise a snapshot is built from what a startup would
+//! read: the previous snapshot and the log after it. Either is consistent even though commands continue to be
+//! decided. It is read and written in small steps, so nothing waits for it.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -48,6 +48,19 @@ pub(super) struct NewestSnapshot {
     pub(super) corrupt_ids: Vec<SnapshotId>,
     /// The size of the log after the snapshot.
     pub(super) new_bytes: u64,
+}
+
+/// The highest offset that a snapshot may cover now.
+pub(super) struct SnapshotPoint {
+    pub(super) offset: i64,
+    /// The metadata below that offset, if the caller has it.
+    pub(super) contents: Option<SnapshotContents>,
+}
+
+pub(super) struct SnapshotContents {
+    pub(super) image: Image,
+    pub(super) quorum: Quorum,
+    pub(super) last_timestamp_ms: i64,
 }
 
 impl MetadataMaintenance {
@@ -96,10 +109,9 @@ impl MetadataMaintenance {
 }
 
 impl MetadataMaintenance {
-    /// Runs the maintenance that is due. `snapshot_offset` returns the highest offset that a snapshot may
-    /// cover now.
-    pub(super) async fn run_due(&self, snapshot_offset: impl AsyncFn() -> i64) {
-        if let Err(error) = self.try_run_due(snapshot_offset).await
+    /// Runs the maintenance that is due.
+    pub(super) async fn run_due(&self, snapshot_point: impl AsyncFn() -> SnapshotPoint) {
+        if let Err(error) = self.try_run_due(snapshot_point).await
             && self.log.fenced().is_none()
         {
             tracing::warn!(%error, "failed to snapshot or trim the metadata log; it keeps growing until a retry succeeds");
@@ -107,12 +119,15 @@ impl MetadataMaintenance {
         }
     }
 
-    async fn try_run_due(&self, snapshot_offset: impl AsyncFn() -> i64) -> Result<(), ControllerError> {
+    async fn try_run_due(
+        &self,
+        snapshot_point: impl AsyncFn() -> SnapshotPoint,
+    ) -> Result<(), ControllerError> {
         if self.is_due() {
-            let (last_snapshot, new_bytes, offset) =
-                (self.last_snapshot.get(), self.new_bytes.get(), snapshot_offset().await);
-            if last_snapshot.map_or(0, |last_snapshot| last_snapshot.offset) < offset
-                && let Some(id) = self.take_snapshot(last_snapshot, offset).await?
+            let (last_snapshot, new_bytes, point) =
+                (self.last_snapshot.get(), self.new_bytes.get(), snapshot_point().await);
+            if last_snapshot.map_or(0, |last_snapshot| last_snapshot.offset) < point.offset
+                && let Some(id) = self.take_snapshot(last_snapshot, point).await?
             {
                 // A newer snapshot may have been fetched meanwhile.
                 if self.last_snapshot.get() == last_snapshot {
@@ -142,7 +157,7 @@ impl MetadataMaintenance {
     async fn take_snapshot(
         &self,
         last_snapshot: Option<SnapshotId>,
-        offset: i64,
+        SnapshotPoint { offset, contents }: SnapshotPoint,
     ) -> Result<Option<SnapshotId>, ControllerError> {
         if self.last_snapshot.get() != last_snapshot {
             return Ok(None);
@@ -150,16 +165,9 @@ impl MetadataMaintenance {
         let disk = &*self.disk;
         let epoch = self.log.epoch_at(offset - 1).or_else(|| self.log.latest_epoch());
         let id = SnapshotId { offset, epoch: epoch.unwrap_or(0) };
-        let mut image = Image::new("");
-        let (quorum, last_timestamp_ms) = {
-            let mut reader = MetadataReader::new(|record: MetadataRecord, at| Ok(image.apply(&record, at)?));
-            if let Some(last_snapshot) = last_snapshot {
-                reader.read_snapshot(disk, last_snapshot).await?;
-            }
-            let from =
-                last_snapshot.map_or(0, |last_snapshot| last_snapshot.offset).max(self.log.start_offset());
-            reader.log(&self.log, from, offset).await?;
-            (reader.quorum, reader.last_timestamp_ms)
+        let SnapshotContents { image, quorum, last_timestamp_ms } = match contents {
+            Some(contents) => contents,
+            None => self.read_contents(last_snapshot, offset).await?,
         };
         // A fetched snapshot may have replaced the log while it was being read.
         if image.is_in_transaction() || self.last_snapshot.get() != last_snapshot {
@@ -174,6 +182,25 @@ impl MetadataMaintenance {
             remove_unfinished(disk).await?;
         }
         written.map(|()| Some(id))
+    }
+
+    async fn read_contents(
+        &self,
+        last_snapshot: Option<SnapshotId>,
+        offset: i64,
+    ) -> Result<SnapshotContents, ControllerError> {
+        let mut image = Image::new("");
+        let (quorum, last_timestamp_ms) = {
+            let mut reader = MetadataReader::new(|record: MetadataRecord, at| Ok(image.apply(&record, at)?));
+            if let Some(last_snapshot) = last_snapshot {
+                reader.read_snapshot(&*self.disk, last_snapshot).await?;
+            }
+            let from =
+                last_snapshot.map_or(0, |last_snapshot| last_snapshot.offset).max(self.log.start_offset());
+            reader.log(&self.log, from, offset).await?;
+            (reader.quorum, reader.last_timestamp_ms)
+        };
+        Ok(SnapshotContents { image, quorum, last_timestamp_ms })
     }
 
     /// Deletes old snapshots and segments that exceed the retention size or age. The newest snapshot and the

@@ -21,7 +21,7 @@ use storage::{Error, partition_dir};
 
 use super::active::ActiveController;
 use super::feed::MetadataFeed;
-use super::maintenance::{MetadataMaintenance, NewestSnapshot};
+use super::maintenance::{MetadataMaintenance, NewestSnapshot, SnapshotPoint};
 use super::quorum_state::{KnownEpoch, QuorumState};
 use super::reader::MetadataReader;
 use super::replay::{ReplayState, open};
@@ -159,9 +159,8 @@ impl Observer {
             {
                 // Order: startup must read the existing records before a new snapshot replaces them.
                 if observer.feed.applied_end_offset() > 0 {
-                    let snapshot_offset =
-                        async || observer.feed.applied_end_offset().min(observer.log.durable_offset());
-                    observer.maintenance.run_due(snapshot_offset).await;
+                    let offset = observer.feed.applied_end_offset().min(observer.log.durable_offset());
+                    observer.maintenance.run_due(async || SnapshotPoint { offset, contents: None }).await;
                 }
                 drop(observer);
                 host().sleep(MAINTENANCE_INTERVAL).await;

@@ -167,7 +167,7 @@ impl Voter {
             // Order: startup must act on the existing records before a new snapshot replaces them.
             if self.feed().applied_end_offset() > 0 {
                 let (snapshot, start_offset) = (maintenance.newest(), self.store.log.start_offset());
-                maintenance.run_due(async || self.committed.snapshot_offset().await).await;
+                maintenance.run_due(async || self.committed.snapshot_point().await).await;
                 if let Some(taken) = maintenance.newest().filter(|newest| Some(*newest) != snapshot) {
                     self.driver.submit(Input::SnapshotTaken(taken.into()));
                 }

@@ -288,7 +288,8 @@ impl std::fmt::Debug for Brokers {
 /// All topics, by name and by id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topics {
-    by_name: BTreeMap<Arc<str>, Topic>,
+    /// A clone shares the topics until they change, so a snapshot needs little memory.
+    by_name: BTreeMap<Arc<str>, Arc<Topic>>,
     names: BTreeMap<Uuid, Arc<str>>,
     partition_count: usize,
     replicas_by_directory: BTreeMap<Uuid, usize>,
@@ -297,22 +298,22 @@ pub struct Topics {
 
 impl Topics {
     pub fn by_name(&self, name: &str) -> Option<&Topic> {
-        self.by_name.get(name)
+        self.by_name.get(name).map(Arc::as_ref)
     }
 
     pub fn by_id(&self, id: Uuid) -> Option<&Topic> {
-        self.by_name.get(self.names.get(&id)?)
+        self.by_name(self.names.get(&id)?)
     }
 
     /// Iterates in order of name.
     pub fn iter(&self) -> impl Iterator<Item = &Topic> {
-        self.by_name.values()
+        self.by_name.values().map(Arc::as_ref)
     }
 
     /// Iterates in order of name, starting at `name`. Used for paginated responses.
     pub fn from(&self, name: &str) -> impl Iterator<Item = &Topic> {
         use std::ops::Bound::{Included, Unbounded};
-        self.by_name.range::<str, _>((Included(name), Unbounded)).map(|(_, topic)| topic)
+        self.by_name.range::<str, _>((Included(name), Unbounded)).map(|(_, topic)| &**topic)
     }
 
     pub fn len(&self) -> usize {
@@ -345,11 +346,11 @@ impl Topics {
         }
         let name: Arc<str> = name.into();
         self.names.insert(id, name.clone());
-        self.by_name.insert(name.clone(), Topic { name, id, partitions: Vec::new() });
+        self.by_name.insert(name.clone(), Arc::new(Topic { name, id, partitions: Vec::new() }));
         true
     }
 
-    pub(super) fn remove(&mut self, id: Uuid) -> Option<Topic> {
+    pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<Topic>> {
         let topic = self.by_name.remove(&self.names.remove(&id)?)?;
         self.partition_count -= topic.partitions.len();
         for partition in &topic.partitions {
@@ -398,8 +399,8 @@ impl Topics {
     /// Clears the ELR of one topic, or of all topics if the name is empty. Returns false if the topic does
     /// not exist.
     pub(super) fn clear_elr(&mut self, name: &str) -> bool {
-        let clear = |topic: &mut Topic| {
-            for partition in &mut topic.partitions {
+        let clear = |topic: &mut Arc<Topic>| {
+            for partition in &mut Arc::make_mut(topic).partitions {
                 if !partition.elr().is_empty() || !partition.last_known_elr().is_empty() {
                     partition.update_rare(|it| {
                         it.elr = Brokers::default();
@@ -417,7 +418,7 @@ impl Topics {
     }
 
     fn by_id_mut(&mut self, id: Uuid) -> Option<&mut Topic> {
-        self.by_name.get_mut(self.names.get(&id)?)
+        self.by_name.get_mut(self.names.get(&id)?).map(Arc::make_mut)
     }
 }
 

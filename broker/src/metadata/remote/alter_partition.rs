@@ -1,5 +1,5 @@
 //! The AlterPartition client, through which leaders on this broker propose ISR changes. The broker has one
-//! request in flight at a time, containing all proposals queued by then.
+//! request in flight at a time, with the proposals queued by then.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,6 +22,9 @@ use crate::placement::PartitionId;
 use crate::promise::{Promise, promise};
 use client::peer::PeerError;
 use reactor::log_limit::{FailureStreak, LogLimit};
+
+/// A broker that returns rejoins all its ISRs at once, and the controller decides a request in one step.
+const PARTITIONS_PER_REQUEST_MAX: usize = 2000;
 
 #[derive(Default)]
 pub(super) struct IsrProposals {
@@ -98,8 +101,14 @@ impl RemoteController {
 
     async fn send_proposals(self: Rc<Self>) {
         let mut channel = self.lifecycle.new_channel();
+        let mut round = BTreeMap::new();
         loop {
-            let proposals = self.proposals.queued.take();
+            // Each round is completed before the next, so that no partition starves.
+            if round.is_empty() {
+                round = self.proposals.queued.take();
+            }
+            let proposals: BTreeMap<_, _> =
+                std::iter::from_fn(|| round.pop_first()).take(PARTITIONS_PER_REQUEST_MAX).collect();
             if proposals.is_empty() {
                 self.proposals.is_sending.set(false);
                 return;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::controller::Controller;
-use cluster::metadata::{Image, MetadataRecord};
+use cluster::metadata::{Image, MetadataRecord, control};
 use cluster::quorum::Quorum;
 use protocol::records::batch::BatchView;
 use reactor::host;
@@ -16,6 +16,7 @@ use storage::log::Log;
 use crate::metadata::ControllerError;
 use crate::metadata::active::ActiveController;
 use crate::metadata::feed::MetadataFeed;
+use crate::metadata::maintenance::{SnapshotContents, SnapshotPoint};
 use crate::metadata::reader::MetadataReader;
 use crate::metadata::replay::ReplayState;
 use crate::metrics::Metrics;
@@ -35,6 +36,10 @@ pub(super) struct CommittedState {
     high_watermark: Cell<i64>,
     /// The last applied offset that ends a batch outside a metadata transaction.
     snapshot_offset: Cell<i64>,
+    /// The control records' state as of the last applied batch.
+    quorum: RefCell<control::Quorum>,
+    /// The timestamp of the last applied batch, unless that came from a snapshot or an earlier run.
+    last_timestamp_ms: Cell<Option<i64>>,
     read_failures: FailureStreak,
 }
 
@@ -74,6 +79,8 @@ impl CommittedState {
             controller: RefCell::new(state_machine),
             end_offset: Cell::new(end_offset),
             high_watermark: Cell::new(end_offset),
+            quorum: RefCell::new(quorum),
+            last_timestamp_ms: Cell::new(None),
             read_failures: FailureStreak::default(),
         }
     }
@@ -110,8 +117,10 @@ impl CommittedState {
     }
 
     /// Replaces the state with that of a fetched snapshot.
-    pub(super) fn replace(&self, controller: Controller, end_offset: i64, kraft_version: i16) {
-        self.feed.raise_kraft_version(kraft_version);
+    pub(super) fn replace(&self, controller: Controller, end_offset: i64, quorum: control::Quorum) {
+        self.feed.raise_kraft_version(quorum.level());
+        self.quorum.replace(quorum);
+        self.last_timestamp_ms.set(None);
         let image = controller.image();
         self.feed
             .skip_to(if self.has_broker { image.clone() } else { without_partitions(image) }, end_offset);
@@ -121,13 +130,22 @@ impl CommittedState {
         self.commit(end_offset);
     }
 
-    /// Returns an offset that a snapshot may cover.
-    pub(super) async fn snapshot_offset(&self) -> i64 {
+    /// Waits for the end of a batch that is being applied. Inside a metadata transaction, the state is ahead
+    /// of what a snapshot may cover.
+    pub(super) async fn snapshot_point(&self) -> SnapshotPoint {
+        let is_at_point = || self.snapshot_offset.get() == self.end_offset();
+        self.changes
+            .until(|| (is_at_point() || self.controller().image().is_in_transaction()).then_some(()))
+            .await;
         let offset = self.snapshot_offset.get();
+        let contents = self.last_timestamp_ms.get().filter(|_| is_at_point()).map(|last_timestamp_ms| {
+            let (image, quorum) = (self.controller().image().clone(), self.quorum.borrow().clone());
+            SnapshotContents { image, quorum, last_timestamp_ms }
+        });
         // Order: the topics that these records delete are removed first. A startup only sees the deletions
         // that come after the snapshot.
         self.feed.applied(offset).await;
-        offset
+        SnapshotPoint { offset, contents }
     }
 
     /// Applies records towards the high watermark. After an error the state must not be used.
@@ -159,10 +177,14 @@ impl CommittedState {
             part.push((offset, record));
             Ok(())
         });
+        reader.quorum = self.quorum.borrow().clone();
         reader.batch(batch, None).await?;
-        self.feed.raise_kraft_version(reader.quorum.level());
+        let quorum = std::mem::take(&mut reader.quorum);
         drop(reader);
+        self.feed.raise_kraft_version(quorum.level());
         self.apply(part, batch.next_offset(), position)?;
+        self.quorum.replace(quorum);
+        self.last_timestamp_ms.set(Some(batch.max_timestamp()));
         if !self.controller().image().is_in_transaction() {
             self.snapshot_offset.set(batch.next_offset());
         }

@@ -374,7 +374,7 @@ impl QuorumDriver {
             }
         };
         // Order: the snapshot is durable, and nobody reads the old log any more, before that is dropped.
-        self.committed.replace(controller, id.offset, quorum.level());
+        self.committed.replace(controller, id.offset, quorum.clone());
         self.store.maintenance.record_snapshot(id);
         self.insist(async || self.store.log.restart_at(id.offset).await).await?;
         self.report.write_succeeded();
