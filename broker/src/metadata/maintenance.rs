@@ -1,9 +1,9 @@
 //! Bounds the size of the metadata log by Kafka's rules: takes snapshots and deletes the segments that they
 //! cover.
 //!
-//! A controller writes a clone of its committed state. Otherwise a snapshot is built from what a startup would
-//! read: the previous snapshot and the log after it. Either is consistent even though commands continue to be
-//! decided. It is read and written in small steps, so nothing waits for it.
+//! A controller writes a clone of its committed state. Otherwise a snapshot is built from what a startup
+//! would read: the previous snapshot and the log after it. Either is consistent even though commands continue
+//! to be decided. It is read and written in small steps, so nothing waits for it.
 
 use std::cell::Cell;
 use std::rc::Rc;

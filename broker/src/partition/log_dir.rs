@@ -18,6 +18,7 @@ use storage::disk::{Disk, LocalFuture};
 use storage::group_commit::GroupCommit;
 use storage::log::{Durability, LogIdentity};
 use storage::{Error, catalogue};
+use tokio::sync::Mutex;
 
 use super::Partition;
 use super::kafka_checkpoints::CheckpointedOffsets;
@@ -105,6 +106,7 @@ pub(crate) struct LogDir {
     pub(crate) discarded: RefCell<BTreeSet<(Uuid, i32)>>,
     /// This core has found the directory unwritable.
     pub(crate) has_failed: Cell<bool>,
+    probe_lock: Mutex<()>,
     /// All cores know that the directory has failed. Nothing is served from it until the next start.
     pub(crate) is_offline: Cell<bool>,
     /// `None` until the catalogues are read, and if the commit log is disabled.
@@ -156,6 +158,7 @@ impl LogDir {
             fetched_while_full: RefCell::default(),
             discarded: RefCell::default(),
             has_failed: Cell::new(false),
+            probe_lock: Mutex::default(),
             is_offline: Cell::new(false),
             commit_log: RefCell::default(),
             commit_log_lines: LogLimit::default(),
@@ -217,9 +220,12 @@ impl LogDir {
     /// Probes whether the entire directory has failed rather than a single file. Called after a file
     /// operation fails.
     pub(crate) async fn probe_failed(&self) -> bool {
+        // Two probes with one file would rename and remove it under each other, and so fail a healthy disk.
+        let _guard = self.probe_lock.lock().await;
         if !self.has_failed.get() {
-            let written = write_atomically(&*self.disk, PROBE_FILE, Vec::new()).await;
-            let removed = self.disk.remove(PROBE_FILE).await;
+            let name = format!("{PROBE_FILE}-{}", host().core());
+            let written = write_atomically(&*self.disk, &name, Vec::new()).await;
+            let removed = self.disk.remove(&name).await;
             self.has_failed.set(written.is_err_and(|error| !error.is_transient()) && removed.is_err());
         }
         self.has_failed.get()

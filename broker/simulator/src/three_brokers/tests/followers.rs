@@ -217,6 +217,30 @@ fn missing_segment_files_are_fetched_again() {
 }
 
 #[test]
+fn many_logs_that_fail_at_once_do_not_fail_their_disk() {
+    for seed in 0..4 {
+        let mut run = Run::healthy(seed, &[]);
+        let topic = crate::clients::topic("wide", 24, 3, &[]);
+        run.clients.wait_for("wide", crate::clients::create_topic(run.nodes[0].address, topic));
+        run.world.run_for(SETTLE);
+        for (index, at) in (0..24).flat_map(|index| (0..3).map(move |at| (index, at))) {
+            let mut batch = BatchBuilder::new(BatchHeader::default());
+            batch.append(-1, None, Some(b"x"), &[]).unwrap();
+            let _: ProduceResponse =
+                run.call(at, 9, produce_request(("wide", index), batch.build().unwrap().into()));
+        }
+        assert!(run.nodes[1].stop(TIMEOUT));
+        kill(&mut run, &[1]);
+        (0..24).for_each(|index| remove_file(&run, 1, &format!("wide-{index}/00000000000000000000.log")));
+        run.start(1);
+        run.world.run_for(Duration::from_secs(20));
+        run.reap_all();
+        assert!(run.nodes[1].is_open(), "seed {seed}");
+        assert_eq!(run.metadata().replica_out_of_sync(), None, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_segment_file_removed_under_a_running_follower_is_fetched_again() {
     let mut run = cleaning_cluster(1, &[("segment.ms", "100")]);
     (0..3).for_each(|_| write(&run, 0, "key", 2, -1));
