@@ -160,9 +160,11 @@ def steady(cluster, _, seconds):
         run(os.environ["BENCH_BIN"], "run", workload, "--bootstrap", cluster.address)
         rounds += 1
     elections = cluster.quorum()["epoch"] - epoch
-    cluster.nodes[1].kill()
+    # Kafka's tool rejects the preallocated space that a running or killed node leaves in its log.
+    cluster.nodes[1].stop()
     segments = ",".join(map(str, (cluster.data(1) / "__cluster_metadata-0").glob("*.log")))
     log = run(cluster.tool, "tool", "org.apache.kafka.tools.DumpLogSegments", "--cluster-metadata-decoder", "--files", segments)
+    log = log.split('"inControlledShutdown":1')[0]
     fencings, unfencings = (log.count(f'"fenced":{change}') for change in (1, -1))
     yield f"{rounds} runs at full load: {elections} quorum elections, {fencings} fencings, {unfencings} unfencings (three are the starts)"
 
