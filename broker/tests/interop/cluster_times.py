@@ -159,12 +159,13 @@ def steady(cluster, _, seconds):
     while time.monotonic() < deadline:
         run(os.environ["BENCH_BIN"], "run", workload, "--bootstrap", cluster.address)
         rounds += 1
-    elections = cluster.quorum()["epoch"] - epoch
+    quorum = cluster.quorum()
+    elections = quorum["epoch"] - epoch
     # Kafka's tool rejects the preallocated space that a running or killed node leaves in its log.
     cluster.nodes[1].stop()
     segments = ",".join(map(str, (cluster.data(1) / "__cluster_metadata-0").glob("*.log")))
     log = run(cluster.tool, "tool", "org.apache.kafka.tools.DumpLogSegments", "--cluster-metadata-decoder", "--files", segments)
-    log = log.split('"inControlledShutdown":1')[0]
+    log = log.split(f"| offset: {quorum['high_watermark']} ")[0]
     fencings, unfencings = (log.count(f'"fenced":{change}') for change in (1, -1))
     yield f"{rounds} runs at full load: {elections} quorum elections, {fencings} fencings, {unfencings} unfencings (three are the starts)"
 
