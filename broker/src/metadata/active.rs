@@ -80,6 +80,12 @@ impl ActiveController {
         self.bootstrap[next_bootstrap].clone()
     }
 
+    /// The configured controllers other than the one at `address`; none if the leader is known.
+    pub(super) fn alternatives_to(&self, address: &Address) -> Vec<Address> {
+        let is_unknown = self.leader.borrow().is_none();
+        self.bootstrap.iter().filter(|it| is_unknown && *it != address).cloned().collect()
+    }
+
     /// Records the leader and epoch that a controller reported. Reports from older epochs are ignored.
     pub(super) fn update_leader(&self, id: i32, epoch: i32, address: Option<Address>) {
         if epoch < self.epoch.get() {

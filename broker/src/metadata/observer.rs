@@ -32,6 +32,7 @@ use client::peer::Address;
 use client::peer::{Credentials, PeerError};
 
 mod backlog;
+mod discovery;
 mod fetch_snapshot;
 mod fetcher;
 

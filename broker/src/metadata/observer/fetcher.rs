@@ -7,14 +7,15 @@ use reactor::host;
 
 use cluster::metadata::MetadataRecord;
 use protocol::error_code::ErrorCode;
+use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use protocol::messages::fetch_response::{NodeEndpoint, PartitionData};
-use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::batch::batches;
 use storage::Error;
 
 use super::backlog::Backlog;
-use super::{FETCH_MAX_BYTES, FETCH_TIMEOUT, FetchError, Observer};
+use super::discovery::{Fetched, fetch_from_any};
+use super::{FETCH_MAX_BYTES, FetchError, Observer};
 use crate::metadata::METADATA_TOPIC;
 use crate::metadata::feed::CatchUpError;
 use crate::metadata::quorum_state::QuorumState;
@@ -64,17 +65,7 @@ impl Fetcher {
         let observer = self.observer.clone();
         let mut cached_peer: Option<Peer> = None;
         while observer.log.fenced().is_none() {
-            let address = observer.feed.active().fetch_address();
-            let mut peer =
-                cached_peer.take().filter(|peer| *peer.address() == address).unwrap_or_else(|| {
-                    Peer::new(
-                        address,
-                        format!("raft-client-{}", observer.node_id),
-                        &observer.feed.active().credentials,
-                    )
-                });
-            let fetched = self.fetch(&mut peer).await;
-            cached_peer = Some(peer);
+            let fetched = self.fetch(&mut cached_peer).await;
             if !observer.is_closing.get() {
                 self.write_backlog().await;
             }
@@ -143,13 +134,15 @@ impl Fetcher {
         }
     }
 
-    async fn fetch(&mut self, peer: &mut Peer) -> Result<FetchOutcome, FetchError> {
+    async fn fetch(&mut self, cached_peer: &mut Option<Peer>) -> Result<FetchOutcome, FetchError> {
         if self.backlog.is_full() {
             return Err(FetchError::BacklogFull);
         }
-        let (active, address) = (self.observer.feed.active().clone(), peer.address().clone());
+        let active = self.observer.feed.active().clone();
         let (request_epoch, sent_ns) = (active.epoch(), host().now_ns());
-        let response: FetchResponse = peer.send(&self.request(), FETCH_TIMEOUT).await?;
+        let (peer, response) = self.send_fetch(cached_peer.take()).await;
+        let peer = cached_peer.insert(peer);
+        let (address, response) = (peer.address().clone(), response?);
         let rejected = |code| FetchError::Rejected { address: address.clone(), code: ErrorCode(code) };
         if response.error_code == ErrorCode::INCONSISTENT_CLUSTER_ID.0 {
             return Err(FetchError::OtherCluster(self.observer.cluster_id.clone()));
@@ -176,6 +169,16 @@ impl Fetcher {
         }
         self.handle_response(peer, &partition, sent_ns).await?;
         Ok(FetchOutcome::FromLeader)
+    }
+
+    async fn send_fetch(&self, cached_peer: Option<Peer>) -> Fetched {
+        let active = self.observer.feed.active();
+        let client_id = || format!("raft-client-{}", self.observer.node_id);
+        let peer_at = |address| Peer::new(address, client_id(), &active.credentials);
+        let address = active.fetch_address();
+        let others = active.alternatives_to(&address).into_iter().map(peer_at).collect();
+        let first = cached_peer.filter(|peer| *peer.address() == address).unwrap_or_else(|| peer_at(address));
+        fetch_from_any(&self.request(), first, others).await
     }
 
     async fn handle_response(

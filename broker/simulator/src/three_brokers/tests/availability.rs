@@ -289,3 +289,26 @@ fn a_single_node_grows_to_three_under_load_and_can_then_be_lost() {
         run.finish_and_check();
     }
 }
+
+#[test]
+fn no_broker_is_fenced_when_two_of_five_controllers_become_unreachable() {
+    for seed in 0..8 {
+        let topology = Topology::new(Layout::Separate(5), Voters::Static);
+        let settings = ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300"];
+        let mut run = Run::of(World::new(seed, false), topology, &settings);
+        run.all_nodes_mut().for_each(|node| node.disk_us_max = 0);
+        run.wait_for_all();
+        run.clients.wait_for(PROBED, create_topic(run.nodes[0].address, topic(PROBED, 3, 3, &[])));
+        run.world.run_for(Duration::from_secs(1));
+        let (leaders, active) = (run.leaders(), run.active_controller().unwrap());
+        for at in [active, (active + 1) % 5] {
+            run.quorum()[at].set_frozen(true);
+        }
+        run.world.run_for(Duration::from_secs(12));
+        // The new topic shows that there is a new controller, and that the metadata is current.
+        run.clients.wait_for("later", create_topic(run.nodes[0].address, topic("later", 1, 3, &[])));
+        let metadata = run.metadata();
+        let probed = metadata.partitions().filter(|(topic, _)| &*topic.name == PROBED);
+        assert_eq!(probed.map(|(_, it)| (it.leader, it.leader_epoch)).collect::<Vec<_>>(), leaders, "{seed}");
+    }
+}
