@@ -14,6 +14,8 @@ import time
 from kill_nine import Broker
 
 CONTROLLER = 100
+# This program and the clients in it, as one end of a network partition.
+CLIENTS = "clients"
 # Short timeouts, so that sessions expire during a test.
 SESSION_S, LAG_S = 3, 6
 QUICK = [f"broker.session.timeout.ms={SESSION_S * 1000}", "broker.heartbeat.interval.ms=300", f"replica.lag.time.max.ms={LAG_S * 1000}", "controlled.shutdown.enable=true"]
@@ -108,8 +110,8 @@ class Network:
 
     @contextlib.contextmanager
     def partitioned(self, directions):
-        """Silently drops packets in the given (source, target) directions."""
-        rules = [["from", f"10.0.{source}.2", "to", f"10.0.{target}.2", "blackhole"] for source, target in directions]
+        """Drops packets in the given (source, target) directions. The source may be CLIENTS."""
+        rules = [[*(["iif", "lo"] if source == CLIENTS else ["from", f"10.0.{source}.2"]), "to", f"10.0.{target}.2", "blackhole"] for source, target in directions]
         for rule in rules:
             self.run("ip", "rule", "add", *rule)
         try:

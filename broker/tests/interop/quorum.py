@@ -27,7 +27,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from cluster import await_full_isr, partitions
 from cluster_tools import assert_matches
 from kill_nine import PARTITIONS, QUIET, Writer, read, verify
-from nodes import CONTROLLER, QUICK, Cluster, Loopback, network, run
+from nodes import CLIENTS, CONTROLLER, QUICK, Cluster, Loopback, network, run
 from scenario import Report, assert_equal, eventually
 
 TOPIC = "replicated"
@@ -127,6 +127,13 @@ class Trial:
     def isolated(self, *nodes):
         return self.cluster.network.partitioned([way for one, other in self.outward(nodes) for way in ((one, other), (other, one))])
 
+    @contextlib.contextmanager
+    def site_isolated(self, *nodes):
+        """The clients are on the majority's side. If they could reach several isolated brokers, they might
+        alternate between those and never see current metadata."""
+        with self.isolated(*nodes), self.cluster.network.partitioned([(CLIENTS, node) for node in nodes]):
+            yield
+
     def outward(self, nodes):
         return [(node, other) for node in nodes for other in self.cluster.nodes if other not in nodes]
 
@@ -217,7 +224,7 @@ def stretched(directory, kafka, ours):
         trial.check("two controllers are killed", lambda: trial.survives(trial.killed, *{trial.leader(), tie_breaker}))
         trial.check("one site is killed", lambda: trial.survives(trial.killed, *east))
         if trial.can_partition():
-            trial.check("the other site is isolated", lambda: trial.survives(trial.isolated, *west))
+            trial.check("the other site is isolated", lambda: trial.survives(trial.site_isolated, *west))
         trial.check("three controllers are killed", lambda: loses_majority(trial, 101, 103, 105))
         trial.check("static voters become dynamic, with kafka-features", lambda: upgrades_static_voters(trial))
 
