@@ -19,7 +19,8 @@ const HEAD_START: Duration = Duration::from_millis(200);
 pub(super) type Fetched = (Peer, Result<FetchResponse, PeerError>);
 
 /// Fetches from `first`, and also from `others` if it is slow. Waiting for unreachable controllers one at a
-/// time could outlast this broker's session on the new leader. If all fail, the error is that of `first`.
+/// time could outlast this broker's session on the new leader. Only an error of `first` ends the attempt;
+/// each of the others is first in a later attempt, and its error is reported then.
 pub(super) async fn fetch_from_any(request: &FetchRequest, first: Peer, others: Vec<Peer>) -> Fetched {
     let mut first = pin!(fetch_from(request, first));
     if others.is_empty() {
