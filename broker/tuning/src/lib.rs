@@ -1,0 +1,1 @@
+//! Inspects, measures and tunes the machine that a broker runs on.
