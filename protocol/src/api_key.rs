@@ -1,7 +1,9 @@
 //! Every API of Kafka 4.4: key, name, stable versions, first flexible version, and the listener type that
-//! serves it.
+//! serves it. Millstream's private APIs follow, far above Kafka's keys.
 
 use std::fmt;
+
+const FIRST_PRIVATE_KEY: i16 = 32000;
 
 impl ApiKey {
     pub fn from_i16(key: i16) -> Option<Self> {
@@ -68,9 +70,14 @@ impl ApiKey {
         matches!(self.row().listener, Listener::Controller | Listener::Both)
     }
 
-    /// Every API, ordered by key.
+    /// Whether Apache Kafka has no such API.
+    pub const fn is_private(self) -> bool {
+        self.as_i16() >= FIRST_PRIVATE_KEY
+    }
+
+    /// Every API of Kafka, ordered by key.
     pub fn all() -> impl ExactSizeIterator<Item = Self> {
-        TABLE.iter().map(|row| row.key)
+        TABLE[..TABLE.partition_point(|row| !row.key.is_private())].iter().map(|row| row.key)
     }
 
     fn row(self) -> &'static Row {
@@ -214,6 +221,8 @@ api_keys! {
     DeleteShareGroupOffsets = 92, 0 - 0, Some(0), Broker;
     StreamsGroupTopologyDescriptionUpdate = 93, 0 - 0, Some(0), Broker;
     UnregisterController = 94, 0 - 0, Some(0), Both;
+    DescribeActivity = 32000, 0 - 0, Some(0), Broker;
+    MovePartitionToCore = 32001, 0 - 0, Some(0), Broker;
 }
 
 #[cfg(test)]

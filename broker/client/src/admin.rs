@@ -18,6 +18,7 @@ pub use configs::{Alteration, Operation, Resource, ResourceKind, Setting};
 pub use topics::{EARLIEST, IfMissing, Isolation, LATEST, Offsets, Partition, Topic};
 
 pub mod acls;
+pub mod activity;
 pub mod cluster;
 mod configs;
 pub mod features;

@@ -17,6 +17,9 @@ mod handshake;
 
 pub use handshake::{Challenge, ChallengeResult, Handshake, Step, api_versions_request};
 
+/// The client software name in ApiVersions. Brokers advertise their private APIs only to this software.
+pub const SOFTWARE_NAME: &str = "millstream";
+
 /// The protocol state of one connection.
 pub struct Connection {
     client_id: String,

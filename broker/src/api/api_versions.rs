@@ -8,6 +8,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use client::connection::SOFTWARE_NAME;
 use cluster::metadata::features::{KRAFT_VERSION, supported};
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
@@ -50,7 +51,12 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         let software = format!("{} {}", body.client_software_name, body.client_software_version);
         caller.client_info.borrow_mut().software = Some(software.into());
     }
-    header.reply(&build_response(shard, caller, header.version))
+    let mut response = build_response(shard, caller, header.version);
+    // Other clients get exactly Kafka's APIs.
+    if body.client_software_name != SOFTWARE_NAME {
+        response.api_keys.retain(|api| !ApiKey::from_i16(api.api_key).is_some_and(ApiKey::is_private));
+    }
+    header.reply(&response)
 }
 
 const NO_NODE: i32 = -1;

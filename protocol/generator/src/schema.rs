@@ -118,6 +118,8 @@ impl Message {
 }
 
 pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Message>, String> {
+    let is_comment = |line: &&str| line.trim_start().starts_with('#');
+    let text = text.lines().filter(|line| !is_comment(line)).collect::<Vec<_>>().join("\n");
     let blocks = text.split("\n\n").filter(|block| !block.trim().is_empty());
     blocks.map(|block| message(file, block).map_err(|e| format!("{file}: {e} in\n{block}"))).collect()
 }

@@ -4,6 +4,7 @@ mod json;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::api_key::ApiKey;
 use protocol::primitives::Reader;
 
 use self::json::DebugValue;
@@ -14,7 +15,9 @@ use crate::support::vectors::{self, Vector};
 fn every_version_of_every_message_agrees_with_kafka() {
     let vectors = vectors::all();
     let covered: BTreeSet<_> = vectors.iter().map(|v| (v.message.as_str(), v.version)).collect();
-    let wanted = codec::MESSAGES.iter().flat_map(|codec| (codec.first..=codec.last).map(|v| (codec.name, v)));
+    let is_private = |key: Option<i16>| key.and_then(ApiKey::from_i16).is_some_and(ApiKey::is_private);
+    let of_kafka = codec::MESSAGES.iter().filter(|codec| !is_private(codec.key));
+    let wanted = of_kafka.flat_map(|codec| (codec.first..=codec.last).map(|v| (codec.name, v)));
     assert_eq!(covered, wanted.collect());
     assert_eq!(vectors.len(), 3270);
     check(&vectors);

@@ -50,7 +50,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (mut brokers, mut errors) = (Vec::new(), Vec::new());
     for id in running_brokers(&mut client, arguments.broker)? {
         match client.api_versions(Target::Node(id)) {
-            Ok(response) => brokers.push(Broker { id, apis: response.api_keys.iter().map(api).collect() }),
+            Ok(response) => {
+                let is_private =
+                    |it: &&ApiVersion| ApiKey::from_i16(it.api_key).is_some_and(ApiKey::is_private);
+                let apis = response.api_keys.iter().filter(|it| !is_private(it)).map(api).collect();
+                brokers.push(Broker { id, apis });
+            }
             Err(error) => errors.push(error),
         }
     }

@@ -167,7 +167,7 @@ impl Challenge {
 /// Returns an ApiVersions request that names this software.
 pub fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
-        client_software_name: "millstream".to_owned(),
+        client_software_name: super::SOFTWARE_NAME.to_owned(),
         client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
         ..ApiVersionsRequest::default()
     }

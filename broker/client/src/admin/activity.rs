@@ -1,0 +1,55 @@
+//! Millstream's private requests: DescribeActivity and MovePartitionToCore.
+
+use protocol::messages::{
+    DescribeActivityRequest, DescribeActivityResponse, MovePartitionToCoreRequest,
+    MovePartitionToCoreResponse,
+};
+
+use super::{Client, Target};
+use crate::error::ClientError;
+
+/// Names the `placement` field of a partition's activity.
+pub fn placement_name(placement: i8) -> &'static str {
+    match placement {
+        0 => "hash",
+        1 => "pinned",
+        2 => "moved",
+        3 => "balanced",
+        _ => "unknown",
+    }
+}
+
+impl Client {
+    /// Describes the load of one broker. Fails with [`ClientError::Unsupported`] on Apache Kafka.
+    pub fn activity_of(
+        &mut self,
+        node: i32,
+        request: &DescribeActivityRequest,
+    ) -> Result<DescribeActivityResponse, ClientError> {
+        let response: DescribeActivityResponse = self.request(Target::Node(node), request, i16::MAX)?;
+        let what = || format!("activity of node {node}");
+        ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        Ok(response)
+    }
+
+    /// Moves the replica on `node` to another core; with `None`, back to its default core.
+    pub fn move_to_core(
+        &mut self,
+        node: i32,
+        topic: &str,
+        partition: i32,
+        core: Option<i32>,
+    ) -> Result<MovePartitionToCoreResponse, ClientError> {
+        let request = MovePartitionToCoreRequest {
+            topic: topic.to_owned(),
+            partition,
+            core: core.unwrap_or(-1),
+            // The broker gives up first, so that its reason reaches the caller.
+            timeout_ms: i32::try_from(self.timeout.as_millis() * 9 / 10).unwrap_or(i32::MAX),
+        };
+        let response: MovePartitionToCoreResponse = self.request(Target::Node(node), &request, i16::MAX)?;
+        let what = || format!("cannot move {topic}-{partition} on node {node}");
+        ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
+        Ok(response)
+    }
+}
