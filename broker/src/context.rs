@@ -11,6 +11,7 @@ use reactor::host;
 use crate::config::{Config, DynamicSettings};
 use crate::mailbox::Mailbox;
 use crate::metrics::Metrics;
+use crate::placement::Placement;
 use crate::promise::{Promise, promise};
 
 pub(crate) mod core_nodes;
@@ -29,6 +30,7 @@ pub(crate) struct CoreContext {
     pub(crate) kraft_version: Cell<i16>,
     is_single_node: Cell<bool>,
     pub(crate) metrics: Rc<Metrics>,
+    pub(crate) placement: Rc<Placement>,
     pub(crate) mailbox: Rc<Mailbox>,
     /// The shutdown has started: no new connections are accepted, and requests in flight complete.
     pub(crate) closing: Signal,
@@ -41,6 +43,7 @@ impl CoreContext {
         let (core, cores) = (host().core(), host().cores());
         let observer = metrics.clone();
         reactor::fsyncs::observe(move |duration_ns| observer.record_fsync(duration_ns));
+        let placement = Rc::new(Placement::new(cores));
         Self {
             core,
             cores,
@@ -48,7 +51,8 @@ impl CoreContext {
             image: Rc::new(RefCell::new(Image::new(cluster_id))),
             kraft_version: Cell::new(0),
             is_single_node: Cell::new(config.may_be_single_node()),
-            mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone())),
+            mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone(), placement.clone())),
+            placement,
             metrics,
             closing: Signal::default(),
             released: Signal::default(),

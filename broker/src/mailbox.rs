@@ -13,6 +13,7 @@ use reactor::{Job, host};
 use storage::disk::{Class, LocalFuture};
 
 use crate::metrics::Metrics;
+use crate::placement::Placement;
 use crate::promise::{Promise, Promised, promise};
 
 mod scatter;
@@ -57,6 +58,7 @@ pub(crate) struct Mailbox {
     core: usize,
     cores: usize,
     metrics: Rc<Metrics>,
+    placement: Rc<Placement>,
     next_id: Cell<u64>,
     /// The results that this core is waiting for, by the id sent with the work.
     waiting: RefCell<HashMap<u64, Promise<WorkResult>>>,
@@ -87,9 +89,9 @@ impl CoresUsed {
 }
 
 impl Mailbox {
-    pub(crate) fn new(core: usize, cores: usize, metrics: Rc<Metrics>) -> Self {
+    pub(crate) fn new(core: usize, cores: usize, metrics: Rc<Metrics>, placement: Rc<Placement>) -> Self {
         let (next_id, waiting, cores_used, is_timed, spent_ns) = Default::default();
-        Self { core, cores, metrics, next_id, waiting, cores_used, is_timed, spent_ns }
+        Self { core, cores, metrics, placement, next_id, waiting, cores_used, is_timed, spent_ns }
     }
 
     /// Whether other cores measure the time that they spend on this core's work, for request quotas.

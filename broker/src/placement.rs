@@ -1,6 +1,10 @@
-//! Which core owns a partition. This is a pure function of the partition's id and the number of cores, so it
-//! is stable while the core count is, and no file or directory name contains a core.
+//! Which core owns a partition. By default a hash of the partition's id decides. A partition that is pinned
+//! or has been moved has an override. No file or directory name contains a core, and no override is stored.
 
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+use foldhash::fast::FixedState;
 use protocol::ids::Uuid;
 
 /// Identifies a partition by its topic's id, which unlike the name is never reused.
@@ -10,9 +14,83 @@ pub(crate) struct PartitionId {
     pub(crate) index: i32,
 }
 
+/// Why a partition is on its core. The values are those of DescribeActivity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PlacementReason {
+    Hash = 0,
+    /// The configuration names the core.
+    Pinned = 1,
+    /// An operator has moved the partition.
+    Moved = 2,
+    /// The core balancer has moved the partition.
+    Balanced = 3,
+}
+
+/// One core's table of the partitions' owners. Every core has the same, except during a move.
+pub(crate) struct Placement {
+    cores: usize,
+    /// A lookup in an empty map computes no hash.
+    overrides: RefCell<HashMap<PartitionId, Override, FixedState>>,
+}
+
+/// A move takes precedence over a pin, which is kept so that the partition can return to it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Override {
+    pinned: Option<usize>,
+    moved: Option<(usize, PlacementReason)>,
+}
+
+impl Placement {
+    pub(crate) fn new(cores: usize) -> Self {
+        Self { cores, overrides: RefCell::default() }
+    }
+
+    pub(crate) fn owner(&self, id: PartitionId) -> usize {
+        self.current(id).0
+    }
+
+    pub(crate) fn reason(&self, id: PartitionId) -> PlacementReason {
+        self.current(id).1
+    }
+
+    fn current(&self, id: PartitionId) -> (usize, PlacementReason) {
+        let found = self.overrides.borrow().get(&id).copied().unwrap_or_default();
+        found.moved.unwrap_or_else(|| self.unmoved(id, found))
+    }
+
+    /// Where the partition is after a restart: on the core that it is pinned to, or else on the hashed one.
+    pub(crate) fn configured(&self, id: PartitionId) -> (usize, PlacementReason) {
+        self.unmoved(id, self.overrides.borrow().get(&id).copied().unwrap_or_default())
+    }
+
+    fn unmoved(&self, id: PartitionId, found: Override) -> (usize, PlacementReason) {
+        match found.pinned {
+            Some(core) => (core, PlacementReason::Pinned),
+            None => (hashed_core(id, self.cores), PlacementReason::Hash),
+        }
+    }
+
+    /// Records a pin or a move. A pin does not undo a move, so setting it again is harmless.
+    pub(crate) fn set(&self, id: PartitionId, core: usize, reason: PlacementReason) {
+        assert!(core < self.cores, "a partition is placed on a core that exists");
+        let mut overrides = self.overrides.borrow_mut();
+        let found = overrides.entry(id).or_default();
+        match reason {
+            PlacementReason::Hash => unreachable!("the hash needs no override"),
+            PlacementReason::Pinned => found.pinned = Some(core),
+            PlacementReason::Moved | PlacementReason::Balanced => found.moved = Some((core, reason)),
+        }
+    }
+
+    /// Forgets a partition's pin and move, once its topic is deleted.
+    pub(crate) fn remove(&self, id: PartitionId) {
+        self.overrides.borrow_mut().remove(&id);
+    }
+}
+
 /// Consecutive partitions of a topic go to consecutive cores. That spreads each topic evenly, and the random
 /// topic id spreads single-partition topics evenly.
-pub(crate) fn owner(id: PartitionId, cores: usize) -> usize {
+fn hashed_core(id: PartitionId, cores: usize) -> usize {
     let [a, b, c, d, e, f, g, h, ..] = id.topic.0;
     let start = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
     (start.wrapping_add(id.index.unsigned_abs().into()) % cores as u64) as usize
@@ -24,10 +102,24 @@ mod tests {
 
     #[test]
     fn partitions_of_a_topic_spread_evenly() {
-        let mut counts = [0; 4];
+        let (placement, mut counts) = (Placement::new(4), [0; 4]);
         for index in 0..64 {
-            counts[owner(PartitionId { topic: Uuid([7; 16]), index }, 4)] += 1;
+            counts[placement.owner(PartitionId { topic: Uuid([7; 16]), index })] += 1;
         }
         assert_eq!(counts, [16; 4]);
+    }
+
+    #[test]
+    fn a_move_takes_precedence_over_a_pin_and_a_pin_over_the_hash() {
+        let (placement, id) = (Placement::new(4), PartitionId { topic: Uuid([0; 16]), index: 1 });
+        assert_eq!(placement.current(id), (1, PlacementReason::Hash));
+        placement.set(id, 2, PlacementReason::Pinned);
+        assert_eq!(placement.current(id), (2, PlacementReason::Pinned));
+        placement.set(id, 3, PlacementReason::Moved);
+        placement.set(id, 2, PlacementReason::Pinned);
+        assert_eq!(placement.current(id), (3, PlacementReason::Moved));
+        assert_eq!(placement.configured(id), (2, PlacementReason::Pinned));
+        placement.remove(id);
+        assert_eq!(placement.current(id), (1, PlacementReason::Hash));
     }
 }

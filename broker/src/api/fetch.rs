@@ -217,6 +217,7 @@ impl Fetch<'_> {
             }
             Ok(Route {
                 id,
+                core: shard.context.owner(id),
                 preferred_replica: rack
                     .as_deref()
                     .and_then(|rack| shard.context.preferred_read_replica(id, rack))

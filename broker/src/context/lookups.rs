@@ -12,12 +12,12 @@ use protocol::topic_key::TopicKey;
 use storage::log::LogIdentity;
 
 use super::CoreContext;
-use crate::placement::{PartitionId, owner};
+use crate::placement::PartitionId;
 
 impl CoreContext {
     /// Returns the core that owns a partition.
     pub(crate) fn owner(&self, id: PartitionId) -> usize {
-        owner(id, self.cores)
+        self.placement.owner(id)
     }
 
     /// Looks up a partition's id by topic name, whichever core owns it.

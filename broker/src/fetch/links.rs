@@ -1,7 +1,6 @@
 //! A fetcher's view of its watch on each core, and the changes that it has yet to send there.
 
 use super::messages::{Changes, PartitionRead, Slot};
-use crate::placement::owner;
 
 /// One link per core, indexed by core.
 #[derive(Debug)]
@@ -55,7 +54,7 @@ impl Links {
             let link = self.link_for(&before);
             link.partitions -= 1;
             link.bytes_wanted -= before.bytes_max.unwrap_or(0) as u64;
-            if after.is_none_or(|after| after.id != before.id) {
+            if after.is_none_or(|after| (after.id, after.core) != (before.id, before.core)) {
                 link.changes.reads.push((slot, None));
             }
         }
@@ -87,8 +86,7 @@ impl Links {
     }
 
     fn link_for(&mut self, read: &PartitionRead) -> &mut Link {
-        let core = owner(read.id, self.0.len());
-        &mut self.0[core]
+        &mut self.0[read.core]
     }
 }
 

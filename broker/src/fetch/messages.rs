@@ -25,6 +25,8 @@ pub(super) type Slot = u32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PartitionRead {
     pub(super) id: PartitionId,
+    /// The core that owned the partition when it was routed.
+    pub(super) core: usize,
     pub(super) request: PartitionFetch,
     /// `None` if the limit is negative, which is an error if there is something to read.
     pub(super) bytes_max: Option<usize>,

@@ -51,6 +51,7 @@ pub(crate) struct PartitionKey {
 #[derive(Clone, Copy)]
 pub(crate) struct Route {
     pub(crate) id: PartitionId,
+    pub(crate) core: usize,
     /// The preferred read replica, if another broker is closer to the client; otherwise -1.
     pub(crate) preferred_replica: i32,
 }
@@ -271,7 +272,7 @@ impl CachedPartitions {
             let known = entry.read.filter(|_| !is_outdated);
             let route = known.map_or_else(
                 || resolve(&entry.key),
-                |it| Ok(Route { id: it.id, preferred_replica: it.request.nearer_replica }),
+                |it| Ok(Route { id: it.id, core: it.core, preferred_replica: it.request.nearer_replica }),
             );
             is_any_visible |= !matches!(route, Err(Rejection::Hidden(_)));
             let read = route.map(|route| entry.to_read(route, mode, std::mem::take(&mut rejects_next)));
@@ -412,6 +413,7 @@ impl CachedPartition {
         };
         PartitionRead {
             id: route.id,
+            core: route.core,
             request,
             bytes_max: usize::try_from(self.requested.max_bytes).ok().filter(|_| !is_rejected),
         }

@@ -159,7 +159,7 @@ impl Watch {
         for &(_, slot) in &self.pending {
             pass.until_fewer_than(concurrency).await;
             let watched = self.watched.get_mut(&slot).expect("pending partitions are watched");
-            let PartitionRead { id, request, bytes_max } = watched.read;
+            let PartitionRead { id, request, bytes_max, .. } = watched.read;
             let is_throttled = request.follower.is_some_and(|it| {
                 self.service.throttles.is_throttled(ThrottleSide::Leader, id, it.replica_id)
             });

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use storage::disk::LocalFuture;
 
 use super::Mailbox;
-use crate::placement::{PartitionId, owner};
+use crate::placement::PartitionId;
 
 /// The function to run for one partition. Its synchronous part is the ordered part. One core's futures are
 /// awaited sequentially, so anything that must run concurrently or be timed has to start in the synchronous
@@ -30,7 +30,7 @@ impl Mailbox {
         let mut by_core: Vec<Vec<(usize, PartitionId, W)>> = Vec::new();
         by_core.resize_with(self.cores, Vec::new);
         for (position, (id, work)) in items.into_iter().enumerate() {
-            by_core[owner(id, self.cores)].push((position, id, work));
+            by_core[self.placement.owner(id)].push((position, id, work));
         }
         let parts = by_core.into_iter().enumerate().filter(|(_, works)| !works.is_empty());
         let started =

@@ -39,7 +39,8 @@ fn request(
     let mut resolved = Vec::new();
     cached.route(FetchMode::default(), false, |key| {
         resolved.push(key.partition);
-        Ok(Route { id: PartitionId { topic: Uuid([1; 16]), index: key.partition }, preferred_replica: -1 })
+        let id = PartitionId { topic: Uuid([1; 16]), index: key.partition };
+        Ok(Route { id, core: 0, preferred_replica: -1 })
     });
     resolved
 }
