@@ -1,3 +1,5 @@
 //! Inspects, measures and tunes the machine that a broker runs on.
+#![allow(clippy::disallowed_methods, reason = "commands run without a reactor")]
 
 pub mod measure;
+pub mod system;

@@ -1,0 +1,22 @@
+//! Typed readers of `/sys` and `/proc` under a root directory.
+//!
+//! The readers decide nothing. `None` means that a value cannot be read, as is common in containers and
+//! virtual machines, and never stands for a default.
+
+mod block;
+mod cpus;
+mod devices;
+#[cfg(test)]
+pub(crate) mod fixture;
+mod kernel;
+mod process;
+mod root;
+#[cfg(test)]
+mod tests;
+
+pub use block::{Disk, Mount};
+pub use cpus::{Cpu, NumaNode, format_cpu_list, parse_cpu_list};
+pub use devices::{Irq, NetworkCard};
+pub use kernel::{Kernel, Memory, Platform};
+pub use process::{Cgroup, Limit, Process, UNLIMITED};
+pub use root::{Choice, System};

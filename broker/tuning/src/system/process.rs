@@ -1,0 +1,135 @@
+//! A process's resource limits, CPU affinity and cgroup.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::cpus::parse_cpu_list;
+use super::root::{System, field, kilobytes};
+
+/// The value of a limit that is not set.
+pub const UNLIMITED: u64 = u64::MAX;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Process {
+    pub open_files: Option<Limit>,
+    /// The number of open file descriptors, which only the same user and root can read.
+    pub open_files_used: Option<u64>,
+    /// In bytes.
+    pub locked_memory: Option<Limit>,
+    /// The CPU affinity of the main thread.
+    pub allowed_cpus: Option<Vec<usize>>,
+    pub has_seccomp_filter: Option<bool>,
+    /// `CAP_IPC_LOCK`, with which registered buffers do not count as locked memory.
+    pub may_lock_memory: Option<bool>,
+    pub swapped_bytes: Option<u64>,
+    pub cgroup: Cgroup,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Limit {
+    pub soft: u64,
+    pub hard: u64,
+}
+
+/// The smallest limits of a cgroup (v1 or v2) and its visible ancestors.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Cgroup {
+    /// The systemd service whose cgroup this is.
+    pub service: Option<String>,
+    /// The CPU quota in thousandths of a CPU, or [`UNLIMITED`].
+    pub cpu_millis: Option<u64>,
+    /// The memory limit, or [`UNLIMITED`].
+    pub memory_bytes: Option<u64>,
+}
+
+impl System {
+    /// Reads the process with this ID, or else the calling process.
+    pub fn process(&self, pid: Option<u32>) -> Process {
+        let dir = pid.map_or_else(|| "/proc/self".to_owned(), |pid| format!("/proc/{pid}"));
+        let read = |name| self.read(format!("{dir}/{name}")).unwrap_or_default();
+        let (limits, status) = (read("limits"), read("status"));
+        let capabilities = field(&status, "CapEff:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
+        Process {
+            open_files: limit(&limits, "Max open files"),
+            open_files_used: Some(self.list(format!("{dir}/fd")).len() as u64).filter(|count| *count > 0),
+            locked_memory: limit(&limits, "Max locked memory"),
+            allowed_cpus: field(&status, "Cpus_allowed_list:").and_then(parse_cpu_list),
+            has_seccomp_filter: field(&status, "Seccomp:").map(|mode| mode != "0"),
+            may_lock_memory: capabilities.map(|mask| mask & CAP_IPC_LOCK != 0),
+            swapped_bytes: field(&status, "VmSwap:").and_then(kilobytes),
+            cgroup: self.cgroup(&read("cgroup")),
+        }
+    }
+
+    /// The IDs of the visible processes.
+    pub fn pids(&self) -> Vec<u32> {
+        self.numbered("/proc", "")
+    }
+
+    /// Whether a visible process has this name, such as `irqbalance`.
+    pub fn is_running(&self, name: &str) -> bool {
+        self.pids().iter().any(|pid| self.read(format!("/proc/{pid}/comm")).as_deref() == Some(name))
+    }
+
+    /// The names and the CPU affinities of a process's threads, in the order of their IDs.
+    pub fn threads(&self, pid: u32) -> Vec<(String, Vec<usize>)> {
+        let thread = |id: u32| {
+            let status = self.read(format!("/proc/{pid}/task/{id}/status"))?;
+            Some((
+                field(&status, "Name:")?.to_owned(),
+                parse_cpu_list(field(&status, "Cpus_allowed_list:")?)?,
+            ))
+        };
+        self.numbered(format!("/proc/{pid}/task"), "").into_iter().filter_map(thread).collect()
+    }
+
+    fn cgroup(&self, groups: &str) -> Cgroup {
+        let cpu = |dir: &Path| {
+            let v1 = |name| self.read(dir.join(name));
+            let v1 = || Some(format!("{} {}", v1("cpu.cfs_quota_us")?, v1("cpu.cfs_period_us")?));
+            let text = self.read(dir.join("cpu.max")).or_else(v1)?;
+            let (quota, period) = text.split_once(' ')?;
+            quota.parse::<u64>().ok()?.checked_mul(1000)?.checked_div(period.parse().ok()?)
+        };
+        let memory = |dir: &Path| {
+            let bytes = self.value(dir.join("memory.max"));
+            // v1 represents "no limit" as a number near 2^63.
+            bytes.or_else(|| self.value(dir.join("memory.limit_in_bytes"))).filter(|it: &u64| *it < 1 << 62)
+        };
+        let smallest = |controller, read: &dyn Fn(&Path) -> Option<u64>| {
+            self.cgroup_dirs(groups, controller).iter().map(|dir| read(dir).unwrap_or(UNLIMITED)).min()
+        };
+        let mut names = groups.lines().filter_map(|line| line.rsplit('/').next());
+        Cgroup {
+            service: names.find(|name| name.ends_with(".service")).map(str::to_owned),
+            cpu_millis: smallest("cpu", &cpu),
+            memory_bytes: smallest("memory", &memory),
+        }
+    }
+
+    /// Returns the visible directories of a controller's cgroup and its ancestors. In a container the path may
+    /// be the host's, and then the mount's root is the container's own cgroup.
+    fn cgroup_dirs(&self, groups: &str, controller: &str) -> Vec<PathBuf> {
+        let groups: Vec<_> =
+            groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':')).collect();
+        let v1 = groups.iter().find(|(controllers, _)| controllers.split(',').any(|it| it == controller));
+        let group = v1.or_else(|| groups.iter().find(|(controllers, _)| controllers.is_empty()));
+        // A path with `..` is outside this cgroup namespace.
+        let Some((controllers, path)) = group.filter(|(_, path)| !path.contains("/..")) else {
+            return Vec::new();
+        };
+        let mount = Path::new("/sys/fs/cgroup").join(controllers);
+        let own = mount.join(path.trim_start_matches('/'));
+        let dirs = own.ancestors().take_while(|dir| dir.starts_with(&mount));
+        dirs.filter(|dir| self.exists(dir.join("cgroup.procs"))).map(Path::to_path_buf).collect()
+    }
+}
+
+fn limit(limits: &str, name: &str) -> Option<Limit> {
+    let parse = |value: &str| if value == "unlimited" { Some(UNLIMITED) } else { value.parse().ok() };
+    let mut values = field(limits, name)?.split_whitespace();
+    Some(Limit { soft: parse(values.next()?)?, hard: parse(values.next()?)? })
+}
+
+const CAP_IPC_LOCK: u64 = 1 << 14;
