@@ -42,6 +42,7 @@ mod delete_groups;
 mod delete_records;
 mod delete_topics;
 mod describe_acls;
+mod describe_activity;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
@@ -233,6 +234,7 @@ const BROKER_APIS: &[Api] = &[
     },
     Api { key: ApiKey::AddRaftVoter, handle: |s, c, r| decoded(s, c, r, add_raft_voter::handle) },
     Api { key: ApiKey::RemoveRaftVoter, handle: |s, c, r| decoded(s, c, r, remove_raft_voter::handle) },
+    Api { key: ApiKey::DescribeActivity, handle: |s, c, r| decoded(s, c, r, describe_activity::handle) },
 ];
 
 /// The APIs of a controller listener. It also serves those of [`BROKER_APIS`] that Kafka's controllers serve.
@@ -391,6 +393,20 @@ mod tests {
         );
         text.push_str(&table(ApiKey::is_for_controller, controller_api));
         text.push_str("\nFetch reads only the metadata log here, and needs version 13 or newer.\n");
+        text.push_str(
+            "\n## Private APIs\n\nBroker listeners also serve two APIs that Apache Kafka does not have, for the \
+             console and the commands.\nApiVersions lists them only for Millstream's own client, which it \
+             recognizes by its software name. They are\nauthenticated, [authorized](permissions.md) and \
+             throttled like any other. `protocol/schemas/millstream.txt`\ndefines their fields.\n\n\
+             | API | key | versions | Purpose |\n|--|--|--|--|\n",
+        );
+        for (key, purpose) in [
+            (ApiKey::DescribeActivity, "Reports the [load of cores, partitions and clients](activity.md)"),
+            (ApiKey::MovePartitionToCore, "Moves a replica to another core of its broker"),
+        ] {
+            let (min, max) = key.versions();
+            text.push_str(&format!("| {} | {} | {min}-{max} | {purpose} |\n", key.name(), key as i16));
+        }
         text
     }
 

@@ -31,10 +31,12 @@ use security::tls::failure::HandshakeLog;
 pub(crate) mod balancer;
 mod controller_listener;
 mod expiry;
+pub(crate) mod meter;
 mod read_budget;
 
 use balancer::ConnectionBalancer;
 use controller_listener::{ControllerConnection, ControllerListener};
+use meter::{ActiveConnections, ConnectionMeter};
 use read_budget::ReadBudget;
 
 /// One client's connection.
@@ -76,6 +78,7 @@ pub(crate) struct Caller {
     pub(crate) client_info: Rc<RefCell<ClientInfo>>,
     pub(crate) identity: Rc<RefCell<Identity>>,
     pub(crate) quota_state: Rc<ConnectionQuota>,
+    pub(crate) meter: Rc<ConnectionMeter>,
     pub(crate) retries: Rc<RefCell<RetriableErrors>>,
     /// Times out this connection's Produce and Fetch requests, which are awaited one at a time.
     pub(crate) timer: Rc<Timer>,
@@ -178,6 +181,7 @@ pub(crate) struct Connections {
     pub(crate) controller_listener: ControllerListener,
     next_id: Cell<u64>,
     open: RefCell<BTreeMap<u64, Rc<Connection>>>,
+    active: ActiveConnections,
     /// The number of throttled connections that are held open before being closed.
     throttled: Rc<Cell<usize>>,
     pub(crate) handshake_log: HandshakeLog,
@@ -198,6 +202,7 @@ impl Connections {
             controller_listener: ControllerListener::new(&context),
             next_id: Cell::new(0),
             open: RefCell::default(),
+            active: ActiveConnections::default(),
             throttled: Rc::default(),
             handshake_log: HandshakeLog::default(),
             close_log: CauseLimit::default(),
@@ -232,7 +237,10 @@ impl Connections {
     }
 
     pub(crate) fn remove(&self, id: u64) {
-        self.open.borrow_mut().remove(&id);
+        let removed = self.open.borrow_mut().remove(&id);
+        if let Some(connection) = removed {
+            self.active.record_close(&connection.caller);
+        }
     }
 
     /// The number of connections to broker listeners.

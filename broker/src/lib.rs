@@ -1,6 +1,7 @@
 //! The broker and its command line as a library, used by the binary and by the simulator, which supplies its
 //! own runtime.
 
+mod activity;
 mod admin;
 mod api;
 mod auth;

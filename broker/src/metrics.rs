@@ -15,10 +15,12 @@ pub(crate) mod coordinators;
 pub(crate) mod exposition;
 pub(crate) mod groups;
 pub(crate) mod histogram;
+pub(crate) mod latencies;
 pub(crate) mod membership;
 pub(crate) mod metric;
 pub(crate) mod process;
 pub(crate) mod quotas;
+pub(crate) mod recent;
 #[cfg(test)]
 mod reference;
 pub(crate) mod registry;
@@ -32,6 +34,7 @@ use coordinators::CoordinatorMetrics;
 use histogram::{BATCHES, BYTES, Histogram, LATENCY};
 use membership::MembershipMetrics;
 use metric::{Core, Number, Source};
+use recent::RecentCounts;
 use replication::ReplicationMetrics;
 use state::CoreState;
 use topics::TopicTable;
@@ -95,6 +98,7 @@ pub(crate) struct Metrics {
     pub(crate) sent_bytes: Counter,
     pub(crate) audit_lines_dropped: Counter,
     pub(crate) topics: TopicTable,
+    pub(crate) recent: RecentCounts,
     pub(crate) coordinators: CoordinatorMetrics,
     pub(crate) auth: AuthMetrics,
     pub(crate) controller: ControllerMetrics,
@@ -137,7 +141,11 @@ impl Metrics {
         api.requests += 1;
         api.request_bytes += u64::from(timing.request_bytes);
         api.response_bytes += response_bytes as u64;
-        api.latency_ns.record(&LATENCY, now_ns.saturating_sub(timing.started_ns));
+        let latency_ns = now_ns.saturating_sub(timing.started_ns);
+        api.latency_ns.record(&LATENCY, latency_ns);
+        if timing.api == ApiKey::Produce as i16 {
+            self.recent.produce_latencies.borrow_mut().record(latency_ns / 1000);
+        }
     }
 
     /// Counts an error code in a response, unless it is NONE.
@@ -159,6 +167,10 @@ impl Metrics {
 
     pub(crate) fn record_fsync(&self, duration_ns: u64) {
         self.fsync_ns.borrow_mut().record(&LATENCY, duration_ns);
+    }
+
+    pub(crate) fn fsyncs(&self) -> u64 {
+        self.fsync_ns.borrow().count()
     }
 
     /// Records a durable write to a log. A failed write has no batches and is not counted.

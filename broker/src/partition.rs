@@ -27,6 +27,7 @@ pub(crate) mod kafka_checkpoints;
 pub(crate) mod leftovers;
 pub(crate) mod log_dir;
 pub(crate) mod maintenance_report;
+pub(crate) mod meter;
 pub(crate) mod partitions;
 pub(crate) mod read;
 pub(crate) mod records;
@@ -94,6 +95,7 @@ pub(crate) struct Partition {
     pending_markers: transactions::PendingMarkers,
     blocking_transaction: transactions::BlockingTransaction,
     topic_counters: Rc<TopicCounters>,
+    meter: meter::PartitionMeter,
     subscribers: subscribers::Subscribers,
     flush_started_ns: Cell<u64>,
     sweeping: Cell<bool>,
@@ -129,6 +131,7 @@ impl Partition {
             state: RefCell::new(State::Closed(known)),
             queued_appends: RefCell::default(),
             pending_markers: transactions::PendingMarkers::default(),
+            meter: meter::PartitionMeter::default(),
             subscribers: subscribers::Subscribers::default(),
             flush_started_ns: Cell::new(0),
             sweeping: Cell::new(false),

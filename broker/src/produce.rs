@@ -143,7 +143,7 @@ impl<'a> RequestBuilder<'a> {
             service.context.mailbox.post(
                 core,
                 Box::new(move || {
-                    responders::serve(&mailbox::local::<ProduceService>(), origin, entries, &params)
+                    responders::serve(&mailbox::local::<ProduceService>(), origin, entries, params)
                 }),
             );
         }

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use client::peer::Credentials;
 
+use crate::activity::Activity;
 use crate::auth::Auth;
 use crate::auto_creation::AutoCreation;
 use crate::broker_connections::BrokerConnections;
@@ -48,6 +49,7 @@ pub(crate) struct Shard {
     pub(crate) produce: Rc<ProduceService>,
     pub(crate) fetch: Rc<FetchService>,
     pub(crate) connections: Rc<Connections>,
+    pub(crate) activity: Rc<Activity>,
     pub(crate) auth: Rc<Auth>,
     pub(crate) telemetry: Rc<TelemetryService>,
     pub(crate) metadata_cache: MetadataResponseCache,
@@ -82,6 +84,9 @@ impl Shard {
             maintenance.clone(),
             brokers,
         );
+        let connections = Rc::new(Connections::new(context.clone()));
+        let activity =
+            Activity::new(context.clone(), partitions.clone(), maintenance.clone(), connections.clone());
         let shard = Rc::new(Self {
             quotas: Rc::new(Quotas::new(context.clone())),
             produce: Rc::new(ProduceService::new(context.clone(), partitions.clone(), coordinators.clone())),
@@ -90,7 +95,8 @@ impl Shard {
                 partitions.clone(),
                 replication.throttles.clone(),
             )),
-            connections: Rc::new(Connections::new(context.clone())),
+            connections,
+            activity: Rc::new(activity),
             auth: Rc::new(auth),
             telemetry: Rc::new(TelemetryService::new(context.clone())),
             metadata_cache: MetadataResponseCache::default(),
@@ -119,6 +125,7 @@ impl Shard {
         mailbox::register(&self.coordinators.producer_ids);
         mailbox::register(&self.maintenance);
         mailbox::register(&self.replication);
+        mailbox::register(&self.activity);
         mailbox::register(&self.auth);
         mailbox::register(&self.telemetry);
     }

@@ -90,6 +90,10 @@ pub trait Host {
     fn disks(&self) -> Vec<Rc<dyn Disk>>;
     /// The current queue lengths of this core and its disks.
     fn load(&self) -> Load;
+    /// The CPU time that this core has spent working, which excludes spinning for work. Not cheap.
+    fn busy_ns(&self) -> u64 {
+        crate::busy::thread_cpu_ns()
+    }
     /// Exits the process immediately, without any cleanup, like a crash.
     fn exit(&self, status: i32) -> ! {
         std::process::exit(status)

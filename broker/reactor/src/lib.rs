@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_methods, reason = "this crate provides time, threads, files and sockets")]
 
 mod blocking;
+mod busy;
 mod bytes_pool;
 mod clock;
 mod compat;

@@ -37,6 +37,7 @@ use self::tasks::{CountedTask, RunnableCount};
 use self::timers::Timers;
 use self::wakeups::DeferredWakeups;
 use crate::blocking::BlockingDisk;
+use crate::busy::{BusyClock, thread_cpu_ns};
 use crate::clock;
 use crate::core_context::{CoreContext, GuardedTask};
 use crate::host::{Conn, Host, Job, Listener, Load, Socket, clear_host, set_host};
@@ -97,8 +98,8 @@ pub(crate) fn run(
         ring.spawn_into(ring.queues.append, ctx.main(main()));
         let queue = ring.queues.append;
         let pumping = async move {
-            let RingHost { ctx, driver, timers, yields, runnable, wakeups, .. } = &*ring;
-            pump::pump(ctx, driver, timers, yields, runnable, wakeups).await;
+            let RingHost { ctx, driver, timers, yields, runnable, wakeups, busy_clock, .. } = &*ring;
+            pump::pump(ctx, driver, timers, yields, runnable, wakeups, busy_clock).await;
         };
         spawn_local_into(ctx.guard(Box::pin(pumping)), queue).expect(QUEUE).await;
     });
@@ -156,6 +157,7 @@ struct RingHost {
     yields: Rc<BackgroundYields>,
     runnable: Arc<RunnableCount>,
     wakeups: DeferredWakeups,
+    busy_clock: BusyClock,
     queues: Queues,
     disks: Vec<Rc<dyn Disk>>,
 }
@@ -172,6 +174,7 @@ impl RingHost {
             yields: Rc::new(BackgroundYields::new(ctx.plan.shares)),
             runnable: RunnableCount::new(ctx.mailbox().clone()),
             wakeups: DeferredWakeups::new(ctx.shared.mailboxes.clone()),
+            busy_clock: BusyClock::default(),
             queues: Queues::new(&ctx),
             disks: disks.collect(),
             ctx,
@@ -267,6 +270,10 @@ impl Host for RingHost {
 
     fn disks(&self) -> Vec<Rc<dyn Disk>> {
         self.disks.clone()
+    }
+
+    fn busy_ns(&self) -> u64 {
+        self.busy_clock.read(self.now_ns(), thread_cpu_ns())
     }
 
     fn load(&self) -> Load {

@@ -48,6 +48,8 @@ struct Core {
     /// Jobs sent to this core, by sender. Each sender's jobs stay in order; the order between senders is
     /// random.
     mailbox: RefCell<Vec<VecDeque<Job>>>,
+    /// The virtual time that this core's steps have taken.
+    busy_ns: Cell<u64>,
     core_locals: RefCell<Here>,
     disks: RefCell<Vec<Rc<dyn Disk>>>,
 }
@@ -68,6 +70,7 @@ impl Process {
         let mut core = || Core {
             executor: Executor::new(random.any()),
             mailbox: RefCell::new((0..cores).map(|_| VecDeque::new()).collect()),
+            busy_ns: Cell::new(0),
             core_locals: RefCell::default(),
             disks: RefCell::new(disks.to_vec()),
         };
@@ -147,6 +150,10 @@ impl Process {
             self.has_exited.set(true);
             self.is_dead.set(true);
         }
+    }
+
+    pub(crate) fn add_busy_time(&self, core: usize, time_ns: u64) {
+        self.cores[core].busy_ns.update(|busy_ns| busy_ns + time_ns);
     }
 
     fn next_job(&self, core: usize) -> Option<Job> {
@@ -301,6 +308,10 @@ impl Host for CoreHost {
     fn load(&self) -> Load {
         let mailbox = self.process().cores[self.core].mailbox.borrow().iter().map(VecDeque::len).sum();
         Load { mailbox, ..Load::default() }
+    }
+
+    fn busy_ns(&self) -> u64 {
+        self.process().cores[self.core].busy_ns.get()
     }
 
     fn exit(&self, _status: i32) -> ! {

@@ -124,7 +124,9 @@ impl World {
         }
         if let Some((process, core)) = self.choose_ready() {
             process.step(core);
-            self.0.now_ns.set(self.now_ns() + 1 + self.below(STEP_NS_MAX));
+            let step_ns = 1 + self.below(STEP_NS_MAX);
+            process.add_busy_time(core, step_ns);
+            self.0.now_ns.set(self.now_ns() + step_ns);
             return true;
         }
         let Some(due) = first else { return false };

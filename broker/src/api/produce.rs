@@ -22,6 +22,7 @@ use reactor::host;
 use crate::auth::authorization::Permissions;
 use crate::connections::Caller;
 use crate::partition::append::ProduceOutcome;
+use crate::partition::meter::Transit;
 use crate::produce::{ProduceParams, RequestBuilder};
 use crate::request::{CloseReason, Header, Reply, Request};
 use crate::shard::Shard;
@@ -41,7 +42,8 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     };
     let acks = parsed.acks;
     let timeout = Duration::from_millis(u64::try_from(parsed.timeout_ms).unwrap_or(0)).max(TIMEOUT_MIN);
-    let deadline_ns = host().now_ns() + timeout.as_nanos() as u64;
+    let started_ns = host().now_ns();
+    let deadline_ns = started_ns + timeout.as_nanos() as u64;
     let permissions = shard.auth.permissions(caller, header.key);
     let is_transaction_denied = is_transaction_denied(&parsed, &permissions);
     let mut builder = RequestBuilder::new(&shard.produce);
@@ -66,8 +68,14 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         }
     }
     let transactional_id = parsed.transactional_id.map(|id| String::from_utf8_lossy(id).into());
-    let params =
-        ProduceParams { version: header.version, acks_all: acks == -1, transactional_id, deadline_ns };
+    let params = ProduceParams {
+        version: header.version,
+        acks_all: acks == -1,
+        transactional_id,
+        started_ns,
+        deadline_ns,
+        transit: Transit { read_ns: caller.meter.read_ns.get(), hop_ns: 0 },
+    };
     let (mut appends, shard) = (builder.start(&params), shard.clone());
     let (listener, timer, retries) = (caller.listener.clone(), caller.timer.clone(), caller.retries.clone());
     Reply::Later(Box::pin(async move {

@@ -107,6 +107,13 @@ impl CoreContext {
         partition.is_some_and(|it| it.replicas.contains(&self.config.node_id))
     }
 
+    /// Whether the metadata makes this broker the partition's leader.
+    pub(crate) fn leads(&self, id: PartitionId) -> bool {
+        let image = self.image.borrow();
+        let partition = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.index));
+        partition.is_some_and(|it| it.leader == self.config.node_id)
+    }
+
     /// The controller id to report to clients. Kafka: with dedicated controllers this is any broker, which
     /// forwards requests to them.
     pub(crate) fn advertised_controller_id(&self) -> i32 {

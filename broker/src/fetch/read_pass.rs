@@ -63,12 +63,14 @@ impl ReadPass {
                     Poll::Pending => {
                         let reserved = partition.bytes_from(request.offset, limit.unwrap_or(0));
                         self.bytes_left -= reserved;
+                        partition.count_read(reserved);
                         self.running.push(RunningRead { index: self.results.len(), reserved, reading });
                         FetchedData::from_error(ErrorCode::NONE)
                     }
                 }
             }
         };
+        partition.count_read(results.bytes);
         self.bytes_left = self.bytes_left.saturating_sub(results.bytes);
         self.has_records |= results.bytes > 0;
         self.results.push((slot, results));

@@ -155,6 +155,7 @@ impl ConnectionTask {
             }
             shard.context.metrics.received_bytes.add(read as u64);
             connection.active_ns.set(host().now_ns());
+            connection.caller.meter.read_ns.set(connection.active_ns.get());
         }
     }
 
@@ -195,6 +196,7 @@ impl ConnectionTask {
         let Self { shard, connection, replies, .. } = self;
         let request_bytes = frame.len();
         let timing = shard.context.metrics.request_started(&frame, host().now_ns());
+        shard.connections.count_request(self.number, &connection.caller, &frame);
         let is_only_request = replies.len() == 0;
         shard.context.mailbox.take_cores_used();
         let dispatch = if shard.quotas.are_set() { throttle::dispatch } else { api::dispatch };
@@ -241,7 +243,9 @@ impl ConnectionTask {
             }
             let now_ns = host().now_ns();
             connection.active_ns.set(now_ns);
-            shard.context.metrics.sent_bytes.add(batch.bytes() as u64);
+            let sent_bytes = batch.bytes() as u64;
+            shard.context.metrics.sent_bytes.add(sent_bytes);
+            shard.connections.count_sent(self.number, &connection.caller, sent_bytes);
             for (timing, bytes) in &batch.timings {
                 shard.context.metrics.request_completed(timing, *bytes, now_ns);
             }

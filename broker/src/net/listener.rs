@@ -260,6 +260,7 @@ fn serve(shard: &Rc<Shard>, peer: SocketAddr, conn: Rc<dyn Conn>, tls: Option<Rc
             client_info: Rc::new(info.into()),
             identity: Rc::new(identity.into()),
             quota_state: Rc::default(),
+            meter: Rc::default(),
             retries: Rc::new(retries.into()),
             timer: Rc::default(),
         },

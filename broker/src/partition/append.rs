@@ -19,6 +19,7 @@ use storage::disk::{Class, LocalFuture};
 use storage::log::{AppendError, Appended, Durable, Log, Offsets, Stamp};
 
 use super::log_dir::LogDir;
+use super::meter::Transit;
 use super::waiters::Wait;
 use super::{Partition, error_code};
 use crate::promise::{Promise, promise};
@@ -78,6 +79,7 @@ pub(crate) struct ProducedRecords {
     pub(crate) version: i16,
     /// Whether the entire ISR must have the records (acks=all).
     pub(crate) acks_all: bool,
+    pub(crate) transit: Transit,
 }
 
 /// Resolves when the appended records are durable or rejected. The append progresses without being polled,
@@ -187,7 +189,9 @@ impl Partition {
         let is_next = self.queued_appends.borrow().is_empty();
         if let Some(log) = self.log().filter(|_| is_next) {
             match self.append_to(&log, &produced) {
-                Ok(appended) => return self.wait_for_acks(&log, appended, produced.acks_all),
+                Ok(appended) => {
+                    return self.wait_for_acks(&log, appended, produced.acks_all, produced.transit);
+                }
                 Err(NotAppended::Rejected(outcome)) => return AppendFuture::rejected(outcome),
                 Err(NotAppended::NeedsOffload) => {}
             }
@@ -223,7 +227,7 @@ impl Partition {
         produced: ProducedRecords,
     ) -> Result<AppendFuture, ProduceOutcome> {
         let mut log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
-        let acks_all = produced.acks_all;
+        let ProducedRecords { acks_all, transit, .. } = produced;
         let appended = match self.append_to(&log, &produced) {
             Ok(appended) => appended,
             Err(NotAppended::Rejected(outcome)) => return Err(outcome),
@@ -238,7 +242,7 @@ impl Partition {
                 self.append_validated(&log, &batch, host().wall_ms())?
             }
         };
-        Ok(self.wait_for_acks(&log, appended, acks_all))
+        Ok(self.wait_for_acks(&log, appended, acks_all, transit))
     }
 
     /// Checks that this broker is the leader and, for acks=all, that the ISR is large enough.
@@ -297,6 +301,7 @@ impl Partition {
         log_dir.metrics.produced_bytes.add(batch.len() as u64);
         self.topic_counters.produced_records.add(records);
         self.topic_counters.produced_bytes.add(batch.len() as u64);
+        self.count_producer_write(records, batch.len() as u64);
     }
 
     /// Appends a batch that this broker created. The caller waits on the log for durability.
@@ -312,23 +317,35 @@ impl Partition {
         let stamp =
             Stamp { leader_epoch: self.leader_epoch.get(), log_append_time: None, offsets: Offsets::Assign };
         let appended = log.append(batch, stamp, host().wall_ms())?;
+        self.count_write(batch.len());
         self.flush(log);
         Ok(appended)
     }
 
     /// Returns a future that waits until the records are durable here or, for acks=all, on the entire ISR.
-    fn wait_for_acks(self: &Rc<Self>, log: &Rc<Log>, appended: Appended, acks_all: bool) -> AppendFuture {
+    fn wait_for_acks(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        appended: Appended,
+        acks_all: bool,
+        transit: Transit,
+    ) -> AppendFuture {
         // Order: register with no await after the append, or the offsets could belong to another batch by
         // then.
         let next_offset = appended.last_offset + 1;
+        let (durable, started_ns) = (log.durable(next_offset), host().now_ns());
+        let replicated = acks_all.then(|| self.replica_wait(log, next_offset)).flatten();
+        if !appended.duplicate {
+            self.time_append(transit, next_offset, replicated.is_some(), started_ns);
+        }
         AppendFuture(Stage::Flushing(Flushing {
-            durable: log.durable(next_offset),
-            replicated: acks_all.then(|| self.replica_wait(log, next_offset)).flatten(),
+            durable,
+            replicated,
             was_sole_replica: acks_all && self.is_sole_replica(),
             appended,
             partition: self.clone(),
             log_dir: self.log_dir(),
-            started_ns: host().now_ns(),
+            started_ns,
         }))
     }
 }

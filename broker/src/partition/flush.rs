@@ -27,6 +27,7 @@ impl FlushObserver for Partition {
     fn flush_ended(self: Rc<Self>, log: &Rc<Log>, flushed: Flushed) {
         let (log_dir, now_ns) = (self.log_dir(), host().now_ns());
         log_dir.metrics.flushed(flushed, now_ns - self.flush_started_ns.get());
+        self.advance_timed_appends(log, None);
         self.advance_high_watermark();
         self.blocking_transaction.observe(log.producers().first_unstable_offset(), now_ns);
         log_dir.maintain_commit_log();

@@ -180,6 +180,7 @@ impl Partition {
         let records = fetched.records.unwrap_or_default();
         if !records.is_empty() {
             self.log_dir().record_fetched(&self.dir);
+            self.count_write(records.len());
         }
         let mut appended = append_fetched(&log, records, requested.leader_epoch, host().wall_ms());
         if let Err(ApplyFetchError::Append(AppendError::NotNext { base_offset, end_offset })) = appended {

@@ -358,6 +358,7 @@ impl Partition {
         if now > before {
             log.replicated_up_to(now);
             replica.waiters.advance(now);
+            self.advance_timed_appends(&log, Some(now));
         }
         self.advance_log_start(&log);
         self.notify_offsets();

@@ -16,6 +16,7 @@ use reactor::timeout::Timer;
 use super::ProduceService;
 use super::txn_verifier::TransactionalBatch;
 use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
+use crate::partition::meter::Transit;
 use crate::placement::PartitionId;
 
 /// The parameters that apply to all partitions of a request.
@@ -25,7 +26,10 @@ pub(crate) struct ProduceParams {
     /// Whether the request has acks=all.
     pub(crate) acks_all: bool,
     pub(crate) transactional_id: Option<Arc<str>>,
+    /// When the handler started.
+    pub(crate) started_ns: u64,
     pub(crate) deadline_ns: u64,
+    pub(crate) transit: Transit,
 }
 
 /// One partition of a request. It carries the records to their core and the outcome back.
@@ -101,7 +105,12 @@ fn append(
         Ok(partition) => partition,
         Err(error) => return AppendFuture::rejected(ProduceOutcome::rejected(error)),
     };
-    let produced = ProducedRecords { records, version: params.version, acks_all: params.acks_all };
+    let produced = ProducedRecords {
+        records,
+        version: params.version,
+        acks_all: params.acks_all,
+        transit: params.transit,
+    };
     match transactional_batch(&produced, params) {
         Some(batch) => service.append_in_transaction(id, partition, batch),
         None => partition.append(produced),

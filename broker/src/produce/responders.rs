@@ -50,11 +50,12 @@ pub(super) fn serve(
     service: &Rc<ProduceService>,
     origin: Origin,
     entries: Vec<Entry>,
-    params: &ProduceParams,
+    mut params: ProduceParams,
 ) {
-    let started_ns = origin.is_timed.then(|| host().now_ns());
-    let batch = Batch::append(service, entries, params);
-    let spent_ns = started_ns.map_or(0, |started_ns| host().now_ns() - started_ns);
+    let started_ns = host().now_ns();
+    params.transit.hop_ns = started_ns.saturating_sub(params.started_ns);
+    let batch = Batch::append(service, entries, &params);
+    let spent_ns = if origin.is_timed { host().now_ns() - started_ns } else { 0 };
     let idle = service.responders.idle.borrow_mut().pop();
     let responder = idle.unwrap_or_else(|| {
         let responder = Rc::<Responder>::default();

@@ -29,6 +29,7 @@ const QUOTA_EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Starts the tasks, which run until the shard closes. Some of them open logs, so catalogues and commit logs
 /// must be loaded first.
 pub(crate) async fn start(shard: &Rc<Shard>) {
+    shard.activity.start();
     shard.maintenance.check_free_space().await;
     every(shard, DISK_CHECK_INTERVAL, async |it| it.maintenance.check_free_space().await);
     every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_log_dir_failures().await);

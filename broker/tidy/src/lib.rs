@@ -22,7 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["net", "admin"],
     &["api"],
     &["shard", "request"],
-    &["auth", "dynamic_config", "telemetry"],
+    &["activity", "auth", "dynamic_config", "telemetry"],
     &["connections"],
     &["fetch", "produce", "quota"],
     &["replication"],

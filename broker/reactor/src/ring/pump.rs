@@ -23,6 +23,7 @@ use super::driver::Driver;
 use super::tasks::RunnableCount;
 use super::timers::Timers;
 use super::wakeups::DeferredWakeups;
+use crate::busy::BusyClock;
 use crate::core_context::CoreContext;
 use crate::mailbox::Wakeup;
 use crate::plan::Shares;
@@ -54,6 +55,7 @@ pub(super) async fn pump(
     yields: &BackgroundYields,
     runnable: &RunnableCount,
     wakeups: &DeferredWakeups,
+    busy_clock: &BusyClock,
 ) {
     let mailbox = ctx.mailbox();
     let mut now_ns = ctx.shared.clock.now_ns();
@@ -89,6 +91,9 @@ pub(super) async fn pump(
             // While spinning, the core counts as awake, so senders skip the wakeup.
             driver.submit_queued().expect(RING_FAILED);
             std::hint::spin_loop();
+            let started_ns = std::mem::replace(&mut now_ns, ctx.shared.clock.now_ns());
+            busy_clock.add_spin(now_ns - started_ns);
+            continue;
         } else if mailbox.begin_wait() {
             if now_ns - reclaimed_ns >= RECLAIM_INTERVAL_NS {
                 driver.reclaim_memory();
@@ -98,6 +103,7 @@ pub(super) async fn pump(
             driver.wait(timeout).expect(RING_FAILED);
             mailbox.end_wait();
             submitted_ns = ctx.shared.clock.now_ns();
+            busy_clock.add_sleep(submitted_ns - now_ns);
         }
         now_ns = ctx.shared.clock.now_ns();
     }

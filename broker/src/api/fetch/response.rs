@@ -77,12 +77,14 @@ pub(super) fn partitions(
     }
 }
 
-/// Counts the records of a consumer's response by topic. The owning cores cannot, because not all that they
-/// read is sent.
+/// Counts the records of a consumer's response by topic and partition. The owning cores cannot, because not
+/// all that they read is sent.
 pub(super) fn count_traffic(shard: &Shard, members: &CachedPartitions) {
     let topics = &shard.context.metrics.topics;
+    let mut consumed_bytes = shard.context.metrics.recent.consumed_bytes.borrow_mut();
     let mut current: Option<(Uuid, Option<Rc<TopicCounters>>)> = None;
     for (id, fetched) in members.with_records() {
+        *consumed_bytes.entry(id).or_default() += fetched.bytes as u64;
         // A topic's partitions are adjacent, so each topic is looked up once.
         current.take_if(|(topic, _)| *topic != id.topic);
         let (_, counters) = current.get_or_insert_with(|| {

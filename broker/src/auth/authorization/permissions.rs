@@ -109,6 +109,9 @@ pub(crate) const REQUIRED_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::ConsumerGroupDescribe, Describe, Topic),
     (ApiKey::ListConfigResources, DescribeConfigs, Cluster),
     (ApiKey::DescribeTopicPartitions, Describe, Topic),
+    // For cores, clients and the history; and for each topic and its partitions.
+    (ApiKey::DescribeActivity, Describe, Cluster),
+    (ApiKey::DescribeActivity, Describe, Topic),
 ];
 
 /// The same for requests that only a controller serves.

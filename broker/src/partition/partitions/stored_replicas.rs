@@ -86,7 +86,7 @@ impl Partitions {
     }
 
     /// Returns the size from the log if it is open, and otherwise from the catalogue.
-    fn known_bytes(&self, id: PartitionId, topic: &str, log_dir: &LogDir) -> Option<u64> {
+    pub(crate) fn known_bytes(&self, id: PartitionId, topic: &str, log_dir: &LogDir) -> Option<u64> {
         if let Some(log) = self.created().get(&id).and_then(|partition| partition.log()) {
             return Some(log.size_bytes());
         }

@@ -1,0 +1,135 @@
+//! Counts a partition's work for the activity accounting, and times a sample of its appends.
+
+use std::cell::{Cell, RefCell};
+
+use reactor::host;
+use storage::log::Log;
+
+use super::Partition;
+use crate::placement::PartitionId;
+
+/// Most appends of one partition that are timed at once.
+const TIMED_MAX: usize = 32;
+
+/// A partition's counts since the last tick.
+#[derive(Default)]
+pub(super) struct PartitionMeter {
+    counts: Cell<PartitionCounts>,
+    /// The appends' futures cannot time them: one is polled only when those before it are complete.
+    timed: RefCell<Vec<TimedAppend>>,
+}
+
+/// The work that was done on a partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PartitionCounts {
+    /// Appends and reads of any origin: clients, other replicas and coordinators.
+    pub(crate) operations: u64,
+    pub(crate) written_bytes: u64,
+    pub(crate) read_bytes: u64,
+    /// The part of the writes that came from producers.
+    pub(crate) produced_records: u64,
+    pub(crate) produced_bytes: u64,
+}
+
+/// How produced records reached their partition's core.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Transit {
+    /// When the request was read from its socket.
+    pub(crate) read_ns: u64,
+    /// The time in the mailbox; 0 if the connection is on the same core.
+    pub(crate) hop_ns: u64,
+}
+
+struct TimedAppend {
+    next_offset: i64,
+    leader_epoch: i32,
+    /// When the current stage began.
+    since_ns: u64,
+    is_durable: bool,
+    awaits_replicas: bool,
+}
+
+impl Partition {
+    /// Returns and resets the counts.
+    pub(crate) fn take_counts(&self) -> PartitionCounts {
+        self.meter.counts.take()
+    }
+
+    pub(crate) fn count_read(&self, bytes: usize) {
+        if bytes > 0 {
+            self.count_operation(|counts| counts.read_bytes += bytes as u64);
+        }
+    }
+
+    /// Counts a write of a follower or a coordinator.
+    pub(super) fn count_write(&self, bytes: usize) {
+        self.count_operation(|counts| counts.written_bytes += bytes as u64);
+    }
+
+    pub(super) fn count_producer_write(&self, records: u64, bytes: u64) {
+        self.count_operation(|counts| {
+            counts.written_bytes += bytes;
+            counts.produced_records += records;
+            counts.produced_bytes += bytes;
+        });
+    }
+
+    fn count_operation(&self, add: impl FnOnce(&mut PartitionCounts)) {
+        let mut counts = self.meter.counts.get();
+        if counts.operations == 0 {
+            let id = PartitionId { topic: self.dir.topic_id, index: self.index };
+            self.log_dir.borrow().metrics.recent.active_partitions.borrow_mut().push(id);
+        }
+        counts.operations += 1;
+        add(&mut counts);
+        self.meter.counts.set(counts);
+    }
+
+    /// Starts timing an append that has just entered the log, if it belongs to the sample.
+    pub(super) fn time_append(&self, transit: Transit, next_offset: i64, awaits_replicas: bool, now_ns: u64) {
+        let log_dir = self.log_dir.borrow();
+        let recent = &log_dir.metrics.recent;
+        if !recent.should_time_append() {
+            return;
+        }
+        let (mut stages, mut timed) = (recent.stages.borrow_mut(), self.meter.timed.borrow_mut());
+        stages.hop.record(transit.hop_ns);
+        stages.queue.record(now_ns.saturating_sub(transit.read_ns + transit.hop_ns));
+        if timed.len() < TIMED_MAX {
+            let (leader_epoch, since_ns) = (self.leader_epoch.get(), now_ns);
+            timed.push(TimedAppend {
+                next_offset,
+                leader_epoch,
+                since_ns,
+                is_durable: false,
+                awaits_replicas,
+            });
+        }
+    }
+
+    /// Ends the stages that timed appends have completed. `high_watermark` is set if it has advanced.
+    pub(super) fn advance_timed_appends(&self, log: &Log, high_watermark: Option<i64>) {
+        let mut timed = self.meter.timed.borrow_mut();
+        if timed.is_empty() {
+            return;
+        }
+        let (log_dir, now_ns) = (self.log_dir.borrow(), host().now_ns());
+        let mut stages = log_dir.metrics.recent.stages.borrow_mut();
+        timed.retain_mut(|append| {
+            let has_failed =
+                append.leader_epoch != self.leader_epoch.get() || append.next_offset > log.end_offset();
+            if has_failed || append.next_offset > log.durable_offset() {
+                return !has_failed;
+            }
+            if !append.is_durable {
+                stages.fsync.record(now_ns - append.since_ns);
+                (append.is_durable, append.since_ns) = (true, now_ns);
+            }
+            let is_complete = !append.awaits_replicas || high_watermark >= Some(append.next_offset);
+            if is_complete {
+                stages.replication.record(now_ns - append.since_ns);
+            }
+            !is_complete
+        });
+    }
+}
