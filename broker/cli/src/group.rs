@@ -6,7 +6,6 @@ use crate::selection::distinct;
 mod delete;
 mod delete_offsets;
 mod describe;
-mod lag;
 mod list;
 mod position;
 mod remove_members;

@@ -18,7 +18,6 @@ pub mod failure;
 pub mod group;
 mod interrupt;
 pub mod log;
-mod log_offsets;
 pub mod output;
 pub mod printable;
 pub mod produce;

@@ -15,7 +15,7 @@ use crate::error::ClientError;
 use crate::settings::ClientSettings;
 
 pub use configs::{Alteration, Operation, Resource, ResourceKind, Setting};
-pub use topics::{EARLIEST, IfMissing, Isolation, LATEST, Offsets, Partition, Topic};
+pub use topics::{EARLIEST, IfMissing, Isolation, LATEST, Offsets, Partition, Topic, TopicOperations};
 
 pub mod acls;
 pub mod activity;
@@ -23,9 +23,12 @@ pub mod cluster;
 mod configs;
 pub mod features;
 pub mod groups;
+pub mod lag;
 mod log_dirs;
+pub mod log_offsets;
 mod membership;
 pub mod partitions;
+pub mod position;
 pub mod quotas;
 pub mod reassignments;
 mod tokens;

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use client::admin::groups::{CommittedOffsets, Group};
+use client::admin::lag::{records_behind, seconds_behind};
+use client::admin::log_offsets::{available_ranges, missing_coordinators};
 use client::admin::{Client, IfMissing};
 use client::error::ClientError;
 use serde::Serialize;
 
-use super::lag::{records_behind, seconds_behind};
 use super::{GroupNames, OFFSETS_TOPIC, format_partition, no_such_group};
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::log_offsets::{available_ranges, missing_coordinators};
 use crate::output::{JSON_VERSION, Output, Table, cell, remark};
 use crate::time::now_ms;
 

@@ -1,12 +1,12 @@
 //! `millstream group list`.
 
 use client::admin::Client;
+use client::admin::log_offsets::missing_coordinators;
 use serde::Serialize;
 
 use super::OFFSETS_TOPIC;
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::log_offsets::missing_coordinators;
 use crate::output::{JSON_VERSION, Output, Table};
 
 #[derive(clap::Args)]

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::admin::groups::CommittedOffsets;
+use client::admin::position::Position;
 use cluster::units::parse_duration;
 
 use crate::failure::Failure;
@@ -45,19 +46,6 @@ pub(super) struct Target {
     /// Copy the committed offsets of another group
     #[arg(long, value_name = "GROUP")]
     to_group: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Position {
-    Beginning,
-    /// This many offsets before the end of the log.
-    BeforeEnd(i64),
-    At(i64),
-    /// The first record with this timestamp or a later one.
-    Since(i64),
-    Shift(i64),
-    Current,
-    Listed(CommittedOffsets),
 }
 
 pub(super) type OffsetsByGroup = BTreeMap<String, CommittedOffsets>;

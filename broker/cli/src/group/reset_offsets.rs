@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use client::admin::groups::CommittedOffsets;
+use client::admin::log_offsets::{missing_coordinators, ranges};
+use client::admin::position::Position;
 use client::admin::{Client, IfMissing, Topic};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use serde::Serialize;
 
-use super::position::{Position, Target, export_field};
+use super::position::{Target, export_field};
 use super::{OFFSETS_TOPIC, format_partition, no_such_group, nothing_committed};
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::log_offsets::{missing_coordinators, offsets_since, ranges};
 use crate::output::{JSON_VERSION, Output, Table, cell, count, remark};
 use crate::selection::{PartitionSelection, partitions_of};
 use crate::time::now_ms;
@@ -254,28 +255,20 @@ fn resolve(
 ) -> Result<TopicOffsets, Failure> {
     let ranges = ranges(client, topic, indexes)?;
     let mut offsets = TopicOffsets::new();
-    for (index, log) in &ranges {
-        let current = source.get(index).copied().filter(|offset| *offset >= 0).unwrap_or(log.end);
-        let wanted = match position {
-            Position::Since(time_ms) => return Ok(offsets_since(client, topic, &ranges, *time_ms)?),
-            Position::Beginning => log.start,
-            Position::BeforeEnd(count) => log.end.saturating_sub(*count),
-            // It would skip all records, where `rpk group seek` goes back to that time.
-            Position::At(offset) if *offset / 2 > log.end && is_recent_time(*offset) => {
-                let partition = format_partition(&topic.name, *index);
-                let text = format!("{offset} is far beyond the end of {partition}, and looks like a time");
-                return Err(Failure::failed(text).hint(format!("use --to @{offset}, or --to end")));
-            }
-            Position::At(offset) => *offset,
-            Position::Shift(shift) => current.saturating_add(*shift),
-            Position::Current | Position::Listed(_) => current,
-        };
+    for (index, wanted) in position.offsets(client, topic, &ranges, source)? {
+        let log = &ranges[&index];
+        // It would skip all records, where `rpk group seek` goes back to that time.
+        if matches!(position, Position::At(_)) && wanted / 2 > log.end && is_recent_time(wanted) {
+            let partition = format_partition(&topic.name, index);
+            let text = format!("{wanted} is far beyond the end of {partition}, and looks like a time");
+            return Err(Failure::failed(text).hint(format!("use --to @{wanted}, or --to end")));
+        }
         let offset = if *position == Position::Current { wanted } else { wanted.clamp(log.start, log.end) };
         if offset != wanted && !matches!(position, Position::BeforeEnd(_)) {
-            let partition = format_partition(&topic.name, *index);
+            let partition = format_partition(&topic.name, index);
             remark(&format!("offset {wanted} is outside the log of {partition}; using {offset}"));
         }
-        offsets.insert(*index, offset);
+        offsets.insert(index, offset);
     }
     Ok(offsets)
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::ArgGroup;
+use client::admin::log_offsets::{offsets_since, ranges};
 use client::admin::{Client, IfMissing, Topic};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
@@ -13,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use crate::brokers::Brokers;
 use crate::consent::{Consent, DRY_RUN};
 use crate::failure::{Failure, report_all};
-use crate::log_offsets::{offsets_since, ranges};
 use crate::output::{JSON_VERSION, Output, Table, count};
 use crate::selection::{PartitionSelection, partitions_of, read_file};
 use crate::time::{now_ms, parse_time};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use client::admin::log_offsets::available_ranges;
 use client::admin::{self, Client, Resource, ResourceKind, Setting, Topic};
 use client::error::ClientError;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::log_offsets::available_ranges;
 use crate::output::{JSON_VERSION, Output, Table, cell, remark};
 use crate::selection::TopicSelection;
 

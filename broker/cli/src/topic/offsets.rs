@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use client::admin::log_offsets::{available_offsets, available_ranges};
 use client::admin::{Client, EARLIEST, LATEST, Topic};
 use client::error::ClientError;
 use serde::Serialize;
 
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::log_offsets::{available_offsets, available_ranges};
 use crate::output::{JSON_VERSION, Output, Table, cell};
 use crate::selection::{TopicSelection, partitions_of};
 use crate::time::{now_ms, parse_time};

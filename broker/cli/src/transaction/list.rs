@@ -1,5 +1,6 @@
 //! `millstream transaction list`.
 
+use client::admin::log_offsets::missing_coordinators;
 use client::admin::transactions::{OpenTransaction, TransactionListing};
 use cluster::transactions::TRANSACTIONS_TOPIC;
 use serde::Serialize;
@@ -7,7 +8,6 @@ use serde::Serialize;
 use super::hanging::Hanging;
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::log_offsets::missing_coordinators;
 use crate::output::{JSON_VERSION, Output, Table};
 
 #[derive(clap::Args)]

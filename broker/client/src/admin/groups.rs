@@ -52,11 +52,15 @@ pub type PartitionsByTopic = BTreeMap<String, Vec<i32>>;
 /// A group's committed offsets, by topic and partition.
 pub type CommittedOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
 
+/// The results of one request for several groups, by name. Each group succeeds or fails independently.
+pub type GroupResults<T> = BTreeMap<String, Result<T, ClientError>>;
+
 const GROUP_KEY_TYPE: i8 = 0;
 
 /// The highest API versions that address a single group and identify topics by name.
 const FIND_ONE_MAX: i16 = 3;
 const FETCH_ONE_MAX: i16 = 7;
+const FETCH_BY_NAME_MAX: i16 = 9;
 const COMMIT_BY_NAME_MAX: i16 = 9;
 
 /// The generation for a commit by a non-member, which succeeds only if the group is empty.
@@ -85,43 +89,58 @@ impl Client {
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
         let mut groups = Vec::new();
         for node in nodes {
-            let response: ListGroupsResponse =
-                self.request(Target::Node(node), &ListGroupsRequest::default(), i16::MAX)?;
-            ClientError::check(response.error_code, None, || {
-                format!("cannot list the groups of node {node}")
-            })?;
-            groups.extend(response.groups.into_iter().map(|group| GroupListing {
-                name: group.group_id,
-                kind: group.group_type.to_lowercase(),
-                protocol_type: group.protocol_type,
-                state: group.group_state,
-                coordinator: node,
-            }));
+            groups.extend(self.groups_of(node)?);
         }
         groups.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(groups)
     }
 
+    /// Lists the groups that one broker coordinates.
+    pub fn groups_of(&mut self, node: i32) -> Result<Vec<GroupListing>, ClientError> {
+        let response: ListGroupsResponse =
+            self.request(Target::Node(node), &ListGroupsRequest::default(), i16::MAX)?;
+        ClientError::check(response.error_code, None, || format!("cannot list the groups of node {node}"))?;
+        let listing = |group: list_groups_response::ListedGroup| GroupListing {
+            name: group.group_id,
+            kind: group.group_type.to_lowercase(),
+            protocol_type: group.protocol_type,
+            state: group.group_state,
+            coordinator: node,
+        };
+        Ok(response.groups.into_iter().map(listing).collect())
+    }
+
     /// Describes a classic or consumer group. Returns `None` if it does not exist.
     pub fn group(&mut self, name: &str) -> Result<Option<Group>, ClientError> {
         let coordinator = self.coordinator(name)?;
-        match self.consumer_group(name, coordinator) {
-            Ok(Some(group)) => Ok(Some(group)),
-            Ok(None) | Err(ClientError::Unsupported { .. }) => self.classic_group(name, coordinator),
-            Err(error) => Err(error),
-        }
+        self.describe_groups(coordinator, &[name.to_owned()])?.into_values().next().transpose()
     }
 
-    fn consumer_group(&mut self, name: &str, coordinator: i32) -> Result<Option<Group>, ClientError> {
-        let request = ConsumerGroupDescribeRequest { group_ids: vec![name.to_owned()], ..Default::default() };
+    /// Describes groups of one coordinator, with at most two requests. Omits those that do not exist.
+    pub fn describe_groups(
+        &mut self,
+        coordinator: i32,
+        names: &[String],
+    ) -> Result<GroupResults<Group>, ClientError> {
+        let mut groups = match self.consumer_groups(coordinator, names) {
+            Err(ClientError::Unsupported { .. }) => GroupResults::new(),
+            groups => groups?,
+        };
+        let others: Vec<String> = names.iter().filter(|name| !groups.contains_key(*name)).cloned().collect();
+        if !others.is_empty() {
+            groups.extend(self.classic_groups(coordinator, others)?);
+        }
+        Ok(groups)
+    }
+
+    fn consumer_groups(
+        &mut self,
+        coordinator: i32,
+        names: &[String],
+    ) -> Result<GroupResults<Group>, ClientError> {
+        let request = ConsumerGroupDescribeRequest { group_ids: names.to_vec(), ..Default::default() };
         let response: ConsumerGroupDescribeResponse =
             self.request(Target::Node(coordinator), &request, i16::MAX)?;
-        let Some(group) = response.groups.into_iter().next() else { return Ok(None) };
-        if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND {
-            return Ok(None);
-        }
-        let what = || format!("group {name}");
-        ClientError::check(group.error_code, group.error_message.as_deref(), what)?;
         let member = |member: consumer_group_describe_response::Member| Member {
             id: member.member_id,
             instance: member.instance_id,
@@ -136,44 +155,92 @@ impl Client {
                     .collect(),
             ),
         };
-        Ok(Some(Group {
-            kind: "consumer",
-            state: group.group_state,
-            assignor: group.assignor_name,
-            coordinator,
-            members: group.members.into_iter().map(member).collect(),
-        }))
+        let mut groups = GroupResults::new();
+        for group in response.groups {
+            if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND {
+                continue;
+            }
+            let what = || format!("group {}", group.group_id);
+            let checked = ClientError::check(group.error_code, group.error_message.as_deref(), what);
+            let described = Group {
+                kind: "consumer",
+                state: group.group_state,
+                assignor: group.assignor_name,
+                coordinator,
+                members: group.members.into_iter().map(member).collect(),
+            };
+            groups.insert(group.group_id, checked.map(|()| described));
+        }
+        Ok(groups)
     }
 
-    fn classic_group(&mut self, name: &str, coordinator: i32) -> Result<Option<Group>, ClientError> {
-        let request = DescribeGroupsRequest { groups: vec![name.to_owned()], ..Default::default() };
+    fn classic_groups(
+        &mut self,
+        coordinator: i32,
+        names: Vec<String>,
+    ) -> Result<GroupResults<Group>, ClientError> {
+        let request = DescribeGroupsRequest { groups: names, ..Default::default() };
         let response: DescribeGroupsResponse = self.request(Target::Node(coordinator), &request, i16::MAX)?;
-        let Some(group) = response.groups.into_iter().next() else { return Ok(None) };
-        // Before version 6, a group that does not exist is described as Dead.
-        if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND || group.group_state == "Dead" {
-            return Ok(None);
+        let mut groups = GroupResults::new();
+        for group in response.groups {
+            // Before version 6, a group that does not exist is described as Dead.
+            if ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND || group.group_state == "Dead" {
+                continue;
+            }
+            let what = || format!("group {}", group.group_id);
+            let checked = ClientError::check(group.error_code, group.error_message.as_deref(), what);
+            let is_consumer_protocol = group.protocol_type == "consumer";
+            let member = |member: describe_groups_response::DescribedGroupMember| Member {
+                id: member.member_id,
+                instance: member.group_instance_id,
+                client_id: member.client_id,
+                host: member.client_host,
+                partitions: if is_consumer_protocol {
+                    decode_assignment(&member.member_assignment)
+                } else {
+                    None
+                },
+            };
+            let described = Group {
+                kind: "classic",
+                state: group.group_state,
+                assignor: group.protocol_data,
+                coordinator,
+                members: group.members.into_iter().map(member).collect(),
+            };
+            groups.insert(group.group_id, checked.map(|()| described));
         }
-        let what = || format!("group {name}");
-        ClientError::check(group.error_code, group.error_message.as_deref(), what)?;
-        let is_consumer_protocol = group.protocol_type == "consumer";
-        let member = |member: describe_groups_response::DescribedGroupMember| Member {
-            id: member.member_id,
-            instance: member.group_instance_id,
-            client_id: member.client_id,
-            host: member.client_host,
-            partitions: if is_consumer_protocol {
-                decode_assignment(&member.member_assignment)
-            } else {
-                None
-            },
+        Ok(groups)
+    }
+
+    /// Fetches all committed offsets of groups of one coordinator with one request. Needs Kafka 3.0.
+    pub fn committed_of(
+        &mut self,
+        coordinator: i32,
+        names: &[String],
+    ) -> Result<GroupResults<CommittedOffsets>, ClientError> {
+        let group = |name: &String| offset_fetch_request::OffsetFetchRequestGroup {
+            group_id: name.clone(),
+            topics: None,
+            ..Default::default()
         };
-        Ok(Some(Group {
-            kind: "classic",
-            state: group.group_state,
-            assignor: group.protocol_data,
-            coordinator,
-            members: group.members.into_iter().map(member).collect(),
-        }))
+        let request = OffsetFetchRequest { groups: names.iter().map(group).collect(), ..Default::default() };
+        let response: OffsetFetchResponse =
+            self.request(Target::Node(coordinator), &request, FETCH_BY_NAME_MAX)?;
+        let offsets = |group: &offset_fetch_response::OffsetFetchResponseGroup| {
+            let what = || format!("offsets of group {}", group.group_id);
+            ClientError::check(group.error_code, None, what)?;
+            let mut committed = CommittedOffsets::new();
+            for topic in &group.topics {
+                let of_topic: &mut BTreeMap<i32, i64> = committed.entry(topic.name.clone()).or_default();
+                for partition in &topic.partitions {
+                    ClientError::check(partition.error_code, None, what)?;
+                    of_topic.insert(partition.partition_index, partition.committed_offset);
+                }
+            }
+            Ok(committed)
+        };
+        Ok(response.groups.iter().map(|group| (group.group_id.clone(), offsets(group))).collect())
     }
 
     /// Fetches all committed offsets of a group.

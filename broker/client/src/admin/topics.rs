@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use cluster::access::Operation;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -68,9 +69,22 @@ pub struct Partition {
     pub offline: Vec<i32>,
 }
 
+/// The operations that the ACLs allow a client on a topic.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicOperations(i32);
+
+type TopicResult = Result<(Topic, TopicOperations), ClientError>;
+
+impl TopicOperations {
+    pub fn allow(self, operation: Operation) -> bool {
+        self.0 & (1 << operation.code()) != 0
+    }
+}
+
 impl Topic {
     pub fn partition(&self, index: i32) -> Option<&Partition> {
-        self.partitions.iter().find(|partition| partition.index == index)
+        let at = self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?;
+        Some(&self.partitions[at])
     }
 
     /// Returns the partition's leader, or a retriable error if it has none.
@@ -129,15 +143,32 @@ impl Client {
 
     /// Whether this client may read a topic's settings. Unlike an attempt, this logs no denial.
     pub fn may_describe_configs(&mut self, topic: &str) -> Result<bool, ClientError> {
-        let request = MetadataRequest {
-            topics: Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]),
+        let topics = self.topics_named([topic])?;
+        Ok(topics.iter().flatten().any(|(_, operations)| operations.allow(Operation::DescribeConfigs)))
+    }
+
+    /// Describes topics with one request, and what this client may do with each. Creates none.
+    pub fn topics_named<'n>(
+        &mut self,
+        names: impl IntoIterator<Item = &'n str>,
+    ) -> Result<Vec<TopicResult>, ClientError> {
+        let named = |name: &str| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
+        let response = self.send_metadata(&MetadataRequest {
+            topics: Some(names.into_iter().map(named).collect()),
             allow_auto_topic_creation: false,
             include_topic_authorized_operations: true,
             ..Default::default()
+        })?;
+        let result = |topic: MetadataResponseTopic| {
+            let name = topic.name.clone().unwrap_or_default();
+            if ErrorCode(topic.error_code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+                return Err(ClientError::NoSuchTopic(name));
+            }
+            ClientError::check(topic.error_code, None, || format!("topic {name}"))?;
+            let operations = TopicOperations(topic.topic_authorized_operations);
+            Topic::of(topic).map(|topic| (topic, operations)).ok_or(ClientError::NoSuchTopic(name))
         };
-        let response: MetadataResponse = self.request(Target::Any, &request, i16::MAX)?;
-        let bit = 1 << cluster::access::Operation::DescribeConfigs.code();
-        Ok(response.topics.iter().any(|topic| topic.topic_authorized_operations & bit != 0))
+        Ok(response.topics.into_iter().map(result).collect())
     }
 
     /// Refreshes the list of brokers.
@@ -169,7 +200,11 @@ impl Client {
             allow_auto_topic_creation: if_missing == IfMissing::Create,
             ..Default::default()
         };
-        let response: MetadataResponse = self.request(Target::Any, &request, i16::MAX)?;
+        self.send_metadata(&request)
+    }
+
+    fn send_metadata(&mut self, request: &MetadataRequest) -> Result<MetadataResponse, ClientError> {
+        let response: MetadataResponse = self.request(Target::Any, request, i16::MAX)?;
         ClientError::check(response.error_code, None, || "cluster metadata".to_owned())?;
         let brokers = response.brokers.iter();
         self.brokers =

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use client::admin::{Client, EARLIEST, LATEST, Topic};
-use client::error::ClientError;
 use protocol::error_code::ErrorCode;
+
+use super::{Client, EARLIEST, LATEST, Topic};
+use crate::error::ClientError;
 
 /// Returns the offset at a ListOffsets timestamp for each partition whose leader responds, and adds the
 /// reasons for the others to `errors`.
-pub(crate) fn available_offsets(
+pub fn available_offsets(
     client: &mut Client,
     topic: &Topic,
     indexes: &[i32],
@@ -31,7 +32,7 @@ pub(crate) fn available_offsets(
 }
 
 /// Like [`available_offsets`], for the start and the end of each log.
-pub(crate) fn available_ranges(
+pub fn available_ranges(
     client: &mut Client,
     topic: &Topic,
     indexes: &[i32],
@@ -45,7 +46,7 @@ pub(crate) fn available_ranges(
 }
 
 /// Returns the start and the end of each log. Fails unless all are available.
-pub(crate) fn ranges(
+pub fn ranges(
     client: &mut Client,
     topic: &Topic,
     indexes: &[i32],
@@ -56,7 +57,7 @@ pub(crate) fn ranges(
 }
 
 /// Returns the offset of the first record at or after a time in each log, or its end if there is none.
-pub(crate) fn offsets_since(
+pub fn offsets_since(
     client: &mut Client,
     topic: &Topic,
     ranges: &BTreeMap<i32, Range<i64>>,
@@ -75,7 +76,7 @@ pub(crate) fn offsets_since(
 
 /// Returns an error for each partition of a coordinator's topic that has no leader. A listing silently omits
 /// the `entries` that are stored there.
-pub(crate) fn missing_coordinators(
+pub fn missing_coordinators(
     client: &mut Client,
     topic: &str,
     entries: &str,

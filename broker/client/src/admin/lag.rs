@@ -2,26 +2,26 @@
 
 use std::ops::Range;
 
-use client::admin::{Client, Topic};
-use client::error::ClientError;
-use protocol::error_code::ErrorCode;
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 
-use crate::DECOMPRESSED_BYTES_MAX;
+use super::{Client, Topic};
+use crate::error::ClientError;
 
 /// The most transaction markers and compacted batches that are skipped in the search for a record.
 const FETCHES_MAX: usize = 100;
+/// The largest decompressed size that the batch format allows.
+const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Returns the number of offsets from `committed` to the end. It is unknown if the committed offset is beyond
 /// the end, as after an unclean leader election: the consumer will then reset its position.
-pub(super) fn records_behind(committed: i64, log: &Range<i64>) -> Option<i64> {
+pub fn records_behind(committed: i64, log: &Range<i64>) -> Option<i64> {
     (committed <= log.end).then_some(log.end - committed)
 }
 
 /// Returns the age in seconds of the oldest record in `unread`, 0 if there is none, and `None` if it has no
 /// timestamp.
-pub(super) fn seconds_behind(
+pub fn seconds_behind(
     client: &mut Client,
     topic: &Topic,
     index: i32,
@@ -36,12 +36,7 @@ pub(super) fn seconds_behind(
         // A limit of one byte returns exactly one batch.
         let (bytes, _) = client.batches_from(leader, (&topic.name, index), unread.start, 1)?;
         let Some(Ok(batch)) = batches(&bytes).next() else { break };
-        let found = first_timestamp(&batch, unread.start).map_err(|why| ClientError::Rejected {
-            what: format!("{} [{index}] at offset {}", topic.name, unread.start),
-            code: ErrorCode::INVALID_RECORD,
-            message: Some(why),
-        })?;
-        if let Some(timestamp) = found {
+        if let Some(timestamp) = first_timestamp(&batch, unread.start, DECOMPRESSED_BYTES_MAX) {
             return Ok((timestamp >= 0).then(|| (now_ms - timestamp).max(0) / 1_000));
         }
         unread.start = batch.next_offset();
@@ -49,17 +44,19 @@ pub(super) fn seconds_behind(
     Ok(None)
 }
 
-/// Returns the timestamp of the batch's first record at or after `offset`.
-fn first_timestamp(batch: &BatchView<'_>, offset: i64) -> Result<Option<i64>, String> {
+/// Returns the timestamp of the batch's first record at or after `offset`. The batch's newest timestamp is
+/// the best estimate for a record that cannot be reached within `cap_bytes` of decompressed data.
+pub fn first_timestamp(batch: &BatchView<'_>, offset: i64, cap_bytes: usize) -> Option<i64> {
     if batch.is_control() {
-        return Ok(None);
+        return None;
     }
-    let mut decompressor = Decompressor::new();
-    for record in batch.records(&mut decompressor, DECOMPRESSED_BYTES_MAX).map_err(|it| it.to_string())? {
-        let record = record.map_err(|error| error.to_string())?;
+    let (mut decompressor, newest) = (Decompressor::new(), Some(batch.max_timestamp()));
+    let Ok(records) = batch.outlines(&mut decompressor, cap_bytes) else { return newest };
+    for record in records {
+        let Ok(record) = record else { return newest };
         if batch.offset_of(&record) >= offset {
-            return Ok(Some(batch.timestamp_of(&record)));
+            return Some(batch.timestamp_of(&record));
         }
     }
-    Ok(None)
+    None
 }
