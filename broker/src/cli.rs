@@ -48,6 +48,8 @@ enum Command {
     Start(start::Arguments),
     /// Manage topics, their partitions and their records
     Topic(topic::Arguments),
+    /// Show which core owns each partition, and move partitions between cores
+    Partition(cli::partition::Arguments),
     /// Manage consumer groups, their members and their offsets
     Group(group::Arguments),
     /// Manage SCRAM users and their passwords
@@ -108,6 +110,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
     let result = match parsed.unwrap_or_else(|error| redact_secrets(error).exit()).command {
         Command::Start(arguments) => return start::run(&arguments),
         Command::Topic(arguments) => topic::run(&arguments),
+        Command::Partition(arguments) => cli::partition::run(&arguments),
         Command::Group(arguments) => group::run(&arguments),
         Command::Transaction(arguments) => transaction::run(&arguments),
         Command::User(arguments) => user::run(&arguments),

@@ -11,6 +11,7 @@ pub(crate) mod broker_settings;
 pub(crate) mod connections;
 mod controller_listeners;
 mod cores;
+pub(crate) mod definition;
 pub(crate) mod describe;
 mod file;
 pub(crate) mod groups;
@@ -21,6 +22,8 @@ pub(crate) mod listeners;
 pub(crate) mod membership;
 pub(crate) mod metadata_log;
 pub(crate) mod own_settings;
+pub(crate) mod pins;
+pub(crate) mod presentation;
 pub(crate) mod providers;
 pub(crate) mod quorum;
 mod quorum_access;
@@ -90,6 +93,7 @@ pub(crate) struct Config {
     pub(crate) core_count_source: CoreCountSource,
     /// Whether each core is advertised as a node to clients of the per-core listeners.
     pub(crate) core_nodes: bool,
+    pub(crate) pins: pins::Pins,
     pub(crate) reactor: Kind,
     pub(crate) pinning: Pin,
     pub(crate) durability: Durability,
@@ -372,6 +376,7 @@ struct Parts {
     listeners: Vec<Listener>,
     sasl: BTreeMap<String, security::sasl::settings::Sasl>,
     cores: Vec<Core>,
+    pins: pins::Pins,
     membership: Option<membership::Membership>,
     growth_obstacle: Option<String>,
     http: Option<HttpListener>,
@@ -399,6 +404,7 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
         or_record_all(listeners::read(values, cores, sources.host_name), problems);
     warnings.extend(unopened);
     let mut sasl = or_record_all(sasl_settings(values, sources, &mut listeners, warnings), problems);
+    let pins = pins::Pins::read(cores, problems);
     let cores = planned_cores(values, cores, sources.cpus, &listeners, problems);
     warnings.extend(cores::warnings(&cores, pinning(values)));
     // After an error, listeners that merely failed to parse would be reported as missing.
@@ -423,7 +429,7 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
         );
         problems.push(Problem { origin: Origin::CommandLine("--offline".to_owned()), message });
     }
-    Parts { listeners, sasl, cores, membership: cluster.membership, growth_obstacle, http, authorizer }
+    Parts { listeners, sasl, cores, pins, membership: cluster.membership, growth_obstacle, http, authorizer }
 }
 
 /// `clients` are the client listeners.
@@ -461,7 +467,7 @@ fn cluster_parts(
 }
 
 fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
-    let Parts { listeners, sasl, cores, membership, growth_obstacle, http, authorizer } =
+    let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, http, authorizer } =
         validate(&mut layers, sources);
     let Layers { values, cores: tables, kafka_findings, problems, warnings, unresolved, .. } = layers;
     if !problems.is_empty() {
@@ -491,6 +497,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         cores,
         core_count_source: cores::count_source(&values, tables.len()),
         core_nodes: values.boolean("core_nodes"),
+        pins,
         reactor: reactor(&values),
         pinning: pinning(&values),
         durability: durability(&values),

@@ -16,6 +16,7 @@ use crate::promise::{Promise, promise};
 
 pub(crate) mod core_nodes;
 mod lookups;
+mod pins;
 
 /// The state that all components of one core share.
 pub(crate) struct CoreContext {

@@ -9,6 +9,7 @@ use crate::brokers::Brokers;
 use crate::failure::Failure;
 
 pub mod alter;
+pub mod describe;
 pub mod get;
 
 /// The resource whose settings are shown or changed.

@@ -19,6 +19,7 @@ pub mod group;
 mod interrupt;
 pub mod log;
 pub mod output;
+pub mod partition;
 pub mod printable;
 pub mod produce;
 pub mod profile;

@@ -9,6 +9,9 @@ use regex::bytes::RegexBuilder;
 
 use crate::failure::Failure;
 
+/// With `core_nodes`, the node IDs of a broker's cores start at the broker's ID times this.
+pub(crate) const IDS_PER_BROKER: i32 = 10_000;
+
 /// Topics by name or by pattern.
 #[derive(clap::Args)]
 pub(crate) struct TopicSelection {
@@ -145,6 +148,20 @@ pub(crate) fn running_brokers(client: &mut Client, named: Option<i32>) -> Result
             .hint("list the brokers with `millstream cluster status`")),
         None => Ok(running),
     }
+}
+
+/// Returns the node ID under which a running broker is reached. With `core_nodes` that is its first core's.
+pub(crate) fn node_of_broker(client: &mut Client, id: i32) -> Result<i32, Failure> {
+    let running = running_brokers(client, None)?;
+    match id.checked_mul(IDS_PER_BROKER) {
+        Some(first_core) if !running.contains(&id) && running.contains(&first_core) => Ok(first_core),
+        _ => running_brokers(client, Some(id)).map(|_| id),
+    }
+}
+
+/// The failure for a broker that does not have Millstream's requests about cores.
+pub(crate) fn without_cores(node: i32) -> Failure {
+    Failure::failed(format!("broker {node} reports no cores: it is Apache Kafka or an older Millstream"))
 }
 
 /// Returns the names in their order, without repetitions.

@@ -3,6 +3,8 @@
 //! Describes the configs of topics, brokers (an empty name means the cluster-wide defaults), broker loggers,
 //! groups and client metrics subscriptions. The last two need not exist. v3: types and documentation
 //! (KIP-569). v4: flexible encoding.
+//!
+//! Unlike Kafka, a broker has the further keys `origin:NAME`, which are returned only if they are requested.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -19,7 +21,7 @@ use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use reactor::host;
 
 use crate::auth::authorization::denial_message;
-use crate::config::describe;
+use crate::config::describe::{self, origins};
 use crate::connections::Caller;
 use crate::loggers;
 use crate::request::{Reply, Request};
@@ -80,7 +82,11 @@ fn describe(
         Some(ResourceKind::Broker) if name.is_empty() => Ok(describe::all_brokers(&image)),
         Some(ResourceKind::Broker) => {
             check_broker(name, config.node_id)?;
-            Ok(describe::broker(config, &host().layout(), &image))
+            let mut entries = describe::broker(config, &host().layout(), &image);
+            if resource.configuration_keys.iter().flatten().any(|key| key.starts_with(origins::PREFIX)) {
+                entries.extend(origins::describe(config));
+            }
+            Ok(entries)
         }
         Some(ResourceKind::BrokerLogger) => {
             check_broker(name, config.node_id)?;

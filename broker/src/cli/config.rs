@@ -7,6 +7,7 @@ use cli::failure::Failure;
 use crate::config::broker_settings;
 
 mod check;
+mod explain;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -18,6 +19,8 @@ pub(crate) struct Arguments {
 enum Command {
     /// Check a configuration as `start` does, without starting a broker
     Check(check::Arguments),
+    /// Explain a setting: its meaning, its value on each core, where that was set, and how to change it
+    Explain(explain::Arguments),
     /// Show the settings of a topic, group, broker or client metrics subscription, with their sources
     Get(get::Arguments),
     /// Change settings of a topic, group, broker or client metrics subscription; changes apply immediately
@@ -29,6 +32,7 @@ enum Command {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     match &arguments.command {
         Command::Check(arguments) => check::run(arguments),
+        Command::Explain(arguments) => explain::run(arguments),
         Command::Get(arguments) => get::run(arguments),
         Command::Set(arguments) => alter::set(arguments, is_secret),
         Command::Unset(arguments) => alter::unset(arguments, is_secret),

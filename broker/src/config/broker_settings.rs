@@ -100,7 +100,6 @@ impl BrokerSetting {
     }
 
     /// Returns the topic setting that takes its default from this setting.
-    #[cfg(test)]
     pub(crate) fn topic_setting(&self) -> Option<&'static str> {
         let inherits = |synonyms: &[cluster::topic_settings::Synonym]| {
             synonyms.iter().any(|synonym| synonym.name == self.setting.name)

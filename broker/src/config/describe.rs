@@ -9,6 +9,7 @@ use super::Config;
 use super::broker_settings::{self, AUTHORIZER_SETTINGS, BrokerSetting, UpdateMode};
 use super::values::{Scoped, Values};
 
+pub(crate) mod origins;
 mod own;
 
 pub(crate) use own::is_own;
@@ -18,6 +19,13 @@ pub(crate) fn broker(config: &Config, layout: &Layout, image: &Image) -> Vec<Des
     let mut lines = kafka_settings(&config.values, config.node_id, image);
     lines.extend(own::describe(config, layout, &image.cluster_id));
     lines.sort_by(|a, b| a.name.cmp(&b.name));
+    lines
+}
+
+/// Describes a configuration without a broker: there are no dynamic values, and `auto` is not resolved.
+pub(crate) fn offline(config: &Config) -> Vec<DescribedConfig> {
+    let mut lines = kafka_settings(&config.values, config.node_id, &Image::new(""));
+    lines.extend(own::describe_configured(config));
     lines
 }
 

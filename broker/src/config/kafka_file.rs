@@ -51,7 +51,7 @@ const PROTECTED: &[(&str, &str, &str)] = &[
 const NO_POLICY: &str = "plug-ins are not supported, so this one's rules would not be enforced";
 
 /// Settings that were removed from Kafka, and their replacements.
-const REPLACED: &[(&str, &str)] = &[
+pub(super) const REPLACED: &[(&str, &str)] = &[
     ("host.name", "listeners"),
     ("port", "listeners"),
     ("advertised.host.name", "advertised.listeners"),
@@ -73,7 +73,7 @@ const BUILT_IN: &[&str] = &[
 ];
 
 const QUOTED: &str = "quotation marks are part of the value in a properties file: remove them";
-const NO_ZOOKEEPER: &str = "metadata is kept in Kafka's metadata log, not in ZooKeeper";
+pub(super) const NO_ZOOKEEPER: &str = "metadata is kept in Kafka's metadata log, not in ZooKeeper";
 
 impl Findings {
     /// Returns an error if the file contains no broker setting at all.

@@ -3,9 +3,9 @@
 
 use cluster::setting::Default::{Null, Text};
 use cluster::setting::Importance::{High, Low, Medium};
-use cluster::setting::Kind::{Boolean, Int, Long, String};
+use cluster::setting::Kind::{Boolean, Int, List, Long, String};
 use cluster::setting::SupportLevel::Honoured;
-use cluster::setting::Validator::{Any, AtLeast, Between, OneOf};
+use cluster::setting::Validator::{Any, AtLeast, Between, Elements, OneOf};
 use cluster::setting::{Default, Importance, Kind, Setting, SupportLevel, Validator};
 
 /// One Millstream setting.
@@ -99,6 +99,9 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
     only_core("listener", String, Null, Any, Medium, Honoured,
         "A listener for this core only, as NAME://host:port; its connections are served on this core. \
          Like any listener, it needs a security protocol and may be advertised."),
+    only_core("partitions", List, Null, Elements { may_be_empty: true }, Medium, Honoured,
+        "The partitions that are pinned to this core: `orders-0` is one partition, and `orders-*` is every \
+         partition of the topic `orders`."),
 ];
 
 pub(crate) fn find(name: &str) -> Option<&'static OwnSetting> {

@@ -4,12 +4,12 @@ use std::fmt::Write;
 
 use cluster::group_settings::GROUP_SETTINGS;
 use cluster::live_settings;
-use cluster::setting::{Setting, SupportLevel, Validator};
+use cluster::setting::{Setting, SupportLevel};
 use cluster::topic_settings::TOPIC_SETTINGS;
-use cluster::units::Unit;
 
 use super::broker_settings::{self, AREAS, BrokerSetting, SINGLE_NODE};
 use super::own_settings::{OWN_SETTINGS, OwnSetting};
+use super::presentation::{humanized, valid_values};
 use super::variables::to_variable_form;
 
 const INTRODUCTION: &str = r#"# Configuration
@@ -48,7 +48,7 @@ An Apache Kafka `server.properties` file can be used unchanged: see [below](#fro
   `KAFKA_` variables are read only in [the container image](../deploy/README.md#container); elsewhere a warning lists them.
 - **Units.** A size, duration or rate may be a string with [a unit](#units). A plain number is in the unit in the setting's name.
 - **Cores.** Each `[[core]]` table is one core, so a file with one table makes a broker with one core. Settings of the whole broker
-  belong above the first table.
+  belong above the first table. A table can [pin partitions](partition-placement.md#pin-partitions) to its core.
 - **Lists** are written as in Kafka (`"a,b"`) or as a TOML list.
 - **Tables.** `[kafka]` and `[node]` may be used to group settings and have no other effect. In TOML a name cannot be both a key and
   a prefix of another key, so these names need quotation marks if both are set: {quoted}.
@@ -64,6 +64,8 @@ An Apache Kafka `server.properties` file can be used unchanged: see [below](#fro
   marked *static* are read at startup. A listener's key store, trust store and connection limits can also be changed, with the prefix
   `listener.name.NAME.`; a store that cannot be loaded is rejected. A setting that is dynamic in Kafka, restricts
   nothing and has no effect here (`num.io.threads`) is validated, stored and described, and the broker logs that it has no effect.
+
+`millstream config explain NAME` shows [what a setting means, its current value and where that was set](commands.md#explain-a-setting).
 
 The *Support* column has one of three values:
 
@@ -254,49 +256,10 @@ fn on_a_single_node(name: &str) -> Option<&'static str> {
 /// Formats a setting's default, with a human-readable form if it has one.
 fn default_of(setting: &Setting) -> String {
     let Some(text) = setting.default_text() else { return "none".to_owned() };
-    let humanized = match (Unit::of(setting.name), text.parse::<i64>()) {
-        (_, Ok(i64::MAX)) => Some("no limit".to_owned()),
-        (Some(unit), Ok(number)) => humanize(unit, number),
-        _ => None,
-    };
-    match humanized {
+    match humanized(setting.name, text) {
         _ if text.is_empty() => "empty".to_owned(),
         Some(humanized) => format!("`{text}` ({humanized})"),
         None => format!("`{text}`"),
-    }
-}
-
-fn humanize(unit: Unit, number: i64) -> Option<String> {
-    let steps: &[(i64, &str)] = match unit {
-        Unit::BytesPerSecond | Unit::Microseconds => &[],
-        Unit::Bytes => &[(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
-        Unit::Milliseconds => &[(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")],
-        Unit::Seconds => &[(86_400, "d"), (3600, "h"), (60, "min")],
-        Unit::Minutes => &[(1440, "d"), (60, "h")],
-        Unit::Hours => &[(24, "d")],
-    };
-    let (step, name) = steps.iter().find(|(step, _)| number >= *step && number % step == 0)?;
-    Some(format!("{} {name}", number / step))
-}
-
-fn valid_values(setting: &Setting) -> String {
-    let words = |of: &[&str]| of.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ");
-    match setting.valid {
-        Validator::Any => String::new(),
-        Validator::AtLeast(min) => format!("≥ {min}"),
-        Validator::Between(min, max) => format!("{min} to {max}"),
-        Validator::UpTo(max) => format!("0 to {max}"),
-        Validator::GzipLevel => "1 to 9, or -1".to_owned(),
-        Validator::OneOf(of) | Validator::OneOfAnyCase(of) => words(of),
-        Validator::NonEmptyString => "not empty".to_owned(),
-        Validator::Elements { may_be_empty: true } | Validator::RepeatedElements => {
-            "no duplicates".to_owned()
-        }
-        Validator::Elements { may_be_empty: false } => "at least one, no duplicates".to_owned(),
-        Validator::ElementsOneOf { of, .. } => format!("any of {}", words(of)),
-        Validator::AddressLimits => "`address:limit` pairs".to_owned(),
-        Validator::ThrottledReplicas => "`*` or `partition:broker` pairs".to_owned(),
-        Validator::OffsetReset => "`latest`, `earliest` or `by_duration:PnDTnHnMn.nS`".to_owned(),
     }
 }
 

@@ -7,7 +7,7 @@ use super::broker_settings;
 const NAME_BYTES_MAX: usize = 128;
 
 /// Whether `text` looks like a setting's name. Base64 and most passwords do not.
-pub(super) fn is_name(text: &str) -> bool {
+pub(crate) fn is_name(text: &str) -> bool {
     let first = text.split('.').next().unwrap_or_default();
     text.len() <= NAME_BYTES_MAX
         && first.starts_with(|c: char| c.is_ascii_lowercase())

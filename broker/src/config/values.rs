@@ -49,7 +49,7 @@ impl Origin {
 
 /// Groups of synonymous settings, highest precedence first. That order applies within a layer; across layers,
 /// the later layer wins.
-const SYNONYMS: &[&[&str]] = &[
+pub(super) const SYNONYMS: &[&[&str]] = &[
     &["log.dirs", "log.dir"],
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
     &["log.roll.ms", "log.roll.hours"],

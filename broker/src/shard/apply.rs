@@ -9,6 +9,7 @@ use super::Shard;
 use crate::dynamic_config::broker_changes::log_ignored;
 use crate::metadata::CommittedRecords;
 use crate::partition::Partition;
+use crate::placement::PartitionId;
 use crate::promise::Promised;
 
 impl Shard {
@@ -50,6 +51,10 @@ impl Shard {
             }
             // The controller applied the same record to an identical image, so the two have diverged.
             panic!("failed to apply the metadata record at offset {}: {}", error.offset, error.reason);
+        }
+        if let MetadataRecord::Partition(added) = record {
+            // Order: with the image's change, so that this core never knows a partition without its pin.
+            self.context.apply_pin(PartitionId { topic: added.topic_id, index: added.partition_id });
         }
         detached
     }

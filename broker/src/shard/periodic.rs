@@ -48,6 +48,7 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
         });
     }
     if context.core == 0 {
+        context.log_unmatched_pins();
         every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
     }
     if context.config.membership.is_some() {

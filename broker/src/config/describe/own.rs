@@ -19,18 +19,28 @@ pub(crate) fn is_own(name: &str) -> bool {
 }
 
 pub(super) fn describe(config: &Config, layout: &Layout, cluster_id: &str) -> Vec<DescribedConfig> {
-    let of_node = OWN_SETTINGS.iter().filter(|own| !own.only_per_core && is_own(own.setting.name));
-    let mut lines: Vec<_> =
-        of_node.map(|own| node_setting(&own.setting, config, layout, cluster_id)).collect();
-    for core in 0..config.cores.len() {
-        let per_core = OWN_SETTINGS.iter().filter(|own| own.per_core);
-        lines.extend(per_core.map(|own| core_setting(&own.setting, config, layout, core)));
-    }
-    lines
+    let of_node = node_settings().map(|it| node_setting(it, config, layout, cluster_id));
+    let of_cores = core_settings(config).map(|(core, it)| core_setting(it, config, layout, core));
+    of_node.chain(of_cores).collect()
+}
+
+/// Describes the values as they were configured, whatever a broker would make of them.
+pub(super) fn describe_configured(config: &Config) -> Vec<DescribedConfig> {
+    let of_node = node_settings().map(|it| configured_for_node(it, config));
+    of_node.chain(core_settings(config).map(|(core, it)| configured_for_core(it, config, core))).collect()
+}
+
+fn node_settings() -> impl Iterator<Item = &'static Setting> {
+    OWN_SETTINGS.iter().filter(|own| !own.only_per_core && is_own(own.setting.name)).map(|own| &own.setting)
+}
+
+fn core_settings(config: &Config) -> impl Iterator<Item = (usize, &'static Setting)> {
+    let per_core = |core| OWN_SETTINGS.iter().filter(|own| own.per_core).map(move |own| (core, &own.setting));
+    (0..config.cores.len()).flat_map(per_core)
 }
 
 fn node_setting(setting: &Setting, config: &Config, layout: &Layout, cluster_id: &str) -> DescribedConfig {
-    let mut line = configured(setting, setting.name, &[(setting.name, &config.values)]);
+    let mut line = configured_for_node(setting, config);
     line.value = match setting.name {
         "cluster_id" => Some(cluster_id.to_owned()),
         "cores" => Some(config.cores.len().to_string()),
@@ -42,9 +52,7 @@ fn node_setting(setting: &Setting, config: &Config, layout: &Layout, cluster_id:
 }
 
 fn core_setting(setting: &Setting, config: &Config, layout: &Layout, core: usize) -> DescribedConfig {
-    let name = format!("core.{core}.{}", setting.name);
-    let layers = [(name.as_str(), &config.cores[core].values), (setting.name, &config.values)];
-    let mut line = configured(setting, &name, &layers);
+    let mut line = configured_for_core(setting, config, core);
     let is_portable = layout.kind != Kind::Ring;
     line.value = match setting.name {
         "cpu" => layout.pinned_cpus.get(core).map(usize::to_string),
@@ -57,6 +65,15 @@ fn core_setting(setting: &Setting, config: &Config, layout: &Layout, core: usize
         _ => line.value,
     };
     line
+}
+
+fn configured_for_node(setting: &Setting, config: &Config) -> DescribedConfig {
+    configured(setting, setting.name, &[(setting.name, &config.values)])
+}
+
+fn configured_for_core(setting: &Setting, config: &Config, core: usize) -> DescribedConfig {
+    let name = format!("core.{core}.{}", setting.name);
+    configured(setting, &name, &[(name.as_str(), &config.cores[core].values), (setting.name, &config.values)])
 }
 
 /// Describes the value that was configured. `layers` has the highest precedence first, and gives the name of
