@@ -27,7 +27,6 @@ mod restart_check;
 mod stall;
 mod status;
 mod steps;
-mod survey;
 mod throttle;
 mod traffic;
 mod unregister;

@@ -6,9 +6,7 @@ mod abort;
 mod commit;
 mod describe;
 mod hanging;
-mod history;
 mod list;
-mod outcomes;
 
 #[derive(clap::Args)]
 pub struct Arguments {

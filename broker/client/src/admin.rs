@@ -23,14 +23,18 @@ pub mod cluster;
 mod configs;
 pub mod features;
 pub mod groups;
+pub mod hanging;
+pub mod health;
 pub mod lag;
 mod log_dirs;
 pub mod log_offsets;
 mod membership;
+pub mod move_progress;
 pub mod partitions;
 pub mod position;
 pub mod quotas;
 pub mod reassignments;
+pub mod survey;
 mod tokens;
 mod topics;
 pub mod transactions;
@@ -93,6 +97,14 @@ impl Client {
     pub fn connect_to(&self, address: &str) -> Result<Self, ClientError> {
         let timeout = self.timeout.min(ADVERTISED_CONNECT_TIMEOUT);
         Self::connect(&[address.to_owned()], timeout, self.settings.clone())
+    }
+
+    /// Returns a client with another timeout, which knows `nodes` and connects when it is first used.
+    pub fn fork(&self, nodes: &[cluster::Node], timeout: Duration) -> Self {
+        let (bootstrap, settings) = (self.bootstrap.clone(), self.settings.clone());
+        let brokers = nodes.iter().map(|node| (node.id, node.address.clone())).collect();
+        let (connections, reached) = Default::default();
+        Self { bootstrap, timeout, settings, brokers, connections, reached }
     }
 
     pub fn timeout(&self) -> Duration {

@@ -64,7 +64,8 @@ impl BlockingConnection {
         timeout: Duration,
         settings: &ClientSettings,
     ) -> Result<Self, ClientError> {
-        let stream = Stream::connect(address, connect_timeout, timeout, settings.tls.as_ref())
+        let (destination, tls) = settings.route(address);
+        let stream = Stream::connect(destination, connect_timeout, timeout, tls)
             .map_err(|source| ClientError::Unreachable { address: address.to_owned(), source })?;
         Ok(Self {
             address: address.to_owned(),

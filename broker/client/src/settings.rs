@@ -22,16 +22,45 @@ pub struct ClientSettings {
     pub(crate) client_id: String,
     pub(crate) tls: Option<Arc<ClientConfig>>,
     pub(crate) credentials: Option<ClientCredentials>,
+    pub(crate) local_broker: Option<LocalBroker>,
+}
+
+/// The broker in whose process the client runs. Its advertised address may not be reachable from there, as in
+/// a container with a mapped port.
+#[derive(Clone, Debug)]
+pub struct LocalBroker {
+    pub advertised: String,
+    /// Where connections to `advertised` go instead.
+    pub bound: String,
+    /// The TLS configuration of those connections.
+    pub tls: Option<Arc<ClientConfig>>,
 }
 
 /// Plaintext without authentication.
 impl Default for ClientSettings {
     fn default() -> Self {
-        Self { client_id: CLIENT_ID.to_owned(), tls: None, credentials: None }
+        Self { client_id: CLIENT_ID.to_owned(), tls: None, credentials: None, local_broker: None }
     }
 }
 
 impl ClientSettings {
+    /// Settings without credentials for a client in a broker's process. `tls` is for the other brokers.
+    pub fn in_broker(client_id: &str, local_broker: LocalBroker, tls: Option<Arc<ClientConfig>>) -> Self {
+        Self { client_id: client_id.to_owned(), tls, credentials: None, local_broker: Some(local_broker) }
+    }
+
+    pub fn with_credentials(self, credentials: ClientCredentials) -> Self {
+        Self { credentials: Some(credentials), ..self }
+    }
+
+    /// The address and the TLS configuration with which the broker that advertises `address` is reached.
+    pub(crate) fn route<'a>(&'a self, address: &'a str) -> (&'a str, Option<&'a Arc<ClientConfig>>) {
+        match &self.local_broker {
+            Some(local) if local.advertised == address => (&local.bound, local.tls.as_ref()),
+            _ => (address, self.tls.as_ref()),
+        }
+    }
+
     /// Reads the stores that resolved properties name, and fetches an OAUTHBEARER token if needed.
     pub fn load(properties: &ClientProperties) -> Result<Self, String> {
         Self::load_with(properties, bearer::token)
@@ -56,7 +85,7 @@ impl ClientSettings {
             }
         });
         let client_id = properties.get("client.id").unwrap_or(CLIENT_ID).to_owned();
-        Ok(Self { client_id, tls, credentials: credentials.transpose()? })
+        Ok(Self { client_id, tls, credentials: credentials.transpose()?, local_broker: None })
     }
 }
 

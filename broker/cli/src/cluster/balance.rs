@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
+use client::admin::survey::Survey;
 use cluster::live_settings::CORDONED_LOG_DIRS;
 use serde::Serialize;
 
 use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
 use super::steps::{self, Execution};
-use super::survey::Survey;
 use super::{format_partition, format_size, note, throttle, traffic, with_details};
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};

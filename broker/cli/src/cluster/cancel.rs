@@ -1,10 +1,10 @@
 //! The `--cancel` option of `millstream cluster move` and `reassign`.
 
 use client::admin::Client;
+use client::admin::survey::Survey;
 
 use super::directories::Directories;
 use super::moves::{Confirmation, Move};
-use super::survey::Survey;
 use super::throttle::Throttle;
 use super::{format_partition, note, steps, with_details};
 use crate::failure::{Failure, report_all};

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use client::admin::cluster::{QuorumReplica, TopicPartition};
+use client::admin::survey::Survey;
 use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
 use client::error::ClientError;
 use cluster::live_settings::{ALL_LOG_DIRS, CORDONED_LOG_DIRS};
@@ -13,7 +14,6 @@ use protocol::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
-use super::survey::Survey;
 use super::{balance, format_size, note, steps, throttle, voters};
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};

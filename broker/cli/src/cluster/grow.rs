@@ -3,12 +3,12 @@
 //! Every step is derived from the cluster's state, so a second run continues an interrupted one.
 
 use client::admin::cluster::{Quorum, TopicPartition};
+use client::admin::survey::Survey;
 use client::admin::{Backoff, Client, address_of};
 use protocol::messages::add_raft_voter_request::Listener;
 use serde::Serialize;
 
 use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
-use super::survey::Survey;
 use super::voters::{self, Candidate};
 use super::{balance, format_size, ids, note, steps, throttle};
 use crate::brokers::Brokers;

@@ -1,11 +1,11 @@
 //! `millstream cluster move`: reassigns partitions to other brokers while they stay online.
 
 use client::admin::cluster::TopicPartition;
+use client::admin::survey::Survey;
 use client::error::ClientError;
 
 use super::moves::{self, Confirmation, Goal, Move, PlanOutput};
 use super::steps::{self, Execution};
-use super::survey::Survey;
 use super::{cancel, format_size, throttle};
 use crate::brokers::Brokers;
 use crate::failure::Failure;

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
+use client::admin::survey::Survey;
 use cluster::balance::plan::{self, UNASSIGNED};
 use serde::Serialize;
 
 use super::assignment_file::{AssignmentFile, Entry};
-use super::survey::Survey;
 use super::{format_partition, format_size, ids, note};
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
+use client::admin::survey::Survey;
 use client::error::ClientError;
 use serde::Serialize;
 
@@ -11,7 +12,6 @@ use super::assignment_file::{AssignmentFile, Entry};
 use super::directories::Directories;
 use super::moves::{self, Confirmation, Move};
 use super::steps::{self, Execution};
-use super::survey::Survey;
 use super::throttle::{self, Throttle};
 use super::{cancel, format_partition, format_size};
 use crate::brokers::Brokers;

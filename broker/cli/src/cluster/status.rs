@@ -4,20 +4,19 @@ use std::collections::BTreeMap;
 
 use client::admin::Client;
 use client::admin::cluster::{Quorum, QuorumReplica};
+use client::admin::health::ProblemCounts;
+use client::admin::move_progress::{self, Progress};
+use client::admin::survey::{Broker, Survey};
 use serde::Serialize;
 
-use super::survey::{Broker, Survey};
-use super::voters::FETCH_AGE_MAX_MS;
 use super::{format_size, ids};
 use crate::brokers::Brokers;
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
 use findings::{Finding, MoveStatus};
-use progress::Progress;
 
 mod disks;
 mod findings;
-mod progress;
 
 #[derive(clap::Args)]
 #[command(
@@ -92,8 +91,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Err(error) => (Err(error), BTreeMap::new()),
     };
     let survey = Survey::collect(&mut client, reassignments)?;
-    let partitions = findings::find(&mut client, &survey)?;
-    let progress = progress::watch(&mut client, &survey)?;
+    let unhealthy = client.unhealthy_partitions(&survey)?;
+    let progress = move_progress::watch(&mut client, &survey)?;
+    let counts =
+        ProblemCounts::of(&unhealthy, progress.values().filter(|it| **it == Progress::Stalled).count());
+    let partitions = findings::describe(&mut client, &survey, unhealthy);
     let mut listing = Listing {
         version: JSON_VERSION,
         wrong: Vec::new(),
@@ -103,8 +105,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         moving: findings::moving(&survey, &progress),
         cluster_id: survey.cluster_id,
     };
-    listing.wrong.extend(quorum.err().map(|error| format!("the controller quorum is unavailable: {error}")));
-    listing.wrong.extend(problems(&listing));
+    let unavailable = quorum.as_ref().err();
+    listing.wrong.extend(unavailable.map(|error| format!("the controller quorum is unavailable: {error}")));
+    listing.wrong.extend(broker_problems(&listing));
+    listing.wrong.extend(quorum.iter().flat_map(Quorum::problems));
+    listing.wrong.extend(counts.describe().into_iter().map(|(_, description)| description));
     let mut output = Output::report();
     if arguments.json {
         output.json(&listing)?
@@ -143,36 +148,13 @@ fn controllers(quorum: &Quorum) -> Controllers {
     }
 }
 
-fn problems(listing: &Listing) -> Vec<String> {
+fn broker_problems(listing: &Listing) -> Vec<String> {
     let mut problems = Vec::new();
     for broker in &listing.brokers {
         problems.extend(broker.trouble.as_ref().map(|trouble| format!("broker {}: {trouble}", broker.id)));
         if broker.is_fenced && broker.holds > 0 {
             problems.push(format!("broker {} is down", broker.id));
         }
-    }
-    if let Some(controllers) = &listing.controllers {
-        let others = controllers.voters.iter().filter(|voter| voter.id != controllers.leader);
-        let silent = others.filter(|voter| voter.silent_ms.is_none_or(|silent| silent > FETCH_AGE_MAX_MS));
-        problems.extend(
-            silent.map(|voter| format!("controller {} is not fetching from the quorum leader", voter.id)),
-        );
-    }
-    let mut count = |applies: fn(&Finding) -> bool, what: &str| {
-        let count = listing.partitions.iter().filter(|partition| applies(partition)).count();
-        if count > 0 {
-            let s = if count == 1 { "" } else { "s" };
-            problems.push(format!("{count} partition{s} {what}"));
-        }
-    };
-    count(|partition| partition.is_without_leader, "without leader");
-    count(|partition| partition.is_under_replicated, "under-replicated");
-    count(|partition| partition.is_under_min_isr, "under min.insync.replicas");
-    count(|partition| !partition.offline.is_empty(), "with an offline replica");
-    match listing.moving.iter().filter(|it| it.progress == Progress::Stalled).count() {
-        0 => {}
-        1 => problems.push("1 move is stalled; see the log of its target broker".to_owned()),
-        count => problems.push(format!("{count} moves are stalled; see the logs of their target brokers")),
     }
     problems
 }
@@ -273,12 +255,7 @@ fn print_moving(output: &mut Output<'_>, moving: &[MoveStatus]) -> Result<(), Fa
             ids(&it.removing),
             format_size(it.bytes_copied),
             format_size(it.bytes),
-            match it.progress {
-                Progress::Copying => "copying",
-                Progress::Waiting => "waiting",
-                Progress::Stalled => "stalled",
-            }
-            .to_owned(),
+            it.progress.name().to_owned(),
         ]);
     }
     output.table(&table)

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use client::admin::cluster::TopicPartition;
+use client::admin::survey::Survey;
 use client::admin::{Backoff, Client, Topic};
 use client::error::ClientError;
 use protocol::error_code::ErrorCode;
@@ -16,7 +17,6 @@ use super::interrupts::Interrupts;
 use super::moves::Move;
 use super::outcome::{Outcome, State};
 use super::stall::StallWatch;
-use super::survey::Survey;
 use super::throttle::Throttle;
 use super::{format_partition, ids, note, with_details};
 use crate::failure::{Failure, report_all};

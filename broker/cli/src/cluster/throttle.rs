@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::admin::survey::Survey;
 use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
 use client::error::ClientError;
 use cluster::balance::{THROTTLED_RATES, THROTTLED_REPLICAS};
 
 use super::moves::Move;
-use super::survey::Survey;
 use super::{ids, note, with_details};
 use crate::failure::Failure;
 

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use client::admin::Client;
 use client::admin::cluster::TopicPartition;
+use client::admin::survey::Survey;
 use client::error::ClientError;
-
-use super::survey::Survey;
 
 /// Several samples are taken, because retention may delete records between two samples and hide the growth.
 const SAMPLES: u32 = 5;

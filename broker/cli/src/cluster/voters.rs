@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::admin::cluster::{Quorum, QuorumReplica};
+use client::admin::health::FETCH_AGE_MAX_MS;
 use client::admin::{Backoff, Client};
 use client::error::ClientError;
 use cluster::restart::{OBSERVATION_TIME_MAX, QuorumObservation};
@@ -14,8 +15,6 @@ use protocol::messages::add_raft_voter_request::Listener;
 use super::note;
 use crate::failure::Failure;
 
-/// A node that has not fetched for this long is taken to be down. A healthy one fetches every half second.
-pub(super) const FETCH_AGE_MAX_MS: i64 = 10_000;
 /// Of two observers with one node ID, one that is silent for this long is the node's former disk.
 const REPLACED_AGE_MS: i64 = 2000;
 const REPLACED_WAIT: Duration = Duration::from_secs(4);

@@ -1,16 +1,13 @@
-//! Finds and ends hanging transactions, which are open in a partition but unknown to every coordinator. They
-//! never end on their own, and they block `read_committed` consumers.
+//! Selects and ends hanging transactions.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::admin::transactions::{OpenTransaction, now_ms};
+use client::admin::hanging::{History, objection};
+use client::admin::transactions::OpenTransaction;
 use client::admin::{Client, IfMissing};
 use client::error::ClientError;
 use cluster::units::parse_duration;
 
-use super::history::History;
-use super::outcomes::Outcomes;
 use crate::failure::{Failure, report_all};
 use crate::output::{Output, remark};
 
@@ -41,39 +38,8 @@ impl Hanging {
                 names.iter().map(|name| client.topic(name, IfMissing::Fail)).collect::<Result<_, _>>()?
             }
         };
-        let last_write_cutoff_ms = now_ms() - self.silent_for.as_millis() as i64;
-        let mut found = Vec::new();
-        for topic in &topics {
-            skipped.extend(topic.by_leader(&topic.indexes()).1);
-            let open = client.retry(|client| client.open_transactions(topic))?;
-            found.extend(open.into_iter().filter(|it| it.last_write_ms <= last_write_cutoff_ms));
-        }
-        if found.is_empty() {
-            return Ok(found);
-        }
-        let ids = client.retry(Client::all_transactional_ids)?;
-        let ids: BTreeMap<i64, String> = ids.into_iter().map(|it| (it.producer_id, it.id)).collect();
-        let mut hanging = Vec::new();
-        for open in found {
-            let known = match ids.get(&open.producer_id) {
-                Some(id) => client.retry(|client| client.transaction(id))?,
-                None => None,
-            };
-            let topics = known.iter().flat_map(|known| &known.topics);
-            let is_known =
-                topics.filter(|it| it.topic == open.topic).any(|it| it.partitions.contains(&open.index));
-            if !is_known {
-                hanging.push(open);
-            }
-        }
-        // A transaction that ended while the coordinators were being queried is also unknown to them. Check
-        // again, because a marker for it could end its producer's next transaction.
-        let mut still_open = Vec::new();
-        for topic in topics.iter().filter(|topic| hanging.iter().any(|it| it.topic == topic.name)) {
-            still_open.extend(client.retry(|client| client.open_transactions(topic))?);
-        }
-        hanging.retain(|open| still_open.contains(open));
-        Ok(hanging)
+        skipped.extend(topics.iter().flat_map(|topic| topic.by_leader(&topic.indexes()).1));
+        client.hanging_transactions(&topics, self.silent_for)
     }
 
     /// Commits or aborts the hanging transactions for which that matches the coordinator's log, or all of
@@ -84,13 +50,18 @@ impl Hanging {
         if found.is_empty() {
             remark("no hanging transaction was found, so nothing was changed");
         }
-        let history = if force || found.is_empty() { None } else { Some(History::read(client, &found)?) };
+        let history = (!force && !found.is_empty()).then(|| History::read(client, &found));
+        let history = history.transpose().map_err(|error| {
+            Failure::from(error).hint(
+                "the outcome of a transaction is read from the coordinators' log; --force skips that check",
+            )
+        })?;
         let mut output = Output::report();
         let mut failures: Vec<Failure> = skipped.into_iter().map(Failure::from).collect();
         for open in &found {
             let recorded = history.as_ref().map(|history| history.of(open));
-            if let Some(objection) = recorded.and_then(|recorded| objection(open, recorded, is_commit)) {
-                failures.push(objection);
+            if let Some((why, hint)) = recorded.and_then(|recorded| objection(open, recorded, is_commit)) {
+                failures.push(Failure::failed(why).hint(hint));
                 continue;
             }
             match client.retry(|client| client.write_marker(open, is_commit)) {
@@ -102,39 +73,4 @@ impl Hanging {
         output.flush()?;
         report_all(failures)
     }
-}
-
-/// Returns why the transaction must not be ended this way, if there is a reason. A commit needs proof in the
-/// coordinator's log. An abort is the default outcome and only needs the absence of a recorded commit.
-fn objection(open: &OpenTransaction, recorded: Outcomes, is_commit: bool) -> Option<Failure> {
-    const FORCE_HINT: &str = "a single marker ends all these records: with --force, `transaction commit` makes them all \
-         visible to consumers and `transaction abort` discards them all";
-    let Outcomes { commits, aborts, is_complete, is_in_progress } = recorded;
-    let (why, hint) = match is_commit {
-        _ if is_in_progress => (
-            "its producer has started another transaction in that partition".to_owned(),
-            "stop the producer and try again",
-        ),
-        _ if commits > 0 && aborts > 0 => {
-            (format!("it spans {commits} committed and {aborts} aborted transactions"), FORCE_HINT)
-        }
-        true if commits > 0 && is_complete => return None,
-        false if commits == 0 => return None,
-        true if aborts > 0 => (
-            "the coordinator recorded an abort".to_owned(),
-            "abort it with `millstream transaction abort --hanging`",
-        ),
-        false if is_complete => (
-            "the coordinator recorded a commit".to_owned(),
-            "commit it with `millstream transaction commit --hanging`",
-        ),
-        _ => (
-            format!(
-                "the coordinator's log does not show the outcome of all its records ({commits} commits \
-                 are on record)"
-            ),
-            FORCE_HINT,
-        ),
-    };
-    Some(Failure::failed(format!("{} is left open: {why}", open.location())).hint(hint))
 }

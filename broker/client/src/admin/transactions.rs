@@ -58,22 +58,31 @@ impl Client {
         // Refresh the list of brokers.
         self.topics()?;
         let nodes: Vec<i32> = self.brokers.keys().copied().collect();
-        let state_filters: Vec<String> = state.into_iter().map(str::to_owned).collect();
         let mut ids = Vec::new();
         for node in nodes {
-            let request =
-                ListTransactionsRequest { state_filters: state_filters.clone(), ..Default::default() };
-            let response: ListTransactionsResponse = self.request(Target::Node(node), &request, i16::MAX)?;
-            ClientError::check(response.error_code, None, || format!("transactions of node {node}"))?;
-            ids.extend(response.transaction_states.into_iter().map(|it| TransactionListing {
-                id: it.transactional_id,
-                producer_id: it.producer_id,
-                state: it.transaction_state,
-                coordinator: node,
-            }));
+            ids.extend(self.transactional_ids_of(node, state)?);
         }
         ids.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(ids)
+    }
+
+    /// Lists the transactional IDs that one broker coordinates.
+    pub fn transactional_ids_of(
+        &mut self,
+        node: i32,
+        state: Option<&str>,
+    ) -> Result<Vec<TransactionListing>, ClientError> {
+        let state_filters = state.into_iter().map(str::to_owned).collect();
+        let request = ListTransactionsRequest { state_filters, ..Default::default() };
+        let response: ListTransactionsResponse = self.request(Target::Node(node), &request, i16::MAX)?;
+        ClientError::check(response.error_code, None, || format!("transactions of node {node}"))?;
+        let ids = response.transaction_states.into_iter().map(|it| TransactionListing {
+            id: it.transactional_id,
+            producer_id: it.producer_id,
+            state: it.transaction_state,
+            coordinator: node,
+        });
+        Ok(ids.collect())
     }
 
     /// Like [`Client::transactional_ids`], but fails if the list could be incomplete. ListTransactions

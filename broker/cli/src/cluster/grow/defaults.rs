@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use client::admin::survey::Survey;
 use client::admin::{Alteration, Client, Operation, Resource, ResourceKind};
 use client::error::ClientError;
 use cluster::transactions::TRANSACTIONS_TOPIC;
 use serde::Serialize;
 
-use crate::cluster::survey::Survey;
 use crate::cluster::{ids, note};
 use crate::failure::Failure;
 use crate::output::Output;

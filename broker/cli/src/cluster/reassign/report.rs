@@ -1,11 +1,11 @@
 //! `millstream cluster reassign --list` and `--verify`.
 
 use client::admin::Client;
+use client::admin::survey::Survey;
 use serde::Serialize;
 
 use crate::cluster::directories::Directories;
 use crate::cluster::moves::Move;
-use crate::cluster::survey::Survey;
 use crate::cluster::throttle::Throttle;
 use crate::cluster::{format_partition, ids};
 use crate::failure::Failure;

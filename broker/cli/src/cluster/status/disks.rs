@@ -1,9 +1,9 @@
 //! Finds brokers that reject records because a disk is full.
 
+use client::admin::survey::Broker;
 use client::admin::{Client, Resource, ResourceKind};
 
 use crate::cluster::format_size;
-use crate::cluster::survey::Broker;
 
 const RESERVE: &str = "reserve_bytes";
 

@@ -1,14 +1,13 @@
-//! Finds partitions that are unhealthy or being reassigned.
+//! Describes partitions that are unhealthy or being reassigned.
 
 use std::collections::BTreeMap;
 
 use client::admin::cluster::TopicPartition;
+use client::admin::health::UnhealthyPartition;
+use client::admin::move_progress::Progress;
+use client::admin::survey::Survey;
 use client::admin::{Client, Partition};
-use client::error::ClientError;
-use serde::Serialize;
-
-use super::progress::Progress;
-use crate::cluster::survey::Survey;
+use serde::{Serialize, Serializer};
 
 /// A partition that needs attention.
 #[derive(Serialize)]
@@ -44,61 +43,37 @@ pub(super) struct MoveStatus {
     pub(super) removing: Vec<i32>,
     pub(super) bytes: u64,
     pub(super) bytes_copied: u64,
+    #[serde(serialize_with = "progress_name")]
     pub(super) progress: Progress,
 }
 
-pub(super) fn find(client: &mut Client, survey: &Survey) -> Result<Vec<Finding>, ClientError> {
-    let mut names: Vec<&String> = survey.partitions.keys().map(|(topic, _)| topic).collect();
-    names.dedup();
-    let min_isr = match client.min_insync_replicas(names.into_iter().cloned()) {
-        Err(ClientError::Unsupported { .. }) => BTreeMap::new(),
-        result => result?,
-    };
-    let found = survey.partitions.iter().filter_map(|(topic_partition, partition)| {
-        let adding = survey.reassignments.get(topic_partition).map_or(&[][..], |it| &it.adding);
-        let is_up = |id: &i32| survey.broker(*id).is_some_and(|broker| !broker.node.is_fenced);
-        let offline = partition.offline.iter().copied().filter(is_up).collect();
-        evaluate(
-            topic_partition,
-            Partition { offline, ..partition.clone() },
-            adding,
-            min_isr.get(&topic_partition.0).copied(),
-        )
-    });
-    let mut found: Vec<Finding> = found.collect();
-    measure_lag(client, survey, &mut found);
-    Ok(found)
+fn progress_name<S: Serializer>(progress: &Progress, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(progress.name())
 }
 
-/// Returns a finding if the partition is unhealthy. A replica that a reassignment is adding does not count as
-/// missing from the ISR.
-fn evaluate(
-    topic_partition: &TopicPartition,
-    partition: Partition,
-    adding: &[i32],
-    min_isr: Option<usize>,
-) -> Option<Finding> {
-    let Partition { index, leader, replicas, isr, offline, .. } = partition;
-    let is_without_leader = leader.is_none();
-    let expected = replicas.len().saturating_sub(adding.len());
-    let is_under_replicated = replicas.iter().any(|id| !isr.contains(id) && !adding.contains(id));
-    // Kafka: `min.insync.replicas` is capped at the topic's replication factor.
-    let is_under_min_isr = min_isr.is_some_and(|min_isr| isr.len() < min_isr.min(expected));
+pub(super) fn describe(client: &mut Client, survey: &Survey, found: Vec<UnhealthyPartition>) -> Vec<Finding> {
+    let mut found: Vec<Finding> = found.into_iter().map(finding).collect();
+    measure_lag(client, survey, &mut found);
+    found
+}
+
+fn finding(unhealthy: UnhealthyPartition) -> Finding {
+    let Partition { index, leader, replicas, isr, offline, .. } = unhealthy.partition;
     let behind = replicas.iter().filter(|id| !isr.contains(id));
     let behind = behind.map(|id| LaggingReplica { broker: *id, offsets: None }).collect();
-    (is_without_leader || is_under_replicated || is_under_min_isr || !offline.is_empty()).then(|| Finding {
-        topic: topic_partition.0.clone(),
+    Finding {
+        topic: unhealthy.topic,
         partition: index,
         leader,
         replicas,
         isr,
-        min_insync_replicas: min_isr,
-        is_without_leader,
-        is_under_replicated,
-        is_under_min_isr,
+        min_insync_replicas: unhealthy.min_insync_replicas,
+        is_without_leader: leader.is_none(),
+        is_under_replicated: unhealthy.is_under_replicated,
+        is_under_min_isr: unhealthy.is_under_min_isr,
         offline,
         behind,
-    })
+    }
 }
 
 /// Fills in the lag of each replica, by comparing its log end offset with the leader's.
@@ -142,37 +117,4 @@ pub(super) fn moving(survey: &Survey, progress: &BTreeMap<TopicPartition, Progre
         }
     });
     moving.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partition_problems_are_classified() {
-        let evaluated = |leader, replicas: &[i32], isr: &[i32], adding: &[i32], min_isr| {
-            let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
-            let partition =
-                Partition { index: 0, leader, leader_epoch: 0, replicas, isr, offline: Vec::new() };
-            let found = evaluate(&("orders".to_owned(), 0), partition, adding, Some(min_isr))?;
-            Some((found.is_without_leader, found.is_under_replicated, found.is_under_min_isr))
-        };
-        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1, 2, 3], &[], 2), None);
-        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1, 2], &[], 2), Some((false, true, false)));
-        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1], &[], 2), Some((false, true, true)));
-        assert_eq!(evaluated(None, &[1], &[1], &[], 1), Some((true, false, false)));
-        assert_eq!(evaluated(Some(1), &[1], &[1], &[], 2), None);
-        // Broker 3 replaces broker 1.
-        assert_eq!(evaluated(Some(1), &[3, 2, 1], &[1, 2], &[3], 2), None);
-        assert_eq!(evaluated(Some(1), &[3, 2, 1], &[1], &[3], 1), Some((false, true, false)));
-        // A new replica in the ISR does not make up for an old one that has left it.
-        assert_eq!(evaluated(Some(1), &[3, 4, 1, 2], &[1, 3], &[3, 4], 1), Some((false, true, false)));
-    }
-
-    #[test]
-    fn offline_replica_is_a_finding_even_while_it_is_being_added() {
-        let (replicas, isr, offline) = (vec![1, 2], vec![1], vec![2]);
-        let partition = Partition { index: 0, leader: Some(1), leader_epoch: 0, replicas, isr, offline };
-        assert_eq!(evaluate(&("orders".to_owned(), 0), partition, &[2], Some(1)).unwrap().offline, [2]);
-    }
 }

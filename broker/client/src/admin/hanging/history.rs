@@ -2,9 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::transactions::OpenTransaction;
-use client::admin::{Client, EARLIEST, Isolation, Topic};
-use client::error::ClientError;
 use cluster::transactions::{Transaction, TransactionRecord};
 use protocol::error_code::ErrorCode;
 use protocol::partitioner::partition_of_coordinator;
@@ -12,7 +9,9 @@ use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 
 use super::outcomes::Outcomes;
-use crate::failure::Failure;
+use crate::admin::transactions::OpenTransaction;
+use crate::admin::{Client, EARLIEST, Isolation, Topic};
+use crate::error::ClientError;
 
 /// The most bytes that a batch of `__transaction_state` may decompress to, as in the coordinator.
 const BATCH_BYTES_MAX: usize = 64 << 20;
@@ -21,31 +20,25 @@ const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// Transaction states in log order, by producer ID.
 type Entries = BTreeMap<i64, Vec<Transaction>>;
 
-pub(super) struct History {
+pub struct History {
     entries: Entries,
     /// The epoch of each hanging transaction's first batch, by topic, partition and producer id.
     first_epochs: BTreeMap<(String, i32, i64), i16>,
 }
 
 impl History {
-    pub(super) fn read(client: &mut Client, hanging: &[OpenTransaction]) -> Result<Self, Failure> {
-        let with_force_hint = |error: ClientError| {
-            Failure::from(error).hint(
-                "the outcome of a transaction is read from the coordinators' log; --force skips that \
-                     check",
-            )
-        };
+    pub fn read(client: &mut Client, hanging: &[OpenTransaction]) -> Result<Self, ClientError> {
         let mut first_epochs = BTreeMap::new();
         for open in hanging {
-            let epoch = client.retry(|client| first_epoch(client, open)).map_err(with_force_hint)?;
+            let epoch = client.retry(|client| first_epoch(client, open))?;
             first_epochs.insert((open.topic.clone(), open.index, open.producer_id), epoch);
         }
         let producers: BTreeSet<i64> = hanging.iter().map(|open| open.producer_id).collect();
-        let entries = client.retry(|client| read_twice(client, &producers)).map_err(with_force_hint)?;
+        let entries = client.retry(|client| read_twice(client, &producers))?;
         Ok(Self { entries, first_epochs })
     }
 
-    pub(super) fn of(&self, open: &OpenTransaction) -> Outcomes {
+    pub fn of(&self, open: &OpenTransaction) -> Outcomes {
         let entries = self.entries.get(&open.producer_id).map_or(&[][..], Vec::as_slice);
         let first_epoch = self.first_epochs[&(open.topic.clone(), open.index, open.producer_id)];
         Outcomes::of(entries, open, first_epoch)

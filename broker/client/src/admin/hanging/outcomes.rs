@@ -3,25 +3,26 @@
 //! Markers are the only transaction boundaries that a partition sees. If the markers of several transactions
 //! were rejected, their records form one open transaction, and a single marker ends them all.
 
-use client::admin::transactions::OpenTransaction;
 use cluster::transactions::{ClientVersion, Transaction, TransactionState};
+
+use crate::admin::transactions::OpenTransaction;
 
 /// The commit and abort decisions whose markers are missing from a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Outcomes {
-    pub(super) commits: usize,
-    pub(super) aborts: usize,
+pub struct Outcomes {
+    pub commits: usize,
+    pub aborts: usize,
     /// Whether the counts are complete: compaction has removed no decision, and no record is newer than the
     /// last decision.
-    pub(super) is_complete: bool,
+    pub is_complete: bool,
     /// The producer's latest transaction includes the partition, and the coordinator has yet to end it.
-    pub(super) is_in_progress: bool,
+    pub is_in_progress: bool,
 }
 
 impl Outcomes {
     /// `entries` are the producer's records in `__transaction_state`. They have no gaps, because compaction
     /// removes an ID's older records first. `first_epoch` is the producer epoch of the oldest open record.
-    pub(super) fn of(entries: &[Transaction], open: &OpenTransaction, first_epoch: i16) -> Self {
+    pub fn of(entries: &[Transaction], open: &OpenTransaction, first_epoch: i16) -> Self {
         let includes =
             |it: &Transaction| it.partitions.get(&*open.topic).is_some_and(|of| of.contains(&open.index));
         let mut outcomes = Self::default();

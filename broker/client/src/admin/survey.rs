@@ -2,44 +2,45 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::cluster::{Node, TopicPartition};
-use client::admin::reassignments::Reassignment;
-use client::admin::{Client, Partition};
-use client::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-pub(super) struct Survey {
-    pub(super) cluster_id: String,
+use crate::admin::cluster::{Node, TopicPartition};
+use crate::admin::reassignments::Reassignment;
+use crate::admin::{Client, Partition};
+use crate::error::ClientError;
+
+pub struct Survey {
+    pub cluster_id: String,
     /// Sorted by ID.
-    pub(super) brokers: Vec<Broker>,
-    pub(super) partitions: BTreeMap<TopicPartition, Partition>,
-    pub(super) reassignments: BTreeMap<TopicPartition, Reassignment>,
+    pub brokers: Vec<Broker>,
+    pub partitions: BTreeMap<TopicPartition, Partition>,
+    pub reassignments: BTreeMap<TopicPartition, Reassignment>,
     /// Write rates in bytes per second. Empty unless they were measured.
-    pub(super) traffic: BTreeMap<TopicPartition, u64>,
+    pub traffic: BTreeMap<TopicPartition, u64>,
 }
 
-pub(super) struct Broker {
-    pub(super) node: Node,
+pub struct Broker {
+    pub node: Node,
     /// The size in bytes of each replica on this broker.
-    pub(super) replica_bytes: BTreeMap<TopicPartition, u64>,
+    pub replica_bytes: BTreeMap<TopicPartition, u64>,
     /// The free space in all log directories. `None` if the broker did not report it.
-    pub(super) free_bytes: Option<u64>,
+    pub free_bytes: Option<u64>,
     /// Whether none of its log directories accepts new replicas.
-    pub(super) is_cordoned: bool,
+    pub is_cordoned: bool,
     /// Why the broker, or one of its log directories, is unusable.
-    pub(super) trouble: Option<String>,
+    pub trouble: Option<String>,
 }
 
 impl Survey {
     /// Takes a snapshot, including the reassignments in progress.
-    pub(super) fn collect_with_reassignments(client: &mut Client) -> Result<Self, ClientError> {
+    pub fn collect_with_reassignments(client: &mut Client) -> Result<Self, ClientError> {
         let reassignments = client.retry(Client::reassignments)?;
         Self::collect(client, reassignments)
     }
 
     /// Takes a snapshot in which partitions that are being reassigned already have their target replicas.
-    pub(super) fn collect_settled(client: &mut Client) -> Result<Self, ClientError> {
+    pub fn collect_settled(client: &mut Client) -> Result<Self, ClientError> {
         let mut survey = Self::collect_with_reassignments(client)?;
         for (topic_partition, reassignment) in &survey.reassignments {
             if let Some(partition) = survey.partitions.get_mut(topic_partition) {
@@ -51,7 +52,17 @@ impl Survey {
 
     /// Takes a snapshot with the given reassignments. Listing them requires the controllers, so the caller
     /// decides whether to do that.
-    pub(super) fn collect(
+    pub fn collect(
+        client: &mut Client,
+        reassignments: BTreeMap<TopicPartition, Reassignment>,
+    ) -> Result<Self, ClientError> {
+        let mut survey = Self::collect_metadata(client, reassignments)?;
+        survey.brokers.iter_mut().for_each(|broker| broker.query(client));
+        Ok(survey)
+    }
+
+    /// Like [`Self::collect`], without the brokers' log directories.
+    pub fn collect_metadata(
         client: &mut Client,
         reassignments: BTreeMap<TopicPartition, Reassignment>,
     ) -> Result<Self, ClientError> {
@@ -61,20 +72,20 @@ impl Survey {
             let name = topic.name;
             partitions.extend(topic.partitions.into_iter().map(|it| ((name.clone(), it.index), it)));
         }
-        let brokers = nodes.into_iter().map(|node| Broker::query(client, node)).collect();
+        let brokers = nodes.into_iter().map(Broker::new).collect();
         Ok(Self { cluster_id, brokers, partitions, reassignments, traffic: BTreeMap::new() })
     }
 
-    pub(super) fn broker(&self, id: i32) -> Option<&Broker> {
+    pub fn broker(&self, id: i32) -> Option<&Broker> {
         self.brokers.iter().find(|broker| broker.node.id == id)
     }
 
-    pub(super) fn traffic_of(&self, topic_partition: &TopicPartition) -> u64 {
+    pub fn traffic_of(&self, topic_partition: &TopicPartition) -> u64 {
         self.traffic.get(topic_partition).copied().unwrap_or(0)
     }
 
     /// Returns the size of the leader's replica, or of the largest replica if the leader did not report it.
-    pub(super) fn bytes(&self, topic_partition: &TopicPartition) -> u64 {
+    pub fn bytes(&self, topic_partition: &TopicPartition) -> u64 {
         let leader = self.partitions.get(topic_partition).and_then(|partition| partition.leader);
         let on_leader = leader.and_then(|leader| self.broker(leader)?.replica_bytes.get(topic_partition));
         let largest =
@@ -84,29 +95,24 @@ impl Survey {
 }
 
 impl Broker {
+    fn new(node: Node) -> Self {
+        Self { node, replica_bytes: BTreeMap::new(), free_bytes: None, is_cordoned: false, trouble: None }
+    }
+
     /// Queries the broker's log directories. A failure is recorded in `trouble`, so that the other brokers
     /// can still be shown.
-    fn query(client: &mut Client, node: Node) -> Self {
-        let mut broker = Self {
-            node,
-            replica_bytes: BTreeMap::new(),
-            free_bytes: None,
-            is_cordoned: false,
-            trouble: None,
-        };
-        if broker.node.is_fenced {
-            return broker;
+    fn query(&mut self, client: &mut Client) {
+        if self.node.is_fenced {
+            return;
         }
-        match client.log_dirs_of(broker.node.id, None) {
+        match client.log_dirs_of(self.node.id, None) {
             Ok(dirs) => {
-                broker.is_cordoned = dirs.iter().any(|dir| dir.is_cordoned)
-                    && dirs.iter().all(|dir| dir.is_cordoned || dir.error_code != 0);
-                broker.free_bytes = free_bytes(&dirs);
-                dirs.into_iter().for_each(|dir| broker.add(dir));
+                self.is_cordoned = is_cordoned(&dirs);
+                self.free_bytes = free_bytes(&dirs);
+                dirs.into_iter().for_each(|dir| self.add(dir));
             }
-            Err(error) => broker.trouble = Some(error.to_string()),
+            Err(error) => self.trouble = Some(error.to_string()),
         }
-        broker
     }
 
     fn add(&mut self, dir: DescribeLogDirsResult) {
@@ -121,6 +127,11 @@ impl Broker {
             }
         }
     }
+}
+
+/// Whether none of a broker's log directories accepts new replicas.
+pub fn is_cordoned(dirs: &[DescribeLogDirsResult]) -> bool {
+    dirs.iter().any(|dir| dir.is_cordoned) && dirs.iter().all(|dir| dir.is_cordoned || dir.error_code != 0)
 }
 
 /// Directories that report the same sizes are taken to share a file system, whose free space counts once.

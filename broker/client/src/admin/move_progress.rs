@@ -4,29 +4,56 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::admin::cluster::TopicPartition;
-use client::admin::{Backoff, Client};
-use client::error::ClientError;
 use cluster::balance::THROTTLED_REPLICAS;
-use serde::Serialize;
 
-use crate::cluster::survey::Survey;
+use crate::admin::cluster::TopicPartition;
+use crate::admin::survey::Survey;
+use crate::admin::{Backoff, Client};
+use crate::error::ClientError;
 
 /// Several rounds of a follower's fetch and its backoff. Only a move without progress takes this long.
-const WATCH_MAX: Duration = Duration::from_secs(6);
+pub const WATCH_MAX: Duration = Duration::from_secs(6);
 
 /// From best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Progress {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Progress {
     Copying,
     /// No progress, but a throttle or other partitions between the same brokers may explain that.
     Waiting,
     Stalled,
 }
 
+impl Progress {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Copying => "copying",
+            Self::Waiting => "waiting",
+            Self::Stalled => "stalled",
+        }
+    }
+}
+
+/// A first sample, for a caller that returns after [`WATCH_MAX`] instead of waiting.
+pub struct Watch(Vec<Watched>);
+
+impl Watch {
+    pub fn start(client: &mut Client, survey: &Survey) -> Self {
+        let mut watched = new_replicas(survey, &throttled_topics(client, survey));
+        sample(client, survey, &mut watched);
+        Self(watched)
+    }
+
+    /// Returns the progress since the start, of the reassignments that are still in `survey`.
+    pub fn finish(&self, client: &mut Client, survey: &Survey) -> BTreeMap<TopicPartition, Progress> {
+        let mut watched = self.0.clone();
+        watched.retain(|it| survey.reassignments.contains_key(&it.topic_partition));
+        sample(client, survey, &mut watched);
+        classify(&watched)
+    }
+}
+
 /// A new replica that is not in the ISR.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Watched {
     topic_partition: TopicPartition,
     broker: i32,
@@ -38,7 +65,7 @@ struct Watched {
 }
 
 /// Returns the progress of each reassigned partition that has a new replica outside the ISR.
-pub(super) fn watch(
+pub fn watch(
     client: &mut Client,
     survey: &Survey,
 ) -> Result<BTreeMap<TopicPartition, Progress>, ClientError> {

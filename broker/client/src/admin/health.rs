@@ -1,0 +1,161 @@
+//! What is wrong with a cluster's partitions and controllers. The command line and the console report the
+//! same problems in the same words.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::cluster::{Quorum, TopicPartition};
+use super::survey::Survey;
+use super::{Client, Partition};
+use crate::error::ClientError;
+
+/// A node that has not fetched for this long is taken to be down. A healthy one fetches every half second.
+pub const FETCH_AGE_MAX_MS: i64 = 10_000;
+
+/// A partition that needs attention.
+#[derive(Clone, Debug)]
+pub struct UnhealthyPartition {
+    pub topic: String,
+    /// Its offline replicas are only those on brokers that are up: corrupt, or in a failed log directory.
+    pub partition: Partition,
+    pub min_insync_replicas: Option<usize>,
+    pub is_under_replicated: bool,
+    pub is_under_min_isr: bool,
+}
+
+/// How many partitions have each problem.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProblemCounts {
+    pub without_leader: usize,
+    pub under_replicated: usize,
+    pub under_min_isr: usize,
+    pub with_offline_replica: usize,
+    pub stalled_moves: usize,
+}
+
+impl Client {
+    pub fn unhealthy_partitions(&mut self, survey: &Survey) -> Result<Vec<UnhealthyPartition>, ClientError> {
+        // A partition under `min.insync.replicas` is also under-replicated, so healthy topics need no query.
+        let suspects = evaluate_all(survey, &BTreeMap::new());
+        if suspects.is_empty() {
+            return Ok(suspects);
+        }
+        let topics: BTreeSet<String> = suspects.into_iter().map(|it| it.topic).collect();
+        let min_isr = match self.min_insync_replicas(topics.into_iter()) {
+            Err(ClientError::Unsupported { .. }) => BTreeMap::new(),
+            result => result?,
+        };
+        Ok(evaluate_all(survey, &min_isr))
+    }
+}
+
+fn evaluate_all(survey: &Survey, min_isr: &BTreeMap<String, usize>) -> Vec<UnhealthyPartition> {
+    let is_up = |id: &i32| survey.broker(*id).is_some_and(|broker| !broker.node.is_fenced);
+    let found = survey.partitions.iter().filter_map(|(topic_partition, partition)| {
+        let adding = survey.reassignments.get(topic_partition).map_or(&[][..], |it| &it.adding);
+        let offline = partition.offline.iter().copied().filter(is_up).collect();
+        let partition = Partition { offline, ..partition.clone() };
+        evaluate(topic_partition, partition, adding, min_isr.get(&topic_partition.0).copied())
+    });
+    found.collect()
+}
+
+/// A replica that a reassignment is adding does not count as missing from the ISR.
+fn evaluate(
+    (topic, _): &TopicPartition,
+    partition: Partition,
+    adding: &[i32],
+    min_insync_replicas: Option<usize>,
+) -> Option<UnhealthyPartition> {
+    let Partition { leader, replicas, isr, offline, .. } = &partition;
+    let expected = replicas.len().saturating_sub(adding.len());
+    let is_under_replicated = replicas.iter().any(|id| !isr.contains(id) && !adding.contains(id));
+    // Kafka: `min.insync.replicas` is capped at the topic's replication factor.
+    let is_under_min_isr = min_insync_replicas.is_some_and(|min_isr| isr.len() < min_isr.min(expected));
+    let is_unhealthy = leader.is_none() || is_under_replicated || is_under_min_isr || !offline.is_empty();
+    is_unhealthy.then(|| UnhealthyPartition {
+        topic: topic.clone(),
+        partition,
+        min_insync_replicas,
+        is_under_replicated,
+        is_under_min_isr,
+    })
+}
+
+impl ProblemCounts {
+    pub fn of(partitions: &[UnhealthyPartition], stalled_moves: usize) -> Self {
+        let count = |has: fn(&UnhealthyPartition) -> bool| partitions.iter().filter(|it| has(it)).count();
+        Self {
+            without_leader: count(|it| it.partition.leader.is_none()),
+            under_replicated: count(|it| it.is_under_replicated),
+            under_min_isr: count(|it| it.is_under_min_isr),
+            with_offline_replica: count(|it| !it.partition.offline.is_empty()),
+            stalled_moves,
+        }
+    }
+
+    /// Returns a code and a description for each problem that occurs.
+    pub fn describe(&self) -> Vec<(&'static str, String)> {
+        let mut problems = Vec::new();
+        for (code, count, what) in [
+            ("without_leader", self.without_leader, "without leader"),
+            ("under_replicated", self.under_replicated, "under-replicated"),
+            ("under_min_isr", self.under_min_isr, "under min.insync.replicas"),
+            ("offline_replica", self.with_offline_replica, "with an offline replica"),
+        ] {
+            let s = if count == 1 { "" } else { "s" };
+            problems.extend((count > 0).then(|| (code, format!("{count} partition{s} {what}"))));
+        }
+        let stalled = match self.stalled_moves {
+            0 => return problems,
+            1 => "1 move is stalled; see the log of its target broker".to_owned(),
+            count => format!("{count} moves are stalled; see the logs of their target brokers"),
+        };
+        problems.push(("stalled_move", stalled));
+        problems
+    }
+}
+
+impl Quorum {
+    /// Describes each voter that does not follow the leader.
+    pub fn problems(&self) -> Vec<String> {
+        let others = self.voters.iter().filter(|voter| voter.id != self.leader);
+        let silent = others.filter(|voter| voter.since_last_fetch_ms.is_none_or(|ms| ms > FETCH_AGE_MAX_MS));
+        silent
+            .map(|voter| format!("controller {} is not fetching from the quorum leader", voter.id))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partition_problems_are_classified() {
+        let evaluated = |leader, replicas: &[i32], isr: &[i32], adding: &[i32], min_isr| {
+            let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
+            let partition =
+                Partition { index: 0, leader, leader_epoch: 0, replicas, isr, offline: Vec::new() };
+            let found = evaluate(&("orders".to_owned(), 0), partition, adding, Some(min_isr))?;
+            Some((found.partition.leader.is_none(), found.is_under_replicated, found.is_under_min_isr))
+        };
+        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1, 2, 3], &[], 2), None);
+        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1, 2], &[], 2), Some((false, true, false)));
+        assert_eq!(evaluated(Some(1), &[1, 2, 3], &[1], &[], 2), Some((false, true, true)));
+        assert_eq!(evaluated(None, &[1], &[1], &[], 1), Some((true, false, false)));
+        assert_eq!(evaluated(Some(1), &[1], &[1], &[], 2), None);
+        // Broker 3 replaces broker 1.
+        assert_eq!(evaluated(Some(1), &[3, 2, 1], &[1, 2], &[3], 2), None);
+        assert_eq!(evaluated(Some(1), &[3, 2, 1], &[1], &[3], 1), Some((false, true, false)));
+        // A new replica in the ISR does not make up for an old one that has left it.
+        assert_eq!(evaluated(Some(1), &[3, 4, 1, 2], &[1, 3], &[3, 4], 1), Some((false, true, false)));
+    }
+
+    #[test]
+    fn offline_replica_is_a_finding_even_while_it_is_being_added() {
+        let (replicas, isr, offline) = (vec![1, 2], vec![1], vec![2]);
+        let partition = Partition { index: 0, leader: Some(1), leader_epoch: 0, replicas, isr, offline };
+        let found = evaluate(&("orders".to_owned(), 0), partition, &[2], Some(1));
+        assert_eq!(found.unwrap().partition.offline, [2]);
+    }
+}
