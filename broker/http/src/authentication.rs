@@ -1,0 +1,110 @@
+//! Reads credentials from a request, and has the Kafka listener verify them. The API verifies nothing itself,
+//! so the listener's delays, limits, metrics and audit log apply.
+
+use axum::http::{HeaderMap, StatusCode, header};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use security::Secret;
+use security::sasl::Mechanism;
+use security::sasl::credentials::ClientCredentials;
+use serde_json::Value;
+
+use crate::error::ApiError;
+use crate::user::{Connector, User};
+
+/// In the order in which they are tried. A user may have a password for only one of them.
+const PASSWORD_MECHANISMS: [Mechanism; 3] =
+    [Mechanism::ScramSha512, Mechanism::ScramSha256, Mechanism::Plain];
+
+pub(crate) enum Credentials {
+    Password { user: String, password: String },
+    Token(String),
+}
+
+impl Credentials {
+    /// Parses the `Authorization` header: Basic (RFC 7617) or Bearer (RFC 6750).
+    pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Self> {
+        let (scheme, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some(Self::Token(value.trim().to_owned()));
+        }
+        let text = String::from_utf8(STANDARD.decode(value.trim()).ok()?).ok()?;
+        let (user, password) = text.split_once(':').filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        Some(Self::Password { user: user.to_owned(), password: password.to_owned() })
+    }
+
+    /// Authenticates with each suitable mechanism of the listener until one succeeds. Blocks.
+    pub(crate) fn verify(&self, connector: &Connector) -> Result<User, ApiError> {
+        let upstream = &connector.upstream;
+        let (name, mut attempts, kind) = match self {
+            // These characters separate the fields of SASL messages.
+            Self::Password { user: text, .. } | Self::Token(text) if text.contains(char::is_control) => {
+                return Err(ApiError::unauthenticated("the credentials contain a control character"));
+            }
+            Self::Password { user, password } => {
+                let credentials = |mechanism| ClientCredentials {
+                    mechanism,
+                    user: user.clone(),
+                    password: Secret(Some(password.clone())),
+                    is_delegation_token: false,
+                };
+                (Some(user.clone()), PASSWORD_MECHANISMS.map(credentials).to_vec(), "user name or password")
+            }
+            Self::Token(token) => {
+                (claim(token, &upstream.user_claim), vec![ClientCredentials::bearer(token.clone())], "token")
+            }
+        };
+        attempts.retain(|it| upstream.mechanisms.contains(&it.mechanism));
+        if attempts.is_empty() {
+            return Err(ApiError::unauthenticated(format!("the listener accepts no {kind}")));
+        }
+        for credentials in attempts {
+            let user = User::new(name.clone(), upstream.settings.clone().with_credentials(credentials));
+            match user.read(connector, |_| Ok(())) {
+                Err(error) if error.status == StatusCode::UNAUTHORIZED => {}
+                result => return result.map(|()| user),
+            }
+        }
+        Err(ApiError::new(StatusCode::UNAUTHORIZED, INVALID_CREDENTIALS, format!("invalid {kind}")))
+    }
+}
+
+pub(crate) const INVALID_CREDENTIALS: &str = "invalid_credentials";
+
+/// The ways to sign in that a listener with these mechanisms offers.
+pub(crate) fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
+    let password = PASSWORD_MECHANISMS.iter().any(|it| mechanisms.contains(it)).then_some("password");
+    password.into_iter().chain(mechanisms.contains(&Mechanism::OauthBearer).then_some("token")).collect()
+}
+
+/// Reads a claim of a JWT, without validating it.
+fn claim(token: &str, name: &str) -> Option<String> {
+    let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+    Some(serde_json::from_slice::<Value>(&payload).ok()?.get(name)?.as_str()?.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn basic_and_bearer_headers_are_parsed() {
+        let parse = |text: &str| {
+            let headers = HeaderMap::from_iter([(header::AUTHORIZATION, text.parse().unwrap())]);
+            Credentials::of_headers(&headers).map(|it| match it {
+                Credentials::Password { user, password } => format!("{user} {password}"),
+                Credentials::Token(token) => token,
+            })
+        };
+        assert_eq!(parse(&format!("basic {}", STANDARD.encode("alice:a:b"))).unwrap(), "alice a:b");
+        assert_eq!(parse("Bearer a.b.c").unwrap(), "a.b.c");
+        assert_eq!(parse(&format!("Digest {}", STANDARD.encode("alice:a"))), None);
+        assert_eq!(parse("Basic !"), None);
+    }
+
+    #[test]
+    fn the_user_of_a_token_is_its_claim() {
+        let token = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(r#"{"sub":"alice"}"#));
+        assert_eq!((claim(&token, "sub").as_deref(), claim(&token, "email")), (Some("alice"), None));
+    }
+}

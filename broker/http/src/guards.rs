@@ -1,0 +1,124 @@
+//! Keeps other web sites from using a visitor's browser to reach the API, and keeps browsers from running or
+//! framing anything but the console.
+
+use std::net::IpAddr;
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+
+use crate::error::ApiError;
+
+/// No form can send this header, and a script of another origin only after a CORS preflight, which fails.
+pub(crate) const REQUEST_HEADER: &str = "X-Millstream-Request";
+
+const SECURITY_HEADERS: [(&str, &str); 6] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; font-src 'self'; \
+         connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+         require-trusted-types-for 'script'; trusted-types 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+];
+
+pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
+    for (name, value) in SECURITY_HEADERS {
+        headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+    }
+    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+}
+
+/// Against DNS rebinding, in which a foreign site's name starts to resolve to this server. That needs a name,
+/// so IP addresses are always accepted.
+pub(crate) fn check_host(headers: &HeaderMap, names: &[String]) -> Result<(), ApiError> {
+    let host = host_of(text(headers, "host").unwrap_or_default());
+    if host.parse::<IpAddr>().is_ok() || host.eq_ignore_ascii_case("localhost") || is_among(host, names) {
+        return Ok(());
+    }
+    let message = format!("the host name `{host}` is not accepted; add it to `console_hosts`");
+    Err(ApiError::forbidden("unknown_host", message))
+}
+
+/// Against cross-site requests. Scripts send neither `Origin` nor `Sec-Fetch-Site`.
+pub(crate) fn check_origin(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), ApiError> {
+    let is_own_site =
+        text(headers, "sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
+    let is_own_origin = text(headers, "origin").is_none_or(|origin| {
+        let authority = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
+        // A reverse proxy may replace the Host header.
+        authority.is_some_and(|it| Some(it) == text(headers, "host") || is_among(host_of(it), names))
+    });
+    if !is_own_site || !is_own_origin {
+        return Err(ApiError::forbidden("cross_site", "requests from other sites are not accepted"));
+    }
+    if method != Method::GET && method != Method::HEAD && text(headers, REQUEST_HEADER) != Some("1") {
+        let message = format!("a {method} request needs the header `{REQUEST_HEADER}: 1`");
+        return Err(ApiError::forbidden("missing_request_header", message));
+    }
+    Ok(())
+}
+
+/// A header that is not text is returned as empty, so that it matches nothing.
+pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or_default())
+}
+
+/// Removes the port, and the brackets of an IPv6 address.
+fn host_of(authority: &str) -> &str {
+    let is_port = |text: &str| text.bytes().all(|it| it.is_ascii_digit());
+    let host =
+        authority.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(authority, |(host, _)| host);
+    host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(host)
+}
+
+fn is_among(host: &str, names: &[String]) -> bool {
+    names.iter().any(|name| name.eq_ignore_ascii_case(host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
+        pairs.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect()
+    }
+
+    #[test]
+    fn only_addresses_and_known_names_are_accepted_as_hosts() {
+        let accepts = |host| check_host(&headers(&[("host", host)]), &["kafka.example".to_owned()]).is_ok();
+        for host in ["127.0.0.1:9080", "[::1]:9080", "[::1]", "LOCALHOST:1", "Kafka.Example"] {
+            assert!(accepts(host), "{host}");
+        }
+        for host in
+            ["", "other.example", "kafka.example.other.example", "127.0.0.1.other.example", "localhost:x"]
+        {
+            assert!(!accepts(host), "{host}");
+        }
+        assert!(check_host(&HeaderMap::new(), &[]).is_err());
+    }
+
+    #[test]
+    fn requests_from_other_origins_are_refused() {
+        let check = |method: Method, more: &[(&'static str, &str)]| {
+            let headers = headers(&[&[("host", "localhost:9080")][..], more].concat());
+            check_origin(&method, &headers, &["proxy.example".to_owned()]).err().map(|error| error.code)
+        };
+        let marked = ("x-millstream-request", "1");
+        assert_eq!(check(Method::GET, &[]), None);
+        assert_eq!(check(Method::POST, &[marked, ("origin", "http://localhost:9080")]), None);
+        assert_eq!(check(Method::POST, &[marked, ("origin", "https://proxy.example")]), None);
+        assert_eq!(check(Method::DELETE, &[]).unwrap(), "missing_request_header");
+        for foreign in [
+            ("origin", "http://localhost:3000"),
+            ("origin", "null"),
+            ("sec-fetch-site", "same-site"),
+            ("sec-fetch-site", "cross-site"),
+        ] {
+            assert_eq!(check(Method::GET, &[foreign]).unwrap(), "cross_site");
+            assert_eq!(check(Method::POST, &[marked, foreign]).unwrap(), "cross_site");
+        }
+    }
+}

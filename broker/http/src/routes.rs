@@ -1,0 +1,20 @@
+//! The routes under /v1. Each module has the handlers of one kind of resource.
+
+use crate::route::Route;
+
+mod acls;
+mod activity;
+mod cluster;
+mod quotas;
+mod transactions;
+mod users;
+
+pub(crate) fn all() -> Vec<Route> {
+    let mut routes = cluster::routes();
+    routes.extend(activity::routes());
+    routes.extend(transactions::routes());
+    routes.extend(users::routes());
+    routes.extend(acls::routes());
+    routes.extend(quotas::routes());
+    routes
+}

@@ -1,0 +1,219 @@
+//! Transactions: those that a coordinator knows, and hanging ones, which are open only in a partition.
+
+use std::time::Duration;
+
+use client::admin::hanging::{History, objection};
+use client::admin::transactions::{OpenTransaction, TransactionListing};
+use client::admin::{Client, IfMissing};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::caller::{BrokerResults, Caller, MissingBroker};
+use crate::error::ApiError;
+use crate::page::{Page, Paging, SortKey};
+use crate::route::{Empty, Route};
+
+/// The default of `transaction.max.timeout.ms`.
+const SILENT_MS_DEFAULT: u32 = 900_000;
+/// The search visits every partition.
+const HANGING_LIFETIME: Duration = Duration::from_secs(30);
+/// Each takes two requests.
+const DESCRIBED_MAX: usize = 200;
+
+const SORT_KEYS: &[SortKey<TransactionListing>] = &[
+    ("id", |a, b| a.id.cmp(&b.id)),
+    ("state", |a, b| a.state.cmp(&b.state)),
+    ("producer_id", |a, b| a.producer_id.cmp(&b.producer_id)),
+    ("coordinator", |a, b| a.coordinator.cmp(&b.coordinator)),
+];
+
+pub(crate) fn routes() -> Vec<Route> {
+    let hanging_summary = "The transactions that are open in a partition but unknown to every coordinator";
+    vec![
+        Route::get("/v1/transactions", "The transactional IDs, with their open transactions", list),
+        Route::post("/v1/transactions/abort", "Abort a transaction, and fence its producer", abort),
+        Route::get("/v1/transactions/hanging", hanging_summary, list_hanging),
+        Route::post(
+            "/v1/transactions/hanging/abort",
+            "Abort a hanging transaction, unless its coordinator recorded a commit",
+            abort_hanging,
+        ),
+    ]
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct ListParams {
+    /// Keeps the IDs in this state, such as `Ongoing`.
+    state: Option<String>,
+    #[serde(flatten)]
+    paging: Paging,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Transactions {
+    #[serde(flatten)]
+    page: Page<Transaction>,
+    /// The brokers whose transactional IDs are not listed.
+    missing: Vec<MissingBroker>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Transaction {
+    id: String,
+    state: String,
+    producer_id: String,
+    coordinator: i32,
+    /// Null unless a transaction is open and is among the first 200 of the page, like `timeout_ms`.
+    started_ms: Option<i64>,
+    timeout_ms: Option<i32>,
+    /// The partitions of the open transaction, as `topic-partition`.
+    partitions: Vec<String>,
+}
+
+fn list(caller: &mut Caller<'_>, ListParams { state, paging }: ListParams) -> Result<Transactions, ApiError> {
+    let BrokerResults { results, missing } =
+        caller.each_broker(|it, node| it.transactional_ids_of(node, None))?;
+    let mut ids: Vec<_> = results.into_iter().flat_map(|(_, ids)| ids).collect();
+    ids.retain(|it| {
+        paging.matches(&it.id) && state.as_ref().is_none_or(|s| s.eq_ignore_ascii_case(&it.state))
+    });
+    ids.sort_by(|a, b| a.id.cmp(&b.id));
+    paging.sort(&mut ids, SORT_KEYS)?;
+    let mut described_left = DESCRIBED_MAX;
+    let page = paging.page(ids)?.map(|it| {
+        let is_open = it.state == "Ongoing" || it.state.starts_with("Prepare");
+        let described = (is_open && described_left > 0).then(|| caller.client.transaction(&it.id));
+        described_left = match described {
+            // The others would likely wait for the same timeout.
+            Some(Err(_)) => 0,
+            Some(Ok(_)) => described_left - 1,
+            None => described_left,
+        };
+        let open = described.and_then(Result::ok).flatten().filter(|it| it.transaction_start_time_ms >= 0);
+        let topics = open.iter().flat_map(|it| &it.topics);
+        let partitions =
+            topics.flat_map(|it| it.partitions.iter().map(|index| format!("{}-{index}", it.topic)));
+        Transaction {
+            id: it.id,
+            state: it.state,
+            producer_id: it.producer_id.to_string(),
+            coordinator: it.coordinator,
+            started_ms: open.as_ref().map(|it| it.transaction_start_time_ms),
+            timeout_ms: open.as_ref().map(|it| it.transaction_timeout_ms),
+            partitions: partitions.collect(),
+        }
+    });
+    Ok(Transactions { page, missing })
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct AbortParams {
+    /// The transactional ID.
+    id: String,
+}
+
+fn abort(caller: &mut Caller<'_>, AbortParams { id }: AbortParams) -> Result<Empty, ApiError> {
+    // Order: fencing would create an unknown ID.
+    let found = caller.client.retry(|client| client.transaction(&id))?;
+    let found = found.ok_or_else(|| ApiError::not_found(format!("there is no transactional id {id}")))?;
+    if found.transaction_state != "Ongoing" {
+        let state = found.transaction_state;
+        return Err(ApiError::conflict(format!("{id} has no transaction to abort; its state is {state}")));
+    }
+    caller.client.retry(|client| client.fence_producer(&id))?;
+    Ok(Empty {})
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct HangingParams {
+    /// Search only this topic. The result for all topics is up to 30 s old.
+    topic: Option<String>,
+    /// The least time since the producer's last write; 15 minutes by default.
+    silent_ms: Option<u32>,
+    #[serde(flatten)]
+    paging: Paging,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct HangingTransactions {
+    #[serde(flatten)]
+    page: Page<HangingTransaction>,
+    /// How many partitions were not searched, because they have no leader.
+    skipped_partitions: usize,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct HangingTransaction {
+    topic: String,
+    partition: i32,
+    producer_id: String,
+    producer_epoch: i16,
+    /// `read_committed` consumers cannot read past this offset.
+    start_offset: i64,
+    last_write_ms: i64,
+}
+
+fn list_hanging(caller: &mut Caller<'_>, params: HangingParams) -> Result<HangingTransactions, ApiError> {
+    let HangingParams { topic, silent_ms, paging } = params;
+    let (mut found, skipped_partitions) = match topic {
+        Some(topic) => find_hanging(caller.client, Some(&topic), silent_ms)?,
+        None => {
+            let key = format!("hanging transactions {silent_ms:?}");
+            (*caller.cached(&key, HANGING_LIFETIME, |it| find_hanging(it.client, None, silent_ms))?).clone()
+        }
+    };
+    found.retain(|it| paging.matches(&it.topic));
+    let keys: &[SortKey<OpenTransaction>] = &[
+        ("topic", |a, b| (&a.topic, a.index).cmp(&(&b.topic, b.index))),
+        ("last_write_ms", |a, b| a.last_write_ms.cmp(&b.last_write_ms)),
+    ];
+    paging.sort(&mut found, keys)?;
+    let page = paging.page(found)?.map(|it| HangingTransaction {
+        topic: it.topic,
+        partition: it.index,
+        producer_id: it.producer_id.to_string(),
+        producer_epoch: it.producer_epoch,
+        start_offset: it.start_offset,
+        last_write_ms: it.last_write_ms,
+    });
+    Ok(HangingTransactions { page, skipped_partitions })
+}
+
+/// Also returns the number of partitions without a leader.
+fn find_hanging(
+    client: &mut Client,
+    topic: Option<&str>,
+    silent_ms: Option<u32>,
+) -> Result<(Vec<OpenTransaction>, usize), ApiError> {
+    let topics = match topic {
+        Some(name) => vec![client.topic(name, IfMissing::Fail)?],
+        None => client.retry(Client::topics)?,
+    };
+    let skipped = topics.iter().flat_map(|it| &it.partitions).filter(|it| it.leader.is_none()).count();
+    let silent_for = Duration::from_millis(silent_ms.unwrap_or(SILENT_MS_DEFAULT).into());
+    Ok((client.hanging_transactions(&topics, silent_for)?, skipped))
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct AbortHangingParams {
+    topic: String,
+    partition: i32,
+    producer_id: String,
+    /// The least time since the producer's last write; 15 minutes by default.
+    silent_ms: Option<u32>,
+}
+
+fn abort_hanging(caller: &mut Caller<'_>, params: AbortHangingParams) -> Result<Empty, ApiError> {
+    let AbortHangingParams { topic, partition, producer_id, silent_ms } = params;
+    let (mut found, _) = find_hanging(caller.client, Some(&topic), silent_ms)?;
+    found.retain(|it| it.index == partition && it.producer_id.to_string() == producer_id);
+    let Some(open) = found.first() else {
+        let message = format!("producer {producer_id} has no hanging transaction in {topic}-{partition}");
+        return Err(ApiError::not_found(message));
+    };
+    if let Some((why, hint)) = objection(open, History::read(caller.client, &found)?.of(open), false) {
+        return Err(ApiError::conflict(format!("{why}; {hint}")));
+    }
+    caller.client.retry(|client| client.write_marker(open, false))?;
+    Ok(Empty {})
+}

@@ -1,0 +1,192 @@
+//! `/v1/session`, and finding the user of a request.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Backend, Server, read_body};
+use crate::authentication::{self, Credentials};
+use crate::error::ApiError;
+use crate::guards;
+use crate::route::{Action, Empty, Route};
+use crate::sessions::{Key, new_token};
+use crate::user::User;
+
+const PATH: &str = "/v1/session";
+const BODY_BYTES_MAX: usize = 32 << 10;
+
+pub(super) fn routes() -> Vec<Route> {
+    let show = "The current user, and what this node allows";
+    vec![
+        Route::of_session::<Empty, Session>(Method::GET, PATH, show, Action::ShowSession),
+        Route::of_session::<SignIn, Session>(
+            Method::POST,
+            PATH,
+            "Sign in, for a session cookie",
+            Action::SignIn,
+        ),
+        Route::of_session::<Empty, Session>(Method::DELETE, PATH, "Sign out", Action::SignOut),
+    ]
+}
+
+/// Either `user` and `password`, or `token`.
+#[derive(Deserialize, JsonSchema)]
+struct SignIn {
+    user: Option<String>,
+    password: Option<String>,
+    /// An OAuth bearer token.
+    token: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Session {
+    /// Null before signing in. `ANONYMOUS` if the listener has no authentication.
+    user: Option<String>,
+    /// Whether the client must sign in before it can use other routes.
+    needs_sign_in: bool,
+    /// `password` and `token`, as far as the listener offers them. Empty if it has no authentication.
+    sign_in_methods: Vec<&'static str>,
+    /// The setting `console_writes`.
+    allows_writes: bool,
+    /// The node that serves this request.
+    node_id: i32,
+    version: &'static str,
+}
+
+impl Server {
+    /// Returns the user, with the key of its session. Credentials in the request's header start a session, so
+    /// that a script's next request reuses the connections.
+    pub(super) async fn identify(
+        &self,
+        backend: &Backend,
+        headers: &HeaderMap,
+    ) -> Result<(Option<Key>, Arc<User>), ApiError> {
+        if let Some(anonymous) = &backend.anonymous {
+            return Ok((None, anonymous.clone()));
+        }
+        // A browser also sends the Basic credentials that it was given for /metrics, so the cookie comes first.
+        let of_cookie = self.cookie_key(headers);
+        let of_header = headers.get(header::AUTHORIZATION).map(|it| Key::of_authorization(it.as_bytes()));
+        for key in of_cookie.into_iter().chain(of_header) {
+            if let Some(user) = self.sessions().find(key, Instant::now()) {
+                return Ok((Some(key), user));
+            }
+        }
+        let Some((key, credentials)) = of_header.zip(Credentials::of_headers(headers)) else {
+            return Err(ApiError::unauthenticated("sign in, or send Basic or Bearer credentials"));
+        };
+        Ok((Some(key), self.start_session(backend, key, credentials).await?))
+    }
+
+    /// Ends a session whose credentials the listener no longer accepts.
+    pub(super) fn end_if_revoked<T>(
+        &self,
+        key: Option<Key>,
+        result: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        if let (Some(key), Err(ApiError { status: StatusCode::UNAUTHORIZED, .. })) = (key, &result) {
+            self.sessions().end(key);
+        }
+        result
+    }
+
+    pub(super) async fn show_session(
+        &self,
+        backend: &Backend,
+        headers: &HeaderMap,
+    ) -> Result<Response, ApiError> {
+        let user = match self.identify(backend, headers).await {
+            Ok((_, user)) => Some(user),
+            Err(error) if error.code == "unauthenticated" => None,
+            Err(error) => return Err(error),
+        };
+        Ok(self.describe(backend, user.as_deref()).into_response())
+    }
+
+    pub(super) async fn sign_in(
+        &self,
+        backend: &Backend,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<Response, ApiError> {
+        if backend.anonymous.is_some() {
+            return Err(ApiError::bad_request(
+                "the listener has no authentication, so there is no signing in",
+            ));
+        }
+        let credentials = match serde_json::from_slice(&read_body(headers, body, BODY_BYTES_MAX).await?) {
+            Ok(SignIn { user: Some(user), password: Some(password), token: None }) => {
+                Credentials::Password { user, password }
+            }
+            Ok(SignIn { user: None, password: None, token: Some(token) }) => Credentials::Token(token),
+            _ => return Err(ApiError::bad_request("send JSON with `user` and `password`, or with `token`")),
+        };
+        let token = new_token();
+        let user = self.start_session(backend, Key::of_cookie(&token), credentials).await?;
+        self.end_cookie_session(headers);
+        let cookie = self.cookie(&token, headers);
+        Ok(([(header::SET_COOKIE, cookie)], self.describe(backend, Some(&user))).into_response())
+    }
+
+    pub(super) fn sign_out(&self, backend: &Backend, headers: &HeaderMap) -> Response {
+        self.end_cookie_session(headers);
+        let cookie = self.cookie("", headers) + "; Max-Age=0";
+        ([(header::SET_COOKIE, cookie)], self.describe(backend, backend.anonymous.as_deref())).into_response()
+    }
+
+    async fn start_session(
+        &self,
+        backend: &Backend,
+        key: Key,
+        credentials: Credentials,
+    ) -> Result<Arc<User>, ApiError> {
+        let connector = backend.connector.clone();
+        let user = Arc::new(self.sign_in_workers.run(move || credentials.verify(&connector)).await?);
+        self.sessions().start(key, user.clone(), Instant::now());
+        Ok(user)
+    }
+
+    fn end_cookie_session(&self, headers: &HeaderMap) {
+        if let Some(key) = self.cookie_key(headers) {
+            self.sessions().end(key);
+        }
+    }
+
+    fn describe(&self, backend: &Backend, user: Option<&User>) -> Json<Session> {
+        Json(Session {
+            user: user.map(|user| user.name.clone().unwrap_or_default()),
+            needs_sign_in: user.is_none(),
+            sign_in_methods: authentication::methods(&backend.connector.upstream.mechanisms),
+            allows_writes: self.settings.allows_writes,
+            node_id: self.settings.node_id,
+            version: env!("CARGO_PKG_VERSION"),
+        })
+    }
+
+    /// Browsers share cookies between the ports of a host, so each node has its own name.
+    fn cookie_prefix(&self) -> String {
+        format!("millstream_session_{}=", self.settings.node_id)
+    }
+
+    fn cookie(&self, token: &str, headers: &HeaderMap) -> String {
+        let is_behind_tls =
+            guards::text(headers, "origin").is_some_and(|origin| origin.starts_with("https:"));
+        let secure = if self.settings.uses_tls || is_behind_tls { "; Secure" } else { "" };
+        format!("{}{token}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_prefix())
+    }
+
+    fn cookie_key(&self, headers: &HeaderMap) -> Option<Key> {
+        let prefix = self.cookie_prefix();
+        // Another application's cookie may contain any bytes.
+        let mut cookies =
+            headers.get_all(header::COOKIE).iter().flat_map(|it| it.as_bytes().split(|it| *it == b';'));
+        let token = cookies.find_map(|it| it.trim_ascii().strip_prefix(prefix.as_bytes()))?;
+        Some(Key::of_cookie(str::from_utf8(token).ok()?))
+    }
+}

@@ -1,0 +1,131 @@
+//! The signed-in users, by session cookie or by `Authorization` header. Sessions are in memory, so a restart
+//! ends them, and each node has its own.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use rustix::rand::{GetRandomFlags, getrandom};
+use sha2::{Digest, Sha256};
+
+use crate::user::User;
+
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
+const SESSIONS_MAX: usize = 256;
+/// Keeps one user from ending the sessions of the others.
+const SESSIONS_PER_USER_MAX: usize = 16;
+
+/// A digest of the client's secret, so that the time of a lookup reveals nothing about other secrets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Key([u8; 32]);
+
+#[derive(Default)]
+pub(crate) struct Sessions(HashMap<Key, Session>);
+
+struct Session {
+    user: Arc<User>,
+    started: Instant,
+    last_used: Instant,
+}
+
+impl Key {
+    pub(crate) fn of_cookie(token: &str) -> Self {
+        Self(Sha256::new_with_prefix("cookie ").chain_update(token).finalize().into())
+    }
+
+    pub(crate) fn of_authorization(header: &[u8]) -> Self {
+        Self(Sha256::new_with_prefix("header ").chain_update(header).finalize().into())
+    }
+}
+
+/// Returns an unpredictable value for a session cookie.
+pub(crate) fn new_token() -> String {
+    let mut bytes = [0; 32];
+    getrandom(&mut bytes, GetRandomFlags::empty()).expect("getrandom does not fail once Linux has booted");
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+impl Sessions {
+    pub(crate) fn find(&mut self, key: Key, now: Instant) -> Option<Arc<User>> {
+        let session = self.0.get_mut(&key).filter(|session| session.is_valid(now))?;
+        session.last_used = now;
+        Some(session.user.clone())
+    }
+
+    /// At a limit, the session that was used least recently ends.
+    pub(crate) fn start(&mut self, key: Key, user: Arc<User>, now: Instant) {
+        let is_own = |session: &Session| session.user.name == user.name;
+        let has_too_many = self.0.values().filter(|it| is_own(it)).count() >= SESSIONS_PER_USER_MAX;
+        if has_too_many || self.0.len() >= SESSIONS_MAX {
+            let candidates = self.0.iter().filter(|(_, session)| !has_too_many || is_own(session));
+            if let Some(oldest) = candidates.min_by_key(|(_, session)| session.last_used).map(|(key, _)| *key)
+            {
+                self.0.remove(&oldest);
+            }
+        }
+        self.0.insert(key, Session { user, started: now, last_used: now });
+    }
+
+    pub(crate) fn end(&mut self, key: Key) {
+        self.0.remove(&key);
+    }
+
+    /// Ends the expired sessions, and returns the users of the others.
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Arc<User>> {
+        self.0.retain(|_, session| session.is_valid(now));
+        self.0.values().map(|session| session.user.clone()).collect()
+    }
+}
+
+impl Session {
+    fn is_valid(&self, now: Instant) -> bool {
+        now - self.last_used < IDLE_TIMEOUT && now - self.started < LIFETIME
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client::settings::ClientSettings;
+
+    use super::*;
+
+    fn user(name: &str) -> Arc<User> {
+        Arc::new(User::new(Some(name.to_owned()), ClientSettings::default()))
+    }
+
+    fn key(number: usize) -> Key {
+        Key::of_cookie(&number.to_string())
+    }
+
+    #[test]
+    fn a_session_ends_when_it_is_idle_or_old() {
+        let (mut sessions, start) = (Sessions::default(), Instant::now());
+        let after = |minutes: u64| start + Duration::from_secs(minutes * 60);
+        sessions.start(key(1), user("idle"), start);
+        sessions.start(key(2), user("active"), start);
+        assert!(sessions.find(key(2), after(29)).is_some());
+        assert!(sessions.find(key(1), after(30)).is_none());
+        assert_eq!(sessions.expire(after(30)).len(), 1);
+        assert_eq!((30..1000).find(|minutes| sessions.find(key(2), after(*minutes)).is_none()), Some(720));
+    }
+
+    #[test]
+    fn a_user_at_its_limit_ends_only_its_own_sessions() {
+        let (mut sessions, start) = (Sessions::default(), Instant::now());
+        let at = |number: usize| start + Duration::from_millis(number as u64);
+        sessions.start(key(0), user("alice"), start);
+        (1..=1000).for_each(|number| sessions.start(key(number), user("bob"), at(number)));
+        assert_eq!(sessions.0.len(), 1 + SESSIONS_PER_USER_MAX);
+        assert!(sessions.0.contains_key(&key(0)) && sessions.0.contains_key(&key(1000)));
+        (1001..2000).for_each(|number| sessions.start(key(number), user(&number.to_string()), at(number)));
+        assert_eq!(sessions.0.len(), SESSIONS_MAX);
+    }
+
+    #[test]
+    fn a_header_is_no_cookie() {
+        assert_ne!(Key::of_cookie("secret"), Key::of_authorization(b"secret"));
+    }
+}

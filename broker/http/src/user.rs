@@ -1,0 +1,121 @@
+//! A user of the API: its credentials, its Kafka connections and its cache.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use client::admin::Client;
+use client::settings::ClientSettings;
+use security::sasl::Mechanism;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::cache::Cache;
+use crate::caller::Caller;
+use crate::error::ApiError;
+
+const KAFKA_TIMEOUT: Duration = Duration::from_secs(10);
+/// A Kafka connection outlives its user's password, so connections are replaced after this time.
+const CONNECTION_LIFETIME: Duration = Duration::from_secs(15);
+/// The most sets of idle connections, over all users.
+const IDLE_MAX: usize = 32;
+
+/// Fails with the reason if the named user may not use the API. `None` is a user whose name is unknown.
+type Admission = Box<dyn Fn(Option<&str>) -> Result<(), String> + Send + Sync>;
+
+/// The Kafka listener that the API is a client of.
+pub struct Upstream {
+    /// Its advertised address.
+    pub address: String,
+    /// They have no credentials.
+    pub settings: ClientSettings,
+    /// Empty if the listener has no authentication.
+    pub mechanisms: Vec<Mechanism>,
+    /// The claim of a bearer token that holds the user's name.
+    pub user_claim: String,
+    /// Called on a worker whenever a user's connections are opened. It may block.
+    pub admit: Admission,
+}
+
+/// Opens users' connections to the listener, and limits how many stay open.
+pub(crate) struct Connector {
+    pub(crate) upstream: Upstream,
+    idle_permits: Arc<Semaphore>,
+}
+
+pub(crate) struct User {
+    /// `None` for a token that names no user.
+    pub(crate) name: Option<String>,
+    settings: ClientSettings,
+    cache: Cache,
+    idle: Mutex<Vec<(Connections, OwnedSemaphorePermit)>>,
+}
+
+/// What one request needs. Concurrent requests of a user each have their own.
+struct Connections {
+    client: Client,
+    quick_clients: BTreeMap<String, Client>,
+    opened: Instant,
+}
+
+impl Connector {
+    pub(crate) fn new(upstream: Upstream) -> Self {
+        Self { upstream, idle_permits: Arc::new(Semaphore::new(IDLE_MAX)) }
+    }
+
+    fn open(&self, user: &User) -> Result<Connections, ApiError> {
+        let bootstrap = std::slice::from_ref(&self.upstream.address);
+        let mut client = Client::connect(bootstrap, KAFKA_TIMEOUT, user.settings.clone())?;
+        // Order: only an authenticated user learns of its ACLs.
+        (self.upstream.admit)(user.name.as_deref())
+            .map_err(|why| ApiError::forbidden("not_admitted", why))?;
+        client.refresh_brokers()?;
+        Ok(Connections { client, quick_clients: BTreeMap::new(), opened: Instant::now() })
+    }
+}
+
+impl User {
+    pub(crate) fn new(name: Option<String>, settings: ClientSettings) -> Self {
+        Self { name, settings, cache: Cache::default(), idle: Mutex::default() }
+    }
+
+    /// Runs `action` with this user's connections. Blocks.
+    pub(crate) fn read<T>(
+        &self,
+        connector: &Connector,
+        action: impl FnOnce(&mut Caller<'_>) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        self.close_expired();
+        let idle = self.idle().pop().map(|(connections, _)| connections);
+        let mut connections = idle.map_or_else(|| connector.open(self), Ok)?;
+        let Connections { client, quick_clients, .. } = &mut connections;
+        let result = action(&mut Caller { client, cache: &self.cache, quick_clients });
+        // After a failure of the cluster, a connection may still have a response in flight.
+        let is_reusable = result.as_ref().err().is_none_or(|error| !error.status.is_server_error());
+        if is_reusable && let Ok(permit) = connector.idle_permits.clone().try_acquire_owned() {
+            self.idle().push((connections, permit));
+        }
+        result
+    }
+
+    /// Like [`Self::read`], but authenticates again first, so that revoked credentials change nothing.
+    pub(crate) fn write<T>(
+        &self,
+        connector: &Connector,
+        action: impl FnOnce(&mut Caller<'_>) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        let Connections { client, quick_clients, .. } = &mut connector.open(self)?;
+        let result = action(&mut Caller { client, cache: &self.cache, quick_clients });
+        self.cache.invalidate_after_write();
+        result
+    }
+
+    /// Frees the connections and the cached results that are too old to be used.
+    pub(crate) fn close_expired(&self) {
+        self.idle().retain(|(connections, _)| connections.opened.elapsed() < CONNECTION_LIFETIME);
+        self.cache.remove_expired();
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(Connections, OwnedSemaphorePermit)>> {
+        self.idle.lock().expect("no holder of this lock panics")
+    }
+}

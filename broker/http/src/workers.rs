@@ -1,0 +1,79 @@
+//! Runs blocking jobs on a bounded number of threads, at the lowest priority. A thread lives as long as its
+//! job, so an idle server has none.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+
+use crate::error::ApiError;
+
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+const JOB_TIMEOUT: Duration = Duration::from_secs(60);
+const LOWEST_PRIORITY: i32 = 19;
+
+pub(crate) struct Workers {
+    threads: Arc<Semaphore>,
+    waiting: Semaphore,
+}
+
+impl Workers {
+    pub(crate) fn new(threads_max: usize, waiting_max: usize) -> Self {
+        Self { threads: Arc::new(Semaphore::new(threads_max)), waiting: Semaphore::new(waiting_max) }
+    }
+
+    /// Dropping the future cancels a job that has not started. One that has started keeps its thread until it
+    /// ends.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let waiting = self.waiting.try_acquire().map_err(|_| ApiError::busy())?;
+        let acquired = timeout(QUEUE_TIMEOUT, self.threads.clone().acquire_owned()).await;
+        let permit = acquired.ok().and_then(Result::ok).ok_or_else(ApiError::busy)?;
+        drop(waiting);
+        let (sender, result) = oneshot::channel();
+        let spawned = thread::Builder::new().name("http-worker".to_owned()).spawn(move || {
+            // On Linux this applies to one thread. A sandbox may forbid it.
+            let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), LOWEST_PRIORITY);
+            let _ = sender.send(job());
+            drop(permit);
+        });
+        spawned.map_err(|error| ApiError::unavailable(format!("cannot start a thread: {error}")))?;
+        match timeout(JOB_TIMEOUT, result).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => {
+                Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "the handler failed"))
+            }
+            Err(_) => {
+                let message = format!("the request did not complete within {} s", JOB_TIMEOUT.as_secs());
+                Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, "timed_out", message))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn jobs_beyond_the_queue_are_refused_and_the_others_run_at_low_priority() {
+        let workers = Workers::new(1, 1);
+        let (release, released) = mpsc::channel();
+        let priority = || Ok(rustix::process::getpriority_process(Some(rustix::thread::gettid())).unwrap());
+        let (running, queued, refused) =
+            tokio::join!(workers.run(move || Ok(released.recv().unwrap())), workers.run(priority), async {
+                let refused = workers.run(|| Ok(3)).await;
+                release.send(1).unwrap();
+                refused
+            },);
+        assert_eq!((running.unwrap(), queued.unwrap()), (1, LOWEST_PRIORITY));
+        assert_eq!(refused.unwrap_err().code, "busy");
+    }
+}
