@@ -74,6 +74,7 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
+mod move_partition_to_core;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
@@ -235,6 +236,10 @@ const BROKER_APIS: &[Api] = &[
     Api { key: ApiKey::AddRaftVoter, handle: |s, c, r| decoded(s, c, r, add_raft_voter::handle) },
     Api { key: ApiKey::RemoveRaftVoter, handle: |s, c, r| decoded(s, c, r, remove_raft_voter::handle) },
     Api { key: ApiKey::DescribeActivity, handle: |s, c, r| decoded(s, c, r, describe_activity::handle) },
+    Api {
+        key: ApiKey::MovePartitionToCore,
+        handle: |s, c, r| decoded(s, c, r, move_partition_to_core::handle),
+    },
 ];
 
 /// The APIs of a controller listener. It also serves those of [`BROKER_APIS`] that Kafka's controllers serve.

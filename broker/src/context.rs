@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cluster::metadata::Image;
 use reactor::host;
+use tokio::sync::Mutex;
 
 use crate::config::{Config, DynamicSettings};
 use crate::mailbox::Mailbox;
@@ -27,6 +28,8 @@ pub(crate) struct CoreContext {
     pub(crate) live: Cell<DynamicSettings>,
     /// This core's metadata image. Every core applies the same records.
     pub(crate) image: Rc<RefCell<Image>>,
+    /// Core 0 only: held while the cores apply metadata, and while a partition changes its core.
+    pub(crate) metadata_lock: Mutex<()>,
     /// The level of the `kraft.version` feature; 0 with a static quorum.
     pub(crate) kraft_version: Cell<i16>,
     is_single_node: Cell<bool>,
@@ -50,6 +53,7 @@ impl CoreContext {
             cores,
             live: Cell::new(config.dynamic),
             image: Rc::new(RefCell::new(Image::new(cluster_id))),
+            metadata_lock: Mutex::default(),
             kraft_version: Cell::new(0),
             is_single_node: Cell::new(config.may_be_single_node()),
             mailbox: Rc::new(Mailbox::new(core, cores, metrics.clone(), placement.clone())),

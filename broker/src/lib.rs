@@ -22,6 +22,7 @@ mod mailbox;
 mod maintenance;
 mod metadata;
 mod metrics;
+mod mover;
 mod net;
 mod partition;
 mod placement;

@@ -65,7 +65,12 @@ pub(crate) struct Mailbox {
     cores_used: Cell<CoresUsed>,
     is_timed: Cell<bool>,
     spent_ns: Cell<u64>,
+    /// The work for a partition that is being moved, in order.
+    held: RefCell<Vec<HeldWork>>,
 }
+
+/// Sends work to the core that it is given.
+type HeldWork = Box<dyn FnOnce(usize)>;
 
 /// Which cores were given work since the last [`Mailbox::take_cores_used`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,8 +95,8 @@ impl CoresUsed {
 
 impl Mailbox {
     pub(crate) fn new(core: usize, cores: usize, metrics: Rc<Metrics>, placement: Rc<Placement>) -> Self {
-        let (next_id, waiting, cores_used, is_timed, spent_ns) = Default::default();
-        Self { core, cores, metrics, placement, next_id, waiting, cores_used, is_timed, spent_ns }
+        let (next_id, waiting, cores_used, is_timed, spent_ns, held) = Default::default();
+        Self { core, cores, metrics, placement, next_id, waiting, cores_used, is_timed, spent_ns, held }
     }
 
     /// Whether other cores measure the time that they spend on this core's work, for request quotas.
@@ -183,6 +188,17 @@ impl Mailbox {
         self.metrics.hops.add(1);
         let woken = host().send(core, job);
         self.cores_used.set(self.cores_used.get().and(core, woken));
+    }
+
+    /// Keeps work for the partition that is being moved. Afterwards `send` is called with its owner.
+    pub(crate) fn hold(&self, send: impl FnOnce(usize) + 'static) {
+        self.held.borrow_mut().push(Box::new(send));
+    }
+
+    /// Ends the pause of a move. The held work is sent before any later work can be.
+    pub(crate) fn release_held(&self) {
+        let core = self.placement.resume();
+        self.held.take().into_iter().for_each(|send| send(core));
     }
 
     /// Runs `work` on the component `T` of every core and waits for all results.

@@ -76,6 +76,9 @@ pub(crate) struct Metrics {
     pub(crate) handshakes_failed: Counter,
     /// Connections migrated to the core that owns their partitions or groups.
     pub(crate) connections_moved: Counter,
+    /// Partitions moved to this core.
+    partitions_moved: Counter,
+    move_pause_ns: RefCell<Histogram>,
     /// Work sent to another core.
     pub(crate) hops: Counter,
     pub(crate) controller_request_failures: Counter,
@@ -165,6 +168,11 @@ impl Metrics {
         self.durable_ns.borrow_mut().record(&LATENCY, duration_ns);
     }
 
+    pub(crate) fn record_partition_move(&self, pause_ns: u64) {
+        self.partitions_moved.add(1);
+        self.move_pause_ns.borrow_mut().record(&LATENCY, pause_ns);
+    }
+
     pub(crate) fn record_fsync(&self, duration_ns: u64) {
         self.fsync_ns.borrow_mut().record(&LATENCY, duration_ns);
     }
@@ -198,6 +206,7 @@ impl Metrics {
             durable_ns: self.durable_ns.borrow().clone(),
             flushes: self.flushes.borrow().clone(),
             fsync_ns: self.fsync_ns.borrow().clone(),
+            move_pause_ns: self.move_pause_ns.borrow().clone(),
             state,
         }
     }
@@ -212,5 +221,6 @@ pub(crate) struct Snapshot {
     pub(crate) durable_ns: Histogram,
     pub(crate) flushes: FlushMetrics,
     pub(crate) fsync_ns: Histogram,
+    pub(crate) move_pause_ns: Histogram,
     pub(crate) state: CoreState,
 }

@@ -18,6 +18,7 @@ use storage::{Error, catalogue, partition_dir, retention};
 
 pub(crate) mod append;
 pub(crate) mod batch_headers;
+pub(crate) mod core_move;
 pub(crate) mod decision;
 pub(crate) mod dir_move;
 mod flush;
@@ -88,6 +89,7 @@ pub(crate) struct Partition {
     /// The log directory that stores the replica. It changes when the replica is moved.
     log_dir: RefCell<Rc<LogDir>>,
     move_state: MoveState,
+    core_move: core_move::CoreMoveState,
     /// Receives the controller decision that the log is waiting for, if any.
     decision: RefCell<Option<Promise<Decision>>>,
     state: RefCell<State>,
@@ -127,6 +129,7 @@ impl Partition {
             dir,
             log_dir: RefCell::new(log_dir),
             move_state: MoveState::default(),
+            core_move: core_move::CoreMoveState::default(),
             decision: RefCell::default(),
             state: RefCell::new(State::Closed(known)),
             queued_appends: RefCell::default(),
@@ -380,6 +383,7 @@ impl Partition {
 
     /// Deletes the segments that are past the retention limits.
     pub(crate) async fn enforce_retention(self: &Rc<Self>) {
+        let _guard = self.stay();
         let Ok(log) = self.opened().await else { return };
         let limits = self.settings.borrow().retention_limits();
         let expired = log.expire_below(self.high_watermark(&log), limits, host().wall_ms()).await;

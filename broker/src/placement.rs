@@ -1,7 +1,7 @@
 //! Which core owns a partition. By default a hash of the partition's id decides. A partition that is pinned
 //! or has been moved has an override. No file or directory name contains a core, and no override is stored.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
@@ -31,6 +31,9 @@ pub(crate) struct Placement {
     cores: usize,
     /// A lookup in an empty map computes no hash.
     overrides: RefCell<HashMap<PartitionId, Override, FixedState>>,
+    /// The partition that is being moved, whose work this core holds.
+    paused: Cell<Option<PartitionId>>,
+    version: Cell<u64>,
 }
 
 /// A move takes precedence over a pin, which is kept so that the partition can return to it.
@@ -42,11 +45,16 @@ struct Override {
 
 impl Placement {
     pub(crate) fn new(cores: usize) -> Self {
-        Self { cores, overrides: RefCell::default() }
+        Self { cores, overrides: RefCell::default(), paused: Cell::new(None), version: Cell::new(0) }
     }
 
     pub(crate) fn owner(&self, id: PartitionId) -> usize {
         self.current(id).0
+    }
+
+    /// The core to send a partition's work to; `None` if it must wait for a move (`Mailbox::hold`).
+    pub(crate) fn route(&self, id: PartitionId) -> Option<usize> {
+        (self.paused.get() != Some(id)).then(|| self.owner(id))
     }
 
     pub(crate) fn reason(&self, id: PartitionId) -> PlacementReason {
@@ -80,6 +88,34 @@ impl Placement {
             PlacementReason::Pinned => found.pinned = Some(core),
             PlacementReason::Moved | PlacementReason::Balanced => found.moved = Some((core, reason)),
         }
+    }
+
+    /// Records the outcome of a move. With the reason `Hash` or `Pinned`, the partition has returned to its
+    /// configured core.
+    pub(crate) fn set_moved(&self, id: PartitionId, core: usize, reason: PlacementReason) {
+        self.version.set(self.version.get() + 1);
+        if matches!(reason, PlacementReason::Moved | PlacementReason::Balanced) {
+            return self.set(id, core, reason);
+        }
+        assert_eq!(self.configured(id), (core, reason), "only a move puts a partition on another core");
+        let pinned = self.overrides.borrow_mut().remove(&id).and_then(|found| found.pinned);
+        pinned.into_iter().for_each(|core| self.set(id, core, PlacementReason::Pinned));
+    }
+
+    /// Stops routing a partition's work, until [`Self::resume`].
+    pub(crate) fn pause(&self, id: PartitionId) {
+        self.version.set(self.version.get() + 1);
+        assert_eq!(self.paused.replace(Some(id)), None, "one partition is moved at a time");
+    }
+
+    /// Ends the pause, and returns the core that owns the partition now.
+    pub(crate) fn resume(&self) -> usize {
+        self.owner(self.paused.take().expect("a partition is paused"))
+    }
+
+    /// A number that changes whenever a move starts or changes an owner.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.get()
     }
 
     /// Forgets a partition's pin and move, once its topic is deleted.
@@ -119,6 +155,8 @@ mod tests {
         placement.set(id, 2, PlacementReason::Pinned);
         assert_eq!(placement.current(id), (3, PlacementReason::Moved));
         assert_eq!(placement.configured(id), (2, PlacementReason::Pinned));
+        placement.set_moved(id, 2, PlacementReason::Pinned);
+        assert_eq!(placement.current(id), (2, PlacementReason::Pinned));
         placement.remove(id);
         assert_eq!(placement.current(id), (1, PlacementReason::Hash));
     }

@@ -87,6 +87,22 @@ impl ProduceService {
         }
     }
 
+    /// Registers a batch whose outcomes will be delivered by message.
+    fn expect_batch(&self) -> Origin {
+        let batch_id = self.next_batch_id.replace(self.next_batch_id.get() + 1);
+        self.remote.borrow_mut().insert(batch_id, RemoteBatch::Waiting(Waker::noop().clone()));
+        Origin { core: self.context.core, batch_id, is_timed: self.context.mailbox.is_timed() }
+    }
+
+    fn send_batch(self: &Rc<Self>, core: usize, origin: Origin, entries: Vec<Entry>, params: ProduceParams) {
+        if core == self.context.core {
+            // A held batch. Order: append it now, or the next request would overtake it.
+            return responders::serve(self, origin, entries, params);
+        }
+        let serve = move || responders::serve(&mailbox::local::<Self>(), origin, entries, params);
+        self.context.mailbox.post(core, Box::new(serve));
+    }
+
     fn poll_remote(&self, batch_id: u64, context: &Context<'_>) -> Poll<(Vec<Entry>, u64)> {
         let mut remote = self.remote.borrow_mut();
         if let Some(RemoteBatch::Waiting(waker)) = remote.get_mut(&batch_id) {
@@ -105,13 +121,15 @@ pub(crate) struct RequestBuilder<'a> {
     service: &'a Rc<ProduceService>,
     outcomes: Vec<ProduceOutcome>,
     by_core: Vec<Vec<Entry>>,
+    /// The entries of a partition that is moving to another core.
+    held: Vec<Entry>,
 }
 
 impl<'a> RequestBuilder<'a> {
     pub(crate) fn new(service: &'a Rc<ProduceService>) -> Self {
         let mut by_core = service.by_core_pool.take();
         by_core.resize_with(service.context.cores, Vec::new);
-        Self { service, outcomes: service.outcome_pool.take(), by_core }
+        Self { service, outcomes: service.outcome_pool.take(), by_core, held: Vec::new() }
     }
 
     pub(crate) fn reject(&mut self, error: ErrorCode) {
@@ -119,40 +137,44 @@ impl<'a> RequestBuilder<'a> {
     }
 
     pub(crate) fn append(&mut self, id: PartitionId, records: Bytes) {
-        let entries = &mut self.by_core[self.service.context.owner(id)];
+        let entries = match self.service.context.placement.route(id) {
+            Some(core) => &mut self.by_core[core],
+            None => &mut self.held,
+        };
         if entries.is_empty() {
             *entries = self.service.entry_pool.take();
         }
         entries.push(Entry::new(self.outcomes.len(), id, records));
-        // A placeholder, replaced later by the entry's outcome.
-        self.reject(ErrorCode::UNKNOWN_SERVER_ERROR);
+        // Replaced by the entry's outcome, unless the entry is held until the deadline.
+        self.reject(ErrorCode::REQUEST_TIMED_OUT);
     }
 
-    /// The ordered part of the request: when this returns, all records are in their logs or in their cores'
-    /// mailboxes.
+    /// The ordered part of the request: when this returns, all records are in their logs, in their cores'
+    /// mailboxes or held for a move.
     pub(crate) fn start(self, params: &ProduceParams) -> Request {
-        let Self { service, outcomes, mut by_core } = self;
+        let Self { service, outcomes, mut by_core, held } = self;
         let own = std::mem::take(&mut by_core[service.context.core]);
         let first = service.next_batch_id.get();
         for (core, entries) in by_core.drain(..).enumerate().filter(|(_, entries)| !entries.is_empty()) {
-            let batch_id = service.next_batch_id.replace(service.next_batch_id.get() + 1);
-            service.remote.borrow_mut().insert(batch_id, RemoteBatch::Waiting(Waker::noop().clone()));
-            let origin =
-                Origin { core: service.context.core, batch_id, is_timed: service.context.mailbox.is_timed() };
-            let params = params.clone();
-            service.context.mailbox.post(
-                core,
-                Box::new(move || {
-                    responders::serve(&mailbox::local::<ProduceService>(), origin, entries, params)
-                }),
-            );
+            service.send_batch(core, service.expect_batch(), entries, params.clone());
         }
+        let held = (!held.is_empty()).then(|| {
+            let (sender, origin, sent) = (service.clone(), service.expect_batch(), params.clone());
+            service.context.mailbox.hold(move |core| sender.send_batch(core, origin, held, sent));
+            (origin.batch_id, params.deadline_ns)
+        });
         service.by_core_pool.put(by_core);
         let local = (!own.is_empty()).then(|| {
             service.context.mailbox.record_local_work();
             Batch::append(service, own, params)
         });
-        Request { service: service.clone(), outcomes, local, remote: first..service.next_batch_id.get() }
+        Request {
+            service: service.clone(),
+            outcomes,
+            local,
+            remote: first..service.next_batch_id.get(),
+            held,
+        }
     }
 }
 
@@ -163,6 +185,8 @@ pub(crate) struct Request {
     local: Option<Batch>,
     /// The ids of the remote batches that have not been collected yet.
     remote: Range<u64>,
+    /// The id and the deadline of a batch that was held for a move. It is the last of `remote`.
+    held: Option<(u64, u64)>,
 }
 
 impl Request {
@@ -179,7 +203,13 @@ impl Request {
         }
         while !self.remote.is_empty() {
             let (service, batch_id) = (&self.service, self.remote.start);
-            let (entries, spent_ns) = poll_fn(|context| service.poll_remote(batch_id, context)).await;
+            let returning = poll_fn(|context| match (service.poll_remote(batch_id, context), self.held) {
+                (Poll::Pending, Some((held, deadline_ns))) if held == batch_id => {
+                    timer.poll_until(deadline_ns, context).map(|()| None)
+                }
+                (returned, _) => returned.map(Some),
+            });
+            let Some((entries, spent_ns)) = returning.await else { break };
             self.remote.start += 1;
             self.service.context.mailbox.add_spent_ns(spent_ns);
             self.collect(entries, retries);

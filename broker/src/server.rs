@@ -29,6 +29,7 @@ use crate::metadata::{
     ControllerError, Epochs, MetadataService, Node, ReplayedMetadata, Voter, removed_topics,
 };
 use crate::metrics::Metrics;
+use crate::mover::Mover;
 use crate::partition::leftovers;
 use crate::partition::log_dir::{DirLocation, LogDir};
 use crate::shard::{Shard, current_shard, periodic, publisher};
@@ -451,6 +452,8 @@ async fn shut_down(shard: &Rc<Shard>, was_open: bool) {
             Box::pin(async move { shard.connections.drain(timeout).await })
         })
         .await;
+    // Order: before any core closes its logs, because a log in transit belongs to none.
+    crate::mailbox::local::<Mover>().finish().await;
     if was_open {
         // Order: replay before this run's commit logs are removed, since they may record that batches of
         // earlier ones were truncated.

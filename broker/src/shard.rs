@@ -21,6 +21,7 @@ use crate::mailbox;
 use crate::maintenance::Maintenance;
 use crate::maintenance::catalogues::ClosedLog;
 use crate::metadata::ControllerClient;
+use crate::mover::Mover;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::Partitions;
 use crate::produce::ProduceService;
@@ -128,6 +129,9 @@ impl Shard {
         mailbox::register(&self.activity);
         mailbox::register(&self.auth);
         mailbox::register(&self.telemetry);
+        let (context, partitions) = (self.context.clone(), self.partitions.clone());
+        let mover = Mover::new(context, partitions, self.maintenance.clone(), self.replication.clone());
+        mailbox::register(&Rc::new(mover));
     }
 
     /// Starts the shutdown: no new connections are accepted, and requests in flight complete. Idempotent.

@@ -61,11 +61,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
         response.topics.push(DeleteRecordsTopicResult { name, partitions });
     }
     let ids: Vec<PartitionId> = work_items.iter().map(|(id, _)| *id).collect();
-    let deleting = shard.context.mailbox.scatter(work_items, delete);
+    let deleting = shard.context.mailbox.scatter_repeatable(work_items, delete, Result::is_err);
     let shard = shard.clone();
     Reply::Later(Box::pin(async move {
         let deleted = ids.into_iter().zip(deleting.await).map(|(id, offset)| (id, (offset, deadline_ns)));
-        let results = shard.context.mailbox.scatter(deleted.collect(), wait_for_replicas).await;
+        let has_failed = |it: &DeleteRecordsPartitionResult| it.error_code != 0;
+        let results =
+            shard.context.mailbox.scatter_repeatable(deleted.collect(), wait_for_replicas, has_failed).await;
         for ((topic, at), result) in positions.into_iter().zip(results) {
             response.topics[topic].partitions[at] = result;
         }
@@ -122,6 +124,7 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
     if !partition.settings.borrow().config.cleanup_delete {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
+    let guard = partition.stay();
     let log = partition.opened().await.map_err(|error| error_code(&error))?;
     let high_watermark = partition.high_watermark(&log);
     let offset = if offset == TO_HIGH_WATERMARK { high_watermark } else { offset };
@@ -137,6 +140,7 @@ async fn delete_before(partition: &Rc<Partition>, offset: i64) -> Result<i64, Er
         Class::Append,
         Box::pin(async move {
             saving.save_start().await;
+            drop(guard);
             promise.fulfil(());
         }),
     );

@@ -71,7 +71,9 @@ pub(crate) fn handle(
         for (work_items, positions) in
             work_items.chunks(CHUNK_PARTITIONS).zip(positions.chunks(CHUNK_PARTITIONS))
         {
-            let found = shard.context.mailbox.scatter(work_items.to_vec(), describe).await;
+            let has_failed = |it: &PartitionResponse| it.error_code != 0;
+            let found =
+                shard.context.mailbox.scatter_repeatable(work_items.to_vec(), describe, has_failed).await;
             for (&(topic, at), found) in positions.iter().zip(found) {
                 let slot = &mut response.topics[topic].partitions[at];
                 *slot = PartitionResponse { partition_index: slot.partition_index, ..found };

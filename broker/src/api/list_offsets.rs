@@ -40,6 +40,7 @@ const LEADER_EPOCHS_FROM: i16 = 4;
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
 /// The lookup that is sent to a partition's owning core.
+#[derive(Clone)]
 struct OffsetLookup {
     partition: ListOffsetsPartition,
     reader: Reader,
@@ -83,7 +84,7 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<ListOf
         }
         response.topics.push(ListOffsetsTopicResponse { name, partitions });
     }
-    let lookups = shard.context.mailbox.scatter(work_items, look_up);
+    let lookups = shard.context.mailbox.scatter_repeatable(work_items, look_up, |it| it.error_code != 0);
     let has_epochs = version >= LEADER_EPOCHS_FROM;
     Reply::Later(Box::pin(async move {
         for ((topic, at), found) in positions.into_iter().zip(lookups.await) {
@@ -181,7 +182,7 @@ async fn find(
                 MAX_TIMESTAMP => log.max_timestamp().await,
                 _ => log.offset_for_timestamp(timestamp).await,
             };
-            if found.is_err() && partition.is_log_replaced(&log) {
+            if partition.is_log_replaced(&log) {
                 return Box::pin(find(partition, lookup)).await;
             }
             let found = match found {

@@ -87,6 +87,7 @@ fn encode_all_topics(
         listener: caller.listener.clone(),
         includes_topic_operations: operations.of_topics,
         includes_cluster_operations: operations.of_cluster,
+        placement_version: shard.context.placement.version(),
     };
     let cached = shard.metadata_cache.cached_response(image.offset, cache_key, || {
         let topics = image.topics.iter().map(|topic| describe_topic(image, caller, topic)).collect();

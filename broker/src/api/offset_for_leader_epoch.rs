@@ -51,7 +51,7 @@ pub(crate) fn handle(
         }
         response.topics.push(OffsetForLeaderTopicResult { topic: topic.topic, partitions });
     }
-    let lookups = shard.context.mailbox.scatter(work_items, look_up);
+    let lookups = shard.context.mailbox.scatter_repeatable(work_items, look_up, |it| it.error_code != 0);
     Reply::Later(Box::pin(async move {
         for ((topic, at), found) in positions.into_iter().zip(lookups.await) {
             response.topics[topic].partitions[at] = found;

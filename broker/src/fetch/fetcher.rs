@@ -93,6 +93,9 @@ impl Fetcher {
         let mut is_over = false;
         loop {
             fetch.until_replied().await;
+            if fetch.follow_moves() {
+                continue;
+            }
             let partitions = &mut fetch.fetcher.partitions;
             partitions.trim_to(limits.bytes_max);
             if !is_over && !partitions.has_enough(limits.bytes_min) {
@@ -161,6 +164,19 @@ impl ActiveFetch<'_> {
             }
         }
         is_any
+    }
+
+    /// Reads the partitions that have moved from their new cores. Returns false if none has.
+    fn follow_moves(&mut self) -> bool {
+        if !self.fetcher.partitions.reroute_moved() {
+            return false;
+        }
+        for core in 0..self.service.context.cores {
+            if !self.fetcher.partitions.links.0[core].changes.reads.is_empty() {
+                self.send_read(core);
+            }
+        }
+        true
     }
 
     async fn until_replied(&mut self) {

@@ -108,6 +108,8 @@ pub(crate) struct CachedPartitions {
     changed: Vec<Slot>,
     /// The partitions of the response, in order.
     response: Vec<Slot>,
+    /// The partitions that watches have reported as moved, with their new cores.
+    moved: Vec<(Slot, usize)>,
     next_order: u64,
     /// The highest number of partitions that were readable at one time.
     readable_peak: usize,
@@ -116,9 +118,9 @@ pub(crate) struct CachedPartitions {
 
 impl CachedPartitions {
     pub(super) fn new(cores: usize) -> Self {
-        let (entries, free, slots, changed, response) = Default::default();
+        let (entries, free, slots, changed, response, moved) = Default::default();
         let links = Links::new(cores);
-        Self { entries, free, slots, changed, response, next_order: 0, readable_peak: 0, links }
+        Self { entries, free, slots, changed, response, moved, next_order: 0, readable_peak: 0, links }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -297,9 +299,24 @@ impl CachedPartitions {
 
     pub(super) fn record(&mut self, results: Vec<(Slot, FetchedData)>) {
         for (slot, result) in results {
-            self.entries[slot as usize].result = result;
+            match result.moved_to {
+                None => self.entries[slot as usize].result = result,
+                Some(core) => self.moved.push((slot, core)),
+            }
             self.mark_changed(slot);
         }
+    }
+
+    /// Queues the reads of moved partitions for their new cores. Returns whether there were any.
+    pub(super) fn reroute_moved(&mut self) -> bool {
+        let is_any = !self.moved.is_empty();
+        while let Some((slot, core)) = self.moved.pop() {
+            let entry = &mut self.entries[slot as usize];
+            if let Some(read) = entry.read {
+                entry.set_read(slot, Ok(PartitionRead { core, ..read }), &mut self.links);
+            }
+        }
+        is_any
     }
 
     /// Trims the results to the response's limit. Each core applied the limits separately, so together they

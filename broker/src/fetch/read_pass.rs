@@ -40,6 +40,10 @@ impl ReadPass {
         self.results.push((slot, FetchedData::from_error(error)));
     }
 
+    pub(super) fn redirect(&mut self, slot: Slot, core: usize) {
+        self.results.push((slot, FetchedData::moved(core)));
+    }
+
     /// Starts a read without waiting for it. The first partition with records returns its entire first batch,
     /// even above the limit.
     pub(super) async fn read(

@@ -1,5 +1,6 @@
 //! A watch holds a fetcher's partitions on the core that owns them. One task serves its commands, and visits
 //! only the partitions that a command or a notification names and those that are still pending.
+//! If a partition has moved to another core, the watch reports that core and the fetcher reads it there.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -167,7 +168,15 @@ impl Watch {
                 Ok(subscription) => {
                     pass.read(slot, subscription, PartitionFetch { is_throttled, ..request }, bytes_max).await
                 }
-                Err(error) => pass.reject(slot, error),
+                Err(error) => match self.service.context.owner(id) {
+                    owner
+                        if owner != self.service.context.core
+                            && error == ErrorCode::NOT_LEADER_OR_FOLLOWER =>
+                    {
+                        pass.redirect(slot, owner)
+                    }
+                    _ => pass.reject(slot, error),
+                },
             }
         }
         pass.finish().await

@@ -5,8 +5,12 @@ use std::rc::Rc;
 
 use storage::disk::LocalFuture;
 
-use super::Mailbox;
+use super::{Mailbox, local};
 use crate::placement::PartitionId;
+use crate::promise::promise;
+
+/// How often work is repeated because partitions moved while it ran.
+const REPEATS_MAX: usize = 8;
 
 /// The function to run for one partition. Its synchronous part is the ordered part. One core's futures are
 /// awaited sequentially, so anything that must run concurrently or be timed has to start in the synchronous
@@ -14,8 +18,8 @@ use crate::placement::PartitionId;
 pub(crate) type Work<T, W, R> = fn(&Rc<T>, PartitionId, W) -> LocalFuture<'static, R>;
 
 impl Mailbox {
-    /// Runs `run` for each partition on its owner. Results are in input order. All work has been started or
-    /// sent, in order, when this returns.
+    /// Runs `run` for each partition on its owner. Results are in input order. All work has been started,
+    /// sent or held, in order, when this returns.
     pub(crate) fn scatter<T, W, R>(
         &self,
         items: Vec<(PartitionId, W)>,
@@ -29,13 +33,54 @@ impl Mailbox {
         let count = items.len();
         let mut by_core: Vec<Vec<(usize, PartitionId, W)>> = Vec::new();
         by_core.resize_with(self.cores, Vec::new);
+        let mut held = Vec::new();
         for (position, (id, work)) in items.into_iter().enumerate() {
-            by_core[self.placement.owner(id)].push((position, id, work));
+            let works = self.placement.route(id).map_or(&mut held, |core| &mut by_core[core]);
+            works.push((position, id, work));
         }
         let parts = by_core.into_iter().enumerate().filter(|(_, works)| !works.is_empty());
         let started =
             parts.map(|(core, works)| self.on(core, move |component| run_all(component, works, run)));
-        Box::pin(gather(count, started.collect()))
+        let mut started: Vec<Running<R>> = started.collect();
+        if !held.is_empty() {
+            let (sent, promised) = promise::<Running<R>>();
+            self.hold(move |core| {
+                sent.fulfil(local::<Self>().on(core, move |component| run_all(component, held, run)));
+            });
+            started.push(Box::pin(async move { promised.await.await }));
+        }
+        Box::pin(gather(count, started))
+    }
+
+    /// Like [`Self::scatter`], for repeatable work that uses its partition after the synchronous part. It
+    /// fails if the partition leaves the core meanwhile, and then runs again on the new owner.
+    pub(crate) fn scatter_repeatable<T, W, R>(
+        &self,
+        items: Vec<(PartitionId, W)>,
+        run: Work<T, W, R>,
+        has_failed: fn(&R) -> bool,
+    ) -> LocalFuture<'static, Vec<R>>
+    where
+        T: 'static,
+        W: Clone + Send + 'static,
+        R: Send + 'static,
+    {
+        let (placement, running) = (self.placement.clone(), self.scatter(items.clone(), run));
+        let mut version = placement.version();
+        Box::pin(async move {
+            let mut results = running.await;
+            for _ in 0..REPEATS_MAX {
+                if std::mem::replace(&mut version, placement.version()) == version {
+                    break;
+                }
+                let failed: Vec<usize> = (0..results.len()).filter(|at| has_failed(&results[*at])).collect();
+                let again = failed.iter().map(|at| items[*at].clone()).collect();
+                for (at, result) in failed.into_iter().zip(local::<Self>().scatter(again, run).await) {
+                    results[at] = result;
+                }
+            }
+            results
+        })
     }
 }
 

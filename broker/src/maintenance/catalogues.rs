@@ -2,6 +2,7 @@
 //! instead of every partition directory. They are read at startup, rewritten periodically and sealed at a
 //! clean shutdown.
 
+use std::collections::HashSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -35,6 +36,9 @@ const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A size limit far above that of Kafka's checkpoint files for any number of partitions that a broker can
 /// hold.
 const CHECKPOINT_BYTES_MAX: usize = 64 << 20;
+
+/// A larger catalogue is unusable.
+const CATALOGUE_BYTES_MAX: usize = 1 << 30;
 
 /// The offsets of a closed log, for Kafka's checkpoint files.
 #[derive(Clone, Debug)]
@@ -183,11 +187,36 @@ impl Maintenance {
                         .set(log_dir.is_catalogue_dirty.get() || self.context.owner(id) == self.context.core);
                 }
             }
+            self.check_own_catalogue(log_dir).await;
             if is_first {
                 self.write_catalogue(log_dir, None).await?;
             }
         }
         Ok(())
+    }
+
+    /// Has this core's catalogue rewritten if partitions were on other cores in the last run. An entry that
+    /// stayed in a former owner's file would come back once the present owner drops its own.
+    async fn check_own_catalogue(&self, log_dir: &LogDir) {
+        if self.context.cores == 1 {
+            return;
+        }
+        let name = catalogue::file_name(self.context.core as u32);
+        let bytes = read_small_file(&*log_dir.disk, &name, CATALOGUE_BYTES_MAX).await.ok().flatten();
+        let decoded = bytes.and_then(|bytes| catalogue::decode(&bytes, log_dir.directory_id.get()).ok());
+        let listed = decoded.map_or_else(Vec::new, |decoded| decoded.entries);
+        let is_foreign = |entry: &catalogue::Entry| {
+            let id = PartitionId { topic: Uuid(entry.topic_id), index: entry.partition };
+            self.context.owner(id) != self.context.core
+        };
+        let own: HashSet<_> = listed.iter().map(|entry| (entry.topic_id, entry.partition)).collect();
+        let has_gained =
+            log_dir.entries.borrow().values().any(|it| !own.contains(&(it.topic_id, it.partition)));
+        if has_gained || listed.iter().any(is_foreign) {
+            log_dir.is_catalogue_dirty.set(true);
+        }
+        // The new owner writes early, so that some file lists the log at all times.
+        log_dir.recovered.set(log_dir.recovered.get() || has_gained);
     }
 
     /// Returns the log directory to which a catalogue entry applies, if the partition is this core's and the
@@ -272,13 +301,19 @@ impl Maintenance {
         self.checkpoint_count.set(self.checkpoint_count.get() + 1);
     }
 
-    /// Runs [`Self::checkpoint`] on every core.
-    pub(crate) async fn checkpoint_all(mailbox: &Mailbox) {
+    /// Runs [`Self::checkpoint`] on every core. Returns for each log directory whether all its catalogues are
+    /// up to date.
+    pub(crate) async fn checkpoint_all(mailbox: &Mailbox) -> Vec<bool> {
         let writing = mailbox.on_every_core(|maintenance: &Rc<Self>| {
             let maintenance = maintenance.clone();
-            Box::pin(async move { maintenance.checkpoint().await })
+            Box::pin(async move {
+                maintenance.checkpoint().await;
+                let log_dirs = maintenance.partitions.log_dirs.iter();
+                log_dirs.map(|log_dir| !log_dir.is_catalogue_dirty.get()).collect::<Vec<bool>>()
+            })
         });
-        writing.await;
+        let by_core = writing.await;
+        (0..by_core[0].len()).map(|dir_index| by_core.iter().all(|core| core[dir_index])).collect()
     }
 
     /// Updates the entries of the open logs in a log directory. Returns whether anything changed.

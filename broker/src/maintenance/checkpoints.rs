@@ -31,7 +31,7 @@ impl Maintenance {
     /// Takes the lock for writing this core's catalogues and, on core 0, the checkpoint files, because two
     /// tasks would write the same file. Returns `None` during shutdown, whose own writes must not be
     /// overwritten.
-    pub(super) async fn lock_checkpoints(&self) -> Option<MutexGuard<'_, ()>> {
+    pub(crate) async fn lock_checkpoints(&self) -> Option<MutexGuard<'_, ()>> {
         let guard = self.checkpoint_lock.lock().await;
         (!self.context.is_closing()).then_some(guard)
     }

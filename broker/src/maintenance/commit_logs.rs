@@ -83,8 +83,9 @@ impl Maintenance {
             partition_frames.into_iter().map(|it| (log_dir(&it), it)).collect();
         // Order: sort the frames in the order written. A log that moved while the broker ran already had in
         // its segments all the frames that it left in the old directory.
-        partition_frames
-            .sort_by_key(|(log_dir, it)| (Rc::ptr_eq(log_dir, &self.partitions.log_dirs[it.dir]), it.number));
+        partition_frames.sort_by_key(|(log_dir, it)| {
+            (Rc::ptr_eq(log_dir, &self.partitions.log_dirs[it.dir]), it.write_order())
+        });
         for (log_dir, PartitionFrames { id, frames, .. }) in partition_frames {
             log_dir.unreplayed.borrow_mut().entry((id.topic, id.index)).or_default().extend(frames);
         }

@@ -226,6 +226,7 @@ async fn is_overdue(maintenance: &Rc<Maintenance>, dirty: &Candidate) -> bool {
 /// Compacts one log. Returns true if it made progress, in which case there may be more to do.
 async fn clean(maintenance: &Rc<Maintenance>, id: PartitionId) -> bool {
     let Ok(partition) = maintenance.partitions.get(id) else { return false };
+    let _guard = partition.stay();
     let log = match partition.opened().await {
         Ok(log) => log,
         Err(error) => return handle_failure(maintenance, id, &partition, &error),
@@ -268,8 +269,9 @@ fn handle_failure(
     partition: &Rc<Partition>,
     error: &Error,
 ) -> bool {
-    // The log was closed or deleted meanwhile, or the disk is full; the log itself is fine.
-    if maintenance.context.is_closing() || maintenance.partitions.get(id).is_err() || error.is_transient() {
+    // The log was closed, deleted or moved meanwhile, or the disk is full; the log itself is fine.
+    let is_gone = maintenance.partitions.get(id).is_err() || partition.moved_to().is_some();
+    if maintenance.context.is_closing() || is_gone || error.is_transient() {
         return false;
     }
     let topic = &*partition.topic;

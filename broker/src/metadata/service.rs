@@ -58,7 +58,9 @@ impl MetadataService {
         while context.is_single_node() || !context.is_closing() {
             let (records, next_offset) = records_of_update(context, feed.next().await);
             let committed = CommittedRecords { records: records.into(), kraft_version: feed.kraft_version() };
+            let guard = context.metadata_lock.lock().await;
             (self.subscriber)(committed).await;
+            drop(guard);
             feed.set_applied(next_offset);
         }
     }

@@ -82,6 +82,10 @@ const REQUESTS: &[Metric] = &[
          are skipped."),
     counter("core_hops", Core(|it| it.metrics.hops.get()),
         "Units of request work sent to another core."),
+    counter("partitions_moved", Core(|it| it.metrics.partitions_moved.get()),
+        "Partitions moved to this core from another."),
+    histogram("partition_move_pause_seconds", CoreHistogram(&LATENCY, |it| &it.move_pause_ns),
+        "Time for which the requests of a partition were held while it moved to this core."),
     gauge("mailbox_jobs", Core(|it| it.state.load.mailbox as u64),
         "Jobs sent to this core that have not run yet."),
 ];

@@ -153,6 +153,7 @@ impl Flushing {
             (Ok(()), Some(wait)) => Stage::Replicating(wait, self.appended),
             (Ok(()), None) => Stage::Done(Some(accepted(&self.appended))),
             (Err(error), _) => {
+                self.partition.record_refused_append();
                 if error.is_transient() && self.log_dir.should_log_shortage() {
                     tracing::error!(partition = %self.partition.dir, %error, "records are refused for now because of a transient storage error");
                 }
@@ -285,7 +286,12 @@ impl Partition {
             log_append_time: self.settings.borrow().rules.log_append_time.then_some(now_ms),
             offsets: Offsets::Assign,
         };
-        let appended = log.append(batch, stamp, now_ms).map_err(|error| rejected(&error, log))?;
+        let appended = log.append(batch, stamp, now_ms).map_err(|error| {
+            if matches!(error, AppendError::Storage(_)) {
+                self.record_refused_append();
+            }
+            rejected(&error, log)
+        })?;
         if !appended.duplicate {
             self.count_produced(batch);
             self.flush(log);

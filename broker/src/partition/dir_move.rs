@@ -51,8 +51,10 @@ const CANCELLED: &str = "the move was cancelled";
 #[derive(Default)]
 pub(super) struct MoveState {
     requested: RefCell<Option<Rc<Move>>>,
-    /// True while the log is closed for the switch to the new directory.
+    /// True while the log is closed for the switch to another directory or core.
     pub(super) is_paused: Cell<bool>,
+    /// Closed instances of the log whose frames in a commit log could not be revoked.
+    unrevoked: RefCell<Vec<Rc<Log>>>,
 }
 
 /// The destination and progress of a move.
@@ -145,7 +147,7 @@ impl Partition {
         match &*self.state.borrow() {
             State::Open(now) => !Rc::ptr_eq(now, log),
             State::Opening(_) => true,
-            State::Closed(_) | State::Offline(_) => false,
+            State::Closed(_) | State::Offline(_) => self.moved_to().is_some(),
         }
     }
 
@@ -204,6 +206,12 @@ impl Partition {
     pub(crate) async fn pause_for_move(self: &Rc<Self>, dir_move: &Move) -> Result<(Rc<Log>, Entry), Error> {
         dir_move.check()?;
         let Some(log) = self.log() else { return Err(Error::Fenced("the log is not open".to_owned())) };
+        let entry = self.pause_and_close(&log).await?;
+        Ok((log, entry))
+    }
+
+    /// Closes the open log durably, while requests wait. On failure they continue.
+    pub(super) async fn pause_and_close(self: &Rc<Self>, log: &Rc<Log>) -> Result<Entry, Error> {
         *self.state.borrow_mut() = State::Opening(Vec::new());
         self.move_state.is_paused.set(true);
         // Order: let the group commit finish flushing what was appended.
@@ -214,26 +222,41 @@ impl Partition {
         // complete.
         let synced = if log.is_stalled() { Err(Error::Full) } else { log.sync().await };
         if let Err(error) = synced {
-            self.finish_opening(State::Open(log.clone()), &Ok(log));
+            self.finish_opening(State::Open(log.clone()), &Ok(log.clone()));
             return Err(error);
         }
         let known = log.checkpoint();
         let closed = log.close().await;
         if let Err(error) = log.revoke_committed().await {
             tracing::warn!(partition = %self.dir, %error, "failed to revoke a moving log's records in the commit log; if it is truncated, a crash may bring them back");
+            self.move_state.unrevoked.borrow_mut().push(log.clone());
         }
         match closed {
-            Ok(entry) => Ok((log, entry)),
+            Ok(entry) => Ok(entry),
             Err(error) if error.is_transient() => {
                 self.resume_in(self.log_dir(), known).await;
                 Err(error)
             }
             Err(error) => {
                 // Keep serving reads of the durable records.
-                self.finish_opening(State::Open(log.clone()), &Ok(log));
+                self.finish_opening(State::Open(log.clone()), &Ok(log.clone()));
                 Err(error)
             }
         }
+    }
+
+    pub(super) fn has_unrevoked_frames(&self) -> bool {
+        !self.move_state.unrevoked.borrow().is_empty()
+    }
+
+    /// Repeats the revocations that failed. They also revoke later frames, so the log must be closed.
+    pub(super) async fn retry_revocations(&self) -> Result<(), Error> {
+        let unrevoked = self.move_state.unrevoked.borrow().clone();
+        for log in unrevoked {
+            log.revoke_committed().await?;
+        }
+        self.move_state.unrevoked.take();
+        Ok(())
     }
 
     /// Opens the log in the given log directory and releases the waiting requests.

@@ -40,7 +40,7 @@ pub(crate) enum ApplyFetchError {
 }
 
 /// A follower's state besides its log.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct FollowerState {
     /// Whether this replica is in the ISR or is an eligible leader replica. It may then become leader at any
     /// moment, and must keep its records.

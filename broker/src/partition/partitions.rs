@@ -22,6 +22,7 @@ use crate::context::CoreContext;
 use crate::placement::PartitionId;
 
 pub(crate) mod stored_replicas;
+pub(crate) mod transfer;
 pub(crate) mod usage;
 
 /// The fixed hash seed makes iteration order deterministic; it is safe because only the controller chooses
@@ -74,23 +75,24 @@ impl Partitions {
         self.created.borrow_mut().remove(&id);
     }
 
-    /// Returns a partition that this core owns, creating it on first use if the image has it.
+    /// Returns a partition that this core owns, creating it on first use if the image has it. A task that has
+    /// kept the id across an await may find that the partition has moved, and gets NOT_LEADER_OR_FOLLOWER.
     pub(crate) fn get(&self, id: PartitionId) -> Result<Rc<Partition>, ErrorCode> {
-        assert_eq!(
-            self.context.owner(id),
-            self.context.core,
-            "a partition is accessed only on the core that owns it"
-        );
         if let Some(partition) = self.created().get(&id) {
             let is_offline = partition.log_dir().is_offline.get();
             return if is_offline { Err(ErrorCode::KAFKA_STORAGE_ERROR) } else { Ok(partition.clone()) };
         }
-        let partition = Rc::new(self.create_partition(id)?);
+        // A partition that the image lacks has no override, so its owner is unknown.
+        if self.context.owner(id) != self.context.core && self.context.partition_state(id).is_some() {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        let partition = Rc::new(self.create_partition(id, None)?);
         self.created.borrow_mut().insert(id, partition.clone());
         Ok(partition)
     }
 
-    fn create_partition(&self, id: PartitionId) -> Result<Partition, ErrorCode> {
+    /// `log_dir` is where the replica is stored, if the caller knows.
+    fn create_partition(&self, id: PartitionId, log_dir: Option<Rc<LogDir>>) -> Result<Partition, ErrorCode> {
         let image = self.context.image.borrow();
         // Kafka: the topic existed when the request arrived, so a lookup by id gets the same error as one by
         // name.
@@ -103,8 +105,9 @@ impl Partitions {
         {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        let log_dir =
-            self.log_dir_of(id, partition_state).ok_or_else(|| self.offline_error(partition_state))?;
+        let log_dir = log_dir
+            .or_else(|| self.log_dir_of(id, partition_state))
+            .ok_or_else(|| self.offline_error(partition_state))?;
         let known = log_dir.entries.borrow().get(&dir.directory()).cloned();
         let partition = Partition::new(dir, partition_state.leader_epoch, settings, known, log_dir);
         if self.context.is_cluster_member() {

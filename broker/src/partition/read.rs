@@ -66,6 +66,8 @@ pub(crate) struct FetchedData {
     pub(crate) bytes: usize,
     /// More records are available than the size limits allow, so waiting would add nothing.
     pub(crate) is_limited: bool,
+    /// The partition has left this core for that one, where the read has to be repeated.
+    pub(crate) moved_to: Option<usize>,
 }
 
 /// The epoch and offset at which the leader's log diverges from the caller's.
@@ -99,7 +101,12 @@ impl FetchedData {
             parts: Vec::new(),
             bytes: 0,
             is_limited: false,
+            moved_to: None,
         }
+    }
+
+    pub(crate) fn moved(core: usize) -> Self {
+        Self { moved_to: Some(core), ..Self::from_error(ErrorCode::NOT_LEADER_OR_FOLLOWER) }
     }
 
     fn without_records(partition: &Partition, log: &Log) -> Self {
@@ -200,7 +207,9 @@ impl Partition {
             match self.opened().await.map(|_| self.read(fetch, bytes_max, first)) {
                 Ok(ReadResult::Now(fetched)) => fetched,
                 Ok(ReadResult::Later(reading)) => reading.await,
-                Err(error) => FetchedData::from_error(error_code(&error)),
+                Err(error) => self
+                    .moved_to()
+                    .map_or_else(|| FetchedData::from_error(error_code(&error)), FetchedData::moved),
             }
         })
     }
@@ -246,14 +255,15 @@ impl Partition {
                 if fetch.committed { Some(aborted_in(&log, fetch.offset, &slices).await?) } else { None };
             Ok((slices, aborted))
         };
-        let error = match read.await {
-            Ok((slices, aborted)) => return fetched.with_records(slices, aborted, range),
-            Err(error) => self.handle_read_error(&log, &error).await,
+        let fetched = match read.await {
+            Ok((slices, aborted)) => fetched.with_records(slices, aborted, range),
+            Err(error) => FetchedData::from_error(self.handle_read_error(&log, &error).await),
         };
+        // Even a successful read is repeated: the log's next instance may have changed the files under it.
         if self.is_log_replaced(&log) {
             return self.open_and_read(fetch, range.bytes_max, range.first).await;
         }
-        FetchedData::from_error(error)
+        fetched
     }
 
     /// Records a follower's fetch position, and proposes adding it to the ISR if it has caught up.

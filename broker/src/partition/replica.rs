@@ -16,6 +16,8 @@ use storage::log::Log;
 use super::waiters::{Wait, Waiters};
 use super::{Partition, error_code};
 
+pub(super) mod snapshot;
+
 /// The state of a partition that has, or may get, other replicas.
 pub(crate) struct ReplicationState {
     role: RefCell<Role>,
@@ -28,6 +30,7 @@ pub(crate) struct ReplicationState {
     lag_max_ms: i64,
 }
 
+#[derive(Clone)]
 enum Role {
     /// Holds the followers' progress once the log is open.
     Leader(Option<Box<Leadership>>),

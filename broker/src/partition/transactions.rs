@@ -49,7 +49,7 @@ impl Marker {
 
 /// Appended markers that have not been reported as replicated yet, by producer id. If a coordinator resends
 /// one after a timeout, it waits for the original, so that retries do not fill the log.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct PendingMarkers(RefCell<BTreeMap<i64, AppendedMarker>>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,7 +60,7 @@ struct AppendedMarker {
 }
 
 /// The first offset of the transaction at which `read_committed` consumers stop, and since when they do.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct BlockingTransaction(Cell<Option<(i64, u64)>>);
 
 impl BlockingTransaction {
@@ -110,10 +110,13 @@ impl Partition {
             return self.end_transaction_in(&log, &marker);
         }
         let (this, deadline_ns) = (self.clone(), self.marker_deadline_ns());
+        let guard = self.stay();
         Box::pin(spawn_task(async move {
             let opened =
                 with_deadline(deadline_ns, this.opened()).await.ok_or(ErrorCode::REQUEST_TIMED_OUT)?;
-            this.end_transaction_in(&opened.map_err(|error| error_code(&error))?, &marker).await
+            let replicated = this.end_transaction_in(&opened.map_err(|error| error_code(&error))?, &marker);
+            drop(guard);
+            replicated.await
         }))
     }
 

@@ -28,6 +28,10 @@ impl Waiters {
         Wait { waiters: self.clone(), key }
     }
 
+    pub(super) fn first_offset(&self) -> Option<i64> {
+        self.waiting.borrow().first_key_value().map(|((offset, _), _)| *offset)
+    }
+
     pub(super) fn advance(&self, high_watermark: i64) {
         while let Some(waker) = self.take_reached(high_watermark) {
             waker.wake();

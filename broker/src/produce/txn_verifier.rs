@@ -18,6 +18,7 @@ use storage::disk::Class;
 
 use super::ProduceService;
 use crate::partition::append::{AppendFuture, ProduceOutcome, ProducedRecords};
+use crate::partition::core_move::StayGuard;
 use crate::partition::{Partition, error_code};
 use crate::placement::PartitionId;
 use crate::promise::{Promise, promise};
@@ -53,6 +54,7 @@ struct QueuedBatch {
     partition: Rc<Partition>,
     batch: TransactionalBatch,
     appended: Promise<AppendFuture>,
+    _guard: StayGuard,
 }
 
 impl TxnVerifier {
@@ -85,7 +87,8 @@ impl ProduceService {
             return partition.append(batch.produced);
         }
         let (appended, promised) = promise();
-        queues.entry(producer_id).or_default().push_back(QueuedBatch { id, partition, batch, appended });
+        let queued = QueuedBatch { id, _guard: partition.stay(), partition, batch, appended };
+        queues.entry(producer_id).or_default().push_back(queued);
         if is_first {
             host().spawn(Class::Append, Box::pin(self.clone().verify_queued_batches(producer_id)));
         }

@@ -131,6 +131,10 @@ impl Replication {
     }
 
     fn required_action(&self, id: PartitionId) -> Action {
+        if self.context.owner(id) != self.context.core {
+            // The replica has moved, and its new core has checked it.
+            return Action::Keep;
+        }
         let (image, node_id) = (self.context.image.borrow(), self.context.config.node_id);
         let partition_state = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.index));
         let Some(partition_state) = partition_state.filter(|_| image.names_directories()) else {

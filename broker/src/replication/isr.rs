@@ -16,7 +16,11 @@ impl Replication {
         let id = PartitionId { topic: partition.dir().topic_id, index: partition.index };
         tracing::debug!(partition = %partition.dir(), isr = ?proposal.isr, "proposing an ISR change");
         let deciding = self.controller.alter_partition(id, proposal.clone());
-        let concluding = async move { partition.complete_isr_change(&proposal, deciding.await) };
+        let guard = partition.stay();
+        let concluding = async move {
+            partition.complete_isr_change(&proposal, deciding.await);
+            drop(guard);
+        };
         host().spawn(Class::Append, Box::pin(concluding));
     }
 

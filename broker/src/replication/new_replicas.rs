@@ -56,11 +56,12 @@ impl NewReplicas {
 
 async fn create_directories(replication: Rc<Replication>) {
     while let Some(id) = replication.new_replicas.next().filter(|_| !replication.context.is_closing()) {
-        // The partition may have been deleted or reassigned meanwhile.
+        // The partition may have been deleted, reassigned or moved meanwhile.
         let Ok(partition) = replication.partitions.get(id) else { continue };
         if partition.log_dir().is_full.get() {
             continue;
         }
+        let guard = partition.stay();
         let Ok(log) = partition.opened().await else { continue };
         let started_ns = host().now_ns();
         if let Err(error) = log.create_directory().await {
@@ -68,6 +69,7 @@ async fn create_directories(replication: Rc<Replication>) {
         }
         // An append may have left maintenance work while the log was busy.
         partition.maintain(&log);
+        drop(guard);
         if replication.new_replicas.pending.borrow().len() > UNPACED_MAX {
             host().sleep(Duration::from_nanos(host().now_ns() - started_ns) * PAUSE_FACTOR).await;
         } else {

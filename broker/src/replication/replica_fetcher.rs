@@ -137,8 +137,8 @@ impl Replication {
         }
     }
 
-    /// Stops fetching a partition that this broker no longer hosts.
-    pub(super) fn stop_fetching(&self, id: PartitionId) {
+    /// Stops fetching a partition that this core no longer hosts.
+    pub(crate) fn stop_fetching(&self, id: PartitionId) {
         for fetcher in self.replica_fetchers.fetchers.borrow().values() {
             fetcher.remove(id);
         }
@@ -359,6 +359,9 @@ impl Replication {
     }
 
     fn back_off(&self, fetcher: &ReplicaFetcher, follower: &FollowerState, error: &FetchError) {
+        if follower.partition.moved_to().is_some() {
+            return;
+        }
         self.context.metrics.replication.fetch_failures.add(1);
         self.replica_fetchers.reporter.report_failure(
             &follower.health.borrow(),

@@ -23,6 +23,18 @@ impl Replication {
         }
     }
 
+    /// Whether this is a cluster member whose replicas have no roles yet.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.context.is_cluster_member() && !self.is_started.get()
+    }
+
+    /// Has a replica lead or follow again after a move between cores, completed or not.
+    pub(crate) fn resume_replica(self: &Rc<Self>, id: PartitionId) {
+        if self.context.is_cluster_member() && self.is_started.get() {
+            self.update_replica_role(id);
+        }
+    }
+
     /// Updates the partition that a newly applied metadata record affects.
     pub(super) fn update_replica_for_record(self: &Rc<Self>, record: &MetadataRecord) {
         let id = match record {
@@ -123,8 +135,9 @@ impl Replication {
             None => return Vec::new(),
         };
         let ids = indexes.into_iter().map(|index| PartitionId { topic, index });
-        let owned = ids.filter(|id| self.context.owner(*id) == self.context.core);
+        let owned = ids.clone().filter(|id| self.context.owner(*id) == self.context.core);
         let detached = owned.filter_map(|id| self.detach_partition(id)).collect();
+        ids.for_each(|id| self.context.placement.remove(id));
         self.partitions.forget_topic_settings(topic);
         self.context.metrics.topics.remove(topic);
         detached

@@ -170,7 +170,7 @@ fn assign(found: Vec<PartitionFrames>, layout: &Layout<'_>, report: &mut Report)
         }
     }
     // Order: as at startup, frames that a log left in another directory precede those in its own.
-    located.sort_by_key(|((dir, _), partition)| (*dir == partition.dir, partition.number));
+    located.sort_by_key(|((dir, _), partition)| (*dir == partition.dir, partition.write_order()));
     let mut replays: BTreeMap<(usize, PartitionId), Replay> = BTreeMap::new();
     for ((dir, log), partition) in located {
         let new = || Replay { dir, log, frames: Vec::new(), sources: Vec::new() };

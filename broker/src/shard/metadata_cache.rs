@@ -15,6 +15,8 @@ pub(crate) struct MetadataCacheKey {
     pub(crate) listener: Arc<str>,
     pub(crate) includes_topic_operations: bool,
     pub(crate) includes_cluster_operations: bool,
+    /// With `core_nodes`, the response names the core of each partition.
+    pub(crate) placement_version: u64,
 }
 
 /// An encoded response, with the errors to count each time that it is sent.
@@ -77,6 +79,7 @@ mod tests {
             listener: "A".into(),
             includes_topic_operations: false,
             includes_cluster_operations: false,
+            placement_version: 0,
         };
         let get = |offset, version, text: &'static str| {
             let response =

@@ -24,7 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["shard", "request"],
     &["activity", "auth", "dynamic_config", "telemetry"],
     &["connections"],
-    &["fetch", "produce", "quota"],
+    &["fetch", "mover", "produce", "quota"],
     &["replication"],
     &["coordinator", "maintenance"],
     &["auto_creation", "broker_connections"],

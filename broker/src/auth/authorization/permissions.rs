@@ -76,6 +76,7 @@ pub(crate) const REQUIRED_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::IncrementalAlterConfigs, AlterConfigs, Group),
     (ApiKey::IncrementalAlterConfigs, AlterConfigs, Cluster),
     (ApiKey::AlterReplicaLogDirs, Alter, Cluster),
+    (ApiKey::MovePartitionToCore, Alter, Cluster),
     (ApiKey::DescribeLogDirs, Describe, Cluster),
     (ApiKey::CreatePartitions, Alter, Topic),
     (ApiKey::DeleteGroups, Delete, Group),

@@ -23,7 +23,7 @@ pub(crate) struct PartitionFrames {
     /// The index of the file's log directory.
     pub(crate) dir: usize,
     /// The file's number; later files have higher numbers.
-    pub(crate) number: u64,
+    number: u64,
     pub(crate) frames: Vec<Frame>,
 }
 
@@ -60,6 +60,15 @@ impl LeftoverFiles {
 }
 
 impl PartitionFrames {
+    /// Orders a partition's frames in the files of one log directory. The files of one run have the same
+    /// number. A partition revokes all its frames when it leaves a core, so only its last core's file ends
+    /// with batches. That file comes last, or the other files' revocations would apply to it.
+    pub(crate) fn write_order(&self) -> (u64, bool) {
+        let revokes_all = |frame: &Frame| frame.bytes.is_empty() && frame.follows == 0;
+        let mut remaining = self.frames.iter().rev().take_while(|frame| !revokes_all(frame));
+        (self.number, remaining.any(|frame| !frame.bytes.is_empty()))
+    }
+
     /// Reads one file of [`LeftoverFiles::names`] and groups its frames by partition.
     pub(crate) async fn read(disk: &dyn Disk, dir: usize, file: &(u64, String)) -> Result<Vec<Self>, Error> {
         let (number, name) = (file.0, &file.1);

@@ -87,9 +87,8 @@ async fn save_online(maintenance: &Rc<Maintenance>) -> Vec<bool> {
 async fn save_stale(maintenance: Rc<Maintenance>) {
     let stale = |it: &Rc<Partition>| it.has_stale_checkpoints().then(|| (it.clone(), it.generation()));
     let stale: Vec<_> = maintenance.partitions.created().values().filter_map(stale).collect();
-    maintenance.checkpoint().await;
-    let has_catalogue: Vec<bool> =
-        maintenance.partitions.log_dirs.iter().map(|log_dir| !log_dir.is_catalogue_dirty.get()).collect();
+    // The catalogue of a core that owned the partition earlier may still list it too.
+    let has_catalogue = Maintenance::checkpoint_all(&maintenance.context.mailbox).await;
     let saving = maintenance.context.mailbox.on(0, |maintenance: &Rc<Maintenance>| {
         let maintenance = maintenance.clone();
         Box::pin(async move {

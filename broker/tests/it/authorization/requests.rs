@@ -448,6 +448,7 @@ fn admin_probes() -> Vec<Probe> {
         probe::<_, DeleteAclsResponse>(3, delete_acls),
         probe::<_, ElectLeadersResponse>(2, elect),
         probe::<_, AlterReplicaLogDirsResponse>(2, dirs),
+        probe::<_, MovePartitionToCoreResponse>(0, |_| MovePartitionToCoreRequest::default()),
         probe::<_, DescribeLogDirsResponse>(4, |_| DescribeLogDirsRequest { topics: None }),
         probe::<_, AlterPartitionReassignmentsResponse>(0, |_| AlterPartitionReassignmentsRequest::default()),
         probe::<_, ListPartitionReassignmentsResponse>(0, |_| ListPartitionReassignmentsRequest {
