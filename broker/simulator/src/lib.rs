@@ -10,6 +10,7 @@ mod clients;
 mod committed;
 mod connection;
 mod consumer;
+mod core_moves;
 mod events;
 mod history;
 mod kafka_3;

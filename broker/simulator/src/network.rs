@@ -315,7 +315,7 @@ fn deliver_after(world: &World, to: u64, delay: Duration) {
 
 /// A random network latency: usually short, occasionally long.
 pub(crate) fn random_latency(world: &World) -> Duration {
-    let us = if world.below(20) == 0 { world.below(20_000) } else { 20 + world.below(300) };
+    let us = if world.is_outlier(20) { world.below(20_000) } else { 20 + world.below(300) };
     Duration::from_micros(us)
 }
 

@@ -150,6 +150,11 @@ impl Node {
         self.disk.paths().iter().filter_map(|path| self.disk.contents(path)).any(has_them)
     }
 
+    /// The number of cores; 0 unless the node is running.
+    pub(crate) fn cores(&self) -> usize {
+        self.running.as_ref().map_or(0, |(process, _)| process.cores())
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.running.is_some()
     }

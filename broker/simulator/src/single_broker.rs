@@ -8,8 +8,8 @@ use crate::clients::Clients;
 use crate::history::History;
 use crate::network::Teardown;
 use crate::node::{Crash, DISK_BYTES, Node};
-use crate::trace;
 use crate::world::World;
+use crate::{core_moves, trace};
 
 /// Clients that have not finished after this long are stuck.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -66,6 +66,10 @@ impl Run {
 
     fn inject_random_fault(&mut self) {
         let (broker, clients) = (self.node.address.ip(), self.clients.process.address);
+        if self.random.one_in(3) {
+            core_moves::start(&self.clients.process, &self.node, self.random.fork());
+            self.world.run_steps(self.random.below(1500));
+        }
         match self.random.below(16) {
             0..4 => self.advance(),
             4..7 => self.node.crash(Crash::Killed),

@@ -36,7 +36,7 @@ impl Latency {
         if self.us_max == 0 {
             return operation;
         }
-        let hangs = self.world.below(HANGS_ONE_IN) == 0;
+        let hangs = self.world.is_outlier(HANGS_ONE_IN);
         let us = self.world.below(if hangs { HANG_US_MAX } else { self.us_max });
         self.delay(Duration::from_micros(us), operation)
     }

@@ -32,6 +32,8 @@ struct State {
     digest: Cell<u64>,
     /// Whether to print the trace to standard error.
     is_verbose: bool,
+    /// Whether packets and disk operations occasionally take far longer than usual.
+    has_outliers: Cell<bool>,
 }
 
 type Due = (u64, u64);
@@ -51,6 +53,7 @@ impl World {
             network: RefCell::default(),
             digest: Cell::new(seed),
             is_verbose,
+            has_outliers: Cell::new(true),
         }))
     }
 
@@ -64,6 +67,17 @@ impl World {
     }
 
     /// An independent random generator, whose draws do not shift those of other components.
+    /// Whether this operation is the one in `one_in` that takes far longer than usual.
+    pub(crate) fn is_outlier(&self, one_in: u64) -> bool {
+        self.below(one_in) == 0 && self.0.has_outliers.get()
+    }
+
+    /// For tests that measure the broker's own delays.
+    #[cfg(test)]
+    pub(crate) fn end_outliers(&self) {
+        self.0.has_outliers.set(false);
+    }
+
     pub(crate) fn fork_random(&self) -> Random {
         self.0.random.borrow_mut().fork()
     }

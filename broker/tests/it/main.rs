@@ -19,6 +19,7 @@ mod connection_migration;
 mod consume;
 mod controller_listener;
 mod controllers;
+mod core_moves;
 mod core_nodes;
 mod core_usage;
 mod data_dirs;

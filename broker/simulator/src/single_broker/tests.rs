@@ -2,6 +2,7 @@
 //! host cannot affect them.
 
 mod connections;
+mod core_moves;
 
 use protocol::error_code::ErrorCode;
 use protocol::messages::delete_topics_request::DeleteTopicState;

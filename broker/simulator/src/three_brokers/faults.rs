@@ -6,6 +6,7 @@ use std::time::Duration;
 use storage::format::METADATA_LOG;
 
 use super::Run;
+use crate::core_moves;
 use crate::events::EVENTS;
 use crate::history::Value;
 use crate::node::{Crash, DISK_BYTES};
@@ -19,6 +20,9 @@ impl Run {
     pub(super) fn inject_random_fault(&mut self) {
         let at = self.random.below(self.nodes.len() as u64) as usize;
         let crash = if self.random.one_in(2) { Crash::Killed } else { Crash::PowerLoss };
+        if self.random.one_in(3) {
+            self.start_core_moves();
+        }
         match self.random.below(40) {
             0..3 => self.elect_random_leaders(),
             3..7 => self.nodes[at].crash(crash),
@@ -61,6 +65,15 @@ impl Run {
             self.restore_voters();
             self.restore_replicas();
         }
+    }
+
+    /// The moves go on during the next faults.
+    fn start_core_moves(&mut self) {
+        self.world.trace(format_args!("partitions are moved between cores"));
+        for node in &self.nodes {
+            core_moves::start(&self.operator.process, node, self.random.fork());
+        }
+        self.world.run_steps(self.random.below(2000));
     }
 
     /// Elects leaders faster than brokers act on it, and while their earlier requests are still in flight.

@@ -3,6 +3,7 @@
 mod availability;
 mod controller_requests;
 mod coordinators;
+mod core_moves;
 mod crafted;
 mod disks;
 mod fetches;

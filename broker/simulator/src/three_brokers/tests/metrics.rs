@@ -5,11 +5,12 @@ mod coordinators;
 mod logs;
 
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, MovePartitionToCoreResponse};
 use test_support::metrics_page::MetricsPage;
 
 use super::*;
 use crate::clients::{create_topic, topic};
+use crate::core_moves::request;
 
 const SETTINGS: &[&str] = &[
     "replica.lag.time.max.ms=30000",
@@ -131,6 +132,21 @@ fn replication_is_not_client_traffic_and_counters_outlive_their_partitions() {
     let former = cluster.scrape(1);
     former.assert_values(&traffic);
     former.assert_values(&[("topic_log_bytes topic=orders", 0), ("log_bytes", 0)]);
+}
+
+#[test]
+fn moves_between_cores_are_counted_with_their_pauses() {
+    let cluster = Cluster::new(&[]);
+    cluster.create(TOPIC, &[&[1, 2, 3]], &[]);
+    cluster.produce(1, TOPIC, &batch(100, &[-1]), -1);
+    let move_to = |core| -> MovePartitionToCoreResponse { cluster.0.call(0, 0, request((TOPIC, 0), core)) };
+    let hashed = move_to(-1).core;
+    let pause_us: i64 = [1 - hashed, hashed, 1 - hashed].map(|core| move_to(core).pause_us).iter().sum();
+    let (page, pause_s) = (cluster.scrape(1), pause_us as f64 / 1e6);
+    page.assert_values(&[("partitions_moved_total", 3), ("partition_move_pause_seconds_count", 3)]);
+    page.assert_values(&[(&format!("partitions_moved_total core={hashed}"), 1), ("led_partitions", 1)]);
+    assert!(pause_us > 0);
+    page.assert_within("partition_move_pause_seconds_sum", pause_s..=pause_s + 3e-6);
 }
 
 #[test]
