@@ -1,5 +1,4 @@
 //! Measures fsync latency, direct write throughput and wakeup latency, within a bounded time and disk space.
-#![allow(clippy::disallowed_methods, reason = "measurements run without a reactor, on the real clock")]
 
 use std::fmt;
 use std::fs::File;
@@ -30,7 +29,7 @@ pub struct Latency {
     pub max: Duration,
 }
 
-/// The rate of durable sequential writes of one size, with one in flight.
+/// The rate of sequential writes of one size, with one in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Throughput {
     pub write_bytes: u64,
@@ -127,29 +126,30 @@ impl DiskProbe {
 
     /// Measures a durable write of one block over existing data, which is what a small group commit does.
     pub fn fsync_latency(&self, budget: &Budget<'_>) -> io::Result<Latency> {
-        let region_bytes = FSYNC_REGION_BYTES.min(self.bytes_max / BLOCK_BYTES * BLOCK_BYTES);
-        self.write(Buffer::new(region_bytes).bytes(), 0)?;
-        self.write_in_a_ring(BLOCK_BYTES, region_bytes, budget).map(Latency::of)
+        let blocks = FSYNC_REGION_BYTES.min(self.bytes_max) / BLOCK_BYTES;
+        self.write(Buffer::new(blocks * BLOCK_BYTES).bytes(), 0, ReadWriteFlags::DSYNC)?;
+        let block = Buffer::new(BLOCK_BYTES);
+        let write = |index| self.write(block.bytes(), index % blocks * BLOCK_BYTES, ReadWriteFlags::DSYNC);
+        budget.sample(|index| timed(|| write(index))).map(Latency::of)
     }
 
-    /// `write_bytes` must be a multiple of 4096, and at most the size of the file.
+    /// Measures sequential writes with an fsync every 4 MiB, as a segment is written. `write_bytes` must be a
+    /// multiple of 4096, and at most the size of the file.
     pub fn write_throughput(&self, write_bytes: u64, budget: &Budget<'_>) -> io::Result<Throughput> {
-        Ok(Throughput::of(write_bytes, &self.write_in_a_ring(write_bytes, self.bytes_max, budget)?))
+        assert!(write_bytes.is_multiple_of(BLOCK_BYTES) && (1..=self.bytes_max).contains(&write_bytes));
+        let (buffer, slots) = (Buffer::new(write_bytes), self.bytes_max / write_bytes);
+        let write = |index: u64| {
+            self.write(buffer.bytes(), index % slots * write_bytes, ReadWriteFlags::empty())?;
+            let is_due = (index + 1).is_multiple_of(SYNC_INTERVAL_BYTES.div_ceil(write_bytes));
+            if is_due { self.file.sync_data() } else { Ok(()) }
+        };
+        let mut samples = budget.sample(|index| timed(|| write(index)))?;
+        samples[0] += timed(|| self.file.sync_data())?;
+        Ok(Throughput::of(write_bytes, &samples))
     }
 
-    fn write_in_a_ring(&self, bytes: u64, ring_bytes: u64, budget: &Budget<'_>) -> io::Result<Vec<Duration>> {
-        assert!(bytes.is_multiple_of(BLOCK_BYTES) && (1..=ring_bytes).contains(&bytes), "{bytes} bytes");
-        let (buffer, slots) = (Buffer::new(bytes), ring_bytes / bytes);
-        budget.sample(|index| {
-            let start = Instant::now();
-            self.write(buffer.bytes(), index % slots * bytes)?;
-            Ok(start.elapsed())
-        })
-    }
-
-    fn write(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let write =
-            || rustix::io::pwritev2(&self.file, &[IoSlice::new(bytes)], offset, ReadWriteFlags::DSYNC);
+    fn write(&self, bytes: &[u8], offset: u64, flags: ReadWriteFlags) -> io::Result<()> {
+        let write = || rustix::io::pwritev2(&self.file, &[IoSlice::new(bytes)], offset, flags);
         match rustix::io::retry_on_intr(write)? {
             written if written == bytes.len() => Ok(()),
             _ => Err(io::Error::new(io::ErrorKind::WriteZero, "a write was incomplete")),
@@ -216,6 +216,11 @@ pub fn format_bytes(bytes: u64) -> String {
     format!("{value:.decimals$} {unit}", decimals = usize::from(value < 10.0 && !bytes.is_multiple_of(scale)))
 }
 
+fn timed(operation: impl FnOnce() -> io::Result<()>) -> io::Result<Duration> {
+    let start = Instant::now();
+    operation().map(|()| start.elapsed())
+}
+
 fn pin(cpu: Option<usize>) {
     let Some(cpu) = cpu.filter(|cpu| *cpu < CpuSet::MAX_CPU) else { return };
     let mut set = CpuSet::new();
@@ -247,6 +252,7 @@ impl Buffer {
 
 const BLOCK_BYTES: u64 = 4096;
 const FSYNC_REGION_BYTES: u64 = 1 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 4 << 20;
 const SAMPLES_MAX: usize = 100_000;
 /// Long enough for the receiver to block and for its CPU to enter an idle state.
 const IDLE_TIME: Duration = Duration::from_micros(500);
@@ -259,12 +265,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
-
-    fn scratch(name: &str) -> PathBuf {
-        let dir = std::env::temp_dir().join(format!("millstream-measure-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
-        dir
-    }
+    use crate::system::fixture::Fixture;
 
     #[test]
     fn statistics_have_their_true_values() {
@@ -289,8 +290,8 @@ mod tests {
 
     #[test]
     fn a_stopped_probe_stays_within_its_size_and_leaves_no_file() {
-        let (dir, calls) = (scratch("stopped"), Cell::new(0));
-        let probe = DiskProbe::create(&dir, 64 << 10).unwrap();
+        let (dir, calls) = (Fixture::empty(), Cell::new(0));
+        let probe = DiskProbe::create(&dir.root, 64 << 10).unwrap();
         let is_stopped = || calls.replace(calls.get() + 1) == 9;
         let budget = Budget { time: Duration::from_secs(600), is_stopped: &is_stopped };
         // Nine writes go around the file twice.
@@ -298,15 +299,15 @@ mod tests {
         assert_eq!(probe.fsync_latency(&Budget::of(Duration::ZERO)).unwrap().samples, 1);
         assert_eq!((calls.get(), probe.file.metadata().unwrap().len()), (10, 64 << 10));
         drop(probe);
-        std::fs::remove_dir(&dir).expect("the directory is empty");
+        std::fs::remove_dir(&dir.root).expect("the directory is empty");
     }
 
     #[test]
     fn a_probe_does_not_fill_the_disk() {
-        let dir = scratch("full");
-        let error = DiskProbe::create(&dir, 1 << 62).err().unwrap();
+        let dir = Fixture::empty();
+        let error = DiskProbe::create(&dir.root, 1 << 62).err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull, "{error}");
-        std::fs::remove_dir(&dir).expect("the directory is empty");
+        std::fs::remove_dir(&dir.root).expect("the directory is empty");
     }
 
     #[test]
