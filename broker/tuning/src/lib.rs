@@ -3,3 +3,4 @@
 
 pub mod measure;
 pub mod system;
+pub mod tune;

@@ -1,0 +1,295 @@
+//! Derives settings from measurements. The rules are documented in docs/tuning.md.
+//!
+//! No setting here affects what an acknowledgement guarantees.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::layout::{Constraints, Layout};
+pub use super::layout::{Core, Tenancy};
+use super::machine::Machine;
+use super::measurements::{DiskMeasurement, Measurements};
+use crate::measure::{Latency, format_bytes, format_duration};
+
+/// What matters of the configuration that is tuned.
+#[derive(Clone, Debug)]
+pub struct Current {
+    pub tenancy: Tenancy,
+    /// Whether io_uring is available and not switched off.
+    pub has_io_uring: bool,
+    pub has_core_nodes: bool,
+    /// Set if a core has its commit log disabled. That decides whether Apache Kafka can start after a crash,
+    /// so the commit log's settings are then kept. The value is the largest `unwritten_bytes` in effect.
+    pub kept_unwritten_bytes: Option<u64>,
+    pub cores: Vec<CurrentCore>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct CurrentCore {
+    pub cpu: Option<usize>,
+    /// The names of the settings in its `[[core]]` table.
+    pub settings: Vec<&'static str>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Recommendation {
+    /// These apply to all cores, and replace any value in a `[[core]]` table.
+    pub settings: Vec<Setting>,
+    pub cores: Vec<Core>,
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Setting {
+    pub name: &'static str,
+    pub value: Value,
+    /// The measurement behind the value.
+    pub reason: String,
+}
+
+/// Displays as TOML.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum Value {
+    Word(&'static str),
+    Number(u64),
+    /// A multiple of 1 MiB.
+    Bytes(u64),
+}
+
+impl Recommendation {
+    pub fn of(machine: &Machine, measurements: &Measurements, current: &Current) -> Self {
+        let memory = Memory::of(machine, current.tenancy);
+        let layout = Layout::of(machine, &constraints(current, &memory));
+        let (cores, disks) = (layout.cores.len() as u64, &measurements.disks[..]);
+        let core_bytes = memory.bytes / cores;
+        let buffer_bytes_max = round_down(core_bytes / 4);
+
+        let (registered, registered_reason) = capped(registered_buffers(disks, cores), buffer_bytes_max);
+        let (unwritten, commit_log_settings) = match current.kept_unwritten_bytes {
+            Some(bytes) => (bytes, Vec::new()),
+            None => commit_log_settings(disks, cores, buffer_bytes_max),
+        };
+        let tail_cache = round_down(core_bytes.saturating_sub(registered + unwritten));
+        let tail_cache_reason = format!("{}, divided by {cores}, less the buffers", memory.reason);
+        let spin = spin(&measurements.wakeup, &layout);
+        let mut settings = vec![
+            Setting::new("cores", Value::Number(cores), layout.count_reason),
+            Setting::new("pinning", Value::Word(layout.pinning), layout.pinning_reason),
+            spin,
+            Setting::new("tail_cache_bytes", Value::Bytes(tail_cache), tail_cache_reason),
+            Setting::new("registered_buffer_bytes", Value::Bytes(registered), registered_reason),
+        ];
+        settings.extend(commit_log_settings);
+        Self { settings, cores: layout.cores, notes: notes(machine, disks, current) }
+    }
+
+    /// Whether this decides the setting, so that a value in a `[[core]]` table is replaced or removed.
+    pub fn decides(&self, name: &str) -> bool {
+        name == "cpu" || self.settings.iter().any(|setting| setting.name == name)
+    }
+}
+
+impl Setting {
+    fn new(name: &'static str, value: Value, reason: String) -> Self {
+        Self { name, value, reason }
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Word(word) => write!(f, "\"{word}\""),
+            Self::Number(number) => write!(f, "{number}"),
+            Self::Bytes(bytes) if bytes.is_multiple_of(GIB) => write!(f, "\"{} GiB\"", bytes / GIB),
+            Self::Bytes(bytes) => write!(f, "\"{} MiB\"", bytes / MIB),
+        }
+    }
+}
+
+/// The memory for the caches and buffers of all cores. The rest is for requests, connections and the system.
+struct Memory {
+    bytes: u64,
+    reason: String,
+}
+
+impl Memory {
+    fn of(machine: &Machine, tenancy: Tenancy) -> Self {
+        let size = format_bytes(machine.memory_bytes);
+        let (divisor, reason) = match tenancy {
+            _ if machine.is_memory_limited => (2, format!("half of the cgroup's limit of {size}")),
+            // A broker with some of the CPUs is not alone on the machine.
+            Tenancy::Dedicated if machine.cpus.len() * 2 > machine.online_cpus => {
+                (2, format!("half of the {size} of memory"))
+            }
+            _ => (4, format!("a quarter of the {size} of memory")),
+        };
+        Self { bytes: machine.memory_bytes / divisor, reason }
+    }
+}
+
+fn constraints(current: &Current, memory: &Memory) -> Constraints {
+    let is_kept = |name: &&str| !is_tuned(name, current);
+    let last_kept = current.cores.iter().rposition(|core| core.settings.iter().any(is_kept));
+    Constraints {
+        tenancy: current.tenancy,
+        has_io_uring: current.has_io_uring,
+        cores_min: last_kept.map_or(1, |index| index + 1),
+        cores_max: usize::try_from(memory.bytes / CORE_BYTES_MIN).unwrap_or(usize::MAX),
+        is_count_fixed: current.has_core_nodes,
+        cpus: current
+            .cores
+            .iter()
+            .map(|core| core.cpu)
+            .collect::<Option<Vec<_>>>()
+            .filter(|it| !it.is_empty()),
+    }
+}
+
+fn is_tuned(name: &str, current: &Current) -> bool {
+    match name {
+        "cpu" | "spin_us" | "tail_cache_bytes" | "registered_buffer_bytes" => true,
+        "commit_log_bytes" | "segment_write_bytes" | "unwritten_bytes" => {
+            current.kept_unwritten_bytes.is_none()
+        }
+        _ => false,
+    }
+}
+
+/// Polling for about as long as a wakeup takes costs at most as much as it can save. A hop takes two.
+fn spin(wakeup: &Latency, layout: &Layout) -> Setting {
+    let measured = format!("a wakeup takes {}", format_duration(wakeup.median));
+    let (micros, reason) = match wakeup.median {
+        _ if !layout.may_spin => {
+            (0, format!("{measured}, but polling needs dedicated CPUs and one to spare"))
+        }
+        median if median < WAKEUP_FAST => (0, format!("{measured}, too little to poll for")),
+        median => {
+            let micros = (median.as_micros() * 2).next_multiple_of(10).min(SPIN_US_MAX);
+            (micros as u64, format!("{measured}; poll for twice that, up to {SPIN_US_MAX} µs"))
+        }
+    };
+    Setting::new("spin_us", Value::Number(micros), reason)
+}
+
+/// Enough for a quarter of a second of a core's share of the disks' throughput.
+fn registered_buffers(disks: &[DiskMeasurement], cores: u64) -> (u64, String) {
+    let total = disks.iter().map(best_rate).fold(0, u64::saturating_add);
+    let bytes = (total / cores / 4).clamp(64 * MIB, 256 * MIB).next_power_of_two();
+    (
+        bytes,
+        format!("direct writes reach {}/s, {}/s per core", format_bytes(total), format_bytes(total / cores)),
+    )
+}
+
+/// Returns `unwritten_bytes`, and the three settings.
+fn commit_log_settings(disks: &[DiskMeasurement], cores: u64, buffer_bytes_max: u64) -> (u64, Vec<Setting>) {
+    let (commit_log, commit_log_reason) = commit_log(disks, cores);
+    let (unwritten, unwritten_reason) = capped(unwritten(disks, commit_log), buffer_bytes_max);
+    let (segment_write, segment_write_reason) = segment_write(disks);
+    let settings = vec![
+        Setting::new("commit_log_bytes", Value::Bytes(commit_log), commit_log_reason),
+        Setting::new("segment_write_bytes", Value::Bytes(segment_write), segment_write_reason),
+        Setting::new("unwritten_bytes", Value::Bytes(unwritten), unwritten_reason),
+    ];
+    (unwritten, settings)
+}
+
+/// Reclaiming a commit log fsyncs segments, so a slow fsync calls for a large one.
+fn commit_log(disks: &[DiskMeasurement], cores: u64) -> (u64, String) {
+    let slowest = disks.iter().map(|disk| disk.fsync).max_by_key(|it| it.median).expect("there is a disk");
+    let wanted = if slowest.median < FSYNC_FAST { 32 * MIB } else { 128 * MIB };
+    let reason = format!("fsync: {slowest}");
+    let share = |disk: &DiskMeasurement| Some(disk.capacity_bytes? / 20 / cores / disk.dirs.len() as u64);
+    match disks.iter().filter_map(share).min().filter(|share| *share < wanted) {
+        Some(share) => (round_down(share).max(16 * MIB), format!("{reason}; limited by the disk's size")),
+        None => (wanted, reason),
+    }
+}
+
+/// Enough for about a hundred partitions to collect an efficient write each. The records must also fit in
+/// the commit log.
+fn unwritten(disks: &[DiskMeasurement], commit_log_bytes: u64) -> (u64, String) {
+    let efficient = |disk: &DiskMeasurement| {
+        let is_efficient = |rate: u64| rate >= best_rate(disk) / 5 * 4;
+        disk.throughput.iter().find(|it| is_efficient(it.bytes_per_second)).copied()
+    };
+    let largest = disks.iter().filter_map(efficient).max_by_key(|it| it.write_bytes);
+    let write = largest.expect("the best size is efficient");
+    let (size, rate) = (format_bytes(write.write_bytes), format_bytes(write.bytes_per_second));
+    let reason = format!("writes need {size} to reach 80% of the best rate ({rate}/s)");
+    match ((write.write_bytes * 96).max(24 * MIB), round_down(commit_log_bytes / 4 * 3)) {
+        (wanted, limit) if wanted > limit => (limit, format!("{reason}; limited by the commit log")),
+        (wanted, _) => (wanted, reason),
+    }
+}
+
+/// Never below the default: smaller writes cost CPU time, which these measurements do not show.
+fn segment_write(disks: &[DiskMeasurement]) -> (u64, String) {
+    let rate = |disk: &DiskMeasurement, bytes| {
+        disk.throughput.iter().find(|it| it.write_bytes == bytes).map_or(0, |it| it.bytes_per_second)
+    };
+    let rates = disks.iter().map(|disk| (rate(disk, MIB), rate(disk, 2 * MIB)));
+    let gain_percent = |(small, large): &(u64, u64)| large.saturating_mul(100) / small.max(&1);
+    let (small, large) = rates.max_by_key(gain_percent).expect("there is a disk");
+    let bytes = if gain_percent(&(small, large)) >= 125 { 2 * MIB } else { MIB };
+    (bytes, format!("{}/s in writes of 1 MiB, {}/s in 2 MiB", format_bytes(small), format_bytes(large)))
+}
+
+fn best_rate(disk: &DiskMeasurement) -> u64 {
+    disk.throughput.iter().map(|it| it.bytes_per_second).max().unwrap_or(0)
+}
+
+fn capped((bytes, reason): (u64, String), bytes_max: u64) -> (u64, String) {
+    if bytes > bytes_max { (bytes_max, format!("{reason}; limited by memory")) } else { (bytes, reason) }
+}
+
+/// Rounds down to five significant bits and to whole MiB, but to no less than 1 MiB.
+fn round_down(bytes: u64) -> u64 {
+    let mib = (bytes / MIB).max(1);
+    let step = 1 << mib.ilog2().saturating_sub(4);
+    mib / step * step * MIB
+}
+
+fn notes(machine: &Machine, disks: &[DiskMeasurement], current: &Current) -> Vec<String> {
+    let mut notes = Vec::new();
+    if current.tenancy == Tenancy::Unknown && current.has_io_uring && machine.quota_millis.is_none() {
+        notes.push("if only the broker uses these CPUs, add --dedicated to pin the cores".to_owned());
+    }
+    if current.kept_unwritten_bytes.is_some() {
+        notes.push("the commit log is disabled, so its settings are kept".to_owned());
+    }
+    for disk in disks {
+        let dir = disk.dirs[0].display();
+        if !disk.is_direct {
+            notes.push(format!("{dir} does not support direct I/O, and was measured through the page cache"));
+        }
+        if disk.fsync.samples < SAMPLES_MIN {
+            let samples = disk.fsync.samples;
+            notes
+                .push(format!("{dir} completed only {samples} fsyncs; more --seconds give steadier figures"));
+        }
+    }
+    let names = current.cores.iter().flat_map(|core| &core.settings);
+    let mut replaced: Vec<_> = names.filter(|name| **name != "cpu" && is_tuned(name, current)).collect();
+    replaced.sort();
+    replaced.dedup();
+    let note = |name| format!("`{name}` was set for single cores, and now has one value for all");
+    notes.extend(replaced.into_iter().map(note));
+    notes
+}
+
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
+/// The least memory with which another core is worthwhile.
+const CORE_BYTES_MIN: u64 = 32 * MIB;
+/// Only a disk with power-loss protection completes an fsync faster.
+const FSYNC_FAST: Duration = Duration::from_micros(100);
+const WAKEUP_FAST: Duration = Duration::from_micros(5);
+const SPIN_US_MAX: u128 = 100;
+const SAMPLES_MIN: usize = 20;
+
+#[cfg(test)]
+mod tests;
