@@ -24,6 +24,7 @@ mod recover_quorum;
 #[cfg(test)]
 mod scratch;
 mod start;
+mod tune;
 
 #[derive(Parser)]
 #[command(
@@ -78,6 +79,8 @@ enum Command {
     Profile(profile::Arguments),
     /// Show the CPU time and the interrupts of each core of a running broker
     Cores(cores::Arguments),
+    /// Measure this machine and write per-core settings; change and restore kernel settings
+    Tune(tune::Arguments),
     /// Check whether a broker can start on data directories of Apache Kafka or Millstream
     CheckDataDir(check_data_dir::Arguments),
     /// Replay commit logs after a crash, so that Apache Kafka can use the data directories
@@ -124,6 +127,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Profile(arguments) => profile::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
+        Command::Tune(arguments) => tune::run(&arguments),
         Command::CheckDataDir(arguments) => check_data_dir::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::RecoverQuorum(arguments) => recover_quorum::run(&arguments),

@@ -21,11 +21,11 @@ const REPEAT_DELAY: Duration = Duration::from_millis(500);
 
 /// The signal that has been received. The default watches for none, so signals end the process as usual.
 #[derive(Clone, Default)]
-pub(crate) struct Interrupt(Arc<AtomicUsize>);
+pub struct Interrupt(Arc<AtomicUsize>);
 
 impl Interrupt {
     /// Catches the first signal. A later one ends the process, in case finishing takes too long.
-    pub(crate) fn watch() -> Result<Self, Failure> {
+    pub fn watch() -> Result<Self, Failure> {
         let (interrupt, is_fatal) = (Self::default(), Arc::new(AtomicBool::new(false)));
         let failure = |error| Failure::failed(format!("cannot install the Ctrl-C handler: {error}"));
         for signal in [SIGINT, SIGTERM] {
@@ -44,12 +44,12 @@ impl Interrupt {
         Ok(interrupt)
     }
 
-    pub(crate) fn is_raised(&self) -> bool {
+    pub fn is_raised(&self) -> bool {
         self.0.load(Ordering::Relaxed) != 0
     }
 
     /// Fails after a signal, with the exit code that a shell reports for it.
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub fn check(&self) -> Result<(), Failure> {
         match self.0.load(Ordering::Relaxed) {
             0 => Ok(()),
             signal => {

@@ -16,7 +16,7 @@ mod envelope;
 mod escapes;
 pub mod failure;
 pub mod group;
-mod interrupt;
+pub mod interrupt;
 pub mod log;
 pub mod output;
 pub mod partition;

@@ -149,9 +149,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 /// Loads the configuration. In increasing precedence: defaults, the file, the environment, the command line.
 #[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Result<Config, String> {
-    let environment = environment();
-    let file = file.or_else(|| mounted_file(&environment, kafka_variables::MOUNTED_FILES));
-    let command_line = &super::image::with_defaults(command_line, &environment);
+    let file = file.or_else(|| mounted_file(&environment(), kafka_variables::MOUNTED_FILES));
     let content = match file {
         Some(path) => {
             let content = std::fs::read(path);
@@ -160,9 +158,20 @@ pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Re
         None => None,
     };
     let name = file.map(|path| path.display().to_string()).unwrap_or_default();
+    load_content(content.as_deref().map(|content| (name.as_str(), content)), command_line)
+}
+
+/// Like [`load_config`], given the file's name and content.
+#[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
+pub(super) fn load_content(
+    file: Option<(&str, &[u8])>,
+    command_line: &CommandLine,
+) -> Result<Config, String> {
+    let environment = environment();
+    let command_line = &super::image::with_defaults(command_line, &environment);
     let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let sources = Sources {
-        file: content.as_deref().map(|content| (name.as_str(), content)),
+        file,
         environment,
         command_line,
         cpus: reactor::runtime::allowed_cpus().map_or(1, |allowed| allowed.cores()),

@@ -52,3 +52,4 @@ mod telemetry;
 mod tls;
 mod transaction_costs;
 mod transactions;
+mod tune;

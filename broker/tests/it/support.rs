@@ -1,6 +1,8 @@
 //! Code that several test modules share.
 
 pub(crate) mod commands;
+#[path = "../../tuning/src/system/fixture.rs"]
+pub(crate) mod fixture;
 pub(crate) mod healthy_client;
 pub(crate) mod kill_schedule;
 pub(crate) mod librdkafka;
