@@ -1,5 +1,6 @@
-//! The control thread, which serves HTTP (metrics and health checks) and feeds systemd's watchdog outside the
-//! cores. It queries each core through its mailbox, so a stuck core makes the broker unhealthy.
+//! The control thread, which serves HTTP (metrics, health checks and the console) and feeds systemd's
+//! watchdog outside the cores. It queries each core through its mailbox, so a stuck core makes the broker
+//! unhealthy.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,6 +17,7 @@ use axum::extract::{ConnectInfo, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use http_api::HttpApi;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -29,6 +31,7 @@ use security::tls::key::TlsKey;
 mod accept_header;
 mod auth;
 mod connection_limit;
+mod console;
 mod https;
 mod process;
 pub(crate) mod prometheus;
@@ -51,8 +54,10 @@ struct Scraper {
 }
 
 /// The running control thread.
+#[derive(Default)]
 pub(crate) struct ControlThread {
     address: Option<SocketAddr>,
+    console: Option<HttpApi>,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -61,6 +66,28 @@ impl ControlThread {
     /// The bound HTTP address, if HTTP is enabled.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address
+    }
+
+    /// Connects the console to its listener, and returns whether it is served. `bound` has an address of each
+    /// listener, in their configured order.
+    pub(crate) fn open_console(
+        &self,
+        config: &Config,
+        bound: &[SocketAddr],
+        handle: Handle,
+    ) -> io::Result<bool> {
+        let is_chosen = |name: &String| config.console.listener.as_ref() == Some(name);
+        let chosen = config.listeners.iter().zip(bound).find(|(listener, _)| is_chosen(&listener.name));
+        let Some((api, (listener, bound))) = self.console.as_ref().zip(chosen) else { return Ok(false) };
+        match console::upstream(config, listener, *bound, handle) {
+            Ok(upstream) => api.open(upstream),
+            Err(error) if config.console.is_implied => {
+                tracing::warn!(%error, "the console is not served");
+                return Ok(false);
+            }
+            Err(error) => return Err(io::Error::other(format!("cannot serve the console: {error}"))),
+        }
+        Ok(true)
     }
 
     pub(crate) fn stop(mut self) {
@@ -73,33 +100,43 @@ impl ControlThread {
     }
 }
 
-/// Starts the control thread if HTTP or systemd's watchdog is enabled.
+/// Starts the control thread if HTTP, the console or systemd's watchdog is enabled.
 pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<ControlThread> {
     let watchdog_timeout = systemd::watchdog_timeout();
-    if config.http.is_none() && watchdog_timeout.is_none() {
-        return Ok(ControlThread { address: None, stop: None, thread: None });
+    let is_required = config.http.is_some() || watchdog_timeout.is_some();
+    if !is_required && !config.console.is_served {
+        return Ok(ControlThread::default());
     }
+    match spawn(config, handle, watchdog_timeout) {
+        Err(error) if !is_required && config.console.is_implied => {
+            tracing::warn!(%error, "the console is not served");
+            Ok(ControlThread::default())
+        }
+        started => started,
+    }
+}
+
+fn spawn(config: &Config, handle: Handle, watchdog_timeout: Option<Duration>) -> io::Result<ControlThread> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let listener = config.http.as_ref().map(|http| runtime.block_on(listen(http))).transpose()?;
+    let console = console::create(config);
+    let listener = match &config.http {
+        Some(http) => Some(runtime.block_on(listen(http))?),
+        None if console.is_some() => Some(runtime.block_on(console::listen_on_default_port())?),
+        None => None,
+    };
     let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
     let key = (config.http_tls && listener.is_some())
         .then(|| runtime.block_on(https::load_key(&handle)))
         .transpose();
     let key = key.map_err(|error| io::Error::other(format!("cannot serve HTTP: {error}")))?;
-    let requires_auth = config.http_login;
-    let topics = Arc::new(Mutex::new(TopicSeries::new(config.topic_metrics_max)));
+    let routes = routes(config, console.as_ref(), &handle);
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new().name("control".to_owned()).spawn(move || {
         if let Some(watchdog_timeout) = watchdog_timeout {
             runtime.spawn(systemd::feed_watchdog(handle.clone(), watchdog_timeout));
         }
         if let Some(listener) = listener {
-            runtime.spawn(serve(
-                LimitedListener::new(listener),
-                key,
-                requires_auth,
-                Scraper { handle, topics },
-            ));
+            runtime.spawn(serve(LimitedListener::new(listener), key, routes, handle));
         }
         // Do not wait for HTTP requests in flight: the cores have stopped, and any client could hold a
         // request open.
@@ -107,7 +144,7 @@ pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<ControlThread
         runtime.shutdown_timeout(Duration::from_millis(100));
     });
     let thread = thread.map_err(thread_spawn_error)?;
-    Ok(ControlThread { address, stop: Some(stop), thread: Some(thread) })
+    Ok(ControlThread { address, console, stop: Some(stop), thread: Some(thread) })
 }
 
 async fn listen(http: &HttpListener) -> io::Result<TcpListener> {
@@ -115,15 +152,23 @@ async fn listen(http: &HttpListener) -> io::Result<TcpListener> {
     bound.await.map_err(|error| io::Error::new(error.kind(), format!("cannot serve HTTP on {http}: {error}")))
 }
 
-async fn serve(listener: LimitedListener, key: Option<TlsKey>, requires_auth: bool, scraper: Scraper) {
-    let handle = scraper.handle.clone();
-    let metrics = if requires_auth { get(authenticated_metrics) } else { get(metrics) };
-    let routes = Router::new()
-        .route("/metrics", metrics.with_state(scraper))
-        .route("/livez", get(liveness))
-        .route("/readyz", get(readiness))
-        .with_state(handle.clone())
-        .into_make_service_with_connect_info::<Peer>();
+fn routes(config: &Config, console: Option<&HttpApi>, handle: &Handle) -> Router {
+    let mut routes = Router::new().route("/livez", get(liveness)).route("/readyz", get(readiness));
+    // The console's default port has no metrics, which only `http_login` could protect.
+    if config.http.is_some() {
+        let topics = Arc::new(Mutex::new(TopicSeries::new(config.topic_metrics_max)));
+        let metrics = if config.http_login { get(authenticated_metrics) } else { get(metrics) };
+        routes = routes.route("/metrics", metrics.with_state(Scraper { handle: handle.clone(), topics }));
+    }
+    let routes: Router = routes.with_state(handle.clone());
+    match console {
+        Some(api) => routes.fallback_service(console::router(api, handle.clone())),
+        None => routes,
+    }
+}
+
+async fn serve(listener: LimitedListener, key: Option<TlsKey>, routes: Router, handle: Handle) {
+    let routes = routes.into_make_service_with_connect_info::<Peer>();
     let served = match key {
         None => axum::serve(listener, routes).await,
         Some(key) => match HttpsListener::new(listener, key, handle) {

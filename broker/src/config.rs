@@ -9,6 +9,7 @@ pub(crate) mod access;
 mod bitnami;
 pub(crate) mod broker_settings;
 pub(crate) mod connections;
+mod console;
 mod controller_listeners;
 mod cores;
 pub(crate) mod definition;
@@ -89,6 +90,7 @@ pub(crate) struct Config {
     pub(crate) http: Option<HttpListener>,
     pub(crate) http_tls: bool,
     pub(crate) http_login: bool,
+    pub(crate) console: console::Console,
     pub(crate) cores: Vec<Core>,
     pub(crate) core_count_source: CoreCountSource,
     /// Whether each core is advertised as a node to clients of the per-core listeners.
@@ -380,6 +382,7 @@ struct Parts {
     membership: Option<membership::Membership>,
     growth_obstacle: Option<String>,
     http: Option<HttpListener>,
+    console: console::Console,
     authorizer: Option<Authorizer>,
 }
 
@@ -422,6 +425,8 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     if roles::names_several_controllers(values) {
         problems.extend(quorum_access::check(values, &listeners, authorizer.as_ref()).err());
     }
+    let node = console::Node { values, listeners: &listeners, sasl: &sasl, http: http.as_ref() };
+    let console = console::read(&node, problems, warnings);
     if !problems.is_empty() && !unresolved.is_empty() {
         let names = unresolved.join(", ");
         let message = format!(
@@ -429,7 +434,17 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
         );
         problems.push(Problem { origin: Origin::CommandLine("--offline".to_owned()), message });
     }
-    Parts { listeners, sasl, cores, pins, membership: cluster.membership, growth_obstacle, http, authorizer }
+    Parts {
+        listeners,
+        sasl,
+        cores,
+        pins,
+        membership: cluster.membership,
+        growth_obstacle,
+        http,
+        console,
+        authorizer,
+    }
 }
 
 /// `clients` are the client listeners.
@@ -467,7 +482,7 @@ fn cluster_parts(
 }
 
 fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
-    let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, http, authorizer } =
+    let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, http, console, authorizer } =
         validate(&mut layers, sources);
     let Layers { values, cores: tables, kafka_findings, problems, warnings, unresolved, .. } = layers;
     if !problems.is_empty() {
@@ -494,6 +509,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         http,
         http_tls: values.boolean("http_tls"),
         http_login: values.boolean("http_login"),
+        console,
         cores,
         core_count_source: cores::count_source(&values, tables.len()),
         core_nodes: values.boolean("core_nodes"),

@@ -164,7 +164,11 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
         }
     };
     let control = early_control.map_or_else(|| admin::start(&config, runtime.handle()), Ok)?;
-    banner::print(&config, &runtime, &listening, control.address());
+    let bound: Vec<_> = listening.iter().map(|it| it.addresses[0]).collect();
+    let has_console = control.open_console(&config, &bound, runtime.handle())?;
+    let (metrics, console) =
+        (config.http.as_ref().and(control.address()), control.address().filter(|_| has_console));
+    banner::print(&config, &runtime, &listening, banner::Http { metrics, console });
     systemd::notify_ready();
     let joined = runtime.join();
     control.stop();

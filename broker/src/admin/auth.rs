@@ -86,7 +86,7 @@ pub(super) async fn check(handle: &Handle, headers: &HeaderMap, peer: Peer) -> R
 }
 
 /// Counts a failed authentication and logs it, rate-limited.
-fn report_failure(Peer(peer): Peer) {
+pub(super) fn report_failure(Peer(peer): Peer) {
     if let Some(suppressed) =
         current_shard().context.metrics.auth.count_failure(peer.ip(), "HTTP", host().now_ns())
     {

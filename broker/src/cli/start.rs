@@ -21,8 +21,8 @@ pub(crate) struct Arguments {
     /// Configuration file: TOML that uses Kafka's setting names, or Apache Kafka's server.properties
     #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
-    /// Development mode: listen on 127.0.0.1:9092, store data in ./millstream-data, and do not pin cores to
-    /// CPUs
+    /// Development mode: listen on 127.0.0.1:9092, store data in ./millstream-data, do not pin cores to
+    /// CPUs, and serve the console on 127.0.0.1:9080
     #[arg(long)]
     dev: bool,
     /// The same as FILE

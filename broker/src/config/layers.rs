@@ -319,9 +319,14 @@ impl Layers {
 
 /// The settings of `--dev`.
 fn dev() -> Vec<Entry> {
-    [("log.dir", "millstream-data"), ("listeners", "PLAINTEXT://127.0.0.1:9092"), ("pinning", "off")]
-        .map(|(name, text)| Entry::at(Origin::Dev, name, text.to_owned()))
-        .into()
+    [
+        ("log.dir", "millstream-data"),
+        ("listeners", "PLAINTEXT://127.0.0.1:9092"),
+        ("pinning", "off"),
+        ("console", "true"),
+    ]
+    .map(|(name, text)| Entry::at(Origin::Dev, name, text.to_owned()))
+    .into()
 }
 
 fn flags(command_line: &CommandLine) -> Vec<Entry> {

@@ -368,6 +368,10 @@ impl HttpListener {
         Ok(Self { host: endpoint.host, port: endpoint.port })
     }
 
+    pub(super) fn host(&self) -> &str {
+        &self.host
+    }
+
     /// Returns candidate addresses. Binding the first one that exists on this host is enough.
     pub(crate) fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let mut found = addresses(&self.host, self.port)?;

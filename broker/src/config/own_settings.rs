@@ -71,6 +71,20 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
     node("http_login", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether metrics require password authentication as a user who may describe the cluster; the \
          health endpoints stay open."),
+    node("console", Boolean, Text("false"), Any, Medium, Honoured,
+        "Whether the web console and the API under `/v1` are served at `http_listen`, or at 127.0.0.1:9080 if \
+         that is not set. `--dev` enables it."),
+    node("console_writes", Boolean, Text("false"), Any, Medium, Honoured,
+        "Whether the console and its API may change anything, as far as the user's ACLs allow."),
+    node("console_listener", String, Null, Any, Low, Honoured,
+        "The listener that the console connects to with its users' credentials. The default is the first \
+         one with SASL, or else the first."),
+    node("console_hosts", List, Text(""), Any, Low, Honoured,
+        "Host names under which the console is reached, besides `localhost`, the host of `http_listen` and \
+         the listener's advertised host. IP addresses are always accepted."),
+    node("console_allow_anonymous", Boolean, Text("false"), Any, Low, Honoured,
+        "Whether the console may be served on an address other than loopback although its listener has no \
+         authentication. Whoever reaches it can then do what anonymous clients can."),
     core("tail_cache_bytes", Long, Text("33554432"), AtLeast(1 << 20), High, Honoured,
         "Memory per core for caching the newest records, from which consumers at the end of a log are served."),
     core("commit_log_bytes", Long, Text("134217728"), AtLeast(0), High, Honoured,

@@ -494,6 +494,7 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         ("group.consumer.session.timeout.ms", _) => "50000",
         ("group.consumer.min.session.timeout.ms", _) => "44000",
         ("auto_balance" | "http_tls" | "http_login", _) => "true",
+        ("console" | "console_writes" | "console_allow_anonymous", _) => "true",
         ("max.connections.per.ip.overrides", _) => "'127.0.0.1:1'",
         ("http_listen", _) => "'127.0.0.1:1'",
         ("replica.selector.class", _) => "'org.apache.kafka.common.replica.RackAwareReplicaSelector'",

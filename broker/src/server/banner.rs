@@ -11,13 +11,15 @@ use reactor::{Kind, Layout, Runtime};
 use super::BoundListener;
 use crate::config::{Config, Durability};
 
+/// Where the parts of the HTTP server are served.
+#[derive(Clone, Copy)]
+pub(super) struct Http {
+    pub(super) metrics: Option<SocketAddr>,
+    pub(super) console: Option<SocketAddr>,
+}
+
 /// Prints the banner. Called once clients are accepted.
-pub(super) fn print(
-    config: &Config,
-    runtime: &Runtime,
-    listening: &[BoundListener],
-    http: Option<SocketAddr>,
-) {
+pub(super) fn print(config: &Config, runtime: &Runtime, listening: &[BoundListener], http: Http) {
     let found = runtime.environment();
     for complaint in found.warnings() {
         tracing::warn!("{complaint}");
@@ -68,7 +70,7 @@ fn size(bytes: u64) -> String {
 }
 
 /// `found` has one line per property of the host or the configuration.
-fn text(config: &Config, found: &str, listening: &[BoundListener], http: Option<SocketAddr>) -> String {
+fn text(config: &Config, found: &str, listening: &[BoundListener], http: Http) -> String {
     let mut lines = vec![format!("Millstream {}", env!("CARGO_PKG_VERSION"))];
     lines.extend(found.lines().map(|line| format!("  {line}")));
     for (listening, listener) in listening.iter().zip(&config.listeners) {
@@ -78,7 +80,9 @@ fn text(config: &Config, found: &str, listening: &[BoundListener], http: Option<
         }
     }
     let scheme = if config.http_tls { "https" } else { "http" };
-    lines.extend(http.map(|http| format!("  metrics   {scheme}://{http}/metrics")));
+    lines.extend(http.metrics.map(|http| format!("  metrics   {scheme}://{http}/metrics")));
+    let access = if config.console.allows_writes { "" } else { " (read-only; see `console_writes`)" };
+    lines.extend(http.console.map(|http| format!("  console   {scheme}://{http}/{access}")));
     if let (Some(first), Some(listener)) = (listening.first(), config.listeners.first()) {
         let port = match listener.advertised_port {
             0 => first.addresses[0].port(),
@@ -121,7 +125,8 @@ mod tests {
 
     fn banner(settings: &[&str], listening: &[BoundListener]) -> String {
         let config = load("", settings);
-        text(&config, "machine   Linux\nreactor   ring\n", listening, Some(([127, 0, 0, 1], 80).into()))
+        let http = Http { metrics: Some(([127, 0, 0, 1], 80).into()), console: None };
+        text(&config, "machine   Linux\nreactor   ring\n", listening, http)
     }
 
     #[test]

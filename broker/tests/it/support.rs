@@ -4,6 +4,7 @@ pub(crate) mod commands;
 #[path = "../../tuning/src/system/fixture.rs"]
 pub(crate) mod fixture;
 pub(crate) mod healthy_client;
+pub(crate) mod http;
 pub(crate) mod kill_schedule;
 pub(crate) mod librdkafka;
 pub(crate) mod polling;
