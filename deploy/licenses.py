@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
-"""Prints the third-party crates in the binary, and each distinct license text with the crates that use it."""
+"""Prints the third-party code in the binary, and each distinct license text with the code that uses it."""
 import collections
 import json
 import pathlib
 import subprocess
+
+# The web console's libraries, each in a directory with its license.
+VENDORED = pathlib.Path(__file__).resolve().parent.parent / "broker/http/console/vendor"
 
 
 def cargo(*arguments):
@@ -27,6 +30,10 @@ def main():
             print(f"{name}: {crate['license']}")
             for text in texts(pathlib.Path(crate["manifest_path"]).parent):
                 users[text].append(name)
+    for directory in sorted(VENDORED.iterdir()):
+        print(f"{directory.name}: in the web console")
+        for text in texts(directory):
+            users[text].append(directory.name)
     for text, names in users.items():
         print(f"\n{'-' * 80}\n{', '.join(names)}\n\n{text}")
 

@@ -29,5 +29,90 @@ macro_rules! embed {
 }
 
 static FILES: &[(&str, &[u8])] = embed! {
+    "components/cells.js",
+    "components/chart.js",
+    "components/dialog.js",
+    "components/fields.js",
+    "components/icons.js",
+    "components/list.js",
+    "components/move-dialog.js",
+    "components/panels.js",
+    "components/settings.js",
+    "components/shell.js",
+    "components/states.js",
+    "components/table.js",
+    "components/toast.js",
+    "icon.svg",
     "index.html",
+    "lib/api.js",
+    "lib/dom.js",
+    "lib/format.js",
+    "lib/json.js",
+    "lib/poll.js",
+    "lib/render.js",
+    "lib/router.js",
+    "lib/session.js",
+    "lib/text.js",
+    "lib/theme.js",
+    "main.js",
+    "pages/broker.js",
+    "pages/cores.js",
+    "pages/cores/causes.js",
+    "pages/cores/load-history.js",
+    "pages/cores/model.js",
+    "pages/cores/stages.js",
+    "pages/cores/tiles.js",
+    "pages/group.js",
+    "pages/group/members.js",
+    "pages/group/reset.js",
+    "pages/group/status.js",
+    "pages/groups.js",
+    "pages/messages.js",
+    "pages/messages/detail.js",
+    "pages/messages/payload.js",
+    "pages/messages/produce.js",
+    "pages/messages/scan.js",
+    "pages/messages/search-form.js",
+    "pages/overview.js",
+    "pages/overview/nodes.js",
+    "pages/overview/problems.js",
+    "pages/overview/traffic.js",
+    "pages/security.js",
+    "pages/security/acls.js",
+    "pages/security/quotas.js",
+    "pages/security/users.js",
+    "pages/sign-in.js",
+    "pages/topic.js",
+    "pages/topic/dialogs.js",
+    "pages/topic/health.js",
+    "pages/topic/partitions.js",
+    "pages/topic/settings.js",
+    "pages/topics.js",
+    "pages/transactions.js",
+    "styles/controls.css",
+    "styles/data.css",
+    "styles/layout.css",
+    "styles/pages.css",
+    "styles/theme.css",
+    "vendor/uplot/LICENSE",
+    "vendor/uplot/uPlot.esm.js",
+    "vendor/uplot/uPlot.min.css",
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_listed_files_are_found() {
+        for (path, expected) in [
+            ("/", Some("text/html; charset=utf-8")),
+            ("/console/lib/dom.js", Some("text/javascript; charset=utf-8")),
+            ("/console/vendor/uplot/LICENSE", Some("text/plain; charset=utf-8")),
+            ("/main.js", None),
+            ("/console/../Cargo.toml", None),
+        ] {
+            assert_eq!(find(path).map(|asset| asset.content_type), expected, "{path}");
+        }
+    }
+}

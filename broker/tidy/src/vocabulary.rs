@@ -67,6 +67,7 @@ const EXEMPT: &[&str] = &[
     "/results/",
     "/fixtures/",
     "/seeds/",
+    "/vendor/",
     ".lock",
     "lock.json",
     "LICENSE",

@@ -1,0 +1,123 @@
+// One consumer group: how far behind it is, whether that improves, and where the lag is.
+
+import { numberColumn, partitionLink, partitionName } from '../components/cells.js';
+import { chart } from '../components/chart.js';
+import { confirmDeletion } from '../components/dialog.js';
+import { filter, pagedTable, paging, warnings } from '../components/list.js';
+import { button, card, figures, meter, pageHeader } from '../components/panels.js';
+import { loaded } from '../components/states.js';
+import { request } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { UNKNOWN, compact, count, rate, seconds, words } from '../lib/format.js';
+import { poll } from '../lib/poll.js';
+import { currentQuery, href, navigate, topicHref } from '../lib/router.js';
+import { canWrite } from '../lib/session.js';
+import { name, printable } from '../lib/text.js';
+import { membersCard } from './group/members.js';
+import { openReset } from './group/reset.js';
+import { TREND_TONES, lag, stateBadge } from './group/status.js';
+
+export function groupPage() {
+  const { id = '' } = currentQuery();
+  const state = poll('/group', { id, ...paging('partition') }, { everyMs: 2500, identity: id });
+  const group = state.data;
+  const protocol = group && [
+    `${words(group.kind)} protocol`,
+    group.assignor && `${printable(group.assignor)} assignor`,
+  ];
+  const header = pageHeader({
+    parent: ['Groups', href('/groups')],
+    title: h('span.labelled', name(id), group && stateBadge(group)),
+    detail: group && [...protocol, `coordinated by broker ${group.coordinator}`].filter(Boolean).join(' · '),
+    actions: group && [
+      button(canWrite() ? 'Reset offsets' : 'Preview a reset', () => openReset(group)),
+      canWrite() && button('Delete', () => confirmDeleteGroup(id), { kind: 'danger' }),
+    ],
+  });
+  if (!group) return [header, card({}, loaded(state))];
+  return [
+    header,
+    loaded(state, () => [
+      warnings(group.warnings),
+      totals(group),
+      h('div.columns', lagCard(group), membersCard(group)),
+      card({ title: 'Partitions', actions: filter('Filter by topic') }, partitions(group, state.isStale)),
+    ]),
+  ];
+}
+
+function totals(group) {
+  const { trend, catch_up_seconds } = group;
+  const withoutEstimate = trend === 'caught_up' ? 'Nothing is left' : trend && 'The lag is not shrinking';
+  return figures(
+    { label: 'Lag', value: lag(group), detail: 'Records' },
+    { label: 'Time lag', value: seconds(group.lag_seconds), detail: 'Oldest unconsumed record' },
+    {
+      label: 'Trend',
+      value: trend ? words(trend) : UNKNOWN,
+      tone: TREND_TONES[trend],
+      detail: trend ? 'Over the last minute' : group.lag != null && 'Measuring…',
+    },
+    {
+      label: 'Caught up in',
+      value: seconds(catch_up_seconds),
+      detail: catch_up_seconds == null ? withoutEstimate : 'At the current rates',
+    },
+    { label: 'Consuming', value: rate(group.consume_rate), detail: `Producing ${rate(group.produce_rate)}` },
+  );
+}
+
+function lagCard({ history }) {
+  const times = history.map((sample) => sample.timestamp_ms);
+  const series = [{ label: 'Records behind', values: history.map((sample) => sample.lag) }];
+  return card(
+    { title: 'Lag', detail: 'Sampled while the console is open' },
+    chart({ label: 'Lag', times, series, format: compact, floor: 10, spanMs: 20_000, height: 150 }),
+  );
+}
+
+function partitions(group, isStale) {
+  const largest = Math.max(1, ...group.partitions.items.map((row) => row.lag));
+  const lagCell = (row) => (row.lag == null ? UNKNOWN : meter(row.lag / largest, count(row.lag)));
+  return h(
+    'div',
+    { '--reading': `${count(largest).length}ch` },
+    pagedTable(group.partitions, {
+      label: 'Partitions',
+      defaultSort: 'partition',
+      isStale,
+      columns: [
+        { label: 'Partition', sort: 'partition', kind: 'wide', cell: partitionLink },
+        { label: 'Consumer', kind: 'optional', cell: consumer },
+        { label: 'Committed offset', kind: 'number optional', cell: committedOffset },
+        numberColumn('End offset', 'end_offset', count, { kind: 'optional' }),
+        { label: 'Lag', sort: 'lag', kind: 'number', cell: lagCell },
+        numberColumn('Time lag', 'lag_seconds', seconds, { isSortable: true }),
+      ],
+      key: partitionName,
+      whenEmpty: ['No partitions', 'The group has no assignment and no committed offset.'],
+    }),
+  );
+}
+
+function consumer({ client_id }) {
+  return client_id == null ? h('span.absent', 'unassigned') : name(client_id);
+}
+
+function committedOffset({ topic, partition, committed_offset: offset }) {
+  if (offset == null) return UNKNOWN;
+  const messages = topicHref(topic, '', { from: 'offset', partitions: partition, offset });
+  return h('a', { href: messages, title: 'Show the messages that the group reads next' }, count(offset));
+}
+
+function confirmDeleteGroup(id) {
+  confirmDeletion({
+    title: 'Delete group',
+    consequence: ['This deletes the committed offsets of ', h('strong', name(id)), ', and cannot be undone.'],
+    submit: async () => {
+      await request('DELETE', '/group', { query: { id } });
+      navigate(href('/groups'));
+      return ['Deleted group ', name(id), '.'];
+    },
+  });
+}

@@ -1,0 +1,57 @@
+// The list of consumer groups, for the cluster or for one topic.
+
+import { numberColumn } from '../components/cells.js';
+import { choiceFilter, list } from '../components/list.js';
+import { pageHeader } from '../components/panels.js';
+import { h } from '../lib/dom.js';
+import { count, seconds } from '../lib/format.js';
+import { currentQuery, groupHref, topicHref } from '../lib/router.js';
+import { name } from '../lib/text.js';
+import { lag, stateBadge, trendBadge } from './group/status.js';
+
+const STATES = ['Stable', 'Empty', 'PreparingRebalance', 'CompletingRebalance', 'Assigning', 'Reconciling'];
+
+export function groupsPage() {
+  return [pageHeader({ title: 'Groups' }), groupList()];
+}
+
+export function groupList(topic) {
+  const { state } = currentQuery();
+  return list({
+    label: 'Groups',
+    path: '/groups',
+    query: { topic, state },
+    defaultSort: 'id',
+    controls: choiceFilter('state', STATES),
+    columns: [
+      {
+        label: 'Group',
+        sort: 'id',
+        kind: 'wide',
+        cell: ({ id }) => h('a', { href: groupHref(id) }, name(id)),
+      },
+      { label: 'State', sort: 'state', kind: 'optional', cell: stateBadge },
+      numberColumn('Members', 'member_count', count, { kind: 'optional' }),
+      !topic && { label: 'Topics', kind: 'optional', cell: topics },
+      { label: 'Lag', sort: 'lag', kind: 'number', cell: lag },
+      numberColumn('Time lag', 'lag_seconds', seconds, { hint: 'The age of the oldest unconsumed record' }),
+      { label: 'Trend', kind: 'optional', cell: trendBadge },
+      numberColumn('Caught up in', 'catch_up_seconds', seconds, { kind: 'optional' }),
+    ],
+    key: ({ id }) => id,
+    whenEmpty: [
+      'No groups',
+      state ? 'No group is in this state.' : 'A group appears once a consumer joins it.',
+    ],
+  });
+}
+
+function topics({ topics: [first, ...others] }) {
+  return (
+    first != null && [
+      h('a', { href: topicHref(first) }, name(first)),
+      others.length > 0 &&
+        h('span.muted', { title: others.slice(0, 20).join(', ') }, ` +${count(others.length)}`),
+    ]
+  );
+}

@@ -1,0 +1,137 @@
+// An open message: its key or value in full, its headers and its metadata.
+
+import { download } from '../../components/list.js';
+import { button, segments } from '../../components/panels.js';
+import { toast } from '../../components/toast.js';
+import { apiUrl, request, topicPath } from '../../lib/api.js';
+import { h } from '../../lib/dom.js';
+import { bytes, count, timestamp } from '../../lib/format.js';
+import { redraw, retain } from '../../lib/render.js';
+import { currentQuery, setQuery, topicHref } from '../../lib/router.js';
+import { inline } from '../../lib/text.js';
+import { formatsOf, formatted, preview, textOf } from './payload.js';
+import { messageId } from './scan.js';
+
+const FORMAT_LABELS = { json: 'JSON', text: 'Text', hex: 'Hex' };
+
+export function messageDetail(topic, listed) {
+  const path = topicPath(topic, `/partitions/${listed.partition}/messages/${listed.offset}`);
+  const query = { uncommitted: currentQuery().uncommitted && true };
+  const whole = retain(`message ${path}`, () => ({ message: null, error: null }));
+  const message = whole.message ?? listed;
+  const part = currentQuery().part === 'key' ? 'key' : 'value';
+  const loadWhole = () =>
+    request('GET', path, { query })
+      .then(
+        (message) => Object.assign(whole, { message }),
+        (error) => Object.assign(whole, { error }),
+      )
+      .then(redraw);
+  return h(
+    'div.message',
+    h(
+      'div.payload',
+      viewer(message[part], part, apiUrl(`${path}/${part}`, query)),
+      message[part]?.is_truncated &&
+        h(
+          'p.truncated.muted',
+          `Truncated. The ${part} has ${bytes(message[part].size)}.`,
+          whole.message ? ' Download it to see the rest.' : button('Show more', loadWhole, { kind: 'small' }),
+          whole.error && inline(whole.error.message),
+        ),
+    ),
+    h(
+      'div.metadata',
+      metadata(message),
+      headers(message),
+      copyButton('Copy link', 'link', link(topic, message)),
+    ),
+  );
+}
+
+function viewer(payload, part, downloadUrl) {
+  const parts = segments(
+    'Part',
+    [
+      ['value', 'Value'],
+      ['key', 'Key'],
+    ],
+    part,
+    (part) => setQuery({ part }),
+  );
+  if (payload == null)
+    return [h('div.actions', parts), h('pre.absent', part === 'key' ? 'No key' : 'A tombstone')];
+  const formats = formatsOf(payload);
+  const format = formats.includes(currentQuery().view) ? currentQuery().view : formats[0];
+  const choices = Object.entries(FORMAT_LABELS).filter(([it]) => formats.includes(it));
+  const isCopyable = payload.encoding === 'text' && !payload.is_truncated;
+  return [
+    h(
+      'div.actions',
+      parts,
+      segments('Format', choices, format, (view) => setQuery({ view })),
+      h('span.spacer'),
+      isCopyable && copyButton('Copy', 'copy', textOf(payload)),
+      download(downloadUrl, 'Download'),
+    ),
+    h(
+      'pre',
+      { class: `as-${format}`, tabindex: 0, role: 'region', 'aria-label': part },
+      formatted(payload, format),
+    ),
+  ];
+}
+
+function metadata(message) {
+  const kind = message.is_log_append_time ? 'Appended' : 'Created';
+  const producer =
+    message.producer_id && `${message.producer_id}${message.is_transactional ? ', transactional' : ''}`;
+  const rows = [
+    [kind, timestamp(message.timestamp_ms)],
+    ['Key size', bytes(message.key?.size)],
+    ['Value size', bytes(message.value?.size)],
+    ['Compression', message.compression],
+    producer && ['Producer ID', producer],
+  ];
+  return [
+    h('h3', 'Record'),
+    h(
+      'dl',
+      rows.map((row) => row && [h('dt', row[0]), h('dd', row[1])]),
+    ),
+  ];
+}
+
+function headers({ headers: shown, header_count }) {
+  const whole = (payload) => [preview(payload, 'null', Infinity), payload?.is_truncated && '…'];
+  return (
+    header_count > 0 && [
+      h(
+        'h3',
+        'Headers',
+        shown.length < header_count && ` (${count(shown.length)} of ${count(header_count)})`,
+      ),
+      h(
+        'dl.headers',
+        shown.map(({ key, value }) => [h('dt', whole(key)), h('dd', whole(value))]),
+      ),
+    ]
+  );
+}
+
+function link(topic, message) {
+  const { partition: partitions, offset } = message,
+    { uncommitted } = currentQuery();
+  const query = { from: 'offset', partitions, offset, uncommitted, open: messageId(message) };
+  return new URL(topicHref(topic, '', query), location.href).href;
+}
+
+// Browsers offer the clipboard only to pages from HTTPS or the loopback address.
+function copyButton(label, symbol, text) {
+  const copy = () =>
+    navigator.clipboard.writeText(text).then(
+      () => toast('Copied.'),
+      (error) => toast(error.message, 'warning'),
+    );
+  return navigator.clipboard && button(label, copy, { symbol });
+}

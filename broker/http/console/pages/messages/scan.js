@@ -1,0 +1,133 @@
+// Reads a topic with repeated bounded calls, until it has a page of matches. Optionally follows its end.
+
+import { request, topicPath } from '../../lib/api.js';
+import { nextTurn } from '../../lib/poll.js';
+import { redraw } from '../../lib/render.js';
+
+const PAGE_SIZE = 50;
+const ITEMS_MAX = 1000;
+const TAIL_ITEMS_MAX = 200;
+const TAIL_INTERVAL_MS = 1000;
+const WARNINGS_MAX = 5;
+
+export function messageId({ partition, offset }) {
+  return `${partition}:${offset}`;
+}
+
+export class Scan {
+  #cursor;
+  #tailCursor;
+  #reading;
+  #tailing;
+
+  constructor(topic, query) {
+    Object.assign(this, { path: topicPath(topic, '/messages'), query });
+    this.restart();
+  }
+
+  get isRunning() {
+    return this.#reading != null;
+  }
+
+  get isTailing() {
+    return this.#tailing != null;
+  }
+
+  get isFull() {
+    return this.items.length >= ITEMS_MAX;
+  }
+
+  get canContinue() {
+    return !this.isRunning && !this.isFull && this.#cursor !== null;
+  }
+
+  restart() {
+    this.close();
+    Object.assign(this, { items: [], scanned: 0, remaining: 0, skipped: 0, warnings: new Set() });
+    this.#cursor = this.#tailCursor = undefined;
+    this.more();
+  }
+
+  async more() {
+    if (!this.canContinue) return;
+    const { signal } = (this.#reading = new AbortController());
+    Object.assign(this, { error: null, isCancelled: false });
+    redraw();
+    try {
+      await this.#read(this.items.length + PAGE_SIZE, signal);
+    } catch (error) {
+      if (signal.aborted) return;
+      this.error = error;
+    }
+    this.#reading = null;
+    redraw();
+  }
+
+  cancel() {
+    this.#reading.abort();
+    [this.#reading, this.isCancelled] = [null, true];
+    redraw();
+  }
+
+  setTail(isOn) {
+    if (isOn === this.isTailing) return;
+    this.#tailing?.abort();
+    this.#tailing = isOn ? new AbortController() : null;
+    if (isOn) this.#follow(this.#tailing.signal);
+  }
+
+  close() {
+    this.#reading?.abort();
+    this.#reading = null;
+    this.setTail(false);
+  }
+
+  async #read(wanted, signal) {
+    while (this.items.length < wanted && this.#cursor !== null) {
+      const page = await this.#call({ cursor: this.#cursor, limit: wanted - this.items.length }, signal);
+      const isStuck = this.#cursor === page.cursor;
+      this.#cursor = page.cursor;
+      this.#tailCursor ??= page.tail_cursor;
+      Object.assign(this, { scanned: page.scanned_offsets, remaining: page.remaining_offsets });
+      this.items = [...this.items, ...page.items];
+      redraw();
+      // An offline partition cannot be read now. The warning names it, and the user can continue later.
+      if (isStuck) return;
+    }
+  }
+
+  async #follow(signal) {
+    for (await nextTurn(TAIL_INTERVAL_MS); !signal.aborted; await nextTurn(TAIL_INTERVAL_MS)) {
+      if (!this.#tailCursor && this.isRunning) continue;
+      try {
+        await this.#readTail(signal);
+        this.error = null;
+      } catch (error) {
+        if (signal.aborted) return;
+        this.error = error;
+      }
+      redraw();
+    }
+  }
+
+  async #readTail(signal) {
+    const page = await this.#call({ from: 'end', cursor: this.#tailCursor, limit: PAGE_SIZE }, signal);
+    this.#tailCursor = page.cursor;
+    const items = [...page.items.toReversed(), ...this.items];
+    // Once old messages are dropped, loading older ones would leave a gap.
+    if (items.length > TAIL_ITEMS_MAX && !this.isRunning)
+      [items.length, this.#cursor] = [TAIL_ITEMS_MAX, null];
+    this.items = items;
+    if (page.items.length === PAGE_SIZE && page.remaining_offsets > TAIL_ITEMS_MAX) {
+      this.skipped += page.remaining_offsets;
+      this.#tailCursor = (await this.#call({ from: 'end', limit: 1 }, signal)).cursor;
+    }
+  }
+
+  async #call(query, signal) {
+    const page = await request('GET', this.path, { query: { ...this.query, ...query }, signal });
+    signal.throwIfAborted();
+    for (const warning of page.warnings) if (this.warnings.size < WARNINGS_MAX) this.warnings.add(warning);
+    return page;
+  }
+}

@@ -1,0 +1,51 @@
+// What is wrong now.
+
+import { partitionLink, partitionName } from '../../components/cells.js';
+import { badge, card } from '../../components/panels.js';
+import { notice } from '../../components/states.js';
+import { table } from '../../components/table.js';
+import { h } from '../../lib/dom.js';
+import { UNKNOWN, plural } from '../../lib/format.js';
+import { inline } from '../../lib/text.js';
+
+const UNCHECKED = 'The quorum and the disks were not checked, because you may not describe the cluster.';
+const COLUMNS = [
+  { label: 'Partition', kind: 'wide', cell: partitionLink },
+  { label: 'Problem', cell: partitionProblem },
+  { label: 'Leader', kind: 'optional', cell: ({ leader }) => leader ?? UNKNOWN },
+  { label: 'Replicas', kind: 'optional', cell: ({ replicas }) => replicas.join(', ') },
+  { label: 'ISR', kind: 'optional', cell: ({ isr }) => isr.join(', ') },
+];
+
+export function problems({ problems: found, is_complete }) {
+  if (found.length === 0 && !is_complete) return notice('info', `Your topics have no problems. ${UNCHECKED}`);
+  if (found.length === 0) {
+    return notice('good', h('strong', 'No problems.'), ' Brokers, quorum, disks and replicas are healthy.');
+  }
+  return notice(
+    found[0].severity === 'error' ? 'bad' : 'warning',
+    h('strong', plural(found.length, 'problem')),
+    h(
+      'ul',
+      found.map(({ message }) => h('li', inline(message.charAt(0).toUpperCase() + message.slice(1)))),
+    ),
+    !is_complete && h('p', UNCHECKED),
+  );
+}
+
+export function unhealthyCard(rows) {
+  const label = 'Unhealthy partitions';
+  return (
+    rows.length > 0 &&
+    card(
+      { title: label, detail: rows.length === 100 && 'The first 100' },
+      h('div.bounded', table({ label, columns: COLUMNS, rows, key: partitionName })),
+    )
+  );
+}
+
+function partitionProblem({ leader, is_under_min_isr, offline }) {
+  if (leader == null) return badge('No leader', 'bad');
+  if (is_under_min_isr) return badge('Below min ISR', 'bad');
+  return offline.length > 0 ? badge('Offline replica', 'bad') : badge('Under-replicated', 'warning');
+}
