@@ -143,6 +143,7 @@ impl Activity {
         (window.hops, window.fsyncs) = (now.hops - before.hops, now.fsyncs - before.fsyncs);
         (window.stages, window.produce_latencies) = (recent.stages.take(), recent.produce_latencies.take());
         let (active, consumed) = (recent.active_partitions.take(), recent.consumed_bytes.take());
+        recent.ticks.set(recent.ticks.get() + 1);
         let mut steps = Steps::default();
         for id in active {
             // A partition that was deleted or moved has taken its counts with it.

@@ -5,6 +5,8 @@
 //! `network` its sockets, and the disk is `storage::disk::memory`. The same seed gives the same run, step by
 //! step.
 
+#[cfg(test)]
+mod activity;
 mod client;
 mod clients;
 mod committed;

@@ -1,6 +1,6 @@
 //! What a core has counted since its last tick. The activity accounting takes these values once a second.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
@@ -19,6 +19,7 @@ pub(crate) type ByPartition<T> = HashMap<PartitionId, T, FixedState>;
 /// One core's counts since its last tick.
 #[derive(Debug, Default)]
 pub(crate) struct RecentCounts {
+    pub(crate) ticks: Cell<u64>,
     /// The partitions whose meters have counted something.
     pub(crate) active_partitions: RefCell<Vec<PartitionId>>,
     /// The bytes that this core's connections sent to consumers, whichever core owns the partition.

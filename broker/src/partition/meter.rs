@@ -15,6 +15,8 @@ const TIMED_MAX: usize = 32;
 #[derive(Default)]
 pub(super) struct PartitionMeter {
     counts: Cell<PartitionCounts>,
+    /// The number of ticks when the partition was last listed as active.
+    listed_at: Cell<Option<u64>>,
     /// The appends' futures cannot time them: one is polled only when those before it are complete.
     timed: RefCell<Vec<TimedAppend>>,
 }
@@ -75,10 +77,11 @@ impl Partition {
     }
 
     fn count_operation(&self, add: impl FnOnce(&mut PartitionCounts)) {
-        let mut counts = self.meter.counts.get();
-        if counts.operations == 0 {
+        let (mut counts, log_dir) = (self.meter.counts.get(), self.log_dir.borrow());
+        let ticks = Some(log_dir.metrics.recent.ticks.get());
+        if self.meter.listed_at.replace(ticks) != ticks {
             let id = PartitionId { topic: self.dir.topic_id, index: self.index };
-            self.log_dir.borrow().metrics.recent.active_partitions.borrow_mut().push(id);
+            log_dir.metrics.recent.active_partitions.borrow_mut().push(id);
         }
         counts.operations += 1;
         add(&mut counts);

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use protocol::api_key::ApiKey;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::*;
@@ -305,7 +306,8 @@ fn features_change_and_the_cluster_is_described() {
 
     let versions: ApiVersionsResponse = it.wire.call(3, &client::connection::api_versions_request());
     let apis = &it.json("cluster api-versions")["brokers"][0]["apis"];
-    assert_eq!(column(apis, "max"), versions.api_keys.iter().map(|api| api.max_version).collect::<Value>());
+    let of_kafka = versions.api_keys.iter().filter(|api| api.api_key < ApiKey::DescribeActivity.as_i16());
+    assert_eq!(column(apis, "max"), of_kafka.map(|api| api.max_version).collect::<Value>());
     fails(&it.run("cluster api-versions --broker 2"), 1, "there is no running broker 2");
 
     let before = it.json("cluster quorum")["high_watermark"].as_i64().unwrap();

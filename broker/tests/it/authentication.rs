@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use protocol::messages::create_delegation_token_request::CreatableRenewers;
 use protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
-    DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, ExpireDelegationTokenRequest,
-    ExpireDelegationTokenResponse, MetadataRequest, MetadataResponse, SaslAuthenticateRequest,
-    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    DescribeActivityRequest, DescribeActivityResponse, DescribeDelegationTokenRequest,
+    DescribeDelegationTokenResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
+    MetadataRequest, MetadataResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -142,6 +143,25 @@ fn requests_out_of_sasl_order_are_rejected() {
     let mut plain = Wire::connect(broker.server.address());
     assert_eq!(handshake(&mut plain, 1, "PLAIN").error_code, 34);
     assert!(is_served(&mut plain), "a listener without SASL keeps the connection");
+}
+
+#[test]
+fn activity_names_the_user_and_never_shows_a_raw_token() {
+    // In a request, the bytes from the ninth on would be a client id of length 0x0101.
+    let token = [b"\0carol\0c\x01\x01", &[b's'; 300][..]].concat();
+    let broker = SaslBroker::start("sasl-activity", &[]);
+    let mut console = Wire::connect(broker.server.address());
+    let request = DescribeActivityRequest { max_clients: 10, ..Default::default() };
+    wait_until(TIMEOUT, "both clients to be listed", || {
+        let mut rejected = Wire::connect(broker.address);
+        handshake(&mut rejected, 0, "PLAIN");
+        rejected.send_frame(&token).expect("the connection is open");
+        assert!(is_served(&mut broker.authenticated("dave", "d")) && is_closed(&mut rejected));
+        let activity: DescribeActivityResponse = console.call(0, &request);
+        assert!(activity.clients.iter().all(|it| !it.client_id.contains("sss")), "{activity:?}");
+        let has = |id, user| activity.clients.iter().any(|it| it.client_id == id && it.principal == user);
+        has("hostile", "User:dave") && has("", "User:ANONYMOUS")
+    });
 }
 
 #[test]

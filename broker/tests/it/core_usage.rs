@@ -97,7 +97,7 @@ fn suspended_between_samples(pid: u32) -> Child {
 }
 
 /// The user and system time of all threads of a process.
-fn cpu_seconds(pid: u32) -> f64 {
+pub(crate) fn cpu_seconds(pid: u32) -> f64 {
     stat(pid)[11..=12].iter().map(|ticks| ticks.parse::<f64>().unwrap() * TICK_SECONDS).sum()
 }
 

@@ -5,6 +5,7 @@
     reason = "tests use real processes, files, sockets and time"
 )]
 
+mod activity;
 mod admin_commands;
 mod authentication;
 mod authorization;

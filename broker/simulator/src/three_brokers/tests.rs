@@ -1,5 +1,6 @@
 //! Cluster scenarios that random faults would rarely produce.
 
+mod activity;
 mod availability;
 mod controller_requests;
 mod coordinators;

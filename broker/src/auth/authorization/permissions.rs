@@ -164,7 +164,7 @@ mod tests {
     /// Generates the documentation page from the table.
     fn document() -> String {
         let mut text = String::from(
-            "# Permissions that each API requires\n\nThese are the same as in Apache Kafka. Sometimes \
+            "# Permissions that each API requires\n\nFor Kafka's APIs, these are the same as in Apache Kafka. Sometimes \
              one of several permissions is enough. This page is generated from \
              `broker/src/auth/authorization/permissions.rs`;\n`UPDATE_DOCS=1 cargo test -p broker` regenerates \
              it. [Security](security.md) explains how to create ACLs.\n\n| API | Operation | On \

@@ -9,11 +9,11 @@ use super::*;
 use crate::stored_log::{Cleanup, SEGMENT_WRITE_DELAY, StoredLog};
 
 const TAIL: &[u8] = b"only followers have this";
-const COMMIT_LOG: [&str; 2] = ["commit_log_bytes=1048576", "segment_write_bytes=1048576"];
+pub(super) const COMMIT_LOG: [&str; 2] = ["commit_log_bytes=1048576", "segment_write_bytes=1048576"];
 const NO_COMMIT_LOG: [&str; 2] = ["commit_log_bytes=0", "segment_write_bytes=0"];
 
 /// A cluster led by the first broker. Disks have no latency, and the first writes have created all files.
-fn cluster(seed: u64, partitions: i32, settings: &[&str]) -> Run {
+pub(super) fn cluster(seed: u64, partitions: i32, settings: &[&str]) -> Run {
     cluster_of(ONE_CONTROLLER, seed, partitions, settings)
 }
 
