@@ -1,6 +1,6 @@
 //! Mounts, and the disks below them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::Serialize;
 
@@ -8,7 +8,7 @@ use super::root::{Choice, System};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Mount {
-    pub point: PathBuf,
+    pub point: String,
     /// The file system's type, such as `xfs`.
     pub file_system: String,
     /// The block device's path. The source of a network or FUSE mount is omitted: it may hold credentials.
@@ -45,13 +45,11 @@ impl Disk {
 impl System {
     /// Returns the mount that holds a path, or would hold it once created.
     pub fn mount_of(&self, path: &Path) -> Option<Mount> {
-        let path = std::path::absolute(path).ok()?;
-        let resolve = |dir: &Path| Some(self.resolve(dir)?.join(path.strip_prefix(dir).ok()?));
-        let path = path.ancestors().find_map(resolve)?;
+        let path = self.locate(path);
         let table = self.read("/proc/self/mountinfo")?;
         let mounts = table.lines().filter_map(parse_mount).filter(|mount| path.starts_with(&mount.point));
         // Of several mounts on one directory, the last hides the others.
-        mounts.max_by_key(|mount| mount.point.components().count())
+        mounts.max_by_key(|mount| mount.point.len())
     }
 
     /// Returns the disks that store a mount. Empty if it has none, or if they are not visible.
@@ -118,7 +116,7 @@ fn parse_mount(line: &str) -> Option<Mount> {
     let has = |option: &&str| options.split(',').chain(more.split(',')).any(|it| it == *option);
     let point = point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n");
     Some(Mount {
-        point: point.replace("\\134", "\\").into(),
+        point: point.replace("\\134", "\\"),
         file_system: (*kind).to_owned(),
         device: source.starts_with("/dev/").then(|| (*source).to_owned()),
         device_number: (*number).to_owned(),

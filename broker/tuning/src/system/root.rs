@@ -80,6 +80,13 @@ impl System {
         self.path(path).exists()
     }
 
+    /// Makes a path absolute, and follows the symbolic links in the part of it that exists.
+    pub fn locate(&self, path: &Path) -> PathBuf {
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let resolve = |dir: &Path| Some(self.resolve(dir)?.join(path.strip_prefix(dir).ok()?));
+        path.ancestors().find_map(resolve).unwrap_or_else(|| path.clone()).components().collect()
+    }
+
     /// Follows symbolic links. A link that leads out of the root directory counts as missing.
     pub(super) fn resolve(&self, path: impl AsRef<Path>) -> Option<PathBuf> {
         let resolved = fs::canonicalize(self.path(path)).ok()?;

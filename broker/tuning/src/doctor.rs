@@ -1,0 +1,22 @@
+//! Checks whether a machine suits a broker.
+//!
+//! [`Facts::collect`] reads and measures, and decides nothing. [`diagnose`] turns facts into findings, and
+//! does no I/O.
+
+mod broker;
+mod bundle;
+mod checks;
+mod data_dir;
+mod facts;
+mod finding;
+mod listing;
+mod redaction;
+#[cfg(test)]
+mod tests;
+
+pub use bundle::Bundle;
+pub use checks::diagnose;
+pub use facts::{CoreSetup, Facts, Setup};
+pub use finding::{Finding, Remedy, Severity};
+pub use listing::Listing;
+pub use redaction::Redaction;
