@@ -14,6 +14,7 @@ mod batch_file;
 mod check_data_dir;
 mod commit_logs;
 mod config;
+mod doctor;
 mod format;
 mod image;
 mod log;
@@ -81,6 +82,8 @@ enum Command {
     Cores(cores::Arguments),
     /// Measure this machine and write per-core settings; change and restore kernel settings
     Tune(tune::Arguments),
+    /// Check this machine's limits, kernel, disks, CPUs and clock, and write a support bundle
+    Doctor(doctor::Arguments),
     /// Check whether a broker can start on data directories of Apache Kafka or Millstream
     CheckDataDir(check_data_dir::Arguments),
     /// Replay commit logs after a crash, so that Apache Kafka can use the data directories
@@ -128,6 +131,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Profile(arguments) => profile::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
         Command::Tune(arguments) => tune::run(&arguments),
+        Command::Doctor(arguments) => doctor::run(&arguments),
         Command::CheckDataDir(arguments) => check_data_dir::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::RecoverQuorum(arguments) => recover_quorum::run(&arguments),

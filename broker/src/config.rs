@@ -14,6 +14,7 @@ mod controller_listeners;
 mod cores;
 pub(crate) mod definition;
 pub(crate) mod describe;
+pub(crate) mod disclosure;
 mod file;
 pub(crate) mod groups;
 mod kafka_file;
@@ -139,6 +140,7 @@ pub(crate) struct Config {
     pub(crate) notes: Vec<String>,
     /// In an offline configuration, the settings whose values would come from providers.
     pub(crate) unresolved: Vec<String>,
+    pub(crate) provided: providers::Provided,
 }
 
 /// The settings that can change at runtime, other than the defaults of topics and groups.
@@ -484,7 +486,8 @@ fn cluster_parts(
 fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
     let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, http, console, authorizer } =
         validate(&mut layers, sources);
-    let Layers { values, cores: tables, kafka_findings, problems, warnings, unresolved, .. } = layers;
+    let Layers { values, cores: tables, kafka_findings, problems, warnings, unresolved, provided, .. } =
+        layers;
     if !problems.is_empty() {
         return Err(ConfigError(problems));
     }
@@ -546,6 +549,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         values,
         warnings,
         unresolved,
+        provided,
     })
 }
 

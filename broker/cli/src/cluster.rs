@@ -25,7 +25,7 @@ mod reassign;
 mod releases;
 mod restart_check;
 mod stall;
-mod status;
+pub(crate) mod status;
 mod steps;
 mod throttle;
 mod traffic;

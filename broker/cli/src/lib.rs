@@ -17,6 +17,7 @@ mod escapes;
 pub mod failure;
 pub mod group;
 pub mod interrupt;
+pub mod live_state;
 pub mod log;
 pub mod output;
 pub mod partition;

@@ -6,7 +6,7 @@ use security::java_options::JavaOptions;
 
 use super::file::{self, Entry};
 use super::kafka_file::Findings;
-use super::providers::{ExternalSources, Providers};
+use super::providers::{ExternalSources, Provided, Providers};
 use super::restrictions::Restrictions;
 use super::values::{self, Origin, Problem, SettingError, Values};
 use super::variables::{self, VariableTarget};
@@ -26,6 +26,7 @@ pub(super) struct Layers {
     pub(super) warnings: Vec<String>,
     /// In an offline configuration, the settings whose values would come from providers.
     pub(super) unresolved: Vec<String>,
+    pub(super) provided: Provided,
     /// `MILLSTREAM_` variables that match no setting.
     unknown_variables: Vec<Entry>,
 }
@@ -81,6 +82,7 @@ impl Layers {
             layers.problems.iter_mut().for_each(|problem| providers.hide_value(problem));
             return Err(ConfigError(layers.problems));
         }
+        layers.provided = providers.into_provided();
         layers.warn_of_default_directory(sources);
         if let Some(dirs) =
             layers.values.given("log.dirs").filter(|it| matches!(it.origin, Origin::Default(_)))

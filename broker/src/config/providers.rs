@@ -61,12 +61,23 @@ const CLASSES: &[(&str, Kind)] = &[
     ("DirectoryConfigProvider", Kind::Directory),
 ];
 
+/// What providers have contributed to a configuration.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Provided {
+    /// The origins of the values that contain text from a provider.
+    pub(crate) origins: Vec<Origin>,
+    /// That text, unless it went into a password, which is never shown anyway.
+    pub(crate) texts: Vec<String>,
+}
+
 /// The declared providers, and the values in which references were found.
 #[derive(Default)]
 pub(super) struct Providers {
     by_name: BTreeMap<String, Provider>,
     /// The origins of values that contain text from a provider, which may be a secret.
     provided: Vec<Origin>,
+    /// See [`Provided::texts`].
+    texts: Vec<String>,
     /// The origins of values with a `${...}` that no provider resolves.
     unresolved: Vec<Origin>,
     /// The references that were replaced by placeholders. The same reference gets the same one.
@@ -122,6 +133,9 @@ impl Providers {
                         message: format!("${{{inner}}}: {why}"),
                     })?;
                     filled.extend([before, &value]);
+                    // The entry may still be named after its variable.
+                    let is_secret = secrets::is_secret(&entry.name.to_lowercase().replace('_', "."));
+                    self.texts.extend((!is_secret).then_some(value));
                     self.provided.push(entry.value_at.clone());
                 }
                 // Kafka: a reference to an unknown provider is left unchanged.
@@ -137,6 +151,10 @@ impl Providers {
         }
         entry.text = filled + rest;
         Ok(())
+    }
+
+    pub(super) fn into_provided(self) -> Provided {
+        Provided { origins: self.provided, texts: self.texts }
     }
 
     fn placeholder(&mut self, reference: &str) -> String {

@@ -24,6 +24,7 @@ mod core_moves;
 mod core_nodes;
 mod core_usage;
 mod data_dirs;
+mod doctor;
 mod dynamic_config;
 mod effective_settings;
 mod exactly_once;

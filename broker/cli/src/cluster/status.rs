@@ -7,6 +7,7 @@ use client::admin::cluster::{Quorum, QuorumReplica};
 use client::admin::health::ProblemCounts;
 use client::admin::move_progress::{self, Progress};
 use client::admin::survey::{Broker, Survey};
+use client::error::ClientError;
 use serde::Serialize;
 
 use super::{format_size, ids};
@@ -38,7 +39,7 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Listing {
+pub(crate) struct Listing {
     version: u32,
     cluster_id: String,
     /// A description of each problem. Empty if the cluster is healthy.
@@ -84,22 +85,33 @@ struct Controller {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut client = arguments.brokers.connect()?;
+    let listing = describe(&mut arguments.brokers.connect()?)?;
+    let mut output = Output::report();
+    if arguments.json {
+        output.json(&listing)?
+    } else {
+        print(&mut output, &listing)?
+    }
+    output.flush()?;
+    if listing.wrong.is_empty() { Ok(()) } else { Err(Failure::failed(listing.wrong.join("; "))) }
+}
+
+pub(crate) fn describe(client: &mut Client) -> Result<Listing, ClientError> {
     // Brokers keep running without controllers, so show them even if the quorum is unavailable.
     let (quorum, reassignments) = match client.quorum() {
         Ok(quorum) => (Ok(quorum), client.retry(Client::reassignments)?),
         Err(error) => (Err(error), BTreeMap::new()),
     };
-    let survey = Survey::collect(&mut client, reassignments)?;
+    let survey = Survey::collect(client, reassignments)?;
     let unhealthy = client.unhealthy_partitions(&survey)?;
-    let progress = move_progress::watch(&mut client, &survey)?;
+    let progress = move_progress::watch(client, &survey)?;
     let counts =
         ProblemCounts::of(&unhealthy, progress.values().filter(|it| **it == Progress::Stalled).count());
-    let partitions = findings::describe(&mut client, &survey, unhealthy);
+    let partitions = findings::describe(client, &survey, unhealthy);
     let mut listing = Listing {
         version: JSON_VERSION,
         wrong: Vec::new(),
-        brokers: survey.brokers.iter().map(|broker| row(&mut client, &survey, broker)).collect(),
+        brokers: survey.brokers.iter().map(|broker| row(client, &survey, broker)).collect(),
         controllers: quorum.as_ref().ok().map(controllers),
         partitions,
         moving: findings::moving(&survey, &progress),
@@ -110,14 +122,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     listing.wrong.extend(broker_problems(&listing));
     listing.wrong.extend(quorum.iter().flat_map(Quorum::problems));
     listing.wrong.extend(counts.describe().into_iter().map(|(_, description)| description));
-    let mut output = Output::report();
-    if arguments.json {
-        output.json(&listing)?
-    } else {
-        print(&mut output, &listing)?
-    }
-    output.flush()?;
-    if listing.wrong.is_empty() { Ok(()) } else { Err(Failure::failed(listing.wrong.join("; "))) }
+    Ok(listing)
 }
 
 fn row(client: &mut Client, survey: &Survey, broker: &Broker) -> Row {

@@ -60,7 +60,7 @@ fn broker(facts: &Facts, cores: &Cores) -> Verdict {
         let Some(first) = facts.candidates.first() else {
             let settings = if facts.setup.is_configured { "this configuration" } else { "the defaults" };
             return Verdict::ok(format!(
-                "none is running; checking {settings} ({cores}) with this shell's limits"
+                "none is visible; checking {settings} ({cores}) with this shell's limits"
             ));
         };
         let fact = format!("several are running, {:?}; the limits below are this shell's", facts.candidates);

@@ -101,6 +101,11 @@ impl Facts {
         self.broker.as_ref().map(|broker| broker.pid)
     }
 
+    /// Whether a container runtime sets the limits, also if this command runs on the container's host.
+    pub(super) fn is_broker_in_container(&self) -> bool {
+        self.platform.is_container || self.process.cgroup.is_container
+    }
+
     /// The data directories that can be listed without the risk of hanging.
     pub fn responsive_data_dirs(&self) -> impl Iterator<Item = &Path> {
         let dirs = self.setup.data_dirs.iter().zip(&self.data_dirs);

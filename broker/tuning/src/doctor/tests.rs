@@ -175,6 +175,8 @@ fn a_running_broker_provides_its_limits_cpus_and_directories() {
     check(&found, "io-uring", FINE, &["uses it"]);
     check(&found, "swap", Warning, &["2 MiB of the broker"]);
     check(&found, "scheduler", FINE, &["none on nvme1n1; none on nvme2n1"]);
+    fixture.write("/proc/900/cgroup", "0::/system.slice/docker-4f2a.scope");
+    check(&facts(&fixture, setup("/mnt/lvm/logs")), "open-files", Warning, &["--ulimit nofile=1048576:"]);
     for (used, severity) in [(79_999, FINE), (80_000, Warning), (98_976, Problem)] {
         let mut found = found.clone();
         found.process.open_files = Some(crate::system::Limit { soft: 100_000, hard: 200_000 });
@@ -248,6 +250,8 @@ fn file_systems_and_disks_are_checked() {
         Warning,
         &["power loss"],
     );
+    fixture.write("/sys/block/sda/queue/scheduler", "none mq-deadline [bfq]");
+    check(&facts(&fixture, setup("/logs")), "scheduler", Note, &["echo mq-deadline |"]);
     fixture.write("/sys/block/sda/queue/fua", "1");
     check(&facts(&fixture, setup("/logs")), "write-cache", FINE, &["FUA"]);
     for (mount, severity, text) in [

@@ -54,7 +54,7 @@ impl Fixture {
         it
     }
 
-    /// A KVM machine with 16 GiB and CPUs 0-3, where 0-1 and 2-3 are siblings. It has no governor and no swap.
+    /// A KVM machine with 16 GiB and CPUs 0-3, where 0-1 and 2-3 are siblings. It has no governor or swap.
     /// `/` is ext4 on `vda` (IRQs 24-25), and the network card is `ens4` (IRQs 30-31).
     pub(crate) fn virtual_machine() -> Self {
         let it = Self::empty();
@@ -74,8 +74,8 @@ impl Fixture {
         it
     }
 
-    /// A container on a host with CPUs 0-7 and 32 GiB. It has a quota of 1.5 CPUs, 1 GiB and a seccomp filter,
-    /// and sees no interrupts or disks. `/` is an overlay, and `/var/lib/millstream` is an ext4 volume.
+    /// A container on a host with CPUs 0-7 and 32 GiB. It has a quota of 1.5 CPUs, 1 GiB and a seccomp
+    /// filter, and sees no interrupts or disks. `/` is an overlay, and `/var/lib/millstream` is an ext4 volume.
     pub(crate) fn container() -> Self {
         let it = Self::empty();
         it.kernel("6.1.0-25-amd64", "tsc", "tsc acpi_pm", 32, 0);

@@ -37,6 +37,8 @@ pub struct Limit {
 pub struct Cgroup {
     /// The systemd service whose cgroup this is.
     pub service: Option<String>,
+    /// Whether its path is that of a container, as the host sees it.
+    pub is_container: bool,
     /// The CPU quota in thousandths of a CPU, or [`UNLIMITED`].
     pub cpu_millis: Option<u64>,
     /// The memory limit, or [`UNLIMITED`].
@@ -103,13 +105,16 @@ impl System {
         let mut names = groups.lines().filter_map(|line| line.rsplit('/').next());
         Cgroup {
             service: names.find(|name| name.ends_with(".service")).map(str::to_owned),
+            is_container: ["/docker/", "/docker-", "/kubepods", "/libpod-"]
+                .iter()
+                .any(|it| groups.contains(it)),
             cpu_millis: smallest("cpu", &cpu),
             memory_bytes: smallest("memory", &memory),
         }
     }
 
-    /// Returns the visible directories of a controller's cgroup and its ancestors. In a container the path may
-    /// be the host's, and then the mount's root is the container's own cgroup.
+    /// Returns the visible directories of a controller's cgroup and its ancestors. In a container the path
+    /// may be the host's, and then the mount's root is the container's own cgroup.
     fn cgroup_dirs(&self, groups: &str, controller: &str) -> Vec<PathBuf> {
         let groups: Vec<_> =
             groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':')).collect();

@@ -122,9 +122,12 @@ pub(super) fn scheduler(facts: &Facts, dir: &DataDir) -> Verdict {
     let (mut remedy, mut states) = (Remedy::new("Change it on the host, until the next boot:"), Vec::new());
     for disk in &dir.disks {
         let Some(scheduler) = &disk.scheduler else { continue };
-        // Only a real rotational disk gains from sorted requests.
-        let is_rotational = disk.is_rotational == Some(true) && !facts.platform.is_virtual;
-        let best = if is_rotational { "mq-deadline" } else { "none" };
+        // A disk that claims to be rotational may be virtual, so only bfq is known to be slow on it.
+        let best = match (disk.is_rotational, scheduler.current.as_str()) {
+            (Some(false), _) => "none",
+            (_, "bfq") => "mq-deadline",
+            (_, current) => current,
+        };
         if scheduler.current != best && scheduler.available.iter().any(|it| it == best) {
             remedy = remedy.write(&disk.scheduler_path(), best);
             states.push(format!("{} on {}, where {best} is faster", scheduler.current, disk.name));

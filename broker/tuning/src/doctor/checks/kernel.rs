@@ -63,7 +63,7 @@ fn obstacle(facts: &Facts, is_old: bool) -> (String, Remedy) {
         // The probe's message ends with its remedy.
         let (cause, remedy) = error.split_once(": ").unwrap_or((error, "see the kernel's log"));
         (cause.to_owned(), Remedy::new(format!("To fix it: {remedy}.")))
-    } else if has_filter && facts.platform.is_container {
+    } else if has_filter && facts.is_broker_in_container() {
         let remedy = "Start the container with `--security-opt seccomp=deploy/container/seccomp.json`.";
         (
             "a seccomp filter applies, and those of container runtimes forbid io_uring".to_owned(),

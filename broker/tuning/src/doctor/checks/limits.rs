@@ -126,7 +126,7 @@ fn service(facts: &Facts) -> Option<&str> {
 
 /// Raises a limit to a value, which systemd, PAM and container runtimes each spell in their own way.
 fn raise(facts: &Facts, limit: &str, systemd: &str, pam: &str, container: &str) -> Remedy {
-    if facts.platform.is_container {
+    if facts.is_broker_in_container() {
         return Remedy::new(format!("Start the container with `--ulimit {limit}={container}:{container}`."));
     }
     let Some(service) = service(facts) else {
@@ -143,7 +143,7 @@ fn raise(facts: &Facts, limit: &str, systemd: &str, pam: &str, container: &str) 
 
 fn set_cgroup(facts: &Facts, flag: &str, property: &str) -> Remedy {
     match service(facts) {
-        _ if facts.platform.is_container => Remedy::new(format!(
+        _ if facts.is_broker_in_container() => Remedy::new(format!(
             "Start the container with `{flag}`, or raise the pod's `resources.limits` as far."
         )),
         Some(service) => Remedy::new("Raise the limit of the service, and that of its slice if it has one:")
