@@ -137,6 +137,13 @@ impl Replication {
         }
     }
 
+    /// Has a partition's fetcher abandon its wait, so that the next request includes the partition.
+    pub(super) fn fetch_at_once(&self, id: PartitionId) {
+        let fetchers = self.replica_fetchers.fetchers.borrow();
+        let of_partition = fetchers.values().filter(|it| it.partitions.borrow().contains_key(&id));
+        of_partition.for_each(|fetcher| fetcher.handover.hurry());
+    }
+
     /// Stops fetching a partition that this core no longer hosts.
     pub(crate) fn stop_fetching(&self, id: PartitionId) {
         for fetcher in self.replica_fetchers.fetchers.borrow().values() {

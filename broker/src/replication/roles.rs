@@ -32,6 +32,7 @@ impl Replication {
     pub(crate) fn resume_replica(self: &Rc<Self>, id: PartitionId) {
         if self.context.is_cluster_member() && self.is_started.get() {
             self.update_replica_role(id);
+            self.fetch_at_once(id);
         }
     }
 

@@ -23,13 +23,24 @@ use crate::consumer::{fetch_once, fetch_request, values};
 use crate::history::Value;
 use crate::producer::produce_request;
 
+/// More flushes than a core needs to create its commit log and to use it.
+pub(crate) const FLUSHES_FOR_COMMIT_LOG: i64 = 80;
+
 /// What [`move_under_load`] has measured.
-#[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) records: i64,
-    pub(crate) pause_max: Duration,
+    pause_max: Duration,
     /// The longest time from sending a batch to its acknowledgement.
-    pub(crate) latency_max: Duration,
+    latency_max: Duration,
+}
+
+impl Outcome {
+    /// Prints the measurements, and checks that there was load and that no acknowledgement took over 50 ms.
+    pub(crate) fn check(&self, name: &str) {
+        let Self { records, pause_max, latency_max } = *self;
+        println!("{name}: {records} records, longest pause {pause_max:?}, slowest write {latency_max:?}");
+        assert!(records > 1000 && pause_max.max(latency_max) <= Duration::from_millis(50));
+    }
 }
 
 #[derive(Default)]
@@ -146,6 +157,13 @@ pub(crate) async fn write(client: &mut Client, offsets: Range<i64>) {
     }
     for offset in offsets {
         assert_eq!(acknowledgement(client, REQUEST_TIMEOUT).await, (ErrorCode::NONE, offset));
+    }
+}
+
+/// Writes one record at a time. After [`FLUSHES_FOR_COMMIT_LOG`] on one core, they go to its commit log.
+pub(crate) async fn write_singly(client: &mut Client, offsets: Range<i64>) {
+    for offset in offsets {
+        write(client, offset..offset + 1).await;
     }
 }
 

@@ -15,6 +15,7 @@ use reactor::host;
 #[derive(Default)]
 pub(super) struct Handover {
     until_ns: Cell<u64>,
+    hurry_count: Cell<u64>,
     waker: RefCell<Option<Waker>>,
 }
 
@@ -32,6 +33,13 @@ impl Handover {
         }
     }
 
+    /// Call when the fetcher gets a partition from another core. The leader's writes have been waiting for
+    /// this replica since that core stopped fetching, and a new connection is quicker than the end of a poll.
+    pub(super) fn hurry(&self) {
+        self.hurry_count.set(self.hurry_count.get() + 1);
+        self.start();
+    }
+
     fn is_in_progress(&self) -> bool {
         host().now_ns() < self.until_ns.get()
     }
@@ -42,22 +50,24 @@ impl Handover {
 
     /// Awaits `waiting`, or returns `None` shortly after a handover has started. A wait that starts during a
     /// handover is short already, so a fetcher loses at most one response per handover, and only a slow one.
+    /// After [`Self::hurry`] any wait ends.
     pub(super) async fn interrupt<T>(
         &self,
         waiting: impl Future<Output = T>,
         partitions: usize,
     ) -> Option<T> {
         let (mut waiting, mut grace) = (pin!(waiting), None);
+        let hurry_count = self.hurry_count.get();
         let (is_short, until_ns) = (self.is_in_progress(), self.until_ns.get());
         poll_fn(|context| {
             if let Poll::Ready(output) = waiting.as_mut().poll(context) {
                 return Poll::Ready(Some(output));
             }
-            if is_short {
-                return Poll::Pending;
+            if self.hurry_count.get() != hurry_count {
+                return Poll::Ready(None);
             }
-            if self.until_ns.get() == until_ns {
-                self.waker.replace(Some(context.waker().clone()));
+            self.waker.replace(Some(context.waker().clone()));
+            if is_short || self.until_ns.get() == until_ns {
                 return Poll::Pending;
             }
             grace.get_or_insert_with(|| host().sleep(pause(partitions))).as_mut().poll(context).map(|()| None)

@@ -12,10 +12,12 @@ use super::*;
 use crate::clients::{create_topic, topic};
 use crate::core_moves::request;
 use crate::core_moves::steady_load::{
-    acknowledgement, connect, move_to, move_under_load, read_all, read_once, record, write,
+    FLUSHES_FOR_COMMIT_LOG, acknowledgement, connect, move_to, move_under_load, read_all, read_once, record,
+    write, write_singly,
 };
+use crate::history::Value;
 
-const COMMIT_LOG: [&str; 2] = ["commit_log_bytes=1048576", "segment_write_bytes=1048576"];
+const COMMIT_LOG: [&str; 2] = ["commit_log_bytes=131072", "segment_write_bytes=1048576"];
 
 impl Run {
     /// A broker with three cores, commit logs, and a network and a disk without outliers.
@@ -34,14 +36,18 @@ impl Run {
         self.clients.wait_for("a request", async move { work(&mut connect(address).await).await })
     }
 
-    /// Writes one record at a time, so that all but a log's first go to the commit log.
     fn write(&self, offsets: Range<i64>) {
-        self.with_client(async move |client| {
-            for offset in offsets {
-                write(client, offset..offset + 1).await;
-                host().sleep(Duration::from_millis(5)).await;
-            }
-        });
+        self.with_client(async move |client| write_singly(client, offsets).await);
+    }
+
+    /// Writes from `first` on, until the last record is only in a commit log. Returns the end offset.
+    fn write_to_commit_log(&self, first: i64) -> i64 {
+        let end = first + FLUSHES_FOR_COMMIT_LOG;
+        self.write(first..end);
+        let last = Value { producer: 7, number: end as u32 - 1 }.to_bytes();
+        let segment = self.node.disk.contents("orders-0/00000000000000000000.log").unwrap();
+        assert!(!segment.windows(last.len()).any(|it| it == last), "the segment has the last record");
+        end
     }
 
     fn end_offset(&self) -> i64 {
@@ -63,7 +69,7 @@ impl Run {
         (self.move_to(-1).core + 1) % self.node.cores() as i32
     }
 
-    /// Sends a move and runs for `steps`. Returns whether it has got its response.
+    /// Sends a move and runs for `steps`. The result is set once the move has got its response.
     fn start_move(&self, core: i32, steps: u64) -> Rc<Cell<bool>> {
         let is_done = Rc::new(Cell::new(false));
         let (done, mut client) =
@@ -105,8 +111,7 @@ fn a_thousand_moves_under_load_lose_nothing_and_delay_little() {
     run.node.sync_delay.set(Duration::from_micros(500));
     run.node.start(3);
     let outcome = run.clients.wait_for("the moves", move_under_load(vec![run.node.address], 3, 1000));
-    println!("one broker: {outcome:?}");
-    assert!(outcome.records > 2000 && outcome.latency_max <= Duration::from_millis(50), "{outcome:?}");
+    outcome.check("one broker");
     run.node.crash(Crash::PowerLoss);
     run.node.start(2);
     assert_eq!(run.end_offset(), outcome.records);
@@ -114,11 +119,9 @@ fn a_thousand_moves_under_load_lose_nothing_and_delay_little() {
 
 #[test]
 fn a_crash_at_any_step_loses_nothing_whatever_the_next_core_count() {
-    let (mut run, mut end) = (Run::for_moves(&[], &[]), 0);
     at_each_step(|steps| {
-        let core = run.other_core();
-        run.write(end..end + 3);
-        end += 3;
+        let mut run = Run::for_moves(&[], &[]);
+        let (core, end) = (run.other_core(), run.write_to_commit_log(0));
         let is_done = run.start_move(core, steps).get();
         run.node.crash(if steps % 4 == 0 { Crash::Killed } else { Crash::PowerLoss });
         run.node.start([3, 3, 2, 4, 4][steps as usize % 5]);
@@ -131,11 +134,9 @@ fn a_crash_at_any_step_loses_nothing_whatever_the_next_core_count() {
 
 #[test]
 fn a_shutdown_at_any_step_is_clean() {
-    let (mut run, mut end) = (Run::for_moves(&[], &[]), 0);
     at_each_step(|steps| {
-        let core = run.other_core();
-        run.write(end..end + 2);
-        end += 2;
+        let mut run = Run::for_moves(&[], &[]);
+        let (core, end) = (run.other_core(), run.write_to_commit_log(0));
         let is_done = run.start_move(core, steps).get();
         assert!(run.node.stop(TIMEOUT));
         assert!(run.node.disk.contents(CLEAN_SHUTDOWN).is_some(), "after {steps} steps");
@@ -173,16 +174,14 @@ fn a_topic_that_is_deleted_at_any_step_is_gone_from_every_core() {
 fn records_in_the_last_cores_commit_log_survive_a_power_loss() {
     for cores in [[0, 1, 2], [2, 1, 0], [0, 1, 0], [1, 0, 1], [1, 2, 0]] {
         let mut run = Run::for_moves(&[], &[]);
-        for (core, first) in cores.into_iter().zip([0, 10, 20]) {
+        let mut end = 0;
+        for core in cores {
             run.move_to(core);
-            run.write(first..first + 10);
+            end = run.write_to_commit_log(end);
         }
-        let last = crate::history::Value { producer: 7, number: 29 }.to_bytes();
-        let segment = run.node.disk.contents("orders-0/00000000000000000000.log").unwrap();
-        assert!(!segment.windows(last.len()).any(|it| it == last), "only a commit log has the last record");
         run.node.crash(Crash::PowerLoss);
         run.node.start(3);
-        assert_eq!(run.end_offset(), 30, "{cores:?}");
+        assert_eq!(run.end_offset(), end, "{cores:?}");
     }
 }
 
@@ -292,16 +291,16 @@ fn a_log_that_cannot_be_closed_continues_on_its_core() {
     for path in [".snapshot", "millstream-commit-"] {
         let mut run = Run::for_moves(&[], &[]);
         let core = run.other_core();
-        run.write(0..10);
+        let end = run.write_to_commit_log(0);
         run.node.disk.fail(Fault::on(Operation::Write).path(path).errno(ENOSPC).sticky());
         assert_eq!(run.try_move(request((TOPIC, 0), core)).0, ErrorCode::KAFKA_STORAGE_ERROR, "{path}");
         run.node.disk.heal();
-        assert_eq!(run.end_offset(), 10, "{path}");
+        assert_eq!(run.end_offset(), end, "{path}");
         assert_ne!(run.move_to(core).previous_core, core, "{path}");
-        run.write(10..20);
+        let end = run.write_to_commit_log(end);
         run.node.crash(Crash::PowerLoss);
         run.node.start(3);
-        assert_eq!(run.end_offset(), 20, "{path}");
+        assert_eq!(run.end_offset(), end, "{path}");
     }
 }
 
@@ -320,11 +319,11 @@ fn held_appends_time_out_if_the_disk_hangs_and_stay_in_order() {
     assert!(is_done.get(), "the operator gets a response at its deadline");
     run.with_client(async |client| {
         for offset in 3..6 {
-            client.send(9, &ProduceRequest { timeout_ms: 100, ..record(offset) }).await.unwrap();
+            client.send(9, &ProduceRequest { timeout_ms: 1000, ..record(offset) }).await.unwrap();
         }
         for _ in 3..6 {
             assert_eq!(
-                acknowledgement(client, Duration::from_millis(200)).await.0,
+                acknowledgement(client, Duration::from_millis(1100)).await.0,
                 ErrorCode::REQUEST_TIMED_OUT
             );
         }

@@ -8,7 +8,8 @@ use super::*;
 use crate::clients::{create_topic, topic};
 use crate::core_moves::request;
 use crate::core_moves::steady_load::{
-    acknowledgement, connect, move_to, move_under_load, read_all, record, write,
+    FLUSHES_FOR_COMMIT_LOG, acknowledgement, connect, move_to, move_under_load, read_all, record, write,
+    write_singly,
 };
 use crate::stored_log::{Cleanup, SEGMENT_WRITE_DELAY, StoredLog};
 
@@ -73,8 +74,7 @@ fn a_thousand_moves_of_leader_and_followers_lose_nothing_and_delay_little() {
     let partition_epoch = |run: &Run| run.metadata().first_partition(TOPIC).unwrap().partition_epoch;
     let (before, brokers) = (partition_epoch(&run), run.nodes.iter().map(|node| node.address).collect());
     let outcome = run.clients.wait_for("the moves", move_under_load(brokers, 2, 1000));
-    println!("three brokers: {outcome:?}");
-    assert!(outcome.records > 1000 && outcome.latency_max <= Duration::from_millis(50), "{outcome:?}");
+    outcome.check("three brokers");
     assert_eq!(partition_epoch(&run), before, "the leader and the ISR have never changed");
     run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerLoss));
     run.wait_for_all();
@@ -114,11 +114,12 @@ fn an_append_that_waits_on_a_former_core_fails_when_the_leader_changes() {
 /// The records are in the commit log of one core, and are truncated on another.
 #[test]
 fn records_that_were_truncated_after_a_move_stay_truncated_after_a_power_loss() {
-    for first_core in [0, 1] {
+    const SHARED: i64 = FLUSHES_FOR_COMMIT_LOG;
+    for (first_core, end) in [(0, SHARED), (0, 2 * SHARED), (1, 2 * SHARED)] {
         let mut run = Run::for_moves(0);
         run.with_client(0, async move |client| {
             move_to(client, first_core).await;
-            write(client, 0..2).await;
+            write_singly(client, 0..SHARED).await;
         });
         let hosts = [0, 1, 2].map(|at| run.nodes[at].address.ip());
         hosts[1..].iter().for_each(|follower| run.world.separate(hosts[0], *follower));
@@ -128,20 +129,16 @@ fn records_that_were_truncated_after_a_move_stay_truncated_after_a_power_loss() 
         run.world.run_for(Duration::from_secs(1));
         run.world.heal_network();
         run.world.run_for(Duration::from_secs(5));
-        run.with_client(1, async |client| {
-            for offset in 2..5 {
-                write(client, offset..offset + 1).await;
-            }
-        });
+        run.with_client(1, async move |client| write_singly(client, SHARED..end).await);
         // The replica restarts alone, so that it has only what it recovers.
         run.nodes.iter_mut().for_each(|node| node.crash(Crash::PowerLoss));
         run.nodes[0].start(2);
         run.world.run_for(Duration::from_secs(15));
-        assert_eq!(StoredLog::read(&run.nodes[0].disk, "orders-0").end_offset, 5, "from core {first_core}");
+        assert_eq!(StoredLog::read(&run.nodes[0].disk, "orders-0").end_offset, end, "from core {first_core}");
         run.wait_for_all();
         run.elect(1);
-        assert_eq!(run.clients.wait_for("the records", read_all(run.nodes[0].address)), 5);
-        run.assert_identical_replicas(5);
+        assert_eq!(run.clients.wait_for("the records", read_all(run.nodes[0].address)), end);
+        run.assert_identical_replicas(end);
     }
 }
 
