@@ -9,6 +9,7 @@
 
 mod assets;
 mod authentication;
+mod brokers;
 mod cache;
 mod caller;
 mod csv;

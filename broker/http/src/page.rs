@@ -54,6 +54,11 @@ pub(crate) struct Page<T> {
 /// A value of `sort`, and its ascending order.
 pub(crate) type SortKey<T> = (&'static str, fn(&T, &T) -> Ordering);
 
+/// Orders figures that may be unknown, with those first.
+pub(crate) fn compare_known(a: Option<f64>, b: Option<f64>) -> Ordering {
+    a.partial_cmp(&b).unwrap_or(Ordering::Equal)
+}
+
 impl Paging {
     /// Whether `name` passes the filter `q`.
     pub(crate) fn matches(&self, name: &str) -> bool {

@@ -1,7 +1,7 @@
 //! A route: a method and a path, a blocking handler, and the schemas that document it.
 //!
 //! A handler takes one struct of parameters. Its fields are filled by name from the path's `{segments}`, the
-//! query and, for POST, PUT and PATCH, the JSON body. Doc comments on the fields of parameters and responses
+//! query and, for POST and PATCH, the JSON body. Doc comments on the fields of parameters and responses
 //! become the descriptions in the OpenAPI file.
 
 use axum::http::Method;
@@ -74,10 +74,6 @@ impl Route {
         Self::json(Method::POST, path, summary, handler)
     }
 
-    pub(crate) fn put<P: Params, R: Response>(path: Text, summary: Text, handler: Handler<P, R>) -> Self {
-        Self::json(Method::PUT, path, summary, handler)
-    }
-
     pub(crate) fn patch<P: Params, R: Response>(path: Text, summary: Text, handler: Handler<P, R>) -> Self {
         Self::json(Method::PATCH, path, summary, handler)
     }
@@ -117,7 +113,7 @@ impl Route {
     }
 
     pub(crate) fn has_body(&self) -> bool {
-        [Method::POST, Method::PUT, Method::PATCH].contains(&self.method)
+        [Method::POST, Method::PATCH].contains(&self.method)
     }
 
     fn json<P: Params, R: Response>(

@@ -5,13 +5,19 @@ use crate::route::Route;
 mod acls;
 mod activity;
 mod cluster;
+mod groups;
+mod messages;
 mod quotas;
+mod topics;
 mod transactions;
 mod users;
 
 pub(crate) fn all() -> Vec<Route> {
     let mut routes = cluster::routes();
     routes.extend(activity::routes());
+    routes.extend(topics::routes());
+    routes.extend(messages::routes());
+    routes.extend(groups::routes());
     routes.extend(transactions::routes());
     routes.extend(users::routes());
     routes.extend(acls::routes());

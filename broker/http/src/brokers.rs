@@ -1,0 +1,286 @@
+//! Sends one HTTP request's queries to the brokers that own their subjects: one Kafka request per broker,
+//! however many partitions or groups it covers. A failure leaves a gap and a warning, not an error.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use client::admin::cluster::Node;
+use client::admin::{Client, EARLIEST, Isolation, LATEST, Target, Topic, TopicOperations};
+use client::error::ClientError;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+
+use crate::caller::Caller;
+use crate::error::ApiError;
+
+pub(crate) struct Brokers<'c, 'a> {
+    pub(crate) caller: &'c mut Caller<'a>,
+    nodes: Vec<Node>,
+    /// The brokers that did not respond. They are not tried again.
+    failed: BTreeMap<i32, String>,
+    warnings: BTreeSet<String>,
+    first_error: Option<ApiError>,
+}
+
+/// A topic and the index of one of its partitions.
+pub(crate) type Log<'t> = (&'t Topic, i32);
+
+/// What to fetch from one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Read {
+    pub(crate) offset: i64,
+    pub(crate) bytes_max: i32,
+}
+
+pub(crate) struct Fetched {
+    pub(crate) partition: PartitionData,
+    /// Whether the broker had no batch at or after the offset. Otherwise, a response without a batch means
+    /// that the batch did not fit.
+    pub(crate) is_exhausted: bool,
+}
+
+/// The partitions that one broker leads, by topic: each one's index and its position in the caller's list.
+type Led<'t> = Vec<(&'t str, Vec<(i32, usize)>)>;
+
+/// The size of one round of fetches, over all brokers. Each may exceed its share by one batch.
+pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
+/// The last Fetch version that identifies topics by name.
+const FETCH_BY_NAME: i16 = 12;
+const WARNINGS_MAX: usize = 20;
+/// A result is cached for this many times as long as it took, so a small cluster's is always fresh.
+const LIFETIME_PER_COST: u32 = 30;
+const LIFETIME_MAX: Duration = Duration::from_secs(15);
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+
+/// Describes one topic, without creating it.
+pub(crate) fn find_topic(client: &mut Client, name: &str) -> Result<(Topic, TopicOperations), ApiError> {
+    if name.len() > TOPIC_NAME_BYTES_MAX {
+        return Err(ApiError::bad_request(format!("a topic name has at most {TOPIC_NAME_BYTES_MAX} bytes")));
+    }
+    let missing = || Err(ClientError::NoSuchTopic(name.to_owned()));
+    Ok(client.retry(|client| client.topics_named([name])?.pop().unwrap_or_else(missing))?)
+}
+
+impl<'c, 'a> Brokers<'c, 'a> {
+    pub(crate) fn new(caller: &'c mut Caller<'a>) -> Result<Self, ApiError> {
+        let (_, nodes) = caller.client.retry(Client::nodes)?;
+        Ok(Self { caller, nodes, failed: BTreeMap::new(), warnings: BTreeSet::new(), first_error: None })
+    }
+
+    pub(crate) fn ids(&self) -> Vec<i32> {
+        self.nodes.iter().map(|node| node.id).collect()
+    }
+
+    pub(crate) fn warn(&mut self, warning: String) {
+        if self.warnings.len() < WARNINGS_MAX {
+            self.warnings.insert(warning);
+        }
+    }
+
+    /// Records an error that affects only a part of the response.
+    pub(crate) fn report(&mut self, error: ClientError) {
+        self.warn(error.to_string());
+        self.first_error.get_or_insert_with(|| error.into());
+    }
+
+    /// Fails with the first error, for a request that has nothing to return without the missing parts.
+    pub(crate) fn check(&self) -> Result<(), ApiError> {
+        self.first_error.clone().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn into_warnings(self) -> Vec<String> {
+        self.warnings.into_iter().collect()
+    }
+
+    /// Caches a result whose cost grows with the cluster, together with its warnings.
+    pub(crate) fn cached<T: Any + Send + Sync>(
+        &mut self,
+        key: &str,
+        compute: impl FnOnce(&mut Self) -> Result<T, ApiError>,
+    ) -> Result<Arc<T>, ApiError> {
+        if let Some(entry) = self.caller.cache.get::<(Arc<T>, BTreeSet<String>)>(key) {
+            self.warnings.extend(entry.1.iter().cloned());
+            return Ok(entry.0.clone());
+        }
+        let (started, earlier) = (Instant::now(), mem::take(&mut self.warnings));
+        let value = Arc::new(compute(self)?);
+        let lifetime = (started.elapsed() * LIFETIME_PER_COST).min(LIFETIME_MAX);
+        self.caller.cache.put(key, Arc::new((value.clone(), self.warnings.clone())), lifetime);
+        self.warnings.extend(earlier);
+        Ok(value)
+    }
+
+    /// Runs `query` on the given brokers in parallel. Returns the results of those that succeed.
+    pub(crate) fn query<T: Send>(
+        &mut self,
+        ids: impl IntoIterator<Item = i32>,
+        query: impl Fn(&mut Client, i32) -> Result<T, ClientError> + Sync,
+    ) -> Vec<(i32, T)> {
+        let (mut nodes, mut failures) = (Vec::new(), Vec::new());
+        for id in ids {
+            match (self.failed.get(&id), self.nodes.iter().find(|node| node.id == id)) {
+                (Some(why), _) => failures.push(why.clone()),
+                (None, Some(node)) => nodes.push(node.clone()),
+                (None, None) => failures.push(format!("broker {id} is down")),
+            }
+        }
+        let all = self.caller.each_of(&nodes, query);
+        for missing in all.missing {
+            let why = format!("no result from broker {}: {}", missing.broker, missing.message);
+            self.failed.insert(missing.broker, why.clone());
+            failures.push(why);
+        }
+        for why in failures {
+            self.first_error.get_or_insert_with(|| ApiError::unavailable(why.clone()));
+            self.warn(why);
+        }
+        all.results
+    }
+
+    /// Returns the start and end offsets of each log.
+    pub(crate) fn ranges(&mut self, logs: &[Log<'_>], isolation: Isolation) -> Vec<Option<Range<i64>>> {
+        let (starts, ends) = (self.offsets(logs, EARLIEST, isolation), self.offsets(logs, LATEST, isolation));
+        starts.into_iter().zip(ends).map(|(start, end)| Some(start?..end?.max(start?))).collect()
+    }
+
+    /// Returns each log's offset at a ListOffsets timestamp.
+    pub(crate) fn offsets(
+        &mut self,
+        logs: &[Log<'_>],
+        timestamp: i64,
+        isolation: Isolation,
+    ) -> Vec<Option<i64>> {
+        let led = self.by_leader(logs);
+        let partition = |&(partition_index, _): &(i32, usize)| ListOffsetsPartition {
+            partition_index,
+            current_leader_epoch: -1,
+            timestamp,
+        };
+        let responses = self.query(led.keys().copied(), |client, leader| {
+            let topics = led[&leader].iter().map(|(name, partitions)| ListOffsetsTopic {
+                name: (*name).to_owned(),
+                partitions: partitions.iter().map(partition).collect(),
+            });
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: isolation.level(),
+                topics: topics.collect(),
+                timeout_ms: client.timeout_ms(),
+            };
+            client.request::<_, ListOffsetsResponse>(Target::Node(leader), &request, i16::MAX)
+        });
+        let (mut offsets, positions) = (vec![None; logs.len()], positions(logs));
+        for topic in responses.iter().flat_map(|(_, response)| &response.topics) {
+            for it in &topic.partitions {
+                let Some(at) = positions.get(&(topic.name.as_str(), it.partition_index)) else { continue };
+                let what = || format!("offsets of {} [{}]", topic.name, it.partition_index);
+                match ClientError::check(it.error_code, None, what) {
+                    Ok(()) => offsets[*at] = Some(it.offset),
+                    Err(error) => self.report(error),
+                }
+            }
+        }
+        offsets
+    }
+
+    /// Fetches once from each log, without waiting for new records. Earlier logs get the available bytes first.
+    pub(crate) fn fetch(
+        &mut self,
+        logs: &[Log<'_>],
+        reads: &[Read],
+        isolation: Isolation,
+    ) -> Vec<Option<Fetched>> {
+        assert_eq!(logs.len(), reads.len(), "each log has one read");
+        let led = self.by_leader(logs);
+        let max_bytes = FETCH_BYTES_MAX / i32::try_from(led.len().max(1)).unwrap_or(i32::MAX);
+        let responses = self.query(led.keys().copied(), |client, leader| {
+            let request = fetch_request(&led[&leader], reads, max_bytes, isolation);
+            let response: FetchResponse = client.request(Target::Node(leader), &request, FETCH_BY_NAME)?;
+            ClientError::check(response.error_code, None, || "cannot fetch".to_owned())?;
+            Ok(response)
+        });
+        let mut fetched: Vec<Option<Fetched>> = logs.iter().map(|_| None).collect();
+        let positions = positions(logs);
+        for (leader, response) in responses {
+            let is_throttled = response.throttle_time_ms > 0;
+            if is_throttled {
+                // The broker reads no further request until the time has passed.
+                let why = format!("a quota throttles reading from broker {leader}");
+                self.failed.insert(leader, why.clone());
+                self.warn(why);
+            }
+            let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let is_exhausted =
+                !is_throttled && partitions.all(|it| it.records.as_ref().is_none_or(|it| it.is_empty()));
+            for topic in response.responses {
+                for partition in topic.partitions {
+                    let index = partition.partition_index;
+                    let Some(at) = positions.get(&(topic.topic.as_str(), index)) else { continue };
+                    let what = || format!("cannot read {} [{index}]", topic.topic);
+                    match ClientError::check(partition.error_code, None, what) {
+                        Ok(()) => fetched[*at] = Some(Fetched { partition, is_exhausted }),
+                        Err(error) => self.report(error),
+                    }
+                }
+            }
+        }
+        fetched
+    }
+
+    fn by_leader<'t>(&mut self, logs: &[Log<'t>]) -> BTreeMap<i32, Led<'t>> {
+        let mut by_leader: BTreeMap<i32, Led<'t>> = BTreeMap::new();
+        for (at, &(topic, index)) in logs.iter().enumerate() {
+            match topic.leader(index).map(|leader| by_leader.entry(leader).or_default()) {
+                Ok(led) => match led.last_mut() {
+                    Some((name, partitions)) if *name == topic.name => partitions.push((index, at)),
+                    _ => led.push((&topic.name, vec![(index, at)])),
+                },
+                Err(error) => self.report(error),
+            }
+        }
+        by_leader
+    }
+}
+
+impl Read {
+    /// Makes space for a batch that did not fit.
+    pub(crate) fn grown(bytes_max: i32) -> i32 {
+        bytes_max.saturating_mul(4).min(FETCH_BYTES_MAX)
+    }
+}
+
+impl Fetched {
+    pub(crate) fn records(&self) -> &[u8] {
+        self.partition.records.as_deref().unwrap_or_default()
+    }
+}
+
+fn positions<'t>(logs: &[Log<'t>]) -> BTreeMap<(&'t str, i32), usize> {
+    logs.iter().enumerate().map(|(at, &(topic, index))| ((topic.name.as_str(), index), at)).collect()
+}
+
+fn fetch_request(led: &Led<'_>, reads: &[Read], max_bytes: i32, isolation: Isolation) -> FetchRequest {
+    let partition = |&(partition, at): &(i32, usize)| FetchPartition {
+        partition,
+        fetch_offset: reads[at].offset,
+        partition_max_bytes: reads[at].bytes_max,
+        ..Default::default()
+    };
+    let topics = led.iter().map(|(name, partitions)| FetchTopic {
+        topic: (*name).to_owned(),
+        partitions: partitions.iter().map(partition).collect(),
+        ..Default::default()
+    });
+    FetchRequest {
+        max_bytes,
+        isolation_level: isolation.level(),
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,229 @@
+//! Lists, describes and deletes consumer groups. Members, offsets and lag are collected only for one page.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use client::admin::groups::{Group, GroupListing};
+use client::admin::transactions::now_ms;
+use client::error::ClientError;
+use protocol::error_code::ErrorCode;
+
+use crate::brokers::{Brokers, find_topic};
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::page::{SortKey, compare_known};
+use crate::route::Route;
+
+use lag::Ages;
+use model::{
+    Assignment, DescribeGroup, GroupDetail, GroupMember, GroupPartition, GroupSummary, Groups, ListGroups,
+    NamedGroup,
+};
+use snapshot::Snapshot;
+use trend::LagHistory;
+
+mod ages;
+mod lag;
+mod model;
+mod reset;
+mod snapshot;
+mod trend;
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/groups", "List consumer groups with their lag", list),
+        Route::get("/v1/group", "Describe a group, its members and the lag of each partition", describe),
+        Route::delete("/v1/group", "Delete a group that has no members, and its offsets", delete),
+        Route::post("/v1/group/reset", "Reset a group's offsets, or preview that", reset::reset)
+            .with_preview("preview"),
+    ]
+}
+
+/// A group, and its lag if the list is sorted by that.
+type Candidate<'g> = (&'g GroupListing, Option<i64>);
+
+fn list(caller: &mut Caller<'_>, params: ListGroups) -> Result<Groups, ApiError> {
+    let (paging, topic) = (&params.paging, params.topic.as_deref());
+    if let Some(topic) = topic {
+        find_topic(caller.client, topic)?;
+    }
+    let mut brokers = Brokers::new(caller)?;
+    let all = match topic {
+        Some(topic) => groups_of_topic(&mut brokers, topic)?,
+        None => all_groups(&mut brokers)?,
+    };
+    let lags = match paging.sort.as_deref() {
+        Some("lag") => all_lags(&mut brokers, &all, topic)?,
+        _ => Arc::default(),
+    };
+    let has_state =
+        |it: &GroupListing| params.state.as_ref().is_none_or(|state| state.eq_ignore_ascii_case(&it.state));
+    let wanted = all.iter().filter(|it| paging.matches(&it.name) && has_state(it));
+    let mut groups: Vec<Candidate<'_>> = wanted.map(|it| (it, lags.get(&it.name).copied())).collect();
+    paging.sort(
+        &mut groups,
+        &[
+            ("id", |a, b| a.0.name.cmp(&b.0.name)),
+            ("state", |a, b| a.0.state.cmp(&b.0.state)),
+            ("lag", |a, b| a.1.cmp(&b.1)),
+        ],
+    )?;
+    let page = paging.page(groups)?;
+    let mut snapshots: Vec<Snapshot> = page.items.iter().map(|it| Snapshot::new(it.0.clone())).collect();
+    snapshot::load(&mut brokers, &mut snapshots, topic, |_| true);
+    snapshot::hide_forbidden_topics(&mut brokers, &mut snapshots)?;
+    lag::measure(&mut brokers, &mut snapshots, Ages::Measure)?;
+    let (history, now_ms) = (LagHistory::of(brokers.caller.cache), now_ms());
+    let mut summaries = snapshots.iter().map(|snapshot| summary(snapshot, topic, &history, now_ms));
+    let page = page.map(|_| summaries.next().expect("each group of the page has a snapshot"));
+    Ok(Groups { page, warnings: brokers.into_warnings() })
+}
+
+fn describe(caller: &mut Caller<'_>, params: DescribeGroup) -> Result<GroupDetail, ApiError> {
+    let mut brokers = Brokers::new(caller)?;
+    let mut snapshots = [find_group(&mut brokers, &params.id)?];
+    snapshot::hide_forbidden_topics(&mut brokers, &mut snapshots)?;
+    lag::measure(&mut brokers, &mut snapshots, Ages::Measure)?;
+    let [snapshot] = snapshots;
+    let history = LagHistory::of(brokers.caller.cache);
+    let summary = summary(&snapshot, None, &history, now_ms());
+    let members =
+        snapshot.group.as_ref().map(|group| members(group, &snapshot.partitions)).unwrap_or_default();
+    let mut partitions = snapshot.partitions;
+    partitions.retain(|it| params.paging.matches(&it.topic));
+    params.paging.sort(&mut partitions, PARTITION_SORT_KEYS)?;
+    Ok(GroupDetail {
+        summary,
+        assignor: snapshot.group.map(|group| group.assignor).unwrap_or_default(),
+        members,
+        partitions: params.paging.page(partitions)?,
+        history: history.samples(&params.id),
+        warnings: brokers.into_warnings(),
+    })
+}
+
+fn delete(caller: &mut Caller<'_>, params: NamedGroup) -> Result<NamedGroup, ApiError> {
+    snapshot::check_id(&params.id)?;
+    caller.client.retry(|client| client.delete_group(&params.id))?;
+    LagHistory::of(caller.cache).forget(&params.id);
+    Ok(params)
+}
+
+/// Returns the groups that the caller may describe, sorted by ID.
+fn all_groups(brokers: &mut Brokers<'_, '_>) -> Result<Arc<Vec<GroupListing>>, ApiError> {
+    brokers.cached("groups", |brokers| {
+        let listings = brokers.query(brokers.ids(), |client, node| client.groups_of(node));
+        if listings.is_empty() {
+            brokers.check()?;
+        }
+        let mut groups: Vec<GroupListing> = listings.into_iter().flat_map(|(_, groups)| groups).collect();
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        // Two brokers list a group while its coordinator changes.
+        groups.dedup_by(|a, b| a.name == b.name);
+        Ok(groups)
+    })
+}
+
+/// Kafka has no index from topics to groups, so this reads all groups' offsets, but no log.
+fn groups_of_topic(brokers: &mut Brokers<'_, '_>, topic: &str) -> Result<Arc<Vec<GroupListing>>, ApiError> {
+    brokers.cached(&format!("groups of {topic}"), |brokers| {
+        let mut snapshots: Vec<Snapshot> = all_groups(brokers)?.iter().cloned().map(Snapshot::new).collect();
+        snapshot::load(brokers, &mut snapshots, Some(topic), |group| group.state != "Empty");
+        Ok(snapshots.into_iter().filter(|it| !it.partitions.is_empty()).map(|it| it.listing).collect())
+    })
+}
+
+/// Returns the lag in records of each group that has one, for sorting.
+fn all_lags(
+    brokers: &mut Brokers<'_, '_>,
+    groups: &[GroupListing],
+    topic: Option<&str>,
+) -> Result<Arc<BTreeMap<String, i64>>, ApiError> {
+    brokers.cached(&format!("group lags in {topic:?}"), |brokers| {
+        let mut snapshots: Vec<Snapshot> = groups.iter().cloned().map(Snapshot::new).collect();
+        snapshot::load(brokers, &mut snapshots, topic, |_| false);
+        lag::measure(brokers, &mut snapshots, Ages::Skip)?;
+        Ok(snapshots
+            .into_iter()
+            .filter_map(|it| Some((it.listing.name, lag::total(&it.partitions).0?)))
+            .collect())
+    })
+}
+
+fn find_group(brokers: &mut Brokers<'_, '_>, id: &str) -> Result<Snapshot, ApiError> {
+    snapshot::check_id(id)?;
+    let (kind, state, coordinator, group) = match brokers.caller.client.retry(|client| client.group(id)) {
+        Ok(Some(group)) => (group.kind, group.state.clone(), group.coordinator, Some(group)),
+        Ok(None) => return Err(snapshot::no_such_group(id)),
+        // Kafka: a consumer group is not described if it has a topic that the caller may not describe.
+        Err(error @ ClientError::Rejected { code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, .. }) => {
+            brokers.report(error);
+            ("consumer", "Unknown".to_owned(), brokers.caller.client.coordinator(id)?, None)
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let committed = brokers.caller.client.retry(|client| client.committed(id))?;
+    let (name, kind) = (id.to_owned(), kind.to_owned());
+    let mut snapshot =
+        Snapshot::new(GroupListing { name, kind, protocol_type: String::new(), state, coordinator });
+    snapshot.fill(group, Some(&committed), None);
+    Ok(snapshot)
+}
+
+/// Also records a sample of the group's offsets.
+fn summary(snapshot: &Snapshot, topic: Option<&str>, history: &LagHistory, now_ms: i64) -> GroupSummary {
+    let Snapshot { listing, group, partitions } = snapshot;
+    let (lag, is_lag_partial) = lag::total(partitions);
+    let (lag_seconds, is_lag_seconds_partial) = lag::oldest(partitions);
+    let rates = history.record(&listing.name, topic, partitions, now_ms);
+    // Only transaction markers remain if the age is 0.
+    let is_caught_up = lag == Some(0) || lag_seconds == Some(0.0);
+    let (trend, catch_up_seconds) = trend::assess(if is_caught_up { Some(0) } else { lag }, rates);
+    let topics: BTreeSet<&String> = partitions.iter().map(|it| &it.topic).collect();
+    GroupSummary {
+        id: listing.name.clone(),
+        kind: group.as_ref().map_or(listing.kind.as_str(), |it| it.kind).to_owned(),
+        state: group.as_ref().map_or(&listing.state, |it| &it.state).clone(),
+        coordinator: listing.coordinator,
+        member_count: group.as_ref().map(|it| it.members.len()),
+        topics: topics.into_iter().cloned().collect(),
+        lag,
+        is_lag_partial,
+        lag_seconds,
+        is_lag_seconds_partial,
+        trend,
+        consume_rate: rates.map(|it| it.consume),
+        produce_rate: rates.map(|it| it.produce),
+        catch_up_seconds,
+    }
+}
+
+/// Takes the assignments from `partitions`, which lacks the topics that the caller may not describe.
+fn members(group: &Group, partitions: &[GroupPartition]) -> Vec<GroupMember> {
+    let mut assigned: BTreeMap<Option<&str>, Vec<&GroupPartition>> = BTreeMap::new();
+    for partition in partitions {
+        assigned.entry(partition.member_id.as_deref()).or_default().push(partition);
+    }
+    let members = group.members.iter().map(|member| {
+        let own = assigned.get(&Some(member.id.as_str())).map_or(&[][..], Vec::as_slice);
+        let topics = own.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| Assignment {
+            topic: of_topic[0].topic.clone(),
+            partitions: of_topic.iter().map(|it| it.partition).collect(),
+        });
+        GroupMember {
+            id: member.id.clone(),
+            instance_id: member.instance.clone(),
+            client_id: member.client_id.clone(),
+            host: member.host.clone(),
+            assignment: member.partitions.is_some().then(|| topics.collect()),
+            lag: own.iter().filter_map(|it| it.lag).reduce(i64::saturating_add),
+        }
+    });
+    members.collect()
+}
+
+const PARTITION_SORT_KEYS: &[SortKey<GroupPartition>] = &[
+    ("partition", |a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition))),
+    ("lag", |a, b| a.lag.cmp(&b.lag)),
+    ("lag_seconds", |a, b| compare_known(a.lag_seconds, b.lag_seconds)),
+];

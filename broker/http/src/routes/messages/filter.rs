@@ -1,0 +1,54 @@
+//! Decides whether a record matches a search.
+
+use protocol::records::record::Record;
+
+use super::model::{Browse, SearchScope};
+use crate::error::ApiError;
+
+#[derive(Default)]
+pub(super) struct Filter {
+    key: Option<Vec<u8>>,
+    /// In lower case, unless `matches_case`.
+    text: Option<String>,
+    scope: SearchScope,
+    matches_case: bool,
+}
+
+const TEXT_BYTES_MAX: usize = 1_024;
+
+impl Filter {
+    pub(super) fn new(params: &Browse) -> Result<Self, ApiError> {
+        let key = params.key.clone().map(|key| params.key_encoding.decode("key", key)).transpose()?;
+        let text = params.q.as_deref().filter(|text| !text.is_empty());
+        if text.is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
+            return Err(ApiError::bad_request(format!("`q` must have at most {TEXT_BYTES_MAX} bytes")));
+        }
+        let text = text.map(|text| if params.match_case { text.to_owned() } else { text.to_lowercase() });
+        Ok(Self { key, text, scope: params.search_in, matches_case: params.match_case })
+    }
+
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        self.key.as_deref()
+    }
+
+    pub(super) fn matches_all(&self) -> bool {
+        self.key.is_none() && self.text.is_none()
+    }
+
+    pub(super) fn matches(&self, record: &Record<'_>) -> bool {
+        if self.key.is_some() && self.key() != record.key {
+            return false;
+        }
+        let Some(text) = &self.text else { return true };
+        // Text is also found between the bytes of a binary format, such as Avro.
+        let has_text = |bytes: &[u8]| match String::from_utf8_lossy(bytes) {
+            decoded if self.matches_case => decoded.contains(text),
+            decoded => decoded.to_lowercase().contains(text),
+        };
+        let covers = |scope| self.scope == scope || self.scope == SearchScope::All;
+        (covers(SearchScope::Key) && record.key.is_some_and(has_text))
+            || (covers(SearchScope::Value) && record.value.is_some_and(has_text))
+            || (covers(SearchScope::Headers)
+                && record.headers().any(|it| has_text(it.key) || it.value.is_some_and(has_text)))
+    }
+}

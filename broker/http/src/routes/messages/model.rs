@@ -1,0 +1,203 @@
+//! The parameters and responses of the routes that read and produce messages.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::page::Format;
+
+/// The query of `GET /v1/topics/{topic}/messages`. To continue, repeat it with the response's `cursor`.
+#[derive(Default, Deserialize, JsonSchema)]
+pub(super) struct Browse {
+    pub(super) topic: String,
+    #[serde(default)]
+    pub(super) from: Start,
+    /// The first offset in each partition, for `from=offset`.
+    pub(super) offset: Option<i64>,
+    /// The earliest timestamp, for `from=time`.
+    pub(super) time_ms: Option<i64>,
+    /// Partitions and ranges of them, such as `0,3,8-15`; at most 1,024. Defaults to all, or the first 1,024.
+    pub(super) partitions: Option<String>,
+    /// Returns only messages with exactly this key.
+    pub(super) key: Option<String>,
+    #[serde(default)]
+    pub(super) key_encoding: Encoding,
+    /// Scans only the partition to which Java's partitioner assigns `key`. Other clients may choose another.
+    #[serde(default)]
+    pub(super) key_partition: bool,
+    /// Returns only messages that contain this text, also beyond `value_bytes`.
+    pub(super) q: Option<String>,
+    /// Where to search for `q`.
+    #[serde(default)]
+    pub(super) search_in: SearchScope,
+    /// By default, `q` ignores case.
+    #[serde(default)]
+    pub(super) match_case: bool,
+    /// Also returns the records of open and aborted transactions.
+    #[serde(default)]
+    pub(super) uncommitted: bool,
+    /// The most messages to return: 50 by default, and at most 1,000.
+    pub(super) limit: Option<usize>,
+    /// Truncates keys, values and headers to this many bytes: 4,096 by default, and at most 262,144.
+    pub(super) value_bytes: Option<usize>,
+    /// The `cursor` or `tail_cursor` of an earlier response. It replaces `from`.
+    pub(super) cursor: Option<String>,
+    /// CSV has no cursor: it allows a longer scan and a `limit` of 10,000, and fails if it would be incomplete.
+    pub(super) format: Option<Format>,
+}
+
+/// Where a scan starts.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Start {
+    /// Backward from the end. All other scans go forward.
+    #[default]
+    Newest,
+    Oldest,
+    Offset,
+    Time,
+    /// A live tail: only messages that arrive after the first call. Its cursor never ends.
+    End,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum SearchScope {
+    #[default]
+    All,
+    Key,
+    Value,
+    /// The names and values of headers.
+    Headers,
+}
+
+/// The result of one bounded scan. It may hold fewer than `limit` messages, or none, and still have a cursor.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Messages {
+    /// In offset order within a partition, and merged by timestamp across partitions.
+    pub(super) items: Vec<Message>,
+    /// Continues the scan. Null once it is complete.
+    pub(super) cursor: Option<String>,
+    /// Starts a live tail at the end offsets that this call saw. Null if the call had a cursor.
+    pub(super) tail_cursor: Option<String>,
+    /// The offsets that this call and the earlier ones have covered.
+    pub(super) scanned_offsets: i64,
+    /// The offsets that are left. In a live tail, how far it is behind.
+    pub(super) remaining_offsets: i64,
+    /// What this call could not read, such as an offline partition or a batch that is too large.
+    pub(super) warnings: Vec<String>,
+    /// Replaces `items` for CSV.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub(super) rows: Option<Vec<MessageRow>>,
+}
+
+/// A message with one value in each column.
+#[derive(Serialize)]
+pub(super) struct MessageRow {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp_ms: Option<i64>,
+    pub(super) key: Option<String>,
+    pub(super) key_encoding: Option<Encoding>,
+    pub(super) key_size: Option<usize>,
+    pub(super) value: Option<String>,
+    pub(super) value_encoding: Option<Encoding>,
+    pub(super) value_size: Option<usize>,
+    pub(super) is_truncated: bool,
+    pub(super) headers: Vec<MessageHeader>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Message {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    /// Null if the record has no timestamp.
+    pub(super) timestamp_ms: Option<i64>,
+    /// Whether the broker set the timestamp, instead of the producer.
+    pub(super) is_log_append_time: bool,
+    /// Null if the record has no key.
+    pub(super) key: Option<Payload>,
+    /// Null for a tombstone.
+    pub(super) value: Option<Payload>,
+    /// In order, with duplicates. Holds fewer than `header_count` if there are very many or large ones.
+    pub(super) headers: Vec<MessageHeader>,
+    pub(super) header_count: usize,
+    /// The batch's codec: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
+    pub(super) compression: &'static str,
+    pub(super) is_transactional: bool,
+    /// Null unless the producer is idempotent.
+    pub(super) producer_id: Option<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct MessageHeader {
+    pub(super) key: Payload,
+    pub(super) value: Option<Payload>,
+}
+
+/// The bytes of a key, a value or a header.
+#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub(super) struct Payload {
+    /// `text` if all the bytes are valid UTF-8, and otherwise `base64`.
+    pub(super) encoding: Encoding,
+    pub(super) data: String,
+    /// The full size in bytes.
+    pub(super) size: usize,
+    /// Whether `data` holds only the start.
+    pub(super) is_truncated: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Encoding {
+    #[default]
+    Text,
+    Base64,
+}
+
+/// `GET /v1/topics/{topic}/partitions/{partition}/messages/{offset}` returns one `Message`, truncated only
+/// beyond 1 MiB. With `/value` or `/key` appended, it returns all the bytes of that part as a file.
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct NamedMessage {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    /// Also finds a record of an open or aborted transaction.
+    #[serde(default)]
+    pub(super) uncommitted: bool,
+}
+
+/// The body of `POST /v1/topics/{topic}/messages`.
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Produce {
+    pub(super) topic: String,
+    /// Defaults to the key's partition as in Java's client, or to a random one without a key.
+    pub(super) partition: Option<i32>,
+    pub(super) key: Option<String>,
+    #[serde(default)]
+    pub(super) key_encoding: Encoding,
+    /// Null or absent for a tombstone.
+    pub(super) value: Option<String>,
+    #[serde(default)]
+    pub(super) value_encoding: Encoding,
+    #[serde(default)]
+    pub(super) headers: Vec<ProducedHeader>,
+    /// Defaults to the current time.
+    pub(super) timestamp_ms: Option<i64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct ProducedHeader {
+    pub(super) key: String,
+    pub(super) value: Option<String>,
+    #[serde(default)]
+    pub(super) value_encoding: Encoding,
+}
+
+/// A message that all in-sync replicas have acknowledged.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Produced {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp_ms: i64,
+}

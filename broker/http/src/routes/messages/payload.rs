@@ -1,0 +1,119 @@
+//! Converts between the bytes of records and the text of JSON.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use protocol::records::batch::BatchView;
+use protocol::records::record::Record;
+
+use super::model::{Encoding, Message, MessageHeader, MessageRow, Payload};
+use crate::error::ApiError;
+
+/// The space for all headers of a message, unless a single value may be larger.
+const HEADERS_BYTES_MIN: usize = 64 << 10;
+const HEADERS_MAX: usize = 1_000;
+/// About what the field names of a payload, and the other fields of a message, take in JSON.
+const PAYLOAD_OVERHEAD_BYTES: usize = 64;
+const MESSAGE_OVERHEAD_BYTES: usize = 192;
+
+impl Encoding {
+    /// `name` is that of the parameter, for the error message.
+    pub(super) fn decode(self, name: &str, data: String) -> Result<Vec<u8>, ApiError> {
+        match self {
+            Self::Text => Ok(data.into_bytes()),
+            Self::Base64 => STANDARD
+                .decode(data)
+                .map_err(|error| ApiError::bad_request(format!("`{name}` is not base64: {error}"))),
+        }
+    }
+}
+
+impl Payload {
+    fn of(bytes: &[u8], bytes_max: usize) -> Self {
+        let (size, len) = (bytes.len(), bytes.len().min(bytes_max));
+        let (encoding, data) = match str::from_utf8(bytes) {
+            Ok(text) => {
+                let end = (0..=len).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
+                (Encoding::Text, text[..end].to_owned())
+            }
+            Err(_) => (Encoding::Base64, STANDARD.encode(&bytes[..len])),
+        };
+        Self { encoding, data, size, is_truncated: len < size }
+    }
+}
+
+impl Message {
+    pub(super) fn of(partition: i32, batch: &BatchView<'_>, record: &Record<'_>, value_bytes: usize) -> Self {
+        Self {
+            partition,
+            offset: batch.offset_of(record),
+            timestamp_ms: Some(batch.timestamp_of(record)).filter(|it| *it >= 0),
+            is_log_append_time: batch.has_log_append_time(),
+            key: record.key.map(|key| Payload::of(key, value_bytes)),
+            value: record.value.map(|value| Payload::of(value, value_bytes)),
+            headers: headers(record, value_bytes),
+            header_count: record.headers().len(),
+            compression: batch.codec().unwrap_or_default().name(),
+            is_transactional: batch.is_transactional(),
+            producer_id: batch.has_producer_id().then(|| batch.producer_id().to_string()),
+        }
+    }
+
+    /// Estimates the size in a response.
+    pub(super) fn bytes(&self) -> usize {
+        let headers = self.headers.iter().flat_map(|it| [Some(&it.key), it.value.as_ref()]);
+        let payloads = [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten();
+        MESSAGE_OVERHEAD_BYTES + payloads.map(|it| PAYLOAD_OVERHEAD_BYTES + it.data.len()).sum::<usize>()
+    }
+}
+
+impl MessageRow {
+    pub(super) fn of(message: Message) -> Self {
+        let Message { partition, offset, timestamp_ms, key, value, headers, header_count, .. } = message;
+        Self {
+            partition,
+            offset,
+            timestamp_ms,
+            is_truncated: key.iter().chain(&value).any(|it| it.is_truncated) || headers.len() < header_count,
+            key_encoding: key.as_ref().map(|it| it.encoding),
+            key_size: key.as_ref().map(|it| it.size),
+            key: key.map(|it| it.data),
+            value_encoding: value.as_ref().map(|it| it.encoding),
+            value_size: value.as_ref().map(|it| it.size),
+            value: value.map(|it| it.data),
+            headers,
+        }
+    }
+}
+
+fn headers(record: &Record<'_>, value_bytes: usize) -> Vec<MessageHeader> {
+    let (mut headers, mut bytes) = (Vec::new(), 0);
+    for header in record.headers().take(HEADERS_MAX) {
+        if bytes >= value_bytes.max(HEADERS_BYTES_MIN) {
+            break;
+        }
+        let (key, value) =
+            (Payload::of(header.key, value_bytes), header.value.map(|it| Payload::of(it, value_bytes)));
+        bytes += key.data.len() + value.as_ref().map_or(0, |it| it.data.len());
+        headers.push(MessageHeader { key, value });
+    }
+    headers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_are_text_only_if_all_are_valid_and_characters_stay_whole() {
+        for (bytes, bytes_max, encoding, data, is_truncated) in [
+            (&b""[..], 4, Encoding::Text, "", false),
+            ("aé".as_bytes(), 3, Encoding::Text, "aé", false),
+            ("aé".as_bytes(), 2, Encoding::Text, "a", true),
+            (b"abc\xff", 4, Encoding::Base64, "YWJj/w==", false),
+            (b"abc\xff", 3, Encoding::Base64, "YWJj", true),
+        ] {
+            let expected = Payload { encoding, data: data.to_owned(), size: bytes.len(), is_truncated };
+            assert_eq!(Payload::of(bytes, bytes_max), expected);
+        }
+    }
+}

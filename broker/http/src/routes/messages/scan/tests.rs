@@ -1,0 +1,176 @@
+//! Scans logs in memory, which are served by the rules of Fetch.
+
+use protocol::messages::fetch_response::PartitionData;
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
+use protocol::records::compression::Codec;
+
+use super::super::cursor::tests::topic;
+use super::super::model::Browse;
+use super::*;
+
+const LIMITS: Limits = Limits {
+    messages: 7,
+    value_bytes: 16,
+    response_bytes: 1 << 20,
+    scan_bytes: 64 << 20,
+    isolation: Isolation::ReadUncommitted,
+};
+
+#[derive(Default)]
+struct MemoryLog {
+    batches: Vec<Vec<u8>>,
+    end: i64,
+}
+
+impl MemoryLog {
+    /// Appends a batch of records with these timestamps, after `gap` offsets that compaction has removed.
+    fn append(&mut self, gap: i64, codec: Codec, timestamps: &[i64], value: &[u8]) {
+        let header = BatchHeader { base_offset: self.end + gap, codec, ..BatchHeader::default() };
+        let mut builder = BatchBuilder::new(header);
+        for timestamp in timestamps {
+            builder.append(*timestamp, None, Some(value), &[]).unwrap();
+        }
+        self.batches.push(builder.build().unwrap());
+        self.end += gap + timestamps.len() as i64;
+    }
+}
+
+/// Only the first batch of a response may exceed the limits.
+fn fetch(logs: &[MemoryLog], reads: &[(i32, Read)]) -> Vec<Fetched> {
+    let (mut total, mut partitions) = (0, Vec::new());
+    for (index, read) in reads {
+        let (log, mut records) = (&logs[*index as usize], Vec::new());
+        for batch in log.batches.iter().filter(|it| BatchView::parse(it).unwrap().next_offset() > read.offset)
+        {
+            let fits = records.len() + batch.len() <= read.bytes_max as usize
+                && total + batch.len() <= FETCH_BYTES_MAX as usize;
+            if !fits && total > 0 {
+                break;
+            }
+            records.extend_from_slice(batch);
+            total += batch.len();
+        }
+        partitions.push(PartitionData {
+            records: Some(records.into()),
+            high_watermark: log.end,
+            ..Default::default()
+        });
+    }
+    partitions.into_iter().map(|partition| Fetched { partition, is_exhausted: total == 0 }).collect()
+}
+
+/// Calls until the cursor ends. Returns each call's messages, and all warnings.
+fn scan_all(
+    logs: &[MemoryLog],
+    direction: Direction,
+    q: &str,
+    limits: Limits,
+) -> (Vec<Vec<Message>>, Vec<String>) {
+    let filter = Filter::new(&Browse { q: Some(q.to_owned()), ..Browse::default() }).unwrap();
+    let unread = (0..).zip(logs).map(|(index, log)| (index, 0..log.end)).collect();
+    let mut cursor = Cursor::new(&topic(logs.len() as i32), direction, unread);
+    let (mut calls, mut warnings) = (Vec::new(), Vec::new());
+    while cursor.has_more() {
+        let mut scan = Scan::new(&cursor, &filter, limits);
+        let mut rounds = 0;
+        while let reads @ [_, ..] = &scan.next_reads()[..] {
+            rounds += 1;
+            assert!(rounds < 2_000 && calls.len() < 1_000, "the scan does not end");
+            for ((index, read), fetched) in reads.iter().zip(fetch(logs, reads)) {
+                scan.accept(*index, *read, Some(&fetched));
+            }
+        }
+        let (messages, unread) = scan.finish(|warning| warnings.push(warning));
+        let scanned = cursor.scanned;
+        cursor.advance(unread);
+        assert!(cursor.scanned > scanned && messages.len() <= limits.messages);
+        calls.push(messages);
+    }
+    assert_eq!(cursor.scanned, logs.iter().map(|log| log.end).sum::<i64>());
+    (calls, warnings)
+}
+
+#[test]
+fn partitions_are_merged_by_time_in_both_directions() {
+    let mut logs: [MemoryLog; 3] = Default::default();
+    // Uneven runs, so that one page may come from a single partition.
+    let times: Vec<i64> = (0..200).collect();
+    for (run, timestamps) in times.chunks(11).enumerate() {
+        timestamps
+            .chunks(1 + run % 5)
+            .for_each(|it| logs[run * run % 5 % 3].append(0, Codec::None, it, b"v"));
+    }
+    logs[2].append(0, Codec::Gzip, &[200, 201], b"v");
+    for direction in [Direction::Forward, Direction::Backward] {
+        let (calls, _) = scan_all(&logs, direction, "", LIMITS);
+        assert!(calls[..calls.len() - 1].iter().all(|page| page.len() == 7));
+        let mut found: Vec<i64> = calls.iter().flatten().map(|it| it.timestamp_ms.unwrap()).collect();
+        if direction == Direction::Backward {
+            found.reverse();
+        }
+        assert_eq!(found, (0..202).collect::<Vec<i64>>());
+    }
+}
+
+#[test]
+fn every_match_is_returned_once_and_in_offset_order_whatever_the_log_and_the_limits() {
+    let mut state = 1_u64;
+    let mut random = |below: u64| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        ((state >> 33) % below) as i64
+    };
+    let (mut logs, mut matching): ([MemoryLog; 4], [Vec<i64>; 4]) = Default::default();
+    for _ in 0..120 {
+        let at = random(4) as usize;
+        let gap = [0, 0, 0, 3, 1 << 40][random(5) as usize];
+        // Unordered, and sometimes absent.
+        let timestamps: Vec<i64> = (0..=random(12)).map(|_| random(50) - 1).collect();
+        let mut value = vec![b'.'; if random(30) == 0 { 150_000 } else { 10 }];
+        if random(2) == 0 {
+            value.extend(b"Needle");
+            matching[at].extend((logs[at].end + gap..).take(timestamps.len()));
+        }
+        logs[at].append(gap, Codec::None, &timestamps, &value);
+    }
+    logs[1].end += 5_000;
+    for direction in [Direction::Forward, Direction::Backward] {
+        for (messages, response_bytes, scan_bytes) in
+            [(40, 1 << 20, 64 << 20), (1_000, 9_000, 64 << 20), (25, 1 << 20, 1)]
+        {
+            let (calls, warnings) = scan_all(
+                &logs,
+                direction,
+                "needle",
+                Limits { messages, response_bytes, scan_bytes, ..LIMITS },
+            );
+            assert_eq!(warnings, [""; 0]);
+            assert!(
+                calls.iter().all(|page| page.iter().map(Message::bytes).sum::<usize>() <= response_bytes)
+            );
+            for (index, expected) in (0..).zip(&matching) {
+                let found = calls.iter().flatten().filter(|it| it.partition == index);
+                let mut offsets: Vec<i64> = found.map(|it| it.offset).collect();
+                if direction == Direction::Backward {
+                    offsets.reverse();
+                }
+                assert_eq!(&offsets, expected, "{direction:?}, {messages} messages");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_batch_that_expands_too_far_is_skipped_with_a_warning_and_uses_up_the_budget() {
+    let mut log = MemoryLog::default();
+    log.append(0, Codec::Zstd, &[1], &vec![0; DECOMPRESSED_BYTES_MAX + 1]);
+    log.append(0, Codec::Zstd, &[-1], b"after");
+    let (calls, warnings) =
+        scan_all(&[log], Direction::Forward, "", Limits { scan_bytes: 1 << 20, ..LIMITS });
+    assert!(
+        warnings.len() == 1 && warnings[0].starts_with("skipped offsets 0 to 0 of partition 0"),
+        "{warnings:?}"
+    );
+    assert_eq!(calls.iter().map(Vec::len).collect::<Vec<_>>(), [0, 1]);
+    assert_eq!((calls[1][0].offset, calls[1][0].timestamp_ms), (1, None));
+}
