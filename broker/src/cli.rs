@@ -8,7 +8,9 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 use cli::failure::Failure;
 use cli::output::Output;
-use cli::{acl, cluster, consume, cores, group, produce, profile, quota, token, topic, transaction, user};
+use cli::{
+    acl, cluster, consume, cores, group, produce, profile, quota, token, top, topic, transaction, user,
+};
 
 mod batch_file;
 mod check_data_dir;
@@ -78,6 +80,8 @@ enum Command {
     Cluster(cluster::Arguments),
     /// Manage profiles, which hold the address and credentials of a cluster
     Profile(profile::Arguments),
+    /// Watch the load of cores, partitions and clients, the topics' throughput and the groups' lag
+    Top(top::Arguments),
     /// Show the CPU time and the interrupts of each core of a running broker
     Cores(cores::Arguments),
     /// Measure this machine and write per-core settings; change and restore kernel settings
@@ -129,6 +133,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Quota(arguments) => quota::run(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Profile(arguments) => profile::run(&arguments),
+        Command::Top(arguments) => top::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
         Command::Tune(arguments) => tune::run(&arguments),
         Command::Doctor(arguments) => doctor::run(&arguments),

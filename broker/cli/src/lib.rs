@@ -31,6 +31,7 @@ pub mod quota;
 mod selection;
 pub mod time;
 pub mod token;
+pub mod top;
 pub mod topic;
 pub mod transaction;
 pub mod user;

@@ -52,6 +52,7 @@ mod support;
 mod systemd;
 mod telemetry;
 mod tls;
+mod top;
 mod transaction_costs;
 mod transactions;
 mod tune;

@@ -1,0 +1,81 @@
+//! `millstream top`: a live view of the cores, topics and groups of a cluster.
+
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+use cluster::units::parse_duration;
+
+use crate::brokers::Brokers;
+use crate::failure::Failure;
+use crate::output::{Output, remark};
+
+mod groups;
+mod sampler;
+mod screen;
+mod sections;
+mod snapshot;
+mod terminal;
+
+use sampler::Sampler;
+use snapshot::View;
+
+#[derive(clap::Args)]
+#[command(after_help = "\
+Keys: c, t and g or Tab select a view, the arrow keys scroll, and q quits. LOAD is a share of one core. If \
+standard output is not a terminal, the view is printed once.
+
+Examples:
+  millstream top
+  millstream top topics --interval 5s
+  millstream top --json | jq '.partitions[0], .clients[0]'")]
+pub struct Arguments {
+    /// What to show
+    #[arg(value_enum, default_value = "cores")]
+    view: View,
+    /// The time between updates, such as 500ms or 5s
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_interval)]
+    interval: Duration,
+    /// Print the view once and exit
+    #[arg(long)]
+    once: bool,
+    /// Print the view once, as JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MAX: Duration = Duration::from_secs(3_600);
+
+pub fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let mut sampler = Sampler::new(arguments.brokers.connect()?);
+    let is_interactive = io::stdout().is_terminal() && io::stdin().is_terminal();
+    if is_interactive && !arguments.once && !arguments.json {
+        return terminal::run(sampler, arguments.view, arguments.interval);
+    }
+    let snapshot = sampler.sample(arguments.view)?;
+    let mut output = Output::stdout();
+    if arguments.json {
+        output.json(&snapshot)?;
+    } else {
+        for (position, section) in sections::of(&snapshot).iter().enumerate() {
+            if position > 0 {
+                output.line("")?;
+            }
+            output.table(&section.table())?;
+        }
+    }
+    output.flush()?;
+    snapshot.problems.iter().for_each(|problem| remark(problem));
+    match snapshot.problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::failed("the view is incomplete")),
+    }
+}
+
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let interval = parse_duration(text, Duration::from_secs(1))?;
+    let is_valid = (INTERVAL_MIN..=INTERVAL_MAX).contains(&interval);
+    is_valid.then_some(interval).ok_or_else(|| "the interval must be from 100 ms to 1 hour".to_owned())
+}

@@ -1,0 +1,156 @@
+//! Fits a view into a terminal of a given size.
+
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+use super::sections::Section;
+use super::snapshot::View;
+use crate::printable::printable;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Style {
+    Plain,
+    Header,
+    Warning,
+}
+
+/// One line of the screen: printable, and no wider than the terminal.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Line {
+    pub(super) style: Style,
+    pub(super) text: String,
+}
+
+/// What the terminal shows.
+pub(super) struct Screen {
+    pub(super) view: View,
+    /// Empty until the first sample of the view arrives.
+    pub(super) sections: Vec<Section>,
+    pub(super) problems: Vec<String>,
+    /// The number of rows by which each table is scrolled, as far as it can be.
+    pub(super) scroll: usize,
+}
+
+const PROBLEMS_SHOWN: usize = 3;
+const COLUMN_GAP: &str = "  ";
+/// A blank line and the header.
+const LINES_PER_HEADER: usize = 2;
+
+impl Screen {
+    pub(super) fn new(view: View) -> Self {
+        Self { view, sections: Vec::new(), problems: Vec::new(), scroll: 0 }
+    }
+
+    /// Returns at most `height` lines, and limits the scroll position to what they can show.
+    pub(super) fn layout(&mut self, width: usize, height: usize) -> Vec<Line> {
+        let line = |style, text: &str| Line { style, text: truncate(&printable(text), width) };
+        let mut lines = vec![line(Style::Plain, &self.title())];
+        lines.extend(self.problems.iter().take(PROBLEMS_SHOWN).map(|it| line(Style::Warning, it)));
+        let counts: Vec<usize> = self.sections.iter().map(|it| it.rows.len()).collect();
+        let shown = share(height.saturating_sub(lines.len() + counts.len() * LINES_PER_HEADER), &counts);
+        let hidden = counts.iter().zip(&shown).map(|(count, shown)| count - shown);
+        self.scroll = self.scroll.min(hidden.max().unwrap_or(0));
+        for (section, shown) in self.sections.iter().zip(shown) {
+            let first = self.scroll.min(section.rows.len() - shown);
+            let mut table = align(section.header, &section.rows[first..first + shown], width).into_iter();
+            lines.push(line(Style::Plain, ""));
+            lines.extend(table.next().map(|header| line(Style::Header, &format!("{header:width$}"))));
+            lines.extend(table.map(|row| line(Style::Plain, &row)));
+        }
+        lines.truncate(height);
+        lines
+    }
+
+    fn title(&self) -> String {
+        let tab = |(view, name)| if view == self.view { format!("[{name}]") } else { format!(" {name} ") };
+        let tabs = [(View::Cores, "cores"), (View::Topics, "topics"), (View::Groups, "groups")].map(tab);
+        format!("{}   c/t/g: view   arrows: scroll   q: quit", tabs.join(""))
+    }
+}
+
+/// Divides `lines` evenly among tables with `counts` rows. A short table leaves its remainder to the others.
+fn share(mut lines: usize, counts: &[usize]) -> Vec<usize> {
+    let mut shortest_first: Vec<usize> = (0..counts.len()).collect();
+    shortest_first.sort_by_key(|at| counts[*at]);
+    let mut shares = vec![0; counts.len()];
+    for (served, at) in shortest_first.into_iter().enumerate() {
+        shares[at] = counts[at].min(lines / (counts.len() - served));
+        lines -= shares[at];
+    }
+    shares
+}
+
+/// Aligns the header and the rows in those columns that fit. A long name must not push out the figures.
+fn align(header: &[&str], rows: &[Vec<String>], width: usize) -> Vec<String> {
+    let cell = |text: &str| truncate(&printable(text), (width * 2 / 5).max(1));
+    let mut table: Vec<Vec<String>> = vec![header.iter().map(|it| cell(it)).collect()];
+    table.extend(rows.iter().map(|row| row.iter().map(|it| cell(it)).collect()));
+    let (mut lines, mut used) = (vec![String::new(); table.len()], 0);
+    for column in 0..header.len() {
+        let column_width = table.iter().map(|row| row[column].width()).max().unwrap_or(0);
+        if used + column_width > width {
+            break;
+        }
+        used += column_width + COLUMN_GAP.len();
+        for (line, row) in lines.iter_mut().zip(&table) {
+            line.extend([&row[column], &" ".repeat(column_width - row[column].width()), COLUMN_GAP]);
+        }
+    }
+    lines.iter().map(|line| line.trim_end().to_owned()).collect()
+}
+
+fn truncate(text: &str, width: usize) -> String {
+    if text.width() <= width {
+        return text.to_owned();
+    }
+    let mut used = 0;
+    let fits = |character: &char| {
+        used += character.width().unwrap_or(0);
+        used < width
+    };
+    text.chars().take_while(fits).chain((width > 0).then_some('…')).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn screen(tables: &[&[&str]]) -> Screen {
+        let section = |names: &&[&str]| Section {
+            header: &["NAME", "LOAD", "PRINCIPAL"],
+            rows: names.iter().map(|name| [name, "1%", "User:a"].map(str::to_owned).to_vec()).collect(),
+        };
+        Screen { sections: tables.iter().map(section).collect(), ..Screen::new(View::Cores) }
+    }
+
+    fn body(screen: &mut Screen, width: usize, height: usize) -> Vec<String> {
+        screen.layout(width, height).iter().skip(1).map(|line| line.text.trim_end().to_owned()).collect()
+    }
+
+    #[test]
+    fn names_are_escaped_truncated_and_aligned_by_display_width() {
+        let mut screen = screen(&[&["注文", "\u{1b}[2J", "a-very-long-client-id"]]);
+        let expected = ["", "NAME       LOAD", "注文       1%", "\\u{1b}[2J  1%", "a-very-l…  1%"];
+        assert_eq!(body(&mut screen, 24, 10), expected);
+    }
+
+    #[test]
+    fn tables_share_the_height_and_scroll_to_their_ends() {
+        let mut screen = screen(&[&["a"], &["b", "c", "d", "e", "f"]]);
+        let names = |screen: &mut Screen| -> String {
+            body(screen, 80, 9).iter().filter_map(|line| line.chars().next()).collect()
+        };
+        assert_eq!(names(&mut screen), "NaNbcd");
+        screen.scroll = usize::MAX;
+        assert_eq!((names(&mut screen), screen.scroll), ("NaNdef".to_owned(), 2));
+    }
+
+    #[test]
+    fn every_size_is_respected() {
+        let mut screen = screen(&[&["注文注文注文", "b"], &[], &["c"]]);
+        screen.problems = vec!["broker 2 is down".to_owned()];
+        for (width, height) in (0..40).flat_map(|width| (0..14).map(move |height| (width, height))) {
+            let lines = screen.layout(width, height);
+            assert!(lines.len() <= height && lines.iter().all(|it| it.text.width() <= width), "{lines:?}");
+        }
+    }
+}

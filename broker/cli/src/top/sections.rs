@@ -1,0 +1,131 @@
+//! The tables of each view, as text.
+
+use indicatif::{HumanBytes, HumanCount};
+
+use super::snapshot::{ClientRow, CoreRow, GroupRow, PartitionRow, Rows, Snapshot, TopicRow};
+use crate::output::{Table, cell};
+
+/// One table. Its columns are ordered by importance, because a narrow terminal drops the last ones.
+pub(super) struct Section {
+    pub(super) header: &'static [&'static str],
+    pub(super) rows: Vec<Vec<String>>,
+}
+
+impl Section {
+    fn new<R>(header: &'static [&'static str], rows: &[R], cells: fn(&R) -> Vec<String>) -> Self {
+        Self { header, rows: rows.iter().map(cells).collect() }
+    }
+
+    pub(super) fn table(&self) -> Table {
+        let mut table = Table::new(self.header);
+        self.rows.iter().for_each(|row| table.row(row.clone()));
+        table
+    }
+}
+
+const CORE_HEADER: &[&str] = &[
+    "BROKER",
+    "CORE",
+    "LOAD",
+    "REQUESTS",
+    "IN",
+    "OUT",
+    "P99",
+    "QUEUE",
+    "HOP",
+    "FSYNC",
+    "REPLICATION",
+    "CONNECTIONS",
+];
+const PARTITION_HEADER: &[&str] =
+    &["PARTITION", "BROKER", "CORE", "LOAD", "RECORDS", "IN", "OUT", "ROLE", "PLACEMENT"];
+const CLIENT_HEADER: &[&str] =
+    &["CLIENT", "BROKER", "CORE", "LOAD", "REQUESTS", "IN", "OUT", "HOST", "PRINCIPAL"];
+const TOPIC_HEADER: &[&str] = &["TOPIC", "RECORDS", "IN", "OUT", "SIZE"];
+const GROUP_HEADER: &[&str] = &["GROUP", "LAG", "STATE", "MEMBERS", "TOPICS"];
+
+pub(super) fn of(snapshot: &Snapshot) -> Vec<Section> {
+    match &snapshot.rows {
+        Rows::Cores { cores, partitions, clients } => vec![
+            Section::new(CORE_HEADER, cores, core_cells),
+            Section::new(PARTITION_HEADER, partitions, partition_cells),
+            Section::new(CLIENT_HEADER, clients, client_cells),
+        ],
+        Rows::Topics { topics } => vec![Section::new(TOPIC_HEADER, topics, topic_cells)],
+        Rows::Groups { groups } => vec![Section::new(GROUP_HEADER, groups, group_cells)],
+    }
+}
+
+fn core_cells(core: &CoreRow) -> Vec<String> {
+    let mut cells = vec![core.broker.to_string(), core.core.to_string()];
+    cells.extend([cell(core.load.map(percent), "stuck"), rate(core.request_rate)]);
+    cells.extend([core.bytes_in_rate, core.bytes_out_rate].map(byte_rate));
+    let times = [core.produce_p99_us, core.queue_us, core.hop_us, core.fsync_us, core.replication_us];
+    cells.extend(times.map(|time_us| cell(time_us.map(duration), "-")));
+    cells.push(core.connections.to_string());
+    cells
+}
+
+fn partition_cells(partition: &PartitionRow) -> Vec<String> {
+    vec![
+        format!("{}-{}", partition.topic, partition.partition),
+        partition.broker.to_string(),
+        partition.core.to_string(),
+        percent(partition.load),
+        rate(partition.records_in_rate),
+        byte_rate(partition.bytes_in_rate),
+        byte_rate(partition.bytes_out_rate),
+        if partition.is_leader { "leader" } else { "follower" }.to_owned(),
+        partition.placement.to_owned(),
+    ]
+}
+
+fn client_cells(client: &ClientRow) -> Vec<String> {
+    vec![
+        client.client_id.clone(),
+        client.broker.to_string(),
+        client.core.to_string(),
+        percent(client.load),
+        rate(client.request_rate),
+        byte_rate(client.bytes_in_rate),
+        byte_rate(client.bytes_out_rate),
+        client.host.clone(),
+        client.principal.clone(),
+    ]
+}
+
+fn topic_cells(topic: &TopicRow) -> Vec<String> {
+    vec![
+        topic.name.clone(),
+        rate(topic.records_in_rate),
+        byte_rate(topic.bytes_in_rate),
+        byte_rate(topic.bytes_out_rate),
+        HumanBytes(topic.size_bytes.max(0).unsigned_abs()).to_string(),
+    ]
+}
+
+fn group_cells(group: &GroupRow) -> Vec<String> {
+    vec![
+        group.name.clone(),
+        cell(group.lag.map(|lag| HumanCount(lag.unsigned_abs())), "?"),
+        group.state.clone(),
+        cell(group.members, "?"),
+        group.topics.join(","),
+    ]
+}
+
+fn percent(load: f64) -> String {
+    format!("{:.1}%", load * 100.0)
+}
+
+fn rate(per_second: f64) -> String {
+    format!("{}/s", HumanCount(per_second.round() as u64))
+}
+
+fn byte_rate(per_second: f64) -> String {
+    format!("{}/s", HumanBytes(per_second.round() as u64))
+}
+
+fn duration(time_us: i64) -> String {
+    if time_us < 1_000 { format!("{time_us} us") } else { format!("{:.1} ms", time_us as f64 / 1_000.0) }
+}

@@ -1,0 +1,127 @@
+//! `millstream top`, in a pipe and on a terminal.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::process::Child;
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use rustix::fs::{Mode, OFlags};
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
+use serde_json::{Value, json};
+
+use crate::support::commands::{BINARY, command};
+use crate::support::polling::wait_until;
+use crate::support::server::Server;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+fn view(broker: &Server, name: &str) -> Value {
+    serde_json::from_str(&broker.stdout_of(&["top", name, "--json"], "")).unwrap()
+}
+
+/// A broker with 10 records in `orders`, of which the group `billing` has read 3.
+fn broker_with_lag(name: &str) -> Server {
+    let broker = Server::start(name, &[]);
+    broker.stdout_of(&["topic", "create", "orders", "--partitions", "1"], "");
+    broker.stdout_of(&["produce", "orders"], &"record\n".repeat(10));
+    let reset = ["group", "reset-offsets", "billing", "--topic", "orders", "--to-offset", "3", "--execute"];
+    broker.stdout_of(&reset, "");
+    broker
+}
+
+#[test]
+fn the_hot_partition_and_client_come_first() {
+    let broker = Server::start("top-hot", &[]);
+    broker.stdout_of(&["topic", "create", "clicks", "--partitions", "4"], "");
+    let mut producer =
+        broker.spawn_command(&["produce", "clicks", "--partition", "2", "-X", "client.id=tracker"]);
+    let (mut input, records) = (producer.stdin.take().unwrap(), format!("{:1000}\n", "").repeat(500));
+    wait_until(TIMEOUT, "top names the producer and its partition", || {
+        input.write_all(records.as_bytes()).unwrap();
+        let cores = view(&broker, "cores");
+        let (partition, client) = (&cores["partitions"][0], &cores["clients"][0]);
+        partition["topic"] == "clicks" && partition["partition"] == 2 && client["client_id"] == "tracker"
+    });
+    drop(input);
+    assert!(producer.wait().unwrap().success());
+}
+
+#[test]
+fn groups_and_topics_show_their_lag_and_size() {
+    let broker = broker_with_lag("top-lag");
+    let billing = json!({"name": "billing", "state": "Empty", "members": 0, "topics": ["orders"], "lag": 7});
+    assert_eq!(view(&broker, "groups")["groups"], json!([billing]));
+    let table = broker.stdout_of(&["top", "groups"], "");
+    assert_eq!(table, "GROUP\tLAG\tSTATE\tMEMBERS\tTOPICS\nbilling\t7\tEmpty\t0\torders\n");
+
+    let topics = view(&broker, "topics");
+    let orders = topics["topics"].as_array().unwrap().iter().find(|it| it["name"] == "orders").unwrap();
+    // At most one batch per record: 61 bytes of header, and 13 bytes per record.
+    assert!((61 + 10 * 13..=10 * (61 + 13)).contains(&orders["size_bytes"].as_i64().unwrap()), "{orders}");
+}
+
+#[test]
+fn keys_select_views_and_the_terminal_is_restored() {
+    let broker = broker_with_lag("top-terminal");
+    let mut terminal = Terminal::run(&["top", "--bootstrap", &broker.bootstrap()]);
+    terminal.wait_for("PARTITION");
+    assert!(!terminal.is_line_buffered());
+    terminal.press("g");
+    terminal.wait_for("billing  7    Empty");
+    terminal.press("q");
+    wait_until(TIMEOUT, "top exits", || terminal.process.try_wait().unwrap().is_some());
+    assert!(terminal.process.wait().unwrap().success() && terminal.is_line_buffered());
+    // Leaves the alternate screen.
+    terminal.wait_for("\u{1b}[?1049l");
+}
+
+/// A command on a pseudoterminal.
+struct Terminal {
+    process: Child,
+    keyboard: File,
+    device: File,
+    shown: Arc<Mutex<Vec<u8>>>,
+}
+
+impl Terminal {
+    fn run(arguments: &[&str]) -> Self {
+        let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+        grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
+        tcsetwinsize(&master, Winsize { ws_row: 30, ws_col: 120, ws_xpixel: 0, ws_ypixel: 0 }).unwrap();
+        let (path, flags) = (ptsname(&master, Vec::new()).unwrap(), OFlags::NOCTTY | OFlags::CLOEXEC);
+        let device = File::from(rustix::fs::open(path, OFlags::RDWR | flags, Mode::empty()).unwrap());
+        let (input, output) = (device.try_clone().unwrap(), device.try_clone().unwrap());
+        let process = command(BINARY).args(arguments).stdin(input).stdout(output).spawn().unwrap();
+        let (keyboard, shown) = (File::from(master), Arc::new(Mutex::new(Vec::new())));
+        let (mut display, collected) = (keyboard.try_clone().unwrap(), shown.clone());
+        thread::spawn(move || {
+            let mut buffer = [0; 4096];
+            while let Ok(length @ 1..) = display.read(&mut buffer) {
+                collected.lock().unwrap().extend(&buffer[..length]);
+            }
+        });
+        Self { process, keyboard, device, shown }
+    }
+
+    fn press(&mut self, keys: &str) {
+        self.keyboard.write_all(keys.as_bytes()).unwrap();
+    }
+
+    fn wait_for(&self, text: &str) {
+        wait_until(TIMEOUT, text, || String::from_utf8_lossy(&self.shown.lock().unwrap()).contains(text));
+    }
+
+    fn is_line_buffered(&self) -> bool {
+        tcgetattr(&self.device).unwrap().local_modes.contains(LocalModes::ICANON)
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
