@@ -73,7 +73,8 @@ fn query(client: &mut Client, node: i32) -> (Result<Vec<Setting>, Missing>, Resu
     let activity = client.activity_of(node, &request);
     // With `core_nodes`, the node may be a core, whose settings are its broker's.
     let broker = activity.as_ref().map_or(node, |response| response.node_id);
-    let is_silent = matches!(activity, Err(ClientError::TimedOut { .. }));
+    // A second request to an unresponsive broker would only double the wait.
+    let is_silent = matches!(activity, Err(ClientError::TimedOut { .. } | ClientError::Advertised { .. }));
     let activity = activity.map_err(|error| missing(&format!("the activity of broker {node}"), &error));
     let settings = match &activity {
         Err(why) if is_silent => Err(why.clone()),
