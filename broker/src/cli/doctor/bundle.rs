@@ -90,7 +90,8 @@ fn broker_document(broker: &BrokerState, local: &Settings) -> Value {
         };
         json!(settings.iter().map(disclose).collect::<Settings>())
     });
-    json!({ "id": broker.id, "settings": or_missing(settings), "activity": or_missing(broker.activity.clone()) })
+    let activity = or_missing(broker.activity.clone());
+    json!({ "id": broker.id, "settings": or_missing(settings), "activity": activity })
 }
 
 /// Returns the texts that may come from a broker's config providers, and may appear outside its settings.

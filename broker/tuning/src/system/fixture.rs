@@ -75,7 +75,7 @@ impl Fixture {
     }
 
     /// A container on a host with CPUs 0-7 and 32 GiB. It has a quota of 1.5 CPUs, 1 GiB and a seccomp
-    /// filter, and sees no interrupts or disks. `/` is an overlay, and `/var/lib/millstream` is an ext4 volume.
+    /// filter, and sees no interrupts or disks. `/` is an overlay; `/var/lib/millstream` is on ext4.
     pub(crate) fn container() -> Self {
         let it = Self::empty();
         it.kernel("6.1.0-25-amd64", "tsc", "tsc acpi_pm", 32, 0);
@@ -94,7 +94,7 @@ impl Fixture {
         it
     }
 
-    /// Adds a broker that runs as `millstream.service`, with the CPU affinity of the process and of each core.
+    /// Adds a broker that runs as `millstream.service`, with the affinity of the process and of each core.
     pub(crate) fn broker(&self, pid: u32, allowed: &str, cores: &[&str], open_files: u64) {
         let group = "/system.slice/millstream.service";
         self.process(&pid.to_string(), allowed, (open_files, open_files), 8 << 20, group);
