@@ -58,6 +58,11 @@ fn a_running_broker_reports_each_value_with_its_source() {
     assert_eq!(explain(&["cores"]), ["2 default"]);
     assert_eq!(explain(&["listener.name.PLAINTEXT.max.connections"]), [at("77", 5)]);
 
+    let unused = broker.stdout_of(&["config", "explain", "log.retention.ms"], "");
+    let table =
+        format!("broker 1\t(none)\tdefault\n(applies instead)\t2\tfile {file}:3, as log.retention.hours\n");
+    assert!(unused.ends_with(&table), "{unused}");
+
     broker.stdout_of(&["topic", "create", "orders"], "");
     let of_topic = ["retention.ms", "--topic", "orders"];
     assert_eq!([explain(&of_topic), explain(&["retention.ms"])], [[at("7200000", 3)], [at("7200000", 3)]]);

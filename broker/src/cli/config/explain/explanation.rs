@@ -33,6 +33,8 @@ pub(super) struct Explanation {
     /// Null if it is unknown, or if only cores have values.
     current: Option<Current>,
     cores: Vec<Current>,
+    /// A synonym that applies instead of `current`.
+    superseded_by: Option<Assignment>,
     pub(super) notes: Vec<String>,
     /// The name without a prefix, which determines the unit.
     #[serde(skip)]
@@ -69,6 +71,7 @@ impl Explanation {
             group: None,
             current: None,
             cores: Vec::new(),
+            superseded_by: None,
             notes: related_settings(definition),
             plain_name: setting.name,
         }
@@ -76,6 +79,7 @@ impl Explanation {
 
     pub(super) fn add_values(&mut self, definition: &Definition, snapshot: &Snapshot) -> Result<(), Failure> {
         (self.current, self.cores) = (snapshot.current(definition), snapshot.of_cores(definition));
+        self.superseded_by = snapshot.superseding(definition);
         if self.current.is_none() && self.cores.is_empty() {
             if let Some(core) = definition.core {
                 return Err(Failure::failed(format!("the broker has no core {core}")));
@@ -97,11 +101,12 @@ impl Explanation {
             table.row(vec![self.owner(current), self.value(current), self.source(current)]);
         }
         // The cores repeat the broker's sources, so theirs are not listed.
-        for overridden in self.current.iter().flat_map(|it| it.sources.iter().skip(1)) {
-            if overridden.source != "default" {
-                let value = overridden.value.as_deref().map_or_else(hidden, |it| shown(&overridden.name, it));
-                table.row(vec!["(overridden)".to_owned(), value, self.place(overridden)]);
-            }
+        let overridden = self.current.iter().flat_map(|it| it.sources.iter().skip(1));
+        let overridden = overridden.filter(|it| it.source != "default").map(|it| ("(overridden)", it));
+        for (label, other) in overridden.chain(self.superseded_by.iter().map(|it| ("(applies instead)", it)))
+        {
+            let value = other.value.as_deref().map_or_else(hidden, |it| shown(&other.name, it));
+            table.row(vec![label.to_owned(), value, self.place(other)]);
         }
         if self.current.is_none() && self.cores.is_empty() {
             return Ok(());

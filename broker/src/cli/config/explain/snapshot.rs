@@ -55,7 +55,11 @@ impl Snapshot {
     /// Returns the value that is not a core's; `None` if the broker does not report the setting.
     pub(super) fn current(&self, definition: &Definition) -> Option<Current> {
         let names = definition.broker_names();
-        let layers = self.layers(&names);
+        let mut layers = self.layers(&names);
+        if definition.scope == Scope::Broker {
+            // Synonyms such as `log.dir` and `log.dirs` have values of their own.
+            layers.retain(|it| it.name == definition.key);
+        }
         let entry = match definition.scope {
             Scope::Core => return None,
             Scope::Topic | Scope::Group => self.resource.as_ref(),
@@ -68,6 +72,13 @@ impl Snapshot {
             (None, None) => definition.setting.default_text().map(str::to_owned),
         };
         Some(self.with_sources(None, value, entry.is_some_and(|it| it.is_sensitive), &layers))
+    }
+
+    /// Returns the assignment of a synonym, if it applies instead of a broker setting's own value.
+    pub(super) fn superseding(&self, definition: &Definition) -> Option<Assignment> {
+        let nearest = self.layers(&definition.broker_names()).into_iter().next()?;
+        (definition.scope == Scope::Broker && nearest.name != definition.key)
+            .then(|| self.assignment(nearest))
     }
 
     /// Returns the value on each core, or on the one that the key names.
