@@ -49,7 +49,6 @@ pub(crate) struct Activity {
 
 /// A core's load in the last second, as a fraction of one CPU.
 #[derive(Clone, Debug, Default)]
-#[allow(dead_code, reason = "for the core balancer")]
 pub(crate) struct CoreLoad {
     pub(crate) load: f64,
     /// The parts of the load that its partitions cause, busiest first. The rest is that of its connections.
@@ -107,7 +106,6 @@ impl Activity {
         self.window.borrow().clone()
     }
 
-    #[allow(dead_code, reason = "for the core balancer")]
     pub(crate) fn core_load(&self) -> CoreLoad {
         let window = self.window();
         let is_here = |(id, _): &(PartitionId, f64)| self.partitions.existing(*id).is_some();

@@ -46,6 +46,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub(crate) use client::admin::activity::IDS_PER_BROKER;
 use cluster::access::Authorizer;
 use cluster::controller;
 use cluster::groups::GroupSettings;
@@ -97,6 +98,8 @@ pub(crate) struct Config {
     /// Whether each core is advertised as a node to clients of the per-core listeners.
     pub(crate) core_nodes: bool,
     pub(crate) pins: pins::Pins,
+    /// The load, as a fraction of a core, from which a core gives up partitions. `None` disables balancing.
+    pub(crate) core_balance_threshold: Option<f64>,
     pub(crate) reactor: Kind,
     pub(crate) pinning: Pin,
     pub(crate) durability: Durability,
@@ -237,8 +240,6 @@ pub(crate) struct ConfigError(pub(crate) Vec<Problem>);
 
 /// The default replication factor on a standalone node.
 const STANDALONE_REPLICATION_FACTOR: i16 = 1;
-/// With `core_nodes`, the node IDs of a broker's cores start at the broker's ID times this.
-pub(crate) const IDS_PER_BROKER: i32 = 10_000;
 /// The limit used when `queued.max.request.bytes` is -1.
 const QUEUED_REQUEST_BYTES: usize = 512 << 20;
 /// The memory budget of a decoded request: a factor per request byte, a base and a maximum. A request with
@@ -517,6 +518,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         core_count_source: cores::count_source(&values, tables.len()),
         core_nodes: values.boolean("core_nodes"),
         pins,
+        core_balance_threshold: cores::balance_threshold(&values),
         reactor: reactor(&values),
         pinning: pinning(&values),
         durability: durability(&values),

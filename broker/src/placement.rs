@@ -7,6 +7,8 @@ use std::collections::HashMap;
 use foldhash::fast::FixedState;
 use protocol::ids::Uuid;
 
+pub(crate) mod balancer;
+
 /// Identifies a partition by its topic's id, which unlike the name is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct PartitionId {

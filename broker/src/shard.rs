@@ -30,6 +30,7 @@ use crate::replication::Replication;
 use crate::telemetry::service::TelemetryService;
 
 mod apply;
+mod core_balancer;
 pub(crate) mod gauges;
 pub(crate) mod metadata_cache;
 pub(crate) mod periodic;

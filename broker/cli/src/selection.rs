@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::str::FromStr;
 
+use client::admin::activity::IDS_PER_BROKER;
 use client::admin::{Client, IfMissing, Topic};
 use regex::bytes::RegexBuilder;
 
 use crate::failure::Failure;
-
-/// With `core_nodes`, the node IDs of a broker's cores start at the broker's ID times this.
-pub(crate) const IDS_PER_BROKER: i32 = 10_000;
 
 /// Topics by name or by pattern.
 #[derive(clap::Args)]

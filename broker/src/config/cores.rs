@@ -36,6 +36,10 @@ pub(super) fn count_source(values: &Values, tables: usize) -> CoreCountSource {
     }
 }
 
+pub(super) fn balance_threshold(values: &Values) -> Option<f64> {
+    values.boolean("balance_cores").then(|| f64::from(values.int("balance_cores_load_percent")) / 100.0)
+}
+
 /// Returns the warnings about `cpu` settings that hold on any machine.
 pub(super) fn warnings(cores: &[Core], pinning: Pin) -> Vec<String> {
     let mut by_cpu: BTreeMap<usize, Vec<usize>> = BTreeMap::new();

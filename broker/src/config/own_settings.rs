@@ -34,6 +34,10 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
         "Whether each core is advertised as a cluster node to clients that connect to a per-core \
          `listener`, so that they send each request to the core that owns its partition. Every core then \
          needs a listener."),
+    node("balance_cores", Boolean, Text("false"), Any, Medium, Honoured,
+        "Whether the broker moves partitions from its busiest cores to the least busy one, by measured load."),
+    node("balance_cores_load_percent", Int, Text("50"), Between(1, 100), Low, Honoured,
+        "The load from which `balance_cores` moves partitions away from a core."),
     node("durability", String, Text("synced"), OneOf(&["synced", "written"]), High, Honoured,
         "When a record counts as written: `synced` once it is on stable storage, `written` once the \
          device has accepted it, which a power loss may undo."),

@@ -554,6 +554,14 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(shown(with_map), before);
                 continue;
             }
+            ("balance_cores", _) => "true",
+            ("balance_cores_load_percent", _) => {
+                assert_ne!(
+                    shown(&format!("balance_cores = true\n{name} = 7")),
+                    shown("balance_cores = true")
+                );
+                continue;
+            }
             ("core_nodes", _) => {
                 let with_listener = "listener.security.protocol.map = 'PLAINTEXT:PLAINTEXT,A:PLAINTEXT'\n\
                                      [[core]]\nlistener = 'A://:1'";

@@ -15,16 +15,4 @@ impl CoreContext {
             self.placement.set(id, core, PlacementReason::Pinned);
         }
     }
-
-    /// A misspelled topic cannot be an error, because the topic may be created later.
-    pub(crate) fn log_unmatched_pins(&self) {
-        let pins =
-            self.config.pins.unmatched(|topic, index| self.partition_id(topic, index).is_ok()).join(", ");
-        if !pins.is_empty() {
-            tracing::info!(
-                pins,
-                "some pinned partitions do not exist; they are pinned when they are created"
-            );
-        }
-    }
 }

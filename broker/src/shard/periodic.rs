@@ -6,7 +6,8 @@ use std::time::Duration;
 use reactor::host;
 use storage::disk::Class;
 
-use super::Shard;
+use super::{Shard, core_balancer};
+use crate::context::CoreContext;
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How soon a checkpoint follows a log recovery, so that the next startup does not read the same data again.
@@ -48,7 +49,8 @@ pub(crate) async fn start(shard: &Rc<Shard>) {
         });
     }
     if context.core == 0 {
-        context.log_unmatched_pins();
+        log_unmatched_pins(context);
+        core_balancer::start(context);
         every(shard, DISK_CHECK_INTERVAL, async |it| it.replication.report_cordoned_dirs().await);
     }
     if context.config.membership.is_some() {
@@ -103,6 +105,15 @@ fn start_on_core_zero(shard: &Rc<Shard>) {
     every(shard, TLS_RELOAD_INTERVAL, async |it| it.auth.reload_tls_keys().await);
     if config.sasl.values().any(|sasl| sasl.oauthbearer.is_some()) {
         every(shard, JWKS_CHECK_INTERVAL, async |it| it.auth.refresh_jwks().await);
+    }
+}
+
+/// A misspelled topic in a pin cannot be an error, because the topic may be created later.
+fn log_unmatched_pins(context: &CoreContext) {
+    let pins =
+        context.config.pins.unmatched(|topic, index| context.partition_id(topic, index).is_ok()).join(", ");
+    if !pins.is_empty() {
+        tracing::info!(pins, "some pinned partitions do not exist; they are pinned when they are created");
     }
 }
 

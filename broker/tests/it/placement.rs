@@ -1,9 +1,12 @@
 //! Partitions on cores: pins, `millstream partition` and the core balancer.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
+use protocol::records::compression::Codec;
 use serde_json::Value;
 use test_support::test_dir::TestDir;
+use test_support::wire::{Wire, batch_of};
 
 use crate::support::commands::{self, fails};
 use crate::support::server::Server;
@@ -147,4 +150,36 @@ fn a_move_lasts_until_a_restart_and_prints_the_pin_that_keeps_it() {
     fails(&run("partition move orders 1 --core 0"), 1, "has no partition 1");
     fails(&run("partition move orders 0 --core 0 --broker 7"), 1, "no running broker 7");
     fails(&run("partition move orders 0 --core first"), 2, "the number of a core");
+}
+
+#[test]
+fn the_balancer_separates_two_hot_partitions_and_respects_a_pin() {
+    // The low threshold lets a light load suffice.
+    let balancing = "balance_cores = true\nbalance_cores_load_percent = 1\ndurability = 'written'\n";
+    let settings = format!("{balancing}{}", settings(&["", "'pinned-0'", ""]));
+    let broker = Server::with_config(&TestDir::new("core-balancer"), &settings);
+    broker.stdout_of(&["topic", "create", "pinned", "hashed", "-p", "3"], "");
+    let index = placements(&broker, "hashed").iter().position(|it| it.0 == 1).unwrap();
+
+    let (mut wire, batch) = (Wire::connect(broker.address()), batch_of(Codec::None, &[7; 1000]));
+    let (started, mut sent) = (Instant::now(), 0);
+    let mut produce = |count| {
+        for _ in 0..count {
+            for (topic, partition) in [("pinned", 0), ("hashed", index as i32)] {
+                let response = wire.produce(topic, partition, &batch);
+                assert_eq!((response.error_code, response.base_offset), (0, sent), "{topic}");
+            }
+            sent += 1;
+        }
+    };
+    while !broker.log().contains("balanced the load of two cores") {
+        assert!(started.elapsed() < Duration::from_secs(120), "no move: {}", broker.log());
+        produce(50);
+    }
+    produce(50);
+    let (core, reason) = placements(&broker, "hashed").swap_remove(index);
+    assert!(core != 1 && reason == "balanced", "{reason} on core {core}");
+    assert_eq!(placements(&broker, "pinned")[0], on(1, "pinned"));
+    let consume = ["consume", "hashed", "-p", &index.to_string(), "-e"];
+    assert_eq!(broker.stdout_of(&consume, "").lines().count() as i64, sent);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::admin::activity::placement_name;
+use client::admin::activity::{IDS_PER_BROKER, placement_name};
 use client::admin::{Client, IfMissing};
 use client::error::ClientError;
 use indicatif::HumanBytes;
@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
 use crate::output::{JSON_VERSION, Output, Table};
-use crate::selection::{IDS_PER_BROKER, distinct, node_of_broker, running_brokers, without_cores};
+use crate::selection::{distinct, node_of_broker, running_brokers, without_cores};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
