@@ -185,8 +185,10 @@ impl Client {
         let candidates: Vec<String> = match target {
             Target::Node(node) => self.brokers.get(&node).cloned().into_iter().collect(),
             Target::Any => {
-                let open = self.connections.keys().next();
-                open.into_iter().chain(&self.bootstrap).chain(self.brokers.values()).cloned().collect()
+                // Another broker may be frozen, but not the one in this process.
+                let local = self.settings.local_broker.as_ref().map(|local| &local.advertised);
+                let preferred = local.or(self.connections.keys().next());
+                preferred.into_iter().chain(&self.bootstrap).chain(self.brokers.values()).cloned().collect()
             }
         };
         let mut errors = Vec::new();
