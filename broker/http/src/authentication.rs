@@ -12,6 +12,8 @@ use serde_json::Value;
 use crate::error::ApiError;
 use crate::user::{Connector, User};
 
+pub(crate) const INVALID_CREDENTIALS: &str = "invalid_credentials";
+
 /// In the order in which they are tried. A user may have a password for only one of them.
 const PASSWORD_MECHANISMS: [Mechanism; 3] =
     [Mechanism::ScramSha512, Mechanism::ScramSha256, Mechanism::Plain];
@@ -24,13 +26,8 @@ pub(crate) enum Credentials {
 impl Credentials {
     /// Parses the `Authorization` header: Basic (RFC 7617) or Bearer (RFC 6750).
     pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Self> {
-        let (scheme, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-        if scheme.eq_ignore_ascii_case("bearer") {
-            return Some(Self::Token(value.trim().to_owned()));
-        }
-        let text = String::from_utf8(STANDARD.decode(value.trim()).ok()?).ok()?;
-        let (user, password) = text.split_once(':').filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-        Some(Self::Password { user: user.to_owned(), password: password.to_owned() })
+        let password = basic_credentials(headers).map(|(user, password)| Self::Password { user, password });
+        password.or_else(|| authorization(headers, "bearer").map(|token| Self::Token(token.to_owned())))
     }
 
     /// Authenticates with each suitable mechanism of the listener until one succeeds. Blocks.
@@ -69,7 +66,16 @@ impl Credentials {
     }
 }
 
-pub(crate) const INVALID_CREDENTIALS: &str = "invalid_credentials";
+/// The user name and the password of an `Authorization` header.
+pub fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
+    let text = String::from_utf8(STANDARD.decode(authorization(headers, "basic")?).ok()?).ok()?;
+    text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
+}
+
+fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (given, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    given.eq_ignore_ascii_case(scheme).then(|| value.trim())
+}
 
 /// The ways to sign in that a listener with these mechanisms offers.
 pub(crate) fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
@@ -80,7 +86,9 @@ pub(crate) fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
 /// Reads a claim of a JWT, without validating it.
 fn claim(token: &str, name: &str) -> Option<String> {
     let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    Some(serde_json::from_slice::<Value>(&payload).ok()?.get(name)?.as_str()?.trim().to_owned())
+    let claims: Value = serde_json::from_slice(&payload).ok()?;
+    // Kafka: trims only ASCII. This must be the name that the listener finds.
+    Some(claims.get(name)?.as_str()?.trim_matches(|it| it <= ' ').to_owned())
 }
 
 #[cfg(test)]
@@ -104,7 +112,7 @@ mod tests {
 
     #[test]
     fn the_user_of_a_token_is_its_claim() {
-        let token = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(r#"{"sub":"alice"}"#));
-        assert_eq!((claim(&token, "sub").as_deref(), claim(&token, "email")), (Some("alice"), None));
+        let token = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(r#"{"sub":" alice\u00a0"}"#));
+        assert_eq!((claim(&token, "sub").as_deref(), claim(&token, "email")), (Some("alice\u{a0}"), None));
     }
 }

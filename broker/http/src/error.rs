@@ -4,6 +4,7 @@ use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::error::ClientError;
+use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -74,6 +75,10 @@ impl From<ClientError> for ApiError {
         let message = error.to_string();
         match error {
             ClientError::Rejected { code: ErrorCode::SASL_AUTHENTICATION_FAILED, .. } => {
+                Self::unauthenticated(message)
+            }
+            // OAUTHBEARER rejects a token with a challenge.
+            ClientError::Malformed { api, .. } if api == ApiKey::SaslAuthenticate.name() => {
                 Self::unauthenticated(message)
             }
             ClientError::Rejected { code, .. } => {

@@ -33,9 +33,10 @@ pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
 
 /// Against DNS rebinding, in which a foreign site's name starts to resolve to this server. That needs a name,
 /// so IP addresses are always accepted.
-pub(crate) fn check_host(headers: &HeaderMap, names: &[String]) -> Result<(), ApiError> {
+pub(crate) fn check_host(headers: &HeaderMap, names: &[&[String]]) -> Result<(), ApiError> {
     let host = host_of(text(headers, "host").unwrap_or_default());
-    if host.parse::<IpAddr>().is_ok() || host.eq_ignore_ascii_case("localhost") || is_among(host, names) {
+    let is_known = host.eq_ignore_ascii_case("localhost") || names.iter().any(|names| is_among(host, names));
+    if host.parse::<IpAddr>().is_ok() || is_known {
         return Ok(());
     }
     let message = format!("the host name `{host}` is not accepted; add it to `console_hosts`");
@@ -88,7 +89,8 @@ mod tests {
 
     #[test]
     fn only_addresses_and_known_names_are_accepted_as_hosts() {
-        let accepts = |host| check_host(&headers(&[("host", host)]), &["kafka.example".to_owned()]).is_ok();
+        let accepts =
+            |host| check_host(&headers(&[("host", host)]), &[&["kafka.example".to_owned()]]).is_ok();
         for host in ["127.0.0.1:9080", "[::1]:9080", "[::1]", "LOCALHOST:1", "Kafka.Example"] {
             assert!(accepts(host), "{host}");
         }

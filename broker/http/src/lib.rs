@@ -27,5 +27,6 @@ mod static_files;
 mod user;
 mod workers;
 
+pub use authentication::basic_credentials;
 pub use server::{FailedSignIn, HttpApi, Settings};
-pub use user::Upstream;
+pub use user::{Refusal, Upstream};

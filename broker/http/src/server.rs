@@ -40,8 +40,10 @@ const JSON: &str = "application/json";
 pub struct Settings {
     pub node_id: i32,
     pub allows_writes: bool,
-    /// The names that clients may use for this server, besides `localhost` and IP addresses.
-    pub hosts: Vec<String>,
+    /// The names of this server, besides `localhost` and IP addresses.
+    pub own_hosts: Vec<String>,
+    /// Further names. These may be a reverse proxy's, and so appear in `Origin` but not in `Host`.
+    pub public_hosts: Vec<String>,
     pub uses_tls: bool,
 }
 
@@ -126,11 +128,11 @@ fn all_routes() -> Vec<Route> {
 }
 
 async fn guard(State(server): State<Arc<Server>>, request: Request, next: Next) -> Response {
-    let hosts = &server.settings.hosts;
-    let checked = guards::check_host(request.headers(), hosts).and_then(|()| {
+    let Settings { own_hosts, public_hosts, .. } = &server.settings;
+    let checked = guards::check_host(request.headers(), &[own_hosts, public_hosts]).and_then(|()| {
         // Other sites may link to the console's page.
         match request.uri().path().starts_with("/v1/") {
-            true => guards::check_origin(request.method(), request.headers(), hosts),
+            true => guards::check_origin(request.method(), request.headers(), public_hosts),
             false => Ok(()),
         }
     });
@@ -215,7 +217,11 @@ impl Server {
             let mut users = self.sessions().expire(Instant::now());
             users.extend(self.backend.get().and_then(|backend| backend.anonymous.clone()));
             // Freeing a large cached listing takes a while. If the workers are busy, the next round does it.
-            let _ = self.workers.run(move || Ok(users.iter().for_each(|user| user.close_expired()))).await;
+            let close = move || {
+                users.iter().for_each(|user| user.close_expired());
+                Ok(())
+            };
+            let _ = self.workers.run(close).await;
         }
     }
 
@@ -296,10 +302,10 @@ mod tests {
 
     #[test]
     fn routes_do_not_conflict_and_declare_their_path_parameters() {
-        drop(
-            HttpApi::new(Settings { node_id: 1, allows_writes: false, hosts: vec![], uses_tls: false })
-                .router(),
-        );
+        let (own_hosts, public_hosts) = Default::default();
+        let settings =
+            Settings { node_id: 1, allows_writes: false, own_hosts, public_hosts, uses_tls: false };
+        drop(HttpApi::new(settings).router());
         for route in all_routes() {
             for name in route.path.split('/').filter_map(|it| it.strip_prefix('{')?.strip_suffix('}')) {
                 assert!(route.fields.contains(name), "{} {}", route.method, route.path);

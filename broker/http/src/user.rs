@@ -19,8 +19,14 @@ const CONNECTION_LIFETIME: Duration = Duration::from_secs(15);
 /// The most sets of idle connections, over all users.
 const IDLE_MAX: usize = 32;
 
-/// Fails with the reason if the named user may not use the API. `None` is a user whose name is unknown.
-type Admission = Box<dyn Fn(Option<&str>) -> Result<(), String> + Send + Sync>;
+/// Decides whether the named user may use the API. `None` is a user whose name is unknown.
+type Admission = Box<dyn Fn(Option<&str>) -> Result<(), Refusal> + Send + Sync>;
+
+/// Why an authenticated user is not admitted.
+pub enum Refusal {
+    Denied(String),
+    Unavailable(String),
+}
 
 /// The Kafka listener that the API is a client of.
 pub struct Upstream {
@@ -66,8 +72,10 @@ impl Connector {
         let bootstrap = std::slice::from_ref(&self.upstream.address);
         let mut client = Client::connect(bootstrap, KAFKA_TIMEOUT, user.settings.clone())?;
         // Order: only an authenticated user learns of its ACLs.
-        (self.upstream.admit)(user.name.as_deref())
-            .map_err(|why| ApiError::forbidden("not_admitted", why))?;
+        (self.upstream.admit)(user.name.as_deref()).map_err(|refusal| match refusal {
+            Refusal::Denied(why) => ApiError::forbidden("not_admitted", why),
+            Refusal::Unavailable(why) => ApiError::unavailable(why),
+        })?;
         client.refresh_brokers()?;
         Ok(Connections { client, quick_clients: BTreeMap::new(), opened: Instant::now() })
     }

@@ -10,9 +10,8 @@ use axum::extract::connect_info::Connected;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::serve::IncomingStream;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use cluster::access::{Operation, Principal, RequestIdentity, Resource};
+use http_api::basic_credentials;
 use tokio::sync::Semaphore;
 
 use super::connection_limit::LimitedListener;
@@ -111,15 +110,6 @@ fn may_describe(user: &str, Peer(address): Peer) -> bool {
         audit::record(&shard.auth, requester, "/metrics", operation, resource, decision);
     }
     decision.allows()
-}
-
-/// Parses user name and password from the `Authorization` header (RFC 7617).
-fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
-    let basic_credentials = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, encoded) = basic_credentials.split_once(' ')?;
-    let text = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
-    let (user, password) = text.split_once(':')?;
-    scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
 }
 
 fn unauthorized() -> Response {

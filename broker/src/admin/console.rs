@@ -2,7 +2,7 @@
 //! it is a client of.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::mpsc;
 
 use reactor::Handle;
@@ -14,7 +14,7 @@ use axum::response::Response;
 use client::admin::address_of;
 use client::settings::{ClientSettings, LocalBroker};
 use cluster::access::{Acls, Authorizer, Principal, WILDCARD};
-use http_api::{FailedSignIn, HttpApi, Settings, Upstream};
+use http_api::{FailedSignIn, HttpApi, Refusal, Settings, Upstream};
 use security::tls::configs;
 use security::tls::settings::{SslSettings, Store};
 use security::tls::stores::StoreError;
@@ -34,7 +34,8 @@ pub(super) fn create(config: &Config) -> Option<HttpApi> {
     let settings = || Settings {
         node_id: config.node_id,
         allows_writes: config.console.allows_writes,
-        hosts: config.console.hosts.clone(),
+        own_hosts: config.console.own_hosts.clone(),
+        public_hosts: config.console.hosts.clone(),
         uses_tls: config.http_tls,
     };
     config.console.is_served.then(|| HttpApi::new(settings()))
@@ -72,12 +73,9 @@ pub(super) fn upstream(
 ) -> Result<Upstream, StoreError> {
     let port = if listener.advertised_port == 0 { bound.port() } else { listener.advertised_port };
     let address = address_of(&listener.advertised_host, port.into());
-    match bound.ip() {
-        // A socket on all IPv6 interfaces also accepts IPv4, and a container may have no IPv6 loopback.
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) | IpAddr::V6(Ipv6Addr::UNSPECIFIED) => {
-            bound.set_ip(Ipv4Addr::LOCALHOST.into());
-        }
-        _ => {}
+    // A socket on all IPv6 interfaces also accepts IPv4, and a container may have no IPv6 loopback.
+    if bound.ip().is_unspecified() {
+        bound.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     let (mut local_tls, mut tls) = (None, None);
     if listener.protocol.is_encrypted() {
@@ -102,7 +100,7 @@ pub(super) fn upstream(
 }
 
 /// Runs on a worker of the console, and blocks until core 0 responds.
-fn admit(handle: &Handle, user: Option<&str>) -> Result<(), String> {
+fn admit(handle: &Handle, user: Option<&str>) -> Result<(), Refusal> {
     let (principal, (sender, receiver)) = (user.map(Principal::user), mpsc::channel());
     let check = move || {
         let shard = current_shard();
@@ -114,11 +112,11 @@ fn admit(handle: &Handle, user: Option<&str>) -> Result<(), String> {
     match receiver.recv_timeout(CORE_TIMEOUT) {
         Ok(false) => Ok(()),
         Ok(true) => {
-            Err("an ACL of this user names a host, and brokers cannot see the host of a console's user; \
-                         sign in as a user without such ACLs"
-                .to_owned())
+            let why = "an ACL of this user names a host, and brokers cannot see the host of a console's user; \
+                       sign in as a user without such ACLs";
+            Err(Refusal::Denied(why.to_owned()))
         }
-        Err(_) => Err(super::describe_stuck(0)),
+        Err(_) => Err(Refusal::Unavailable(super::describe_stuck(0))),
     }
 }
 

@@ -23,8 +23,10 @@ pub(crate) struct Console {
     pub(crate) listener: Option<String>,
     pub(crate) allows_writes: bool,
     allows_anonymous: bool,
-    /// The host names under which the console may be requested.
+    /// The setting `console_hosts`.
     pub(crate) hosts: Vec<String>,
+    /// This node's names in other settings.
+    pub(crate) own_hosts: Vec<String>,
 }
 
 /// What the console's settings are checked against.
@@ -44,6 +46,7 @@ pub(super) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
         allows_writes: values.boolean("console_writes"),
         allows_anonymous: values.boolean("console_allow_anonymous"),
         hosts: values.list(HOSTS).unwrap_or_default(),
+        own_hosts: Vec::new(),
     };
     if let Some(host) = console.hosts.iter().find(|host| host.contains([':', '/', '*'])) {
         let message =
@@ -65,8 +68,10 @@ pub(super) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
             if listener.protocol.uses_sasl() && node.is_public() && !values.boolean("http_tls") {
                 warnings.push("the console receives passwords in clear text: set `http_tls=true`".to_owned());
             }
-            console.hosts.push(listener.advertised_host.clone());
-            console.hosts.extend(node.http.map(|http| http.host().to_owned()).filter(|it| !it.is_empty()));
+            console.own_hosts.push(listener.advertised_host.clone());
+            console
+                .own_hosts
+                .extend(node.http.map(|http| http.host().to_owned()).filter(|it| !it.is_empty()));
             Console { is_served: true, listener: Some(listener.name.clone()), ..console }
         }
         Err(why) if console.is_implied => {

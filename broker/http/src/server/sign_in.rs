@@ -70,7 +70,7 @@ impl Server {
         if let Some(anonymous) = &backend.anonymous {
             return Ok((None, anonymous.clone()));
         }
-        // A browser also sends the Basic credentials that it was given for /metrics, so the cookie comes first.
+        // Order: a browser also sends the Basic credentials that it was given for /metrics.
         let of_cookie = self.cookie_key(headers);
         let of_header = headers.get(header::AUTHORIZATION).map(|it| Key::of_authorization(it.as_bytes()));
         for key in of_cookie.into_iter().chain(of_header) {
