@@ -17,6 +17,7 @@ mod config_check;
 mod config_explain;
 mod connecting;
 mod connection_migration;
+mod console;
 mod consume;
 mod controller_listener;
 mod controllers;

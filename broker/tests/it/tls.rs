@@ -3,7 +3,7 @@
 mod http;
 mod many_connections;
 mod renewal;
-mod session;
+pub(crate) mod session;
 mod stores;
 
 use std::fs;
@@ -23,7 +23,7 @@ use crate::support::server::Server;
 /// The timeout for background work. Generous, because the host may be busy.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn key(name: &str) -> String {
+pub(crate) fn key(name: &str) -> String {
     format!("{}/tests/fixtures/tls/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 

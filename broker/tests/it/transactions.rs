@@ -7,11 +7,12 @@ use std::{fs, thread};
 use protocol::records::compression::{Codec, decompress};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
-use serde_json::Value;
+use serde_json::{Value, json};
 use test_support::archive;
 use test_support::test_dir::TestDir;
 
 use crate::support::commands::fails;
+use crate::support::http::Http;
 use crate::support::server::Server;
 
 type TransactionalProducer = ThreadedProducer<DefaultProducerContext>;
@@ -178,4 +179,43 @@ fn hanging_transactions_end_as_their_coordinator_recorded() {
     assert_eq!(end("abort", &[]).out, "aborted [0] from offset 0 aborted\n");
     assert_eq!(end("commit", &["--topic", "mixed", "--force"]).out, "mixed [0] from offset 0 committed\n");
     assert_eq!(end("list", &[]).out.lines().count(), 1);
+}
+
+#[test]
+fn the_console_lists_and_aborts_an_open_transaction() {
+    let mut broker =
+        Server::start("transactions-console", &["--shards", "2", "--set", "console_writes=true"]);
+    let http = Http::of(&mut broker);
+    broker.stdout_of(&["topic", "create", "orders", "--partitions", "2"], "");
+    let (_idle, stuck) = (producer(&broker, "idle"), producer(&broker, "stuck"));
+    stuck.begin_transaction().unwrap();
+    send(&stuck, 1, "a");
+    stuck.flush(TIMEOUT).unwrap();
+    assert_eq!(http.get("/v1/transactions").json()["total"], 2);
+    let open = &http.get("/v1/transactions?state=ongoing").json()["items"][0];
+    assert_eq!((&open["id"], &open["partitions"]), (&json!("stuck"), &json!(["orders-1"])));
+    assert_eq!(http.get("/v1/transactions/hanging?silent_ms=0").json()["total"], 0);
+    let abort = |id: &str| http.post("/v1/transactions/abort", &json!({"id": id}));
+    assert_eq!([abort("nobody").error(), abort("idle").error()], ["404 not_found", "409 conflict"]);
+    abort("stuck").json();
+    assert!(stuck.commit_transaction(TIMEOUT).is_err(), "the producer is fenced");
+}
+
+#[test]
+fn the_console_aborts_only_hanging_transactions_that_were_not_committed() {
+    let mut broker = with_missing_markers();
+    broker.stop();
+    broker.set_arguments(&["--shards", "2", "--set", "console_writes=true"]);
+    broker.start_again();
+    let http = Http::of(&mut broker);
+    let hanging = |q: &str| http.get(&format!("/v1/transactions/hanging?silent_ms=0&q={q}")).json();
+    assert_eq!(hanging("")["total"], 5);
+    let abort = |topic: &str| {
+        let producer_id = hanging(topic)["items"][0]["producer_id"].clone();
+        let params = json!({"topic": topic, "partition": 0, "producer_id": producer_id, "silent_ms": 0});
+        http.post("/v1/transactions/hanging/abort", &params)
+    };
+    assert_eq!([abort("orders").error(), abort("mixed").error()], ["409 conflict"; 2]);
+    abort("aborted").json();
+    assert_eq!((&hanging("")["total"], &hanging("aborted")["total"]), (&json!(4), &json!(0)));
 }
