@@ -57,6 +57,7 @@ pub(super) const LOGGER_NAMES: &[(&str, &str)] = &[
     ("millstream::metadata::voter::report", "millstream::controller::report"),
     ("millstream::metadata::voter::store", "millstream::controller::store"),
     ("millstream::metadata::voter::unclean", "millstream::controller::unclean"),
+    ("millstream::mover", "millstream::shard::core_moves"),
     ("millstream::partition::dir_move", "millstream::partition::moving"),
     ("millstream::partition::follower", "millstream::partition::follow"),
     ("millstream::partition::kafka_checkpoints", "millstream::partition::noted"),
