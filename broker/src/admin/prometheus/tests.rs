@@ -137,7 +137,7 @@ fn check_histogram(family: &Family) {
 /// The snapshot of a core that has seen requests with known and unknown API keys.
 fn busy_snapshot() -> Snapshot {
     let metrics = Metrics::default();
-    for key in [0, 1, 1, 18, -7, 9999, 32_000] {
+    for key in [0, 1, 1, 18, -7, 9999, 31_999] {
         let frame = i16::to_be_bytes(key);
         let timing = metrics.request_started(&frame, 1_000);
         metrics.request_completed(&timing, 100, 1_000 + 90_000 * u64::from(key.unsigned_abs()));
