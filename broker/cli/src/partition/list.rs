@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::brokers::Brokers;
 use crate::failure::{Failure, report_all};
-use crate::output::{JSON_VERSION, Output, Table};
+use crate::output::{JSON_VERSION, Output, Table, remark};
 use crate::selection::{distinct, node_of_broker, running_brokers, without_cores};
 
 #[derive(clap::Args)]
@@ -82,7 +82,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let nodes = match arguments.broker {
         Some(id) => vec![node_of_broker(&mut client, id)?],
-        None => running_brokers(&mut client, None)?,
+        None => {
+            name_fenced_brokers(&mut client);
+            running_brokers(&mut client, None)?
+        }
     };
     let (mut partitions, failures) = query(&mut client, nodes, topics);
     partitions.retain(|it| arguments.core.is_none_or(|core| core == it.core));
@@ -98,6 +101,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     output.flush()?;
     report_all(failures)
+}
+
+/// Metadata omits them, so their replicas would be missing without a trace.
+fn name_fenced_brokers(client: &mut Client) {
+    let nodes = client.nodes().map(|(_, nodes)| nodes).unwrap_or_default();
+    for node in nodes.iter().filter(|node| node.is_fenced) {
+        remark(&format!("broker {} is down, so its replicas are not listed", node.id));
+    }
 }
 
 /// Queries each broker once, even if each of its cores is one of `nodes`.

@@ -118,15 +118,15 @@ impl Report<'_> {
         let outcome = match previous_core == core {
             true => format!("{topic}-{partition} is already on core {core} of broker {broker}"),
             false => format!(
-                "{topic}-{partition} moved from core {previous_core} to core {core} of broker {broker}, with a \
-                 pause of {:.1} ms",
+                "{topic}-{partition} moved from core {previous_core} to core {core} of broker {broker}, \
+                 with a pause of {:.1} ms",
                 self.pause_us as f64 / 1000.0
             ),
         };
         let Some(pin) = &self.pin else { return outcome };
         format!(
-            "{outcome}\nThis lasts until the broker restarts. To pin the partition, list it in the [[core]] \
-             table of core {core}, and in no other:\n  {pin}"
+            "{outcome}\nA move lasts until the broker restarts. To pin the partition, list it in the \
+             [[core]] table of core {core}, and in no other:\n  {pin}"
         )
     }
 }
