@@ -61,7 +61,7 @@ function enter(title) {
   document.title = `${title} · Millstream`;
   queueMicrotask(() => {
     scrollTo(0, 0);
-    document.querySelector(isFirst ? 'main input' : 'main h1[tabindex], main input')?.focus();
+    document.querySelector(isFirst ? '.sign-in input' : '.sign-in input, h1[tabindex]')?.focus();
   });
 }
 

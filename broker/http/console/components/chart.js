@@ -85,7 +85,7 @@ class TimeChart extends HTMLElement {
           ...axis,
           grid: { stroke: color('--border-soft'), width: 1 },
           size: isBinary ? 72 : 54,
-          space: 34,
+          space: 28,
           incrs: isBinary ? BINARY_STEPS : undefined,
           values: (_, values) => values.map(format),
         },

@@ -31,7 +31,7 @@ export function list({ path, query, defaultSort, everyMs, hasFilter = true, cont
     {},
     h(
       'div.toolbar',
-      hasFilter && filter(`Filter ${spec.label.toLowerCase()}`),
+      hasFilter && filter(`Filter ${spec.label.replace(/^[A-Z][a-z]/, (start) => start.toLowerCase())}`),
       controls,
       h('div.actions', state.data && download(csv, 'CSV'), actions),
     ),

@@ -22,10 +22,10 @@ export function pageHeader({ title, parent, detail, actions }) {
       'div.actions',
       actions,
       h(
-        'button.button.live',
+        'button.button.refresh',
         { onclick: togglePause, title: hint, class: isPaused() && 'paused' },
         h('i.dot'),
-        isPaused() ? 'Paused' : 'Live',
+        isPaused() ? 'Paused' : 'Auto-refresh',
       ),
     ),
   );

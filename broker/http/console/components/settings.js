@@ -6,13 +6,18 @@ import { name } from '../lib/text.js';
 import { badge } from './panels.js';
 
 export const SETTING_COLUMNS = [
-  { label: 'Setting', cell: (setting) => h('code', setting.name) },
+  { label: 'Setting', kind: 'setting', cell: (setting) => h('code', breakable(setting.name)) },
   { label: 'Value', kind: 'wide', cell: value },
   {
     label: 'Source',
+    kind: 'optional',
     cell: ({ source }) => (source === 'default' ? h('span.muted', source) : badge(source, 'info')),
   },
 ];
+
+function breakable(text) {
+  return text.split(/(?<=[._])/).map((part) => [part, h('wbr')]);
+}
 
 function value(setting) {
   if (setting.is_sensitive) return h('span.absent', 'hidden');

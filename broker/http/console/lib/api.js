@@ -1,5 +1,6 @@
 // Requests to the JSON API.
 
+import { capitalized } from './format.js';
 import { queryString } from './router.js';
 
 const TIMEOUT_MS = 45_000;
@@ -48,7 +49,7 @@ export async function request(method, path, { query, body, signal } = {}) {
 // A proxy in front of the broker may respond with anything.
 function errorMessage(text) {
   try {
-    return JSON.parse(text).error.message;
+    return capitalized(JSON.parse(text).error.message);
   } catch {
     return null;
   }

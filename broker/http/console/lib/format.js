@@ -53,10 +53,15 @@ export function plural(amount, noun) {
 
 /** `DYNAMIC_TOPIC_CONFIG` or `PreparingRebalance` as `Dynamic topic config` or `Preparing rebalance`. */
 export function words(identifier) {
-  const text = identifier
-    .replace(/([a-z])([A-Z])/g, '$1 $2')
-    .replaceAll('_', ' ')
-    .toLowerCase();
+  return capitalized(
+    identifier
+      .replace(/([a-z])([A-Z])/g, '$1 $2')
+      .replaceAll('_', ' ')
+      .toLowerCase(),
+  );
+}
+
+export function capitalized(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 

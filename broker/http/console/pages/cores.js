@@ -23,7 +23,7 @@ const IDLE_LOAD_MAX = 0.02;
 export function coresPage() {
   const state = poll('/activity', { partitions: 12, clients: 24 }, { everyMs: 1000 });
   return [
-    pageHeader({ title: 'Cores', actions: state.data && legend() }),
+    pageHeader({ title: 'Cores', detail: legend() }),
     state.data ? loaded(state, content) : card({}, loaded(state)),
   ];
 }

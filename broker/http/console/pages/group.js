@@ -23,7 +23,7 @@ export function groupPage() {
   const group = state.data;
   const protocol = group && [
     `${words(group.kind)} protocol`,
-    group.assignor && `${printable(group.assignor)} assignor`,
+    group.assignor && `assignor ${printable(group.assignor)}`,
   ];
   const header = pageHeader({
     parent: ['Groups', href('/groups')],

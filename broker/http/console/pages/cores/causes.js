@@ -1,18 +1,18 @@
 // The busiest partitions and clients of some cores.
 
 import {
-  loadMeter,
+  loadTone,
   numberColumn,
   partitionLink,
   partitionName,
   placementBadge,
 } from '../../components/cells.js';
 import { moveButton } from '../../components/move-dialog.js';
-import { badge, card } from '../../components/panels.js';
+import { badge, card, meter } from '../../components/panels.js';
 import { empty } from '../../components/states.js';
 import { actionColumn, table } from '../../components/table.js';
 import { h } from '../../lib/dom.js';
-import { byteRate, plural, rate } from '../../lib/format.js';
+import { byteRate, percent, plural, rate } from '../../lib/format.js';
 import { retain } from '../../lib/render.js';
 import { canWrite } from '../../lib/session.js';
 import { name, printable } from '../../lib/text.js';
@@ -20,7 +20,6 @@ import { busiestFirst, causes } from './model.js';
 
 const ROWS_OF_ALL_CORES = 6;
 const UNRANKED = { load: null, bytes_in_rate: null, bytes_out_rate: null };
-const LOAD = { label: 'Load', kind: 'number', hint: 'The estimated share of one core', cell: loadCell };
 
 export function partitionsCard(cores, scope) {
   const key = (row) => `${row.broker} ${partitionName(row)}`;
@@ -28,7 +27,7 @@ export function partitionsCard(cores, scope) {
   const columns = [
     { label: 'Partition', kind: 'wide', cell: partitionCell },
     coreColumn(rows),
-    LOAD,
+    loadColumn(rows),
     numberColumn('In', 'bytes_in_rate', byteRate, { kind: 'optional' }),
     canWrite()
       ? actionColumn(moveButton)
@@ -45,9 +44,9 @@ export function partitionsCard(cores, scope) {
 export function clientsCard(cores, scope) {
   const rows = busiest(cores, 'clients');
   const columns = [
-    { label: 'Client', kind: 'wide', cell: clientCell },
+    { label: 'Client', kind: 'wide client', cell: clientCell },
     coreColumn(rows),
-    LOAD,
+    loadColumn(rows),
     numberColumn('Requests', 'request_rate', rate, { kind: 'optional' }),
   ];
   const key = (row) => JSON.stringify([row.coreId, row.client_id, row.principal, row.host]);
@@ -79,8 +78,11 @@ function coreColumn(rows) {
   return { label: 'Broker · core', kind: 'number', cell: ({ broker, core }) => `${broker} · ${core}` };
 }
 
-function loadCell({ load }) {
-  return loadMeter(load);
+// The bars compare the rows with each other.
+function loadColumn(rows) {
+  const largest = Math.max(...rows.map(({ load }) => load));
+  const cell = ({ load }) => meter(load / largest, percent(load), loadTone(load));
+  return { label: 'Load', kind: 'number', hint: 'The estimated share of one core', cell };
 }
 
 function partitionCell(row) {

@@ -9,6 +9,8 @@ import { h } from '../../lib/dom.js';
 import { microseconds } from '../../lib/format.js';
 
 const TITLE = 'Where a write’s time goes';
+// Replication has the same color as in the tiles.
+const COLORS = [0, 1, 3, 2];
 const STAGES = [
   ['queue_us', 'Queue', 'Waiting for the core'],
   ['hop_us', 'Hop', 'Crossing to the core that owns the partition'],
@@ -23,7 +25,9 @@ export function stagesCard(cores) {
     { label: 'Core', cell: (core) => core.shortLabel },
     { label: h('span.unseen', 'Stages'), kind: 'stages optional', cell: (core) => bar(core, longest) },
     ...STAGES.map(([field, label, hint], index) =>
-      numberColumn([h('i.dot', { '--color': seriesColor(index) }), label], field, microseconds, { hint }),
+      numberColumn([h('i.dot', { '--color': seriesColor(COLORS[index]) }), label], field, microseconds, {
+        hint,
+      }),
     ),
   ];
   return card(
@@ -42,7 +46,7 @@ function bar(core, longest) {
   return h(
     'span.track',
     STAGES.map(([field], index) =>
-      h('i', { '--fill': core[field] / longest, '--color': seriesColor(index) }),
+      h('i', { '--fill': core[field] / longest, '--color': seriesColor(COLORS[index]) }),
     ),
   );
 }

@@ -62,15 +62,20 @@ function tile(core, isSelected, isCompact) {
     attributes,
     h(
       'div.tile-title',
-      h('span', h('strong', `Core ${core.core}`), core.cpu != null && h('small.muted', `CPU ${core.cpu}`)),
-      core.is_responsive ? h('span.load', percent(core.load)) : badge('Not responding', 'bad'),
+      h(
+        'span',
+        h('strong', `Core ${core.core}`),
+        !isCompact && core.cpu != null && h('small.muted', `CPU ${core.cpu}`),
+      ),
+      core.is_responsive ? h('span.load', percent(core.load)) : badge('No response', 'bad'),
     ),
     loadBar(core.load, causes),
-    h(
-      'ul',
-      causes.slice(0, isCompact ? 1 : NAMED_CAUSES).map(causeLine),
-      causes.length === 0 && h('li.muted', 'No traffic'),
-    ),
+    !isCompact &&
+      h(
+        'ul',
+        causes.slice(0, NAMED_CAUSES).map(causeLine),
+        causes.length === 0 && h('li.muted', 'No traffic'),
+      ),
     !isCompact &&
       h(
         'div.tile-footer.muted',

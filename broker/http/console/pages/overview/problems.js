@@ -5,7 +5,7 @@ import { badge, card } from '../../components/panels.js';
 import { notice } from '../../components/states.js';
 import { table } from '../../components/table.js';
 import { h } from '../../lib/dom.js';
-import { UNKNOWN, plural } from '../../lib/format.js';
+import { UNKNOWN, capitalized, plural } from '../../lib/format.js';
 import { inline } from '../../lib/text.js';
 
 const UNCHECKED = 'The quorum and the disks were not checked, because you may not describe the cluster.';
@@ -27,7 +27,7 @@ export function problems({ problems: found, is_complete }) {
     h('strong', plural(found.length, 'problem')),
     h(
       'ul',
-      found.map(({ message }) => h('li', inline(message.charAt(0).toUpperCase() + message.slice(1)))),
+      found.map(({ message }) => h('li', inline(capitalized(message)))),
     ),
     !is_complete && h('p', UNCHECKED),
   );
