@@ -1,0 +1,62 @@
+// The modules that need no browser.
+
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { check } from '../support/check.js';
+
+// The console's directory has no package.json, so Node would not take its files for modules.
+function load(name) {
+  const source = fs.readFileSync(new URL(`../../../http/console/lib/${name}.js`, import.meta.url));
+  return import(`data:text/javascript;base64,${source.toString('base64')}`);
+}
+
+export default async function () {
+  const [format, json] = [await load('format'), await load('json')];
+
+  await check('numbers get the unit that keeps them short', () => {
+    for (const [name, value, expected] of [
+      ['bytes', 0, '0 B'],
+      ['bytes', 1023, '1023 B'],
+      ['bytes', 1536, '1.5 KiB'],
+      ['bytes', 2 ** 20 - 1, '1 MiB'],
+      ['bytes', null, '–'],
+      ['compact', 999.7, '1k'],
+      ['compact', 12_345, '12.3k'],
+      ['count', 1_234_567, '1,234,567'],
+      ['percent', 0, '0%'],
+      ['percent', 0.0004, '<0.1%'],
+      ['percent', 0.0512, '5.1%'],
+      ['percent', 0.637, '64%'],
+      ['microseconds', 850, '850 µs'],
+      ['microseconds', 1610, '1.61 ms'],
+      ['seconds', 0, '0 s'],
+      ['seconds', 59.7, '1 min'],
+      ['seconds', 3725, '1 h 2 min'],
+      ['duration', 604_800_000, '7 d'],
+      ['timestamp', 9e18, '9000000000000000000'],
+    ])
+      assert.equal(format[name](value), expected);
+  });
+
+  await check('JSON is indented without changing a token', () => {
+    const indented = (text) =>
+      json
+        .indentedTokens(text)
+        .map(([, token]) => token)
+        .join('');
+    assert.equal(
+      indented('{"b":1e400,"b":[ ],"1":["\\"}",{}]}'),
+      '{\n  "b": 1e400,\n  "b": [],\n  "1": [\n    "\\"}",\n    {}\n  ]\n}',
+    );
+    assert.equal(indented('{"a":"trunc'), '{\n  "a": "trunc');
+    assert.ok(indented('['.repeat(10_000)).length < 1_000_000);
+  });
+
+  await check('only objects and arrays count as JSON', () => {
+    const texts = [['{"a":1}'], [' [1]'], ['12'], ['{a}'], ['{"a":', true], ['[INFO] started', true]];
+    assert.deepEqual(
+      texts.map((it) => json.isJson(...it)),
+      [true, true, false, false, true, false],
+    );
+  });
+}
