@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use client::admin::cluster::Node;
 use client::admin::{Client, EARLIEST, Isolation, LATEST, Target, Topic, TopicOperations};
 use client::error::ClientError;
+use protocol::error_code::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -189,7 +190,7 @@ impl<'c, 'a> Brokers<'c, 'a> {
         offsets
     }
 
-    /// Fetches once from each log, without waiting for new records. Earlier logs get the available bytes first.
+    /// Fetches once from each log, without waiting for new records. Earlier logs get the bytes first.
     pub(crate) fn fetch(
         &mut self,
         logs: &[Log<'_>],
@@ -210,10 +211,12 @@ impl<'c, 'a> Brokers<'c, 'a> {
         for (leader, response) in responses {
             let is_throttled = response.throttle_time_ms > 0;
             if is_throttled {
+                let (what, code) =
+                    (format!("broker {leader} throttles reading"), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+                let error = ClientError::Rejected { what, code, message: None };
                 // The broker reads no further request until the time has passed.
-                let why = format!("a quota throttles reading from broker {leader}");
-                self.failed.insert(leader, why.clone());
-                self.warn(why);
+                self.failed.insert(leader, error.to_string());
+                self.report(error);
             }
             let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let is_exhausted =

@@ -1,5 +1,5 @@
-//! Derives a group's rates and trend from samples of its offsets. The server has no credentials of its own, so
-//! a user's requests take the samples, and they are kept in that user's cache.
+//! Derives a group's rates and trend from samples of its offsets. The server has no credentials of its own,
+//! so a user's requests take the samples, and they are kept in that user's cache.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -66,7 +66,7 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// Adapts to the logs' current ranges. A selected partition without one is unavailable and keeps its state.
+    /// Adapts to the logs' current ranges. A partition without one is unavailable, and keeps its state.
     pub(super) fn resumed(mut self, topic: &Topic, selected: &[i32], logs: &Unread) -> Self {
         self.unread.retain(|index, _| selected.binary_search(index).is_ok());
         if self.direction == Direction::Tail {

@@ -41,7 +41,7 @@ pub(super) struct Browse {
     pub(super) value_bytes: Option<usize>,
     /// The `cursor` or `tail_cursor` of an earlier response. It replaces `from`.
     pub(super) cursor: Option<String>,
-    /// CSV has no cursor: it allows a longer scan and a `limit` of 10,000, and fails if it would be incomplete.
+    /// CSV has no cursor. It scans longer, allows a `limit` of 10,000, and fails if it would be incomplete.
     pub(super) format: Option<Format>,
 }
 

@@ -1,7 +1,7 @@
 //! One call's scan of a topic, without I/O: it names the reads that it needs, and accepts their results.
 //!
-//! A log can only be read forward. A backward scan therefore reads a window that ends where the unread offsets
-//! end, and adapts the window's span until it fits into one fetch.
+//! A log can only be read forward. A backward scan therefore reads a window that ends where the unread
+//! offsets end, and adapts the window's span until it fits into one fetch.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
