@@ -1,8 +1,14 @@
 //! The console's server: its address, and the routes of the cluster, compared with true values.
 
 mod access;
+mod calls;
 mod cluster;
+mod groups;
 mod guards;
+mod messages;
+mod outage;
+mod restricted;
+mod topics;
 
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ pub(super) const AUTHORIZER: &str =
 
 /// Commands use a plaintext listener as a super user, and the console one with `protocol`. The password of
 /// `admin`, a super user, and of `bob` is `secret`.
-fn start_secured(name: &str, protocol: &str, more: &[&str]) -> (Server, Http) {
+pub(super) fn start_secured(name: &str, protocol: &str, more: &[&str]) -> (Server, Http) {
     let listeners = format!("listeners=PLAINTEXT://{},{protocol}://127.0.0.1:0", free_address());
     let mechanisms = "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512";
     let settings = [&listeners, mechanisms, AUTHORIZER, "super.users=User:ANONYMOUS;User:admin", WRITES];

@@ -14,7 +14,7 @@ use crate::support::polling::wait_until;
 use crate::support::ports::free_address;
 use crate::support::server::Server;
 
-fn start_three_nodes() -> [Server; 3] {
+pub(super) fn start_three_nodes() -> [Server; 3] {
     let nodes = [1, 2, 3].map(|id| (id, free_address()));
     let voters = nodes.map(|(id, address)| format!("{id}@{address}")).join(",");
     let mut servers = nodes.map(|(id, controller)| {
@@ -35,7 +35,7 @@ fn start_three_nodes() -> [Server; 3] {
     servers
 }
 
-fn until(http: &Http, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
+pub(super) fn until(http: &Http, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
     let mut value = Value::Null;
     wait_until(TIMEOUT, path, || {
         value = http.get(path).json();
