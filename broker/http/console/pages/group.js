@@ -15,7 +15,7 @@ import { canWrite } from '../lib/session.js';
 import { name, printable } from '../lib/text.js';
 import { membersCard } from './group/members.js';
 import { openReset } from './group/reset.js';
-import { TREND_TONES, lag, stateBadge } from './group/status.js';
+import { TREND_TONES, lag, stateBadge, timeLag } from './group/status.js';
 
 export function groupPage() {
   const { id = '' } = currentQuery();
@@ -51,7 +51,7 @@ function totals(group) {
   const withoutEstimate = trend === 'caught_up' ? 'Nothing is left' : trend && 'The lag is not shrinking';
   return figures(
     { label: 'Lag', value: lag(group), detail: 'Records' },
-    { label: 'Time lag', value: seconds(group.lag_seconds), detail: 'Oldest unconsumed record' },
+    { label: 'Time lag', value: timeLag(group), detail: 'Oldest unconsumed record' },
     {
       label: 'Trend',
       value: trend ? words(trend) : UNKNOWN,

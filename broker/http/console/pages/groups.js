@@ -7,7 +7,7 @@ import { h } from '../lib/dom.js';
 import { count, seconds } from '../lib/format.js';
 import { currentQuery, groupHref, topicHref } from '../lib/router.js';
 import { name } from '../lib/text.js';
-import { lag, stateBadge, trendBadge } from './group/status.js';
+import { lag, stateBadge, timeLag, trendBadge } from './group/status.js';
 
 const STATES = ['Stable', 'Empty', 'PreparingRebalance', 'CompletingRebalance', 'Assigning', 'Reconciling'];
 
@@ -34,7 +34,7 @@ export function groupList(topic) {
       numberColumn('Members', 'member_count', count, { kind: 'optional' }),
       !topic && { label: 'Topics', kind: 'optional', cell: topics },
       { label: 'Lag', sort: 'lag', kind: 'number', cell: lag },
-      numberColumn('Time lag', 'lag_seconds', seconds, { hint: 'The age of the oldest unconsumed record' }),
+      { label: 'Time lag', kind: 'number', hint: 'The age of the oldest unconsumed record', cell: timeLag },
       { label: 'Trend', kind: 'optional', cell: trendBadge },
       numberColumn('Caught up in', 'catch_up_seconds', seconds, { kind: 'optional' }),
     ],

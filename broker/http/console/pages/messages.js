@@ -113,7 +113,7 @@ function messageTable(topic, items, open) {
 }
 
 function footer(scan) {
-  const csv = apiUrl(scan.path, { ...scan.query, limit: 1000, format: 'csv' });
+  const csv = apiUrl(scan.path, { ...scan.query, limit: scan.items.length, format: 'csv' });
   return h(
     'div.card-footer',
     h('span.range', plural(scan.items.length, 'message'), scan.isFull && ', which is the most that are kept'),

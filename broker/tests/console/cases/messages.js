@@ -77,6 +77,13 @@ async function searches(tab) {
     });
   }
 
+  await check('the listed messages are exported as CSV', async () => {
+    await tab.go('/topics/invoices?q=overdue');
+    await becomes(keys(tab), invoices(107, 57, 7));
+    const [file] = await Promise.all([tab.page.waitForEvent('download'), tab.link('CSV').click()]);
+    assert.deepEqual(fs.readFileSync(await file.path(), 'utf8').match(/invoice-\d+/g), invoices(107, 57, 7));
+  });
+
   await check('a search shows its progress, and can be cancelled and continued', async () => {
     // Each call covers one record, and the third is held, so that the search cannot finish first.
     let calls = 0;

@@ -2,7 +2,7 @@
 
 import { badge } from '../../components/panels.js';
 import { h } from '../../lib/dom.js';
-import { UNKNOWN, count, words } from '../../lib/format.js';
+import { UNKNOWN, count, seconds, words } from '../../lib/format.js';
 
 const STATE_TONES = { Stable: 'good', Empty: null, Dead: 'bad' };
 export const TREND_TONES = {
@@ -21,6 +21,14 @@ export function trendBadge({ trend }) {
 }
 
 export function lag(group) {
-  if (group.lag == null || !group.is_lag_partial) return count(group.lag);
-  return h('span', { title: 'The lag of some partitions is unknown' }, `≥ ${count(group.lag)}`);
+  return total(group.lag, group.is_lag_partial, count);
+}
+
+export function timeLag(group) {
+  return total(group.lag_seconds, group.is_lag_seconds_partial, seconds);
+}
+
+function total(value, isPartial, format) {
+  if (value == null || !isPartial) return format(value);
+  return h('span', { title: 'The lag of some partitions is unknown' }, `≥ ${format(value)}`);
 }
