@@ -38,7 +38,7 @@ pub(crate) struct Activity {
     context: Rc<CoreContext>,
     partitions: Rc<Partitions>,
     connections: Rc<Connections>,
-    pub(crate) census: CensusCache,
+    pub(crate) census: Rc<CensusCache>,
     started_ns: u64,
     last_reading: Cell<Reading>,
     window: RefCell<Arc<Window>>,
@@ -72,7 +72,7 @@ impl Activity {
         connections: Rc<Connections>,
     ) -> Self {
         Self {
-            census: CensusCache::new(context.clone(), partitions.clone(), maintenance),
+            census: Rc::new(CensusCache::new(context.clone(), partitions.clone(), maintenance)),
             history: RefCell::new(History::new(context.cores)),
             started_ns: host().now_ns(),
             last_reading: Cell::default(),
@@ -140,14 +140,11 @@ impl Activity {
             Window::new(self.context.cores, now.now_ns - before.now_ns, now.busy_ns - before.busy_ns);
         (window.hops, window.fsyncs) = (now.hops - before.hops, now.fsyncs - before.fsyncs);
         (window.stages, window.produce_latencies) = (recent.stages.take(), recent.produce_latencies.take());
-        let (active, consumed) = (recent.active_partitions.take(), recent.consumed_bytes.take());
-        recent.ticks.set(recent.ticks.get() + 1);
+        let (active, consumed) = (recent.partitions.borrow_mut().take(), recent.take_consumed_bytes());
+        window.partitions.reserve(active.len());
         let mut steps = Steps::default();
-        for id in active {
-            // A partition that was deleted or moved has taken its counts with it.
-            if let Some(partition) = self.partitions.existing(id) {
-                window.add_partition(id, partition.take_counts());
-            }
+        for (id, counts) in active {
+            window.add_partition(id, counts);
             steps.advance(1).await;
         }
         window.set_clients(self.connections.take_client_counts().await);

@@ -18,9 +18,10 @@ use reactor::host;
 use crate::client::Client;
 use crate::clients::{Clients, TOPIC};
 use crate::consumer::fetch_request;
+use crate::core_moves::steady_load::move_to;
 use crate::history::History;
 use crate::ledger::LEDGER;
-use crate::node::Node;
+use crate::node::{Crash, Node};
 use crate::producer::produce_request;
 use crate::world::World;
 
@@ -290,6 +291,87 @@ fn deleted_topics_and_closed_connections_leave_nothing_behind() {
     let idle = run.describe();
     assert_eq!((idle.partitions, idle.clients), (vec![], vec![]));
     assert_eq!(idle.cores.iter().map(|it| it.partition_count).collect::<Vec<_>>(), [2, 2]);
+}
+
+#[test]
+fn a_moved_partition_loses_none_of_its_traffic() {
+    for moves in [1, 2] {
+        let run = Run::new(1);
+        let address = run.node.address;
+        run.produce("producer", request_to(TOPIC, &[0]), (200, 6));
+        run.wait_ms(2000);
+        let first_core = run.describe().partitions[0].core;
+        run.wait_for_tick();
+        for done in 1..=moves {
+            run.wait_ms(300);
+            run.clients.wait_for("the move", async move {
+                move_to(&mut Client::connect(address, "mover").await.unwrap(), (first_core + done) % 2).await
+            });
+        }
+        for _ in 0..2 {
+            run.wait_for_tick();
+            let activity = run.describe();
+            let [partition] = &activity.partitions[..] else { panic!("{activity:?}") };
+            assert_eq!(partition.core, (first_core + moves) % 2);
+            assert_near(partition.records_in_rate, 200.0 * RECORDS_PER_BATCH);
+            assert_near(activity.cores.iter().map(|it| it.records_in_rate).sum(), partition.records_in_rate);
+            let topic = activity.topics.iter().find(|it| it.name == TOPIC).unwrap();
+            assert_near(topic.records_in_rate, partition.records_in_rate);
+            assert_eq!(activity.cores[partition.core as usize].partition_count, 4 + moves % 2);
+        }
+    }
+}
+
+#[test]
+fn a_stuck_core_is_reported_and_hides_nothing_else() {
+    for stuck in 0..2 {
+        let run = Run::new(1);
+        let address = run.node.address;
+        run.produce("producer", request_to(TOPIC, &[1, 2]), (100, 3));
+        run.wait_ms(2000);
+        // A connection that the other core serves.
+        let mut client = run.clients.wait_for("a connection", async move {
+            let mut kept = Vec::new();
+            loop {
+                let name = format!("console-{}", kept.len());
+                let mut client = Client::connect(address, &name).await.unwrap();
+                client.call::<_, ApiVersionsResponse>(0, &ApiVersionsRequest::default()).await.unwrap();
+                host().sleep(Duration::from_millis(1010 - host().wall_ms() as u64 % 1000)).await;
+                let seen: DescribeActivityResponse = client.call(0, &everything()).await.unwrap();
+                if seen.clients.iter().any(|it| it.client_id == name && it.core != stuck as i32) {
+                    return client;
+                }
+                kept.push(client);
+            }
+        });
+        run.node.set_stuck(stuck, true);
+        let started_ns = run.world.now_ns();
+        let activity: DescribeActivityResponse =
+            run.clients.wait_for("the activity", async move { client.call(0, &everything()).await.unwrap() });
+        assert!(run.world.now_ns() - started_ns < 1_200_000_000, "the console waits for 2 s");
+        let states: Vec<_> = activity.cores.iter().map(|it| (it.is_responsive, it.partition_count)).collect();
+        assert_eq!((states[stuck], states[1 - stuck]), ((false, 0), (true, 4)));
+        assert!(activity.cores[1 - stuck].load > 0.0 && !activity.clients.is_empty(), "{activity:?}");
+        assert!(activity.clients.iter().all(|it| it.core != stuck as i32), "{activity:?}");
+
+        run.node.set_stuck(stuck, false);
+        assert!(run.describe().cores.iter().all(|it| it.is_responsive && it.partition_count == 4));
+    }
+}
+
+#[test]
+fn sizes_are_right_after_a_crash() {
+    for crash in [Crash::Killed, Crash::PowerLoss] {
+        let mut run = Run::new(1);
+        run.produce("producer", request_to(TOPIC, &[0, 1, 2]), (100, 2));
+        run.wait_ms(2500);
+        run.node.crash(crash);
+        run.node.start(2);
+        assert!(run.world.run_until(TIMEOUT, || run.node.is_open()));
+        let topics = run.describe().topics;
+        let sizes: Vec<_> = topics.iter().map(|it| (&*it.name, it.size_bytes)).collect();
+        assert_eq!(sizes, [(LEDGER, 0), (TOPIC, 604 * batch().len() as i64)]);
+    }
 }
 
 #[test]

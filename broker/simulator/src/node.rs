@@ -123,6 +123,12 @@ impl Node {
         }
     }
 
+    /// Stops or resumes one core.
+    #[cfg(test)]
+    pub(crate) fn set_stuck(&self, core: usize, is_stuck: bool) {
+        self.running.as_ref().expect("the broker runs").0.set_stuck(core, is_stuck);
+    }
+
     /// The id of the data directory, once it is formatted.
     pub(crate) fn directory_id(&self) -> Option<Uuid> {
         parse_meta_properties(&self.disk.contents(META_PROPERTIES)?).ok()?.directory_id

@@ -50,6 +50,8 @@ struct Core {
     mailbox: RefCell<Vec<VecDeque<Job>>>,
     /// The virtual time that this core's steps have taken.
     busy_ns: Cell<u64>,
+    /// As in a blocking system call: this core does not run, but the others do.
+    is_stuck: Cell<bool>,
     core_locals: RefCell<Here>,
     disks: RefCell<Vec<Rc<dyn Disk>>>,
 }
@@ -71,6 +73,7 @@ impl Process {
             executor: Executor::new(random.any()),
             mailbox: RefCell::new((0..cores).map(|_| VecDeque::new()).collect()),
             busy_ns: Cell::new(0),
+            is_stuck: Cell::new(false),
             core_locals: RefCell::default(),
             disks: RefCell::new(disks.to_vec()),
         };
@@ -133,7 +136,13 @@ impl Process {
     pub(crate) fn is_ready(&self, core: usize) -> bool {
         let core = &self.cores[core];
         let has_jobs = core.mailbox.borrow().iter().any(|mailbox| !mailbox.is_empty());
-        !self.is_dead.get() && !self.is_frozen.get() && (has_jobs || !core.executor.is_idle())
+        let is_stopped = self.is_dead.get() || self.is_frozen.get() || core.is_stuck.get();
+        !is_stopped && (has_jobs || !core.executor.is_idle())
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_stuck(&self, core: usize, is_stuck: bool) {
+        self.cores[core].is_stuck.set(is_stuck);
     }
 
     /// Runs one job, or polls one task.

@@ -8,8 +8,7 @@ use protocol::ids::Uuid;
 
 use crate::connections::meter::{ClientCounts, ClientKey, CountsByClient};
 use crate::metrics::latencies::Latencies;
-use crate::metrics::recent::{ByPartition, Stages};
-use crate::partition::meter::PartitionCounts;
+use crate::metrics::recent::{ByPartition, PartitionCounts, Stages};
 use crate::placement::PartitionId;
 
 /// How many of a core's busiest partitions and clients are ranked.
@@ -63,17 +62,11 @@ impl Window {
     }
 
     pub(super) fn add_partition(&mut self, id: PartitionId, counts: PartitionCounts) {
-        // A replica that was replaced within the window is listed twice.
-        if counts.operations == 0 || self.partitions.contains_key(&id) {
-            return;
-        }
         for sum in [&mut self.total, self.topics.entry(id.topic).or_default()] {
             sum.records_in += counts.produced_records;
             sum.bytes_in += counts.produced_bytes;
         }
-        self.total_cost += partition_cost(&counts);
-        self.ranked_partitions.push((partition_cost(&counts), id));
-        self.partitions.insert(id, counts);
+        self.partitions.entry(id).or_default().add(counts);
     }
 
     pub(super) fn add_consumed(&mut self, id: PartitionId, owner: usize, bytes: u64) {
@@ -89,6 +82,8 @@ impl Window {
     }
 
     pub(super) fn finish(mut self, consumed_bytes: ByPartition<u64>) -> Self {
+        self.ranked_partitions = self.partitions.iter().map(|(id, it)| (partition_cost(it), *id)).collect();
+        self.total_cost += self.ranked_partitions.iter().map(|(cost, _)| cost).sum::<u64>();
         rank(&mut self.ranked_partitions, |(cost, _)| *cost);
         rank(&mut self.ranked_clients, |(_, counts)| client_cost(counts));
         Self { consumed_bytes, ..self }

@@ -84,7 +84,7 @@ async fn describe(
     if permissions.is_visible(Operation::Describe, Resource::CLUSTER) {
         response.cores = reports.cores();
         response.clients = reports.clients(ranked_count(request.max_clients)).await;
-        if request.history_since_ms >= 0 {
+        if request.history_since_ms >= 0 && reports.is_responsive(0) {
             response.history = describe_history(shard, request.history_since_ms).await;
         }
     }

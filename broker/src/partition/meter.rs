@@ -6,31 +6,18 @@ use reactor::host;
 use storage::log::Log;
 
 use super::Partition;
+use crate::metrics::recent::{PartitionCounts, Slot};
 use crate::placement::PartitionId;
 
 /// Most appends of one partition that are timed at once.
 const TIMED_MAX: usize = 32;
 
-/// A partition's counts since the last tick.
+/// The counts themselves are the core's, so that they outlive a partition that moves or is deleted.
 #[derive(Default)]
 pub(super) struct PartitionMeter {
-    counts: Cell<PartitionCounts>,
-    /// The number of ticks when the partition was last listed as active.
-    listed_at: Cell<Option<u64>>,
+    slot: Cell<Option<Slot>>,
     /// The appends' futures cannot time them: one is polled only when those before it are complete.
     timed: RefCell<Vec<TimedAppend>>,
-}
-
-/// The work that was done on a partition.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct PartitionCounts {
-    /// Appends and reads of any origin: clients, other replicas and coordinators.
-    pub(crate) operations: u64,
-    pub(crate) written_bytes: u64,
-    pub(crate) read_bytes: u64,
-    /// The part of the writes that came from producers.
-    pub(crate) produced_records: u64,
-    pub(crate) produced_bytes: u64,
 }
 
 /// How produced records reached their partition's core.
@@ -52,11 +39,6 @@ struct TimedAppend {
 }
 
 impl Partition {
-    /// Returns and resets the counts.
-    pub(crate) fn take_counts(&self) -> PartitionCounts {
-        self.meter.counts.take()
-    }
-
     pub(crate) fn count_read(&self, bytes: usize) {
         if bytes > 0 {
             self.count_operation(|counts| counts.read_bytes += bytes as u64);
@@ -77,15 +59,12 @@ impl Partition {
     }
 
     fn count_operation(&self, add: impl FnOnce(&mut PartitionCounts)) {
-        let (mut counts, log_dir) = (self.meter.counts.get(), self.log_dir.borrow());
-        let ticks = Some(log_dir.metrics.recent.ticks.get());
-        if self.meter.listed_at.replace(ticks) != ticks {
-            let id = PartitionId { topic: self.dir.topic_id, index: self.index };
-            log_dir.metrics.recent.active_partitions.borrow_mut().push(id);
-        }
+        let (id, log_dir) =
+            (PartitionId { topic: self.dir.topic_id, index: self.index }, self.log_dir.borrow());
+        let mut active = log_dir.metrics.recent.partitions.borrow_mut();
+        let counts = active.counts_of(id, &self.meter.slot);
         counts.operations += 1;
-        add(&mut counts);
-        self.meter.counts.set(counts);
+        add(counts);
     }
 
     /// Starts timing an append that has just entered the log, if it belongs to the sample.

@@ -9,6 +9,7 @@ use protocol::messages::describe_activity_response::{
 };
 use reactor::host;
 use reactor::timeout::with_deadline;
+use storage::disk::LocalFuture;
 
 use crate::activity::census::Census;
 use crate::activity::steps::Steps;
@@ -17,10 +18,10 @@ use crate::context::CoreContext;
 use crate::placement::PartitionId;
 use crate::shard::Shard;
 
-/// A core that takes longer to run a message is reported as unresponsive.
-const WINDOW_TIMEOUT_NS: u64 = 1_000_000_000;
-/// A census runs at low priority, so a busy core needs longer for it.
-const CENSUS_TIMEOUT_NS: u64 = 4_000_000_000;
+/// A core that takes longer to report is unresponsive.
+const REPORT_TIMEOUT_NS: u64 = 1_000_000_000;
+/// A census runs at low priority. A core that is too busy to finish it reports the previous one.
+const CENSUS_TIMEOUT_NS: u64 = 700_000_000;
 /// The client id under which clients beyond the limit are summed.
 const OTHER_CLIENTS: &str = "(other)";
 
@@ -39,34 +40,24 @@ struct CoreReport {
 impl CoreReports {
     pub(super) async fn collect(context: &CoreContext, needs_sizes: bool) -> Self {
         let (mailbox, started_ns) = (&context.mailbox, host().now_ns());
-        let request = |core| {
-            let window = mailbox.on(core, |shard: &Rc<Shard>| {
-                Box::pin(std::future::ready((shard.activity.window(), shard.connections.len())))
-            });
-            let census = mailbox.on(core, move |shard: &Rc<Shard>| {
-                let activity = shard.activity.clone();
-                Box::pin(async move { activity.census.get(needs_sizes).await })
-            });
-            (window, census)
+        let report = move |shard: &Rc<Shard>| -> LocalFuture<'static, CoreReport> {
+            let (activity, connections) = (shard.activity.clone(), shard.connections.len());
+            activity.census.refresh(needs_sizes);
+            Box::pin(async move {
+                let census = activity.census.get(started_ns + CENSUS_TIMEOUT_NS).await;
+                CoreReport { is_responsive: true, window: activity.window(), connections, census }
+            })
         };
-        let requests: Vec<_> = (0..context.cores).map(request).collect();
+        let requests: Vec<_> = (0..context.cores).map(|core| mailbox.on(core, report)).collect();
         let mut reports = Vec::with_capacity(requests.len());
-        for (window, census) in requests {
-            let Some((window, connections)) = with_deadline(started_ns + WINDOW_TIMEOUT_NS, window).await
-            else {
-                reports.push(CoreReport::default());
-                continue;
-            };
-            let census = with_deadline(started_ns + CENSUS_TIMEOUT_NS, census).await;
-            let is_responsive = census.is_some();
-            reports.push(CoreReport {
-                is_responsive,
-                window,
-                connections,
-                census: census.unwrap_or_default(),
-            });
+        for request in requests {
+            reports.push(with_deadline(started_ns + REPORT_TIMEOUT_NS, request).await.unwrap_or_default());
         }
         Self(reports)
+    }
+
+    pub(super) fn is_responsive(&self, core: usize) -> bool {
+        self.0[core].is_responsive
     }
 
     pub(super) fn windows(&self) -> impl Iterator<Item = &Window> {
@@ -147,8 +138,11 @@ impl CoreReports {
     /// `None` if this broker has no replica of the topic.
     pub(super) fn topic(&self, id: Uuid, name: &str) -> Option<TopicActivity> {
         let sizes = self.0.iter().filter_map(|report| report.census.bytes_by_topic.get(&id).copied());
+        // A new topic can have traffic long before the next census.
+        let has_traffic = self.windows().any(|window| window.topics.contains_key(&id));
+        let size_bytes = sizes.reduce(u64::saturating_add).or(has_traffic.then_some(0))?;
         Some(TopicActivity {
-            size_bytes: i64::try_from(sizes.reduce(u64::saturating_add)?).unwrap_or(i64::MAX),
+            size_bytes: i64::try_from(size_bytes).unwrap_or(i64::MAX),
             name: name.to_owned(),
             records_in_rate: self.rate(|window| Some(window.topics.get(&id)?.records_in)),
             bytes_in_rate: self.rate(|window| Some(window.topics.get(&id)?.bytes_in)),
@@ -160,4 +154,20 @@ impl CoreReports {
 /// The protocol has -1 for a time without samples.
 pub(super) fn or_unknown(time_us: Option<u64>) -> i64 {
     time_us.and_then(|time_us| i64::try_from(time_us).ok()).unwrap_or(-1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::activity::window::Throughput;
+
+    #[test]
+    fn a_topic_that_is_newer_than_the_census_shows_its_traffic() {
+        let mut window = Window::default();
+        window.duration_ns = 1_000_000_000;
+        window.topics.insert(Uuid::ZERO, Throughput { records_in: 7, ..Throughput::default() });
+        let reports = CoreReports(vec![CoreReport { window: window.into(), ..CoreReport::default() }]);
+        assert_eq!(reports.topic(Uuid::ZERO, "new").map(|it| it.records_in_rate), Some(7.0));
+        assert_eq!(CoreReports(vec![CoreReport::default()]).topic(Uuid::ZERO, "elsewhere"), None);
+    }
 }
