@@ -2,7 +2,7 @@
 //! streams that leave time to notice them.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and may use threads")]
 
-use std::fs::File;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -60,7 +60,7 @@ impl Interrupt {
 }
 
 /// Waits until `file` has one of `events`, is closed or has failed. Returns false after `wait` or a signal.
-pub(crate) fn becomes_ready(file: &File, events: PollFlags, wait: Duration) -> bool {
+pub(crate) fn becomes_ready(file: &impl AsFd, events: PollFlags, wait: Duration) -> bool {
     let wait = Timespec { tv_sec: wait.as_secs() as i64, tv_nsec: wait.subsec_nanos().into() };
     poll(&mut [PollFd::new(file, events)], Some(&wait)).is_ok_and(|ready| ready > 0)
 }

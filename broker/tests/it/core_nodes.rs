@@ -12,7 +12,7 @@ use test_support::test_dir::TestDir;
 use crate::support::librdkafka;
 use crate::support::server::{Server, expect_refusal};
 
-const TWO_CORES: &str = "
+pub(crate) const TWO_CORES: &str = "
 node.id = 7
 core_nodes = true
 listeners = 'PLAINTEXT://127.0.0.1:0'

@@ -7,11 +7,15 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
+use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use serde_json::{Value, json};
+use test_support::test_dir::TestDir;
 
+use crate::core_nodes::TWO_CORES;
 use crate::support::commands::{BINARY, command};
 use crate::support::polling::wait_until;
 use crate::support::server::Server;
@@ -24,7 +28,10 @@ fn view(broker: &Server, name: &str) -> Value {
 
 /// A broker with 10 records in `orders`, of which the group `billing` has read 3.
 fn broker_with_lag(name: &str) -> Server {
-    let broker = Server::start(name, &[]);
+    with_lag(Server::start(name, &[]))
+}
+
+fn with_lag(broker: Server) -> Server {
     broker.stdout_of(&["topic", "create", "orders", "--partitions", "1"], "");
     broker.stdout_of(&["produce", "orders"], &"record\n".repeat(10));
     let reset = ["group", "reset-offsets", "billing", "--topic", "orders", "--to-offset", "3", "--execute"];
@@ -64,6 +71,19 @@ fn groups_and_topics_show_their_lag_and_size() {
 }
 
 #[test]
+fn cores_that_are_advertised_as_nodes_do_not_repeat_rows() {
+    let broker = with_lag(Server::with_config(&TestDir::new("top-core-nodes"), TWO_CORES));
+    let core_listener = broker.listening()[2].to_string();
+    let rows = |name: &str| {
+        let output = command(BINARY).args(["top", name, "--json", "-b", &core_listener]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()[name].as_array().unwrap().clone()
+    };
+    assert_eq!(rows("groups").iter().map(|it| it["lag"].as_i64()).collect::<Vec<_>>(), [Some(7)]);
+    assert_eq!(rows("cores").len(), 2);
+}
+
+#[test]
 fn keys_select_views_and_the_terminal_is_restored() {
     let broker = broker_with_lag("top-terminal");
     let mut terminal = Terminal::run(&["top", "--bootstrap", &broker.bootstrap()]);
@@ -78,6 +98,52 @@ fn keys_select_views_and_the_terminal_is_restored() {
     terminal.wait_for("\u{1b}[?1049l");
 }
 
+#[test]
+fn figures_of_a_frozen_broker_are_marked_as_old() {
+    let broker = Server::start("top-frozen", &[]);
+    let terminal = Terminal::run(&["top", "--bootstrap", &broker.bootstrap()]);
+    terminal.wait_for("PARTITION");
+    let pid = Pid::from_raw(broker.pid() as i32).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
+    terminal.wait_for("no update for");
+    kill_process(pid, Signal::CONT).unwrap();
+}
+
+#[test]
+fn top_exits_when_its_terminal_hangs_up() {
+    let broker = Server::start("top-hangup", &[]);
+    // After the first sample, there is nothing more to draw.
+    let (mut process, mut master, _device) =
+        spawn_on_terminal(&["top", "--interval", "1h", "-b", &broker.bootstrap()]);
+    let mut shown = Vec::new();
+    while !String::from_utf8_lossy(&shown).contains("PRINCIPAL") {
+        assert!(becomes_readable(&master), "top shows nothing");
+        let mut buffer = [0; 4096];
+        let length = master.read(&mut buffer).unwrap();
+        shown.extend(&buffer[..length]);
+    }
+    drop(master);
+    wait_until(TIMEOUT, "top exits", || process.try_wait().unwrap().is_some());
+    assert_eq!(process.wait().unwrap().code(), Some(1));
+}
+
+fn becomes_readable(file: &File) -> bool {
+    let timeout = Timespec { tv_sec: TIMEOUT.as_secs() as i64, tv_nsec: 0 };
+    poll(&mut [PollFd::new(file, PollFlags::IN)], Some(&timeout)).unwrap() > 0
+}
+
+/// Returns the process, and the master and the device of a pseudoterminal that does not control it.
+fn spawn_on_terminal(arguments: &[&str]) -> (Child, File, File) {
+    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+    grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
+    tcsetwinsize(&master, Winsize { ws_row: 30, ws_col: 120, ws_xpixel: 0, ws_ypixel: 0 }).unwrap();
+    let (path, flags) = (ptsname(&master, Vec::new()).unwrap(), OFlags::NOCTTY | OFlags::CLOEXEC);
+    let device = File::from(rustix::fs::open(path, OFlags::RDWR | flags, Mode::empty()).unwrap());
+    let (input, output) = (device.try_clone().unwrap(), device.try_clone().unwrap());
+    let process = command(BINARY).args(arguments).stdin(input).stdout(output).spawn().unwrap();
+    (process, File::from(master), device)
+}
+
 /// A command on a pseudoterminal.
 struct Terminal {
     process: Child,
@@ -88,14 +154,8 @@ struct Terminal {
 
 impl Terminal {
     fn run(arguments: &[&str]) -> Self {
-        let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
-        grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
-        tcsetwinsize(&master, Winsize { ws_row: 30, ws_col: 120, ws_xpixel: 0, ws_ypixel: 0 }).unwrap();
-        let (path, flags) = (ptsname(&master, Vec::new()).unwrap(), OFlags::NOCTTY | OFlags::CLOEXEC);
-        let device = File::from(rustix::fs::open(path, OFlags::RDWR | flags, Mode::empty()).unwrap());
-        let (input, output) = (device.try_clone().unwrap(), device.try_clone().unwrap());
-        let process = command(BINARY).args(arguments).stdin(input).stdout(output).spawn().unwrap();
-        let (keyboard, shown) = (File::from(master), Arc::new(Mutex::new(Vec::new())));
+        let (process, keyboard, device) = spawn_on_terminal(arguments);
+        let shown = Arc::new(Mutex::new(Vec::new()));
         let (mut display, collected) = (keyboard.try_clone().unwrap(), shown.clone());
         thread::spawn(move || {
             let mut buffer = [0; 4096];

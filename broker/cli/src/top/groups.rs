@@ -1,13 +1,14 @@
-//! Measures the lag of all groups, with a few requests per coordinator and one per consumed topic and leader.
+//! Measures the lag of all groups, with a few requests per broker.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::groups::{CommittedOffsets, GroupListing};
+use client::admin::groups::CommittedOffsets;
 use client::admin::lag::records_behind;
-use client::admin::log_offsets::available_offsets;
-use client::admin::{Client, LATEST};
+use client::admin::{Client, LATEST, Target, Topic};
 use client::error::ClientError;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::snapshot::GroupRow;
 
@@ -15,61 +16,92 @@ const GROUPS_PER_REQUEST: usize = 1_000;
 
 /// A group as its coordinator describes it. What the coordinator refused to describe is `None`.
 pub(super) struct ListedGroup {
-    listing: GroupListing,
+    state: String,
     members: Option<usize>,
     committed: Option<CommittedOffsets>,
 }
 
+/// Groups by name.
+pub(super) type Groups = BTreeMap<String, ListedGroup>;
 /// Log end offsets, by topic and partition.
-type LogEnds = BTreeMap<String, BTreeMap<i32, i64>>;
+type LogEnds = BTreeMap<(String, i32), i64>;
 
-pub(super) fn of_coordinator(client: &mut Client, node: i32) -> Result<Vec<ListedGroup>, ClientError> {
-    let mut groups = Vec::new();
+pub(super) fn of_coordinator(client: &mut Client, node: i32) -> Result<Groups, ClientError> {
+    let mut groups = Groups::new();
     for listings in client.groups_of(node)?.chunks(GROUPS_PER_REQUEST) {
         let names: Vec<String> = listings.iter().map(|it| it.name.clone()).collect();
         let mut described = client.describe_groups(node, &names)?;
         let mut committed = client.committed_of(node, &names)?;
-        groups.extend(listings.iter().map(|listing| ListedGroup {
-            members: described.remove(&listing.name).and_then(Result::ok).map(|it| it.members.len()),
-            committed: committed.remove(&listing.name).and_then(Result::ok),
-            listing: listing.clone(),
-        }));
+        for (name, listing) in names.into_iter().zip(listings) {
+            let members = described.remove(&name).and_then(Result::ok).map(|it| it.members.len());
+            let committed = committed.remove(&name).and_then(Result::ok);
+            groups.insert(name, ListedGroup { state: listing.state.clone(), members, committed });
+        }
     }
     Ok(groups)
 }
 
-/// Returns the groups with the largest lag first. Order: the log ends are read after the committed offsets, so
-/// that no lag is negative.
-pub(super) fn with_lag(
-    client: &mut Client,
-    groups: Vec<ListedGroup>,
-    problems: &mut Vec<String>,
-) -> Result<Vec<GroupRow>, ClientError> {
-    let consumed: BTreeSet<&String> =
-        groups.iter().flat_map(|it| &it.committed).flat_map(BTreeMap::keys).collect();
-    let (mut ends, mut errors) = (LogEnds::new(), Vec::new());
-    for (topic, _) in client.topics_named(consumed.into_iter().map(String::as_str))?.into_iter().flatten() {
-        let indexes: Vec<i32> = topic.partitions.iter().map(|it| it.index).collect();
-        ends.insert(topic.name.clone(), available_offsets(client, &topic, &indexes, LATEST, &mut errors));
+/// Describes the topics for which the groups have committed offsets, as far as they still exist.
+pub(super) fn consumed_topics(client: &mut Client, groups: &Groups) -> Result<Vec<Topic>, ClientError> {
+    let names: BTreeSet<&String> =
+        groups.values().flat_map(|it| &it.committed).flat_map(BTreeMap::keys).collect();
+    let described = client.topics_named(names.into_iter().map(String::as_str))?;
+    Ok(described.into_iter().flatten().map(|(topic, _)| topic).collect())
+}
+
+/// Returns the ends of the topics' partitions that `node` leads, without those that have an error.
+pub(super) fn log_ends(client: &mut Client, node: i32, topics: &[Topic]) -> Result<LogEnds, ClientError> {
+    let latest = |partition_index| ListOffsetsPartition {
+        partition_index,
+        current_leader_epoch: -1,
+        timestamp: LATEST,
+    };
+    let led = |topic: &Topic| {
+        let partitions = topic.partitions.iter().filter(|it| it.leader == Some(node));
+        ListOffsetsTopic {
+            name: topic.name.clone(),
+            partitions: partitions.map(|it| latest(it.index)).collect(),
+        }
+    };
+    let topics = topics.iter().map(led).filter(|it| !it.partitions.is_empty()).collect();
+    let request =
+        ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms: client.timeout_ms() };
+    let response: ListOffsetsResponse = client.request(Target::Node(node), &request, i16::MAX)?;
+    let mut ends = LogEnds::new();
+    for topic in response.topics {
+        let found = topic.partitions.iter().filter(|it| it.error_code == 0);
+        ends.extend(found.map(|it| ((topic.name.clone(), it.partition_index), it.offset)));
     }
-    problems.extend(errors.first().map(|error| format!("some lags are unknown: {error}")));
-    let row = |group: ListedGroup| GroupRow {
-        lag: group.committed.as_ref().and_then(|committed| total_lag(committed, &ends)),
+    Ok(ends)
+}
+
+/// Describes the first partition whose end is unknown.
+pub(super) fn find_missing_end(topics: &[Topic], ends: &LogEnds) -> Option<String> {
+    let mut all =
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
+    let (topic, index) = all.find(|partition| !ends.contains_key(partition))?;
+    Some(format!("some lags are unknown: {topic} [{index}] is not available"))
+}
+
+/// Returns the groups with the largest lag first, and then by name.
+pub(super) fn with_lag(groups: Groups, ends: &LogEnds) -> Vec<GroupRow> {
+    let row = |(name, group): (String, ListedGroup)| GroupRow {
+        lag: group.committed.as_ref().and_then(|committed| total_lag(committed, ends)),
         topics: group.committed.unwrap_or_default().into_keys().collect(),
         members: group.members,
-        name: group.listing.name,
-        state: group.listing.state,
+        name,
+        state: group.state,
     };
     let mut rows: Vec<GroupRow> = groups.into_iter().map(row).collect();
-    rows.sort_by(|a, b| (Reverse(a.lag), &a.name).cmp(&(Reverse(b.lag), &b.name)));
-    Ok(rows)
+    rows.sort_by_key(|row| Reverse(row.lag));
+    rows
 }
 
 fn total_lag(committed: &CommittedOffsets, ends: &LogEnds) -> Option<i64> {
     let mut total = 0;
     for (topic, partitions) in committed {
         for (index, offset) in partitions.iter().filter(|(_, offset)| **offset >= 0) {
-            total += records_behind(*offset, &(0..*ends.get(topic)?.get(index)?))?;
+            total += records_behind(*offset, &(0..*ends.get(&(topic.clone(), *index))?))?;
         }
     }
     Some(total)
@@ -83,7 +115,7 @@ mod tests {
     fn lag_is_unknown_if_any_partition_is() {
         let of_orders =
             |offsets: &[(i32, i64)]| [("orders".to_owned(), offsets.iter().copied().collect())].into();
-        let ends = of_orders(&[(0, 10), (1, 20)]);
+        let ends = [(0, 10), (1, 20)].map(|(index, end)| (("orders".to_owned(), index), end)).into();
         assert_eq!(total_lag(&of_orders(&[(0, 4), (1, 19), (2, -1)]), &ends), Some(7));
         assert_eq!(total_lag(&of_orders(&[(0, 4), (2, 0)]), &ends), None, "partition 2 has no leader");
         assert_eq!(total_lag(&of_orders(&[(0, 11)]), &ends), None, "the offset is beyond the end");

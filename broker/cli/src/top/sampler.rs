@@ -10,8 +10,8 @@ use client::admin::cluster::Node;
 use client::error::ClientError;
 use protocol::messages::{DescribeActivityRequest, DescribeActivityResponse};
 
-use super::groups;
-use super::snapshot::{Rows, Snapshot, View};
+use super::groups::{self, Groups};
+use super::snapshot::{GroupRow, Rows, Snapshot, View};
 
 /// Longer than a broker waits for a core that is stuck.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,16 +19,16 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSIEST_PER_CORE: i32 = 10;
 
 pub(super) struct Sampler {
-    client: Client,
-    /// A client for each broker, by address.
+    bootstrap: Client,
+    /// A client for each broker that responded last time, by address.
     brokers: BTreeMap<String, Client>,
     /// With `core_nodes`, the node IDs that lead to a broker which is queried under another ID.
     aliases: BTreeSet<i32>,
 }
 
 impl Sampler {
-    pub(super) fn new(client: Client) -> Self {
-        Self { client, brokers: BTreeMap::new(), aliases: BTreeSet::new() }
+    pub(super) fn new(bootstrap: Client) -> Self {
+        Self { bootstrap, brokers: BTreeMap::new(), aliases: BTreeSet::new() }
     }
 
     pub(super) fn sample(&mut self, view: View) -> Result<Snapshot, ClientError> {
@@ -52,11 +52,7 @@ impl Sampler {
                 let request = DescribeActivityRequest { topics: None, ..nothing };
                 Rows::of_topics(self.activity(&request, &mut problems)?)
             }
-            View::Groups => {
-                let listed = self.each_broker(&BTreeSet::new(), groups::of_coordinator, &mut problems)?;
-                let listed = listed.into_iter().flat_map(|(_, groups)| groups).collect();
-                Rows::Groups { groups: groups::with_lag(&mut self.client, listed, &mut problems)? }
-            }
+            View::Groups => Rows::Groups { groups: self.groups(&mut problems)? },
         };
         Ok(Snapshot::new(rows, problems))
     }
@@ -66,38 +62,78 @@ impl Sampler {
         request: &DescribeActivityRequest,
         problems: &mut Vec<String>,
     ) -> Result<Vec<DescribeActivityResponse>, ClientError> {
+        let mut nodes = self.running_nodes(problems)?;
+        nodes.retain(|node| !self.aliases.contains(&node.id));
         let query = |client: &mut Client, node: i32| client.activity_of(node, request);
         let mut by_broker = BTreeMap::new();
-        for (node, response) in self.each_broker(&self.aliases.clone(), query, problems)? {
+        for (node, response) in self.query_each(&nodes, query, problems) {
             if by_broker.insert(response.node_id, response).is_some() {
                 self.aliases.insert(node);
             }
         }
+        for (id, broker) in &by_broker {
+            let stuck = broker.cores.iter().filter(|it| !it.is_responsive);
+            problems.extend(stuck.map(|it| format!("core {} of broker {id} does not respond", it.core)));
+        }
         Ok(by_broker.into_values().collect())
     }
 
-    fn each_broker<T: Send>(
+    /// Order: the log ends are read after the committed offsets, so that no lag is negative.
+    fn groups(&mut self, problems: &mut Vec<String>) -> Result<Vec<GroupRow>, ClientError> {
+        let mut nodes = self.running_nodes(problems)?;
+        let listed = self.query_each(&nodes, groups::of_coordinator, problems);
+        nodes.retain(|node| listed.iter().any(|(id, _)| *id == node.id));
+        // With `core_nodes`, or while its coordinator changes, several nodes list a group.
+        let listed: Groups = listed.into_iter().flat_map(|(_, groups)| groups).collect();
+        let topics = self.query_any(|client| groups::consumed_topics(client, &listed))?;
+        let ends = self.query_each(&nodes, |client, node| groups::log_ends(client, node, &topics), problems);
+        let ends = ends.into_iter().flat_map(|(_, ends)| ends).collect();
+        problems.extend(groups::find_missing_end(&topics, &ends));
+        Ok(groups::with_lag(listed, &ends))
+    }
+
+    fn running_nodes(&mut self, problems: &mut Vec<String>) -> Result<Vec<Node>, ClientError> {
+        let (_, nodes) = self.query_any(Client::nodes)?;
+        let (fenced, running): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| node.is_fenced);
+        problems.extend(fenced.iter().map(|node| format!("broker {} is down", node.id)));
+        self.brokers.retain(|address, _| running.iter().any(|node| node.address == *address));
+        Ok(running)
+    }
+
+    /// Prefers the brokers that responded last time, so that the view outlives the bootstrap broker.
+    fn query_any<T>(
         &mut self,
-        skipped: &BTreeSet<i32>,
+        query: impl Fn(&mut Client) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        while let Some(mut broker) = self.brokers.first_entry() {
+            match query(broker.get_mut()) {
+                Ok(result) => return Ok(result),
+                Err(_) => _ = broker.remove(),
+            }
+        }
+        self.bootstrap.retry(query)
+    }
+
+    fn query_each<T: Send>(
+        &mut self,
+        nodes: &[Node],
         query: impl Fn(&mut Client, i32) -> Result<T, ClientError> + Sync,
         problems: &mut Vec<String>,
-    ) -> Result<Vec<(i32, T)>, ClientError> {
-        let (_, nodes) = self.client.retry(Client::nodes)?;
-        let (fenced, running): (Vec<_>, Vec<_>) =
-            nodes.into_iter().filter(|node| !skipped.contains(&node.id)).partition(|node| node.is_fenced);
-        problems.extend(fenced.iter().map(|node| format!("broker {} is down", node.id)));
-        let (mut idle, mut results, query) = (std::mem::take(&mut self.brokers), Vec::new(), &query);
+    ) -> Vec<(i32, T)> {
+        let (mut results, query) = (Vec::new(), &query);
         thread::scope(|scope| {
             let start = |node: &Node| {
-                let (id, client) = (node.id, idle.remove(&node.address));
+                let (id, client) = (node.id, self.brokers.remove(&node.address));
                 let mut client =
-                    client.unwrap_or_else(|| self.client.fork(slice::from_ref(node), BROKER_TIMEOUT));
+                    client.unwrap_or_else(|| self.bootstrap.fork(slice::from_ref(node), BROKER_TIMEOUT));
                 scope.spawn(move || (query(&mut client, id), client))
             };
-            let threads: Vec<_> = running.iter().map(start).collect();
-            for (node, thread) in running.iter().zip(threads) {
+            let threads: Vec<_> = nodes.iter().map(start).collect();
+            for (node, thread) in nodes.iter().zip(threads) {
                 let (result, client) = thread.join().expect("a query does not panic");
-                self.brokers.insert(node.address.clone(), client);
+                if !result.as_ref().is_err_and(ClientError::is_retriable) {
+                    self.brokers.insert(node.address.clone(), client);
+                }
                 match result {
                     Ok(result) => results.push((node.id, result)),
                     Err(ClientError::Unsupported { .. }) => {
@@ -107,6 +143,6 @@ impl Sampler {
                 }
             }
         });
-        Ok(results)
+        results
     }
 }

@@ -1,6 +1,6 @@
 //! Fits a view into a terminal of a given size.
 
-use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+use unicode_width::UnicodeWidthStr;
 
 use super::sections::Section;
 use super::snapshot::View;
@@ -26,25 +26,32 @@ pub(super) struct Screen {
     /// Empty until the first sample of the view arrives.
     pub(super) sections: Vec<Section>,
     pub(super) problems: Vec<String>,
+    /// The seconds since the last sample, once the next one is overdue.
+    pub(super) overdue_s: Option<u64>,
     /// The number of rows by which each table is scrolled, as far as it can be.
     pub(super) scroll: usize,
 }
 
 const PROBLEMS_SHOWN: usize = 3;
+/// Limits the work for a name that consists of characters without width.
+const CHARACTERS_PER_COLUMN_MAX: usize = 4;
 const COLUMN_GAP: &str = "  ";
 /// A blank line and the header.
 const LINES_PER_HEADER: usize = 2;
 
 impl Screen {
     pub(super) fn new(view: View) -> Self {
-        Self { view, sections: Vec::new(), problems: Vec::new(), scroll: 0 }
+        Self { view, sections: Vec::new(), problems: Vec::new(), overdue_s: None, scroll: 0 }
     }
 
     /// Returns at most `height` lines, and limits the scroll position to what they can show.
     pub(super) fn layout(&mut self, width: usize, height: usize) -> Vec<Line> {
         let line = |style, text: &str| Line { style, text: truncate(&printable(text), width) };
         let mut lines = vec![line(Style::Plain, &self.title())];
-        lines.extend(self.problems.iter().take(PROBLEMS_SHOWN).map(|it| line(Style::Warning, it)));
+        let overdue =
+            self.overdue_s.map(|seconds| format!("no update for {seconds} s: waiting for a broker"));
+        let problems = overdue.iter().chain(&self.problems).take(PROBLEMS_SHOWN);
+        lines.extend(problems.map(|it| line(Style::Warning, it)));
         let counts: Vec<usize> = self.sections.iter().map(|it| it.rows.len()).collect();
         let shown = share(height.saturating_sub(lines.len() + counts.len() * LINES_PER_HEADER), &counts);
         let hidden = counts.iter().zip(&shown).map(|(count, shown)| count - shown);
@@ -102,12 +109,9 @@ fn truncate(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
-    let mut used = 0;
-    let fits = |character: &char| {
-        used += character.width().unwrap_or(0);
-        used < width
-    };
-    text.chars().take_while(fits).chain((width > 0).then_some('…')).collect()
+    // An emoji can be wider than its characters, so whole prefixes are measured.
+    let prefixes = text.char_indices().map(|(end, _)| &text[..end]).take(width * CHARACTERS_PER_COLUMN_MAX);
+    prefixes.take_while(|it| it.width() < width).last().map(|it| format!("{it}…")).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -131,6 +135,12 @@ mod tests {
         let mut screen = screen(&[&["注文", "\u{1b}[2J", "a-very-long-client-id"]]);
         let expected = ["", "NAME       LOAD", "注文       1%", "\\u{1b}[2J  1%", "a-very-l…  1%"];
         assert_eq!(body(&mut screen, 24, 10), expected);
+    }
+
+    #[test]
+    fn emoji_are_truncated_by_their_width_on_the_screen() {
+        let heart = "\u{2764}\u{fe0f}";
+        assert_eq!(truncate(&heart.repeat(9), 8), heart.repeat(3) + "\u{2764}…");
     }
 
     #[test]

@@ -4,22 +4,25 @@
 use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::error::ClientError;
 use crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
 use crossterm::style::{Attribute, Print, SetAttribute};
 use crossterm::terminal::{self, Clear, ClearType};
 use crossterm::{cursor, execute, queue};
+use rustix::event::PollFlags;
 
 use super::sampler::Sampler;
 use super::screen::{Line, Screen, Style};
 use super::sections;
 use super::snapshot::{Snapshot, View};
 use crate::failure::Failure;
-use crate::interrupt::{CHECK_INTERVAL, Interrupt};
+use crate::interrupt::{CHECK_INTERVAL, Interrupt, becomes_ready};
 
 const PAGE_ROWS: isize = 10;
+/// If a sample takes longer, the screen shows the age of its figures.
+const SAMPLE_TIME_MAX: Duration = Duration::from_secs(2);
 /// For terminals that report no size, such as serial consoles.
 const DEFAULT_SIZE: (u16, u16) = (80, 24);
 
@@ -32,7 +35,7 @@ pub(super) fn run(sampler: Sampler, view: View, interval: Duration) -> Result<()
     let sample = move || sample_repeatedly(sampler, view, interval, &wanted, &sampled);
     thread::Builder::new().spawn(sample).map_err(failure)?;
     let _full_screen = FullScreen::enter().map_err(failure)?;
-    interact(Screen::new(view), &views, &samples, &interrupt).map_err(failure)?;
+    interact(Screen::new(view), interval, &views, &samples, &interrupt).map_err(failure)?;
     interrupt.check()
 }
 
@@ -55,11 +58,12 @@ fn sample_repeatedly(
 
 fn interact(
     mut screen: Screen,
+    interval: Duration,
     views: &Sender<View>,
     samples: &Receiver<Sample>,
     interrupt: &Interrupt,
 ) -> io::Result<()> {
-    let mut has_changed = true;
+    let (mut has_changed, mut updated) = (true, Instant::now());
     while !interrupt.is_raised() {
         if let Some((_, sample)) = samples.try_iter().filter(|(view, _)| *view == screen.view).last() {
             // Figures that are no longer current would mislead.
@@ -67,14 +71,17 @@ fn interact(
                 Ok(snapshot) => (sections::of(&snapshot), snapshot.problems),
                 Err(error) => (Vec::new(), vec![error.to_string()]),
             };
-            has_changed = true;
+            (has_changed, updated) = (true, Instant::now());
         }
-        if has_changed {
+        let overdue = Some(updated.elapsed()).filter(|age| *age > interval + SAMPLE_TIME_MAX);
+        let overdue_s = overdue.map(|age| age.as_secs());
+        if std::mem::replace(&mut screen.overdue_s, overdue_s) != overdue_s || has_changed {
             let (width, height) = terminal::size().ok().filter(|size| size.0 > 0).unwrap_or(DEFAULT_SIZE);
             draw(&screen.layout(width.into(), height.into()))?;
         }
-        has_changed = event::poll(CHECK_INTERVAL)?;
-        let Some(Event::Key(key)) = has_changed.then(event::read).transpose()? else { continue };
+        let event = next_event()?;
+        has_changed = event.is_some();
+        let Some(Event::Key(key)) = event else { continue };
         match action(key, screen.view) {
             Some(Action::Quit) => break,
             Some(Action::Scroll(rows)) => screen.scroll = screen.scroll.saturating_add_signed(rows),
@@ -86,6 +93,19 @@ fn interact(
         }
     }
     Ok(())
+}
+
+/// Returns a pending event, or waits briefly for input. crossterm must not do the waiting: once the terminal
+/// has hung up, it reads from it in an endless loop.
+fn next_event() -> io::Result<Option<Event>> {
+    if becomes_ready(&io::stdin(), PollFlags::empty(), Duration::ZERO) {
+        return Err(io::Error::other("it has hung up"));
+    }
+    if event::poll(Duration::ZERO)? {
+        return event::read().map(Some);
+    }
+    becomes_ready(&io::stdin(), PollFlags::IN, CHECK_INTERVAL);
+    Ok(None)
 }
 
 enum Action {
