@@ -439,6 +439,8 @@ fn admin_probes() -> Vec<Probe> {
         AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() }
     };
     let passwords = |_| DescribeUserScramCredentialsRequest { users: None };
+    let activity = |_| DescribeActivityRequest { topics: None, ..Default::default() };
+    let reassignments = |_| ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
     let features = |_| UpdateFeaturesRequest { validate_only: true, ..Default::default() };
     let cluster =
         |_| DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
@@ -451,16 +453,10 @@ fn admin_probes() -> Vec<Probe> {
         probe::<_, MovePartitionToCoreResponse>(0, |_| MovePartitionToCoreRequest::default()),
         probe::<_, DescribeLogDirsResponse>(4, |_| DescribeLogDirsRequest { topics: None }),
         probe::<_, AlterPartitionReassignmentsResponse>(0, |_| AlterPartitionReassignmentsRequest::default()),
-        probe::<_, ListPartitionReassignmentsResponse>(0, |_| ListPartitionReassignmentsRequest {
-            topics: None,
-            ..Default::default()
-        }),
+        probe::<_, ListPartitionReassignmentsResponse>(0, reassignments),
         probe::<_, DescribeUserScramCredentialsResponse>(0, passwords),
         probe::<_, AlterUserScramCredentialsResponse>(0, password),
-        probe::<_, DescribeActivityResponse>(0, |_| DescribeActivityRequest {
-            topics: None,
-            ..Default::default()
-        }),
+        probe::<_, DescribeActivityResponse>(0, activity),
         probe::<_, DescribeQuorumResponse>(0, |_| DescribeQuorumRequest::default()),
         probe::<_, UpdateFeaturesResponse>(1, features),
         probe::<_, DescribeClusterResponse>(0, cluster),

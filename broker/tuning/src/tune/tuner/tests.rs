@@ -67,7 +67,8 @@ fn snapshot(fixture: &Fixture) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// A tuner whose kernel calls `refuse` before each write.
 fn refusing(fixture: &Fixture, refuse: impl Fn(&Path) -> Option<Errno> + 'static) -> Tuner {
-    struct Refusing(PathBuf, std::rc::Rc<dyn Fn(&Path) -> Option<Errno>>);
+    type Refuse = std::rc::Rc<dyn Fn(&Path) -> Option<Errno>>;
+    struct Refusing(PathBuf, Refuse);
     impl Write for Refusing {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             (self.1)(&self.0).map_or(Ok(()), Err)?;
