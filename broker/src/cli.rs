@@ -21,6 +21,7 @@ mod format;
 mod image;
 mod log;
 mod logging;
+mod machine_setup;
 mod man_pages;
 mod recover;
 mod recover_quorum;

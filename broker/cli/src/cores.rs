@@ -3,7 +3,6 @@
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -11,13 +10,10 @@ use std::time::{Duration, Instant};
 
 use cluster::units::parse_duration;
 use serde::Serialize;
+use tuning::system::{System, format_cpu_list};
 
 use crate::failure::Failure;
 use crate::output::{JSON_VERSION, Output, Table};
-
-mod interrupts;
-
-use interrupts::Interrupts;
 
 #[derive(clap::Args)]
 #[command(
@@ -70,13 +66,14 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let system = System::new("/");
     let pid = match arguments.pid {
         Some(pid) => pid,
-        None => find_broker_pid()?,
+        None => find_broker_pid(&system)?,
     };
-    let (before, started) = (Sample::now(pid)?, Instant::now());
+    let (before, started) = (Sample::now(&system, pid)?, Instant::now());
     thread::sleep(arguments.duration);
-    let (after, elapsed) = (Sample::now(pid)?, started.elapsed());
+    let (after, elapsed) = (Sample::now(&system, pid)?, started.elapsed());
     let rows = compare(&before, &after, elapsed);
     let mut output = Output::stdout();
     if arguments.json {
@@ -106,10 +103,9 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 }
 
 /// Returns the process ID of the only broker on this host.
-fn find_broker_pid() -> Result<u32, Failure> {
-    let processes = fs::read_dir("/proc").map_err(|error| Failure::failed(format!("/proc: {error}")))?;
-    let pids = processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    let found: Vec<_> = pids.filter(|pid| core_tasks(*pid).is_ok_and(|tasks| !tasks.is_empty())).collect();
+fn find_broker_pid(system: &System) -> Result<u32, Failure> {
+    let mut found = system.pids();
+    found.retain(|pid| system.core_threads(*pid).is_ok_and(|tasks| !tasks.is_empty()));
     match found[..] {
         [pid] => Ok(pid),
         [] => Err(Failure::unreachable("no broker is running on this host")
@@ -122,7 +118,8 @@ fn find_broker_pid() -> Result<u32, Failure> {
 /// A sample of the kernel's counters.
 struct Sample {
     cores: BTreeMap<usize, Thread>,
-    interrupts: Interrupts,
+    /// The interrupts since boot, by CPU and device.
+    interrupts: BTreeMap<(usize, String), u64>,
 }
 
 struct Thread {
@@ -134,8 +131,8 @@ struct Thread {
 }
 
 impl Sample {
-    fn now(pid: u32) -> Result<Self, Failure> {
-        let tasks = core_tasks(pid).map_err(|error| match error.kind() {
+    fn now(system: &System, pid: u32) -> Result<Self, Failure> {
+        let tasks = system.core_threads(pid).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Failure::failed(format!("process {pid} is not running")),
             _ => Failure::failed(format!("cannot list the threads of process {pid}: {error}")),
         })?;
@@ -147,47 +144,39 @@ impl Sample {
                 Failure::failed(format!("cannot read the scheduler statistics in {}", task.display()))
                     .hint("either the broker has exited, or this kernel lacks CONFIG_SCHED_INFO")
             };
-            Ok((core, thread_of(&task).ok_or_else(missing)?))
+            Ok((core, thread_of(system, &task).ok_or_else(missing)?))
         };
         let cores = tasks.into_iter().map(read).collect::<Result<_, Failure>>()?;
+        let mut interrupts = BTreeMap::new();
         // Some containers hide `/proc/interrupts`.
-        let interrupts = fs::read_to_string("/proc/interrupts").unwrap_or_default();
-        Ok(Self { cores, interrupts: Interrupts::parse(&interrupts) })
-    }
-}
-
-/// Returns the `/proc` directories of a broker's core threads, by core number. Empty for other programs.
-fn core_tasks(pid: u32) -> io::Result<BTreeMap<usize, PathBuf>> {
-    let tasks = fs::read_dir(format!("/proc/{pid}/task"))?.flatten().map(|task| task.path());
-    Ok(select_cores(tasks.filter_map(|task| Some((fs::read_to_string(task.join("comm")).ok()?, task)))))
-}
-
-/// Selects the cores from a process's named threads, which `/proc` lists in the order of their creation.
-fn select_cores(threads: impl Iterator<Item = (String, PathBuf)>) -> BTreeMap<usize, PathBuf> {
-    let (mut cores, mut is_broker) = (BTreeMap::new(), false);
-    for (name, task) in threads {
-        // Other programs may also have threads named `core-N`, and the binary may have any name.
-        is_broker |= name.trim() == "signals";
-        if let Some(core) = name.trim().strip_prefix("core-").and_then(|core| core.parse().ok()) {
-            // A thread that a core spawns has the core's name until it sets its own.
-            cores.entry(core).or_insert(task);
+        for irq in system.irqs().unwrap_or_default() {
+            for (cpu, count) in irq.counts {
+                *interrupts.entry((cpu, irq.name.clone())).or_default() += count;
+            }
         }
+        Ok(Self { cores, interrupts })
     }
-    if is_broker { cores } else { BTreeMap::new() }
+
+    /// Returns the interrupts per second since `before`, for each device that raised any on `cpu`.
+    fn interrupt_rates(&self, before: &Self, cpu: usize, elapsed: Duration) -> BTreeMap<String, f64> {
+        let rate = |(key, count): (&(usize, String), &u64)| {
+            let new = count.saturating_sub(before.interrupts.get(key).copied().unwrap_or(0));
+            (key.0 == cpu && new > 0).then(|| (key.1.clone(), new as f64 / elapsed.as_secs_f64()))
+        };
+        self.interrupts.iter().filter_map(rate).collect()
+    }
 }
 
 /// Reads a thread's counters. Returns `None` if the thread has just exited.
-fn thread_of(task: &Path) -> Option<Thread> {
-    let read = |name: &str| fs::read_to_string(task.join(name)).ok();
-    let (stat, status, times) = (read("stat")?, read("status")?, read("schedstat")?);
+fn thread_of(system: &System, task: &Path) -> Option<Thread> {
+    let (stat, times) = (system.read(task.join("stat"))?, system.read(task.join("schedstat"))?);
     // The name in parentheses may contain any character. The CPU is the 37th field after it.
     let cpu = stat.rsplit_once(')')?.1.split_whitespace().nth(36)?.parse().ok()?;
-    let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?;
     let mut times = times.split_whitespace().map(|ns| ns.parse::<u64>().ok());
     Some(Thread {
         id: stat.split(' ').next()?.parse().ok()?,
         cpu,
-        cpus_allowed: allowed.trim().to_owned(),
+        cpus_allowed: format_cpu_list(&system.affinity(task)?),
         ran_ns: times.next()??,
         waited_ns: times.next()??,
     })
@@ -207,7 +196,7 @@ fn compare(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<Row> {
             busy_seconds: Duration::from_nanos(ran_ns).as_secs_f64(),
             busy_percent: percent(ran_ns),
             waited_percent: percent(now.waited_ns.saturating_sub(then.waited_ns)),
-            interrupts: after.interrupts.since(&before.interrupts, now.cpu, elapsed),
+            interrupts: after.interrupt_rates(before, now.cpu, elapsed),
         })
     };
     after.cores.iter().filter_map(row).collect()
@@ -217,34 +206,24 @@ fn compare(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<Row> {
 mod tests {
     use super::*;
 
-    fn sample(ran_ns: u64, waited_ns: u64, interrupts: &str) -> Sample {
+    fn sample(ran_ns: u64, waited_ns: u64, interrupts: u64) -> Sample {
         let thread = Thread { id: 7, cpu: 1, cpus_allowed: "0-1".to_owned(), ran_ns, waited_ns };
-        Sample { cores: BTreeMap::from([(0, thread)]), interrupts: Interrupts::parse(interrupts) }
+        let counts = [(1, "nvme0q1", interrupts), (0, "eth0", interrupts), (1, "idle", 5)];
+        let interrupts = counts.map(|(cpu, device, count)| ((cpu, device.to_owned()), count)).into();
+        Sample { cores: BTreeMap::from([(0, thread)]), interrupts }
     }
 
     #[test]
     fn rates_are_computed_from_two_samples() {
-        let before = sample(1_000, 50, "   CPU0 CPU1\n 36:  5  100  PCI-MSIX 1-edge  nvme0q1\n");
-        let after = sample(500_001_000, 20_000_050, "   CPU0 CPU1\n 36:  5  300  PCI-MSIX 1-edge  nvme0q1\n");
+        let (before, after) = (sample(1_000, 50, 100), sample(500_001_000, 20_000_050, 300));
         let rows = compare(&before, &after, Duration::from_secs(2));
         assert_eq!((rows[0].busy_seconds, rows[0].busy_percent, rows[0].waited_percent), (0.5, 25.0, 1.0));
         assert_eq!(rows[0].interrupts, BTreeMap::from([("nvme0q1".to_owned(), 100.0)]));
     }
 
     #[test]
-    fn a_core_is_the_oldest_thread_with_its_name() {
-        let select = |names: &[&str]| {
-            let named = names.iter().zip(0..).map(|(name, id)| (format!("{name}\n"), id.to_string().into()));
-            select_cores(named).into_iter().collect::<Vec<(usize, PathBuf)>>()
-        };
-        let broker = ["renamed-binary", "signals", "core-0", "core-1", "core-1", "core-0", "core-x"];
-        assert_eq!(select(&broker), [(0, "2".into()), (1, "3".into())]);
-        assert_eq!(select(&["other", "core-0"]), []);
-    }
-
-    #[test]
     fn a_thread_of_this_process_is_read() {
-        let thread = thread_of(Path::new("/proc/self")).expect("/proc/self is readable");
+        let thread = thread_of(&System::new("/"), Path::new("/proc/self")).expect("/proc/self is readable");
         assert!(thread.ran_ns > 0 && !thread.cpus_allowed.is_empty());
     }
 }

@@ -7,13 +7,11 @@ use cli::failure::Failure;
 use cli::live_state::ConnectionFlags;
 use cli::output::{JSON_VERSION, Output};
 use serde::Serialize;
-use tuning::doctor::{CoreSetup, Facts, Finding, Setup, Severity, diagnose};
+use tuning::doctor::{Facts, Finding, Severity, diagnose};
 use tuning::system::System;
 
 use self::bundle::SupportBundle;
-use super::start;
-use crate::config::values::Origin;
-use crate::config::{Config, CoreCountSource, Durability};
+use super::{machine_setup, start};
 
 mod bundle;
 
@@ -67,14 +65,25 @@ struct Report {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     arguments.start.reject_split_secret()?;
-    let config = arguments.start.load(false).map_err(Failure::usage)?;
+    // A bundle is most needed when the broker does not start.
+    let (config, problems) = match arguments.start.load(false) {
+        Ok(config) => (config, None),
+        Err(problems) => match arguments.start.load_data_dir_only() {
+            Ok(defaults) if arguments.bundle.is_some() => (defaults, Some(problems)),
+            _ => return Err(Failure::usage(problems)),
+        },
+    };
     let system = System::new(arguments.root.clone().unwrap_or_else(|| "/".into()));
     if let Some(root) = arguments.root.as_ref().filter(|_| !system.exists("/proc") && !system.exists("/sys"))
     {
         return Err(Failure::usage(format!("{} contains neither proc nor sys", root.display())));
     }
     let bundle = arguments.bundle.clone().map(SupportBundle::reserve).transpose()?;
-    let setup = setup(&config, arguments.start.configures_anything());
+    let mut setup = machine_setup::of(&config, arguments.start.configures_anything());
+    if problems.is_some() && !arguments.start.has_data_dir() {
+        // Only a running broker can show the directories.
+        (setup.is_configured, setup.data_dirs) = (false, Vec::new());
+    }
     let facts = Facts::collect(&system, setup, arguments.pid).map_err(Failure::usage)?;
     let mut report = Report::of(&facts);
     let mut output = Output::report();
@@ -84,7 +93,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         output.flush()?;
     }
     if let Some(bundle) = bundle {
-        report.bundle = Some(bundle.write(&report, &system, &facts, &config, &arguments.connection)?);
+        let config = problems.is_none().then_some(&config);
+        report.bundle = Some(bundle.write(&report, &system, &facts, config, &arguments.connection)?);
     }
     if arguments.json {
         output.json(&report)?;
@@ -94,33 +104,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         ))?;
     }
     output.flush()?;
-    report.outcome(arguments.strict)
-}
-
-fn setup(config: &Config, has_arguments: bool) -> Setup {
-    let core = |index: usize| {
-        let core = &config.cores[index];
-        let unwritten = config.commit_log_limits(index).map_or(0, |limits| limits.unwritten_bytes);
-        let bytes =
-            core.tail_cache_bytes.saturating_add(core.plan.registered_bytes).saturating_add(unwritten);
-        CoreSetup {
-            cpu: core.plan.cpu,
-            memory_bytes: bytes as u64,
-            registered_bytes: core.plan.registered_bytes as u64,
-        }
-    };
-    let has_variables = config.values.iter().any(|(_, given)| matches!(given.origin, Origin::Environment(_)));
-    let metadata_dir = config.metadata_log_dir.iter().filter(|dir| !config.log_dirs.contains(dir));
-    Setup {
-        is_configured: has_arguments || has_variables,
-        data_dirs: config.log_dirs.iter().chain(metadata_dir).cloned().collect(),
-        cores: (0..config.cores.len()).map(core).collect(),
-        has_core_per_cpu: config.core_count_source == CoreCountSource::Cpus,
-        reactor: config.reactor,
-        pinning: config.pinning,
-        reserve_bytes: config.reserve_bytes,
-        is_synced: config.durability == Durability::Synced,
-    }
+    let hint =
+        "the checks assumed default settings; this error is not in the bundle, as it may quote a value";
+    problems.map_or_else(|| report.outcome(arguments.strict), |it| Err(Failure::usage(it).hint(hint)))
 }
 
 impl Report {

@@ -99,6 +99,19 @@ impl Arguments {
         load_config(self.file(), &self.command_line(is_offline))
     }
 
+    /// Loads the defaults and `--data-dir`, without the file, the environment or any other flag.
+    pub(super) fn load_data_dir_only(&self) -> Result<Config, String> {
+        load_from(
+            None,
+            &CommandLine { data_dir: self.data_dir.clone(), ..CommandLine::default() },
+            Vec::new(),
+        )
+    }
+
+    pub(super) fn has_data_dir(&self) -> bool {
+        self.data_dir.is_some()
+    }
+
     fn command_line(&self, is_offline: bool) -> CommandLine {
         CommandLine {
             dev: self.dev,
@@ -162,12 +175,19 @@ pub(crate) fn load_config(file: Option<&Path>, command_line: &CommandLine) -> Re
 }
 
 /// Like [`load_config`], given the file's name and content.
-#[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
 pub(super) fn load_content(
     file: Option<(&str, &[u8])>,
     command_line: &CommandLine,
 ) -> Result<Config, String> {
-    let environment = environment();
+    load_from(file, command_line, environment())
+}
+
+#[allow(clippy::disallowed_methods, reason = "before the cores start there is no reactor")]
+fn load_from(
+    file: Option<(&str, &[u8])>,
+    command_line: &CommandLine,
+    environment: Vec<(String, String)>,
+) -> Result<Config, String> {
     let command_line = &super::image::with_defaults(command_line, &environment);
     let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let sources = Sources {

@@ -100,6 +100,25 @@ fn a_bundle_needs_no_broker_and_overwrites_nothing() {
     assert_eq!(fs::read(&archive).unwrap(), bytes);
 }
 
+#[test]
+fn an_invalid_configuration_gives_a_bundle_without_its_text() {
+    let (machine, directory) = (Fixture::container(), TestDir::new("doctor-invalid"));
+    let (file, closed) = (directory.join("broker.toml"), free_address().to_string());
+    fs::write(&file, "num.partitions = 'PLANTED'").unwrap();
+    let data_dir = ["--data-dir", "/var/lib/millstream"];
+    for (name, more, directories) in [("bare", &[][..], 0), ("with-directory", &data_dir[..], 1)] {
+        let archive = directory.join(name);
+        let arguments = ["doctor", text(&file), "--root", text(&machine.root), "--bundle", text(&archive)];
+        let outcome = run(&[&arguments[..], &["-b", &closed, "--timeout", "200ms"], more].concat(), b"");
+        fails(&outcome, 2, "num.partitions");
+        let bundle = unpack(&archive);
+        assert_eq!(bundle["configuration"], json!({ "missing": "the configuration is invalid" }));
+        assert_eq!(bundle["system"]["process"]["cgroup"]["cpu_millis"], 1500);
+        assert_eq!(bundle["directories"].as_array().unwrap().len(), directories);
+        assert!(!bundle.to_string().contains("PLANTED"));
+    }
+}
+
 /// A configuration with a secret in every kind of place. Each starts with `PLANTED`, or is 7654321.
 fn plant_secrets(directory: &TestDir, plain: &str, sasl: &str) -> String {
     let (top, providers) = (text(directory.path()), "org.apache.kafka.common.config.provider");

@@ -185,6 +185,9 @@ fn unusable_arguments_are_refused() {
     fails(&tune(&["--data-dir", path, "--root", path]), 2, "does not contain the directories sys and proc");
     fails(&tune(&["--data-dir", path, "--output", path]), 2, "is not a regular file");
     fails(&tune(&["--data-dir", path, "--output", text(&dir.join("no/file.toml"))]), 1, "cannot write");
+    let file = dir.join("broker.toml");
+    fs::write(&file, format!("log.dirs = '{path}'\nreserve_bytes = '1000 TiB'")).unwrap();
+    fails(&tune(&[text(&file)]), 1, "measuring requires 1000 TiB");
     fails(&run(&["tune", "--data-dir", path, "--seconds", "NaN"], b""), 2, "from 0.1 to 600");
     fails(&run(&["tune", "--root", path, "--apply", "--undo"], b""), 2, "cannot be used with");
     fails(&run(&["tune", "--root", path, "--undo", "--dry-run"], b""), 2, "cannot be used with");

@@ -44,9 +44,9 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/reactor", "reactor", &["storage"]),
     ("broker/security", "security", &["protocol", "storage", "cluster", "reactor"]),
     ("broker/client", "client", &["protocol", "cluster", "reactor", "security"]),
-    ("broker/cli", "cli", &["protocol", "cluster", "security", "client"]),
-    ("broker/http", "http-api", &["protocol", "cluster", "security", "client"]),
     ("broker/tuning", "tuning", &["storage", "reactor"]),
+    ("broker/cli", "cli", &["protocol", "cluster", "security", "client", "tuning"]),
+    ("broker/http", "http-api", &["protocol", "cluster", "security", "client"]),
     (
         "broker",
         "broker",

@@ -3,7 +3,6 @@
 //! [`Facts::collect`] reads and measures, and decides nothing. [`diagnose`] turns facts into findings, and
 //! does no I/O.
 
-mod broker;
 mod bundle;
 mod checks;
 mod data_dir;
@@ -16,7 +15,7 @@ mod tests;
 
 pub use bundle::Bundle;
 pub use checks::diagnose;
-pub use facts::{CoreSetup, Facts, Setup};
+pub use facts::Facts;
 pub use finding::{Finding, Remedy, Severity};
 pub use listing::Listing;
 pub use redaction::Redaction;

@@ -33,7 +33,10 @@ pub struct Latency {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Throughput {
     pub write_bytes: u64,
+    /// The median of the rounds.
     pub bytes_per_second: u64,
+    /// The fastest round, which other users of the disk have slowed the least.
+    pub peak_bytes_per_second: u64,
 }
 
 /// A temporary file for write measurements. It is deleted when dropped.
@@ -85,19 +88,27 @@ impl Throughput {
     fn of(write_bytes: u64, samples: &[Duration]) -> Self {
         let bytes = u128::from(write_bytes) * samples.len() as u128;
         let rate = bytes * 1_000_000_000 / samples.iter().sum::<Duration>().as_nanos().max(1);
-        Self { write_bytes, bytes_per_second: u64::try_from(rate).unwrap_or(u64::MAX) }
+        let rate = u64::try_from(rate).unwrap_or(u64::MAX);
+        Self { write_bytes, bytes_per_second: rate, peak_bytes_per_second: rate }
+    }
+
+    /// Combines one or more measurements of the same size.
+    pub fn of_rounds(mut rounds: Vec<Self>) -> Self {
+        rounds.sort_by_key(|round| round.bytes_per_second);
+        Self { bytes_per_second: rounds[rounds.len() / 2].bytes_per_second, ..rounds[rounds.len() - 1] }
     }
 }
 
 impl DiskProbe {
     /// Creates a file of at most `bytes_max` in `dir`, which must exist. Fails if that would take more than
-    /// half of the free space, since a broker may be using the disk.
-    pub fn create(dir: &Path, bytes_max: u64) -> io::Result<Self> {
+    /// half of the free space above `reserve_bytes`, below which a running broker rejects writes.
+    pub fn create(dir: &Path, bytes_max: u64, reserve_bytes: u64) -> io::Result<Self> {
         let space = rustix::fs::statvfs(dir)?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
+        let needed = bytes_max.saturating_mul(2).saturating_add(reserve_bytes);
         // Some filesystems report no size.
-        if space.f_blocks > 0 && free / 2 < bytes_max {
-            let (free, needed) = (format_bytes(free), format_bytes(bytes_max.saturating_mul(2)));
+        if space.f_blocks > 0 && free < needed {
+            let (free, needed) = (format_bytes(free), format_bytes(needed));
             let text = format!("only {free} are free, and measuring requires {needed}");
             return Err(io::Error::new(io::ErrorKind::StorageFull, text));
         }
@@ -278,6 +289,9 @@ mod tests {
         assert_eq!(latency.to_string(), "median 100 µs, p99 198 µs, 200 samples");
         assert_eq!(Latency::of(vec![micros(7)]).p99, micros(7));
         assert_eq!(Throughput::of(1 << 20, &[micros(1000), micros(3000)]).bytes_per_second, 500 << 20);
+        let rounds = [1_000_000, 100_000, 500_000].map(|time| Throughput::of(4096, &[micros(time)]));
+        let all = Throughput::of_rounds(rounds.into());
+        assert_eq!((all.bytes_per_second, all.peak_bytes_per_second), (8192, 40_960));
     }
 
     #[test]
@@ -291,7 +305,7 @@ mod tests {
     #[test]
     fn a_stopped_probe_stays_within_its_size_and_leaves_no_file() {
         let (dir, calls) = (Fixture::empty(), Cell::new(0));
-        let probe = DiskProbe::create(&dir.root, 64 << 10).unwrap();
+        let probe = DiskProbe::create(&dir.root, 64 << 10, 0).unwrap();
         let is_stopped = || calls.replace(calls.get() + 1) == 9;
         let budget = Budget { time: Duration::from_secs(600), is_stopped: &is_stopped };
         // Nine writes go around the file twice.
@@ -305,8 +319,10 @@ mod tests {
     #[test]
     fn a_probe_does_not_fill_the_disk() {
         let dir = Fixture::empty();
-        let error = DiskProbe::create(&dir.root, 1 << 62).err().unwrap();
-        assert_eq!(error.kind(), io::ErrorKind::StorageFull, "{error}");
+        for (bytes, reserve_bytes) in [(1 << 62, 0), (4096, 1 << 62)] {
+            let error = DiskProbe::create(&dir.root, bytes, reserve_bytes).err().unwrap();
+            assert_eq!(error.kind(), io::ErrorKind::StorageFull, "{error}");
+        }
         std::fs::remove_dir(&dir.root).expect("the directory is empty");
     }
 

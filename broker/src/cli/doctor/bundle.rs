@@ -36,16 +36,18 @@ impl SupportBundle {
         Ok(bundle)
     }
 
-    /// Returns the archive's path.
+    /// Returns the archive's path. `config` is `None` if the configuration is invalid.
     pub(super) fn write(
         &self,
         report: &impl Serialize,
         system: &System,
         facts: &Facts,
-        config: &Config,
+        config: Option<&Config>,
         connection: &ConnectionFlags,
     ) -> Result<String, Failure> {
-        let (local, mut secrets) = (disclosure::settings(config), config.provided.texts.clone());
+        let local = config.map(disclosure::settings).unwrap_or_default();
+        let mut secrets = config.map(|config| config.provided.texts.clone()).unwrap_or_default();
+        let configuration = config.map(|_| json!(local)).ok_or("the configuration is invalid".to_owned());
         let listings: Vec<_> = facts.responsive_data_dirs().map(|dir| Listing::of(system, dir)).collect();
         let live = LiveState::collect(connection).map(|live| {
             secrets.extend(live.brokers.iter().flat_map(|broker| possibly_provided(broker, &local)));
@@ -56,7 +58,7 @@ impl SupportBundle {
             ("about", json!({ "millstream": env!("CARGO_PKG_VERSION"), "created_ms": now_ms() })),
             ("findings", json!(report)),
             ("system", json!(facts)),
-            ("configuration", json!(local)),
+            ("configuration", or_missing(configuration)),
             ("directories", json!(listings)),
             ("cluster", or_missing(live)),
         ];

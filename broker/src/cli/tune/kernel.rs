@@ -2,13 +2,14 @@
 
 use cli::failure::Failure;
 use cli::output::{JSON_VERSION, Output, Table};
-use reactor::Pin;
 use serde_json::json;
+use tuning::cores::pinned_cpus;
 use tuning::system::System;
 use tuning::tune::plan::{Change, Host, Plan};
 use tuning::tune::tuner::{Outcome, Step, Tuner, Undone};
 
 use super::source::failure;
+use crate::cli::machine_setup;
 use crate::config::Config;
 
 pub(super) fn show_plan(system: &System, config: &Config, is_json: bool) -> Result<(), Failure> {
@@ -58,11 +59,8 @@ pub(super) fn undo(system: System, is_json: bool) -> Result<(), Failure> {
 }
 
 fn plan(system: &System, config: &Config) -> Plan {
-    // A core without a `cpu` may run anywhere, so then no CPU is known to be free of cores.
-    let cpus: Option<Vec<usize>> = config.cores.iter().map(|core| core.plan.cpu).collect();
-    let pinned = cpus.filter(|_| config.pinning != Pin::Off).unwrap_or_default();
-    let dirs: Vec<_> = config.log_dirs.iter().chain(&config.metadata_log_dir).cloned().collect();
-    Plan::of(&Host::read(system, &dirs), &pinned)
+    let setup = machine_setup::of(config, true);
+    Plan::of(&Host::read(system, &setup.data_dirs), &pinned_cpus(system, &setup))
 }
 
 fn report(steps: &[Step], notes: &[String], last_line: &str, is_json: bool) -> Result<(), Failure> {

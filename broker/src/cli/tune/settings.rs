@@ -76,7 +76,7 @@ pub(super) fn tune(system: &System, source: &Source, request: &Request<'_>) -> R
     }
     match request.output {
         Some(_) => print_summary(&mut output, &source.config, &recommendation, file.as_deref())?,
-        None => output.line(text.trim_end())?,
+        None => output.line(text.strip_suffix('\n').unwrap_or(&text))?,
     }
     output.flush()?;
     for note in &recommendation.notes {
@@ -90,7 +90,8 @@ impl Destination {
     fn approve(path: &Path, source: &Source, consent: &Consent) -> Result<Option<Self>, Failure> {
         let (name, existing) = (path.display().to_string(), fs::metadata(path).ok());
         let identity = |file: &Metadata| (file.dev(), file.ino());
-        let is_source = existing.as_ref().map(identity) == source.metadata.as_ref().map(identity);
+        let source_file = source.path.as_ref().and_then(|path| fs::metadata(path).ok());
+        let is_source = existing.as_ref().map(identity) == source_file.as_ref().map(identity);
         if name.to_ascii_lowercase().ends_with(".properties") || (source.is_converted && is_source) {
             let failure = Failure::usage(format!("{name} is a properties file, which cannot describe cores"));
             return Err(failure.hint("write a TOML file: --output broker.toml"));
@@ -116,7 +117,7 @@ impl Destination {
             let text = format!("{} was changed during the measurements, and is kept", self.path.display());
             return Err(Failure::failed(text).hint("run the command again"));
         }
-        let model = self.existing.as_ref().or(source.metadata.as_ref());
+        let model = if self.existing.is_some() { Some(self.path.as_path()) } else { source.path.as_deref() };
         durable_file::write(&self.path, text.as_bytes(), model).map_err(|it| unwritable(&self.path, &it))
     }
 }
@@ -129,7 +130,7 @@ fn measure(machine: &Machine, config: &Config, time: Duration) -> Result<Measure
     let interrupt = Interrupt::watch()?;
     eprintln!("Measuring disks and wakeups for {}...", format_duration(time));
     let budget = Budget { time, is_stopped: &|| interrupt.is_raised() };
-    let measured = Measurements::take(machine, &config.log_dirs, &budget);
+    let measured = Measurements::take(machine, &config.log_dirs, config.reserve_bytes, &budget);
     interrupt.check()?;
     measured.map_err(failure)
 }

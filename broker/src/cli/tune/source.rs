@@ -1,7 +1,7 @@
 //! The configuration that `millstream tune` starts from.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor")]
 
-use std::fs::{self, Metadata};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ pub(super) struct Source {
     /// Whether the file is in the properties format, so that `toml` is a translation.
     pub(super) is_converted: bool,
     /// `None` for a new configuration.
-    pub(super) metadata: Option<Metadata>,
+    pub(super) path: Option<PathBuf>,
 }
 
 impl Source {
@@ -31,7 +31,7 @@ impl Source {
         let (Decoded::Unicode(text) | Decoded::Latin1(text)) = decode(&bytes);
         let is_converted = name.to_ascii_lowercase().ends_with(".properties") || !document::is_toml(&text);
         let toml = if is_converted { properties_as_toml(&text) } else { text };
-        Ok(Self { config, toml, is_converted, metadata: Some(fs::metadata(path).map_err(unreadable)?) })
+        Ok(Self { config, toml, is_converted, path: Some(path.to_owned()) })
     }
 
     fn of_dirs(dirs: &[PathBuf]) -> Result<Self, Failure> {
@@ -47,7 +47,7 @@ impl Source {
         let dirs = dirs.iter().map(quoted).collect::<Result<Vec<_>, _>>()?;
         let toml = format!("log.dirs = [{}]  # measured\n", dirs.join(", "));
         let config = load("--data-dir", toml.as_bytes()).map_err(Failure::usage)?;
-        Ok(Self { config, toml, is_converted: false, metadata: None })
+        Ok(Self { config, toml, is_converted: false, path: None })
     }
 }
 

@@ -1,7 +1,6 @@
 //! The table of checks. Each is a pure function of the facts.
 
 mod clock;
-mod cores;
 mod cpus;
 mod disks;
 mod kernel;
@@ -9,10 +8,10 @@ mod limits;
 mod memory;
 mod unread;
 
-use self::cores::Cores;
 use super::data_dir::DataDir;
 use super::facts::Facts;
 use super::finding::{Finding, Remedy, Severity, Verdict};
+use crate::cores::Cores;
 
 type MachineCheck = fn(&Facts, &Cores) -> Verdict;
 type DirCheck = fn(&Facts, &DataDir) -> Verdict;
@@ -45,7 +44,7 @@ const OF_DATA_DIR: [(&str, DirCheck); 6] = [
 
 /// Returns one finding per check of the machine, then one per check of each data directory.
 pub fn diagnose(facts: &Facts) -> Vec<Finding> {
-    let cores = Cores::of(facts);
+    let cores = facts.cores();
     let mut findings = Vec::from(OF_MACHINE.map(|(name, check)| check(facts, &cores).named(name, None)));
     for dir in &facts.data_dirs {
         findings

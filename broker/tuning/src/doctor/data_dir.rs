@@ -84,14 +84,12 @@ impl DataDir {
             free_bytes: it.f_bavail.saturating_mul(it.f_frsize),
             free_inodes: (it.f_files > 0).then_some(it.f_favail),
         });
-        let is_tight =
-            self.space.is_some_and(|it| it.free_bytes.saturating_sub(reserve_bytes) < 2 * PROBE_BYTES);
-        self.writes = if is_tight { Writes::NoSpace } else { measure(existing) };
+        self.writes = measure(existing, reserve_bytes);
     }
 }
 
-fn measure(dir: &Path) -> Writes {
-    let measured = DiskProbe::create(dir, PROBE_BYTES).and_then(|probe| {
+fn measure(dir: &Path, reserve_bytes: u64) -> Writes {
+    let measured = DiskProbe::create(dir, PROBE_BYTES, reserve_bytes).and_then(|probe| {
         let latency = probe.fsync_latency(&Budget::of(MEASURING_TIME))?;
         let micros = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         Ok(Writes::Measured {

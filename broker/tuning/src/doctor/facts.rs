@@ -6,37 +6,13 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use reactor::{Kind, Pin};
 use serde::Serialize;
 
-use super::broker::RunningBroker;
 use super::data_dir::{DataDir, Writes};
+use crate::cores::Cores;
+use crate::running_broker::{RunningBroker, select_broker};
+use crate::setup::Setup;
 use crate::system::{Cpu, Irq, Kernel, Memory, NetworkCard, NumaNode, Platform, Process, System};
-
-/// What the configuration requires of the machine.
-#[derive(Clone, Debug)]
-pub struct Setup {
-    /// False if these are only the defaults. A running broker then provides the data directories.
-    pub is_configured: bool,
-    pub data_dirs: Vec<PathBuf>,
-    /// Never empty.
-    pub cores: Vec<CoreSetup>,
-    /// Whether the number of cores follows the CPUs. Any further core is like the last of `cores`.
-    pub has_core_per_cpu: bool,
-    pub reactor: Kind,
-    pub pinning: Pin,
-    pub reserve_bytes: u64,
-    /// False with `durability = "written"`.
-    pub is_synced: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct CoreSetup {
-    pub cpu: Option<usize>,
-    /// The most that its cache and its buffers take.
-    pub memory_bytes: u64,
-    pub registered_bytes: u64,
-}
 
 /// Serialized into the support bundle, so no field may hold free text from a process or a configuration.
 #[derive(Clone, Debug, Serialize)]
@@ -101,6 +77,11 @@ impl Facts {
         self.broker.as_ref().map(|broker| broker.pid)
     }
 
+    pub(super) fn cores(&self) -> Cores {
+        let has_io_uring = self.io_uring.as_ref().is_none_or(Result::is_ok);
+        Cores::of(&self.setup, self.broker.as_ref(), &self.process, self.cpus.len(), has_io_uring)
+    }
+
     /// Whether a container runtime sets the limits, also if this command runs on the container's host.
     pub(super) fn is_broker_in_container(&self) -> bool {
         self.platform.is_container || self.process.cgroup.is_container
@@ -111,29 +92,6 @@ impl Facts {
         let dirs = self.setup.data_dirs.iter().zip(&self.data_dirs);
         dirs.filter(|(_, dir)| dir.writes != Writes::TimedOut).map(|(path, _)| path.as_path())
     }
-}
-
-/// Returns the broker to check, or the candidates if there are several.
-fn select_broker(
-    system: &System,
-    setup: &Setup,
-    pid: Option<u32>,
-) -> Result<(Option<RunningBroker>, Vec<u32>), String> {
-    if let Some(pid) = pid {
-        let broker = RunningBroker::read(system, pid);
-        let broker = broker.ok_or_else(|| format!("process {pid} is not a running Millstream broker"))?;
-        return Ok((Some(broker), Vec::new()));
-    }
-    let brokers = system.pids().into_iter().filter_map(|pid| RunningBroker::read(system, pid));
-    let mut brokers: Vec<_> =
-        brokers.filter(|broker| !setup.is_configured || broker.may_use(system, &setup.data_dirs)).collect();
-    if setup.is_configured && brokers.iter().any(|broker| !broker.data_dirs.is_empty()) {
-        brokers.retain(|broker| !broker.data_dirs.is_empty());
-    }
-    Ok(match brokers.len() {
-        0 | 1 => (brokers.pop(), Vec::new()),
-        _ => (None, brokers.iter().map(|broker| broker.pid).collect()),
-    })
 }
 
 /// The kernel's own flag is in no file. timedatectl reports it, whichever daemon sets the clock.

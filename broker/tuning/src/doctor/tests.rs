@@ -1,14 +1,18 @@
 //! Every check, on the fixture machines.
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 
 use reactor::{Kind, Pin};
 
 use super::Severity::{Note, Problem, Unknown, Warning};
 use super::data_dir::{DataDir, Space, Writes};
 use super::*;
+use crate::cores::pinned_cpus;
+use crate::setup::{CoreSetup, Setup};
 use crate::system::System;
 use crate::system::fixture::Fixture;
+use crate::tune::plan::{Host, Plan};
+use crate::tune::tuner::Tuner;
 
 const FINE: Severity = Severity::Ok;
 const CORE: CoreSetup = CoreSetup { cpu: None, memory_bytes: 120 << 20, registered_bytes: 64 << 20 };
@@ -109,6 +113,10 @@ fn a_container() {
     }
     check(&facts(&fixture, setup("/logs")), "memory-limit", Problem, &["--memory=480m"]);
     check(&facts(&fixture, setup("/logs")), "file-system", Warning, &["overlay", "Mount a volume"]);
+    fixture.remove("/sys/fs/cgroup");
+    let large = Setup { cores: vec![CoreSetup { memory_bytes: 8 << 30, ..CORE }], ..setup("/logs") };
+    check(&facts(&fixture, large), "memory-limit", Problem, &["64 GiB of the machine's 32 GiB"]);
+    check(&facts(&fixture, setup("/logs")), "memory-limit", Unknown, &["cgroup"]);
 }
 
 #[test]
@@ -126,10 +134,6 @@ fn pasting_the_remedies_resolves_the_findings() {
         let mut shell = std::process::Command::new("bash");
         assert!(shell.args(["-ec", &script]).current_dir(&fixture.root).output().unwrap().status.success());
     }
-    // The kernel would update these.
-    for irq in 30..74 {
-        let _ = std::fs::remove_file(fixture.path(&format!("/proc/irq/{irq}/effective_affinity_list")));
-    }
     for name in checks {
         check(&collect(), name, FINE, &[]);
     }
@@ -137,11 +141,42 @@ fn pasting_the_remedies_resolves_the_findings() {
 }
 
 #[test]
+fn applying_a_plan_resolves_the_findings() {
+    let dir = "/mnt/nvme";
+    let two_cores = |pinning| Setup { cores: vec![CORE; 2], pinning, ..pinned(dir, &[]) };
+    let cases: [(Setup, fn(&Fixture)); 7] = [
+        (setup(dir), |_| {}),
+        (pinned(dir, &[2, 3]), |_| {}),
+        (Setup { pinning: Pin::Auto, ..pinned(dir, &[2, 3]) }, |_| {}),
+        (two_cores(Pin::On), |_| {}),
+        (setup(dir), |it| it.replace("/proc/self/status", "0-15", "2-5")),
+        (two_cores(Pin::Auto), |it| add_broker(it, 900, 4096, &["/mnt/nvme/.lock"])),
+        (pinned(dir, &[2, 3]), |it| {
+            it.replace("/proc/interrupts", "eth0-TxRx-2", "timer");
+            let read_only = std::fs::Permissions::from_mode(0o444);
+            std::fs::set_permissions(it.path("/proc/irq/73/smp_affinity_list"), read_only).unwrap();
+        }),
+    ];
+    for (setup, prepare) in cases {
+        let fixture = Fixture::bare_metal();
+        fixture.remove("/proc/812");
+        fixture.write("/proc/sys/kernel/random/boot_id", "1");
+        prepare(&fixture);
+        check(&facts(&fixture, setup.clone()), "governor", Warning, &[]);
+        let system = System::new(&fixture.root);
+        let plan = Plan::of(&Host::read(&system, &setup.data_dirs), &pinned_cpus(&system, &setup));
+        Tuner::new(system).apply(&plan.changes).unwrap();
+        for name in ["governor", "interrupts", "scheduler"] {
+            check(&facts(&fixture, setup.clone()), name, FINE, &[]);
+        }
+    }
+}
+
+#[test]
 fn pinned_cores_are_compared_with_interrupts_and_numa_nodes() {
     let fixture = Fixture::bare_metal();
     let on = |dir, cpus: &[usize]| facts(&fixture, pinned(dir, cpus));
-    let moves =
-        ["by eth0-TxRx-2, eth0-TxRx-3\n", "stop irqbalance", "echo 0 | sudo tee /proc/irq/72/", "echo 1 |"];
+    let moves = ["by eth0-TxRx-2, eth0-TxRx-3\n", "stop irqbalance", "echo 0-1,8-9 | sudo tee /proc/irq/72/"];
     check(&on("/mnt/nvme", &[2, 3]), "interrupts", Warning, &moves);
     check(&on("/mnt/lvm", &[5, 6]), "interrupts", FINE, &["CPUs 5-6"]);
     check(&on("/mnt/lvm", &Vec::from_iter(0..16)), "interrupts", Note, &["and 4 more", "lower `cores`"]);
@@ -154,7 +189,9 @@ fn pinned_cores_are_compared_with_interrupts_and_numa_nodes() {
     fixture.remove("/proc/irq");
     check(&on("/mnt/lvm", &[5, 6]), "interrupts", Unknown, &["IRQ 30"]);
     fixture.replace("/proc/self/status", "0-15", "4-5");
-    check(&facts(&fixture, setup("/mnt/lvm")), "broker", FINE, &["2 cores pinned to CPUs 4-5"]);
+    let masked = facts(&fixture, setup("/mnt/lvm"));
+    check(&masked, "broker", FINE, &["2 cores pinned to CPUs 4-5"]);
+    check(&Facts { io_uring: Some(Err("no".into())), ..masked }, "broker", FINE, &["(2 cores)"]);
 }
 
 #[test]

@@ -24,12 +24,6 @@ pub struct NumaNode {
     pub memory_bytes: Option<u64>,
 }
 
-impl Cpu {
-    pub fn governor_path(&self) -> String {
-        format!("{CPUS}/cpu{}/cpufreq/scaling_governor", self.id)
-    }
-}
-
 impl System {
     /// The online CPUs, ascending. Empty if unknown.
     pub fn cpus(&self) -> Vec<Cpu> {
@@ -43,11 +37,6 @@ impl System {
             governor: self.governor(id),
         };
         self.cpu_list(format!("{CPUS}/online")).unwrap_or_default().into_iter().map(cpu).collect()
-    }
-
-    /// The CPUs that `isolcpus=` keeps from the scheduler.
-    pub fn isolated_cpus(&self) -> Option<Vec<usize>> {
-        self.cpu_list(format!("{CPUS}/isolated"))
     }
 
     /// Empty if unknown, or if the kernel lacks NUMA support.

@@ -1,6 +1,7 @@
 //! Device interrupts, network cards, and where a device is attached.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
 
 use serde::Serialize;
@@ -19,6 +20,8 @@ pub struct Irq {
     pub affinity: Option<Vec<usize>>,
     /// The CPUs that the interrupt controller chose among those.
     pub effective_affinity: Option<Vec<usize>>,
+    /// Whether the kernel binds it to the CPUs that submit to its queue, and refuses any other affinity.
+    pub is_managed: bool,
 }
 
 /// A network interface that has a device, unlike a bridge or the loopback interface.
@@ -35,11 +38,17 @@ impl Irq {
         format!("/proc/irq/{}/smp_affinity_list", self.number)
     }
 
-    /// Whether the kernel binds it to the CPUs that submit to its queue, and refuses any other affinity. Only
-    /// debugfs has this flag, so it is inferred from the names of NVMe's and virtio's I/O queues.
-    pub fn is_managed(&self) -> bool {
-        let is_nvme_queue = self.name.starts_with("nvme") && !self.name.ends_with("q0");
-        is_nvme_queue || (self.name.starts_with("virtio") && self.name.contains("-req"))
+    /// IRQ 0 is the timer and IRQ 2 the cascade of a PC, and neither can be moved.
+    pub fn is_movable(&self) -> bool {
+        !self.is_managed && !matches!(self.name.as_str(), "timer" | "cascade")
+    }
+
+    /// The CPUs that handle it from now on. After a change, the effective affinity may stay the old one until
+    /// the next interrupt.
+    pub fn cpus(&self) -> Option<&[usize]> {
+        let is_allowed = |cpu: &usize| self.affinity.as_ref().is_none_or(|cpus| cpus.contains(cpu));
+        let effective = self.effective_affinity.as_deref().filter(|cpus| cpus.iter().all(is_allowed));
+        effective.or(self.affinity.as_deref())
     }
 }
 
@@ -77,10 +86,17 @@ impl System {
         let number: u32 = number.trim().parse().ok()?;
         let counts = cpus.iter().zip(rest.split_whitespace());
         let counts = counts.filter_map(|(cpu, count)| Some((*cpu, count.parse::<u64>().ok()?)));
-        let list = |name| self.cpu_list(format!("/proc/irq/{number}/{name}")).filter(|it| !it.is_empty());
+        let list = |file| self.cpu_list(format!("/proc/irq/{number}/{file}")).filter(|it| !it.is_empty());
+        let name = rest.split_whitespace().last()?;
+        // Recent kernels make a managed interrupt's file read-only. Older ones have the flag only in debugfs,
+        // so it is also inferred from the names of NVMe's and virtio's I/O queues.
+        let file = fs::metadata(self.path(format!("/proc/irq/{number}/smp_affinity_list")));
+        let is_queue = (name.starts_with("nvme") && !name.ends_with("q0"))
+            || (name.starts_with("virtio") && name.contains("-req"));
         Some(Irq {
             number,
-            name: rest.split_whitespace().last()?.to_owned(),
+            name: name.to_owned(),
+            is_managed: is_queue || file.is_ok_and(|it| it.permissions().readonly()),
             counts: counts.filter(|(_, count)| *count > 0).collect(),
             affinity: list("smp_affinity_list"),
             effective_affinity: list("effective_affinity_list"),

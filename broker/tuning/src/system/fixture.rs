@@ -103,6 +103,7 @@ impl Fixture {
         for (id, (name, cpus)) in (pid..).zip(others.into_iter().chain(cores)) {
             let status = format!("Name:\t{name}\nCpus_allowed_list:\t{cpus}");
             self.write(&format!("/proc/{pid}/task/{id}/status"), &status);
+            self.write(&format!("/proc/{pid}/task/{id}/comm"), &name);
         }
     }
 
@@ -167,7 +168,6 @@ impl Fixture {
 
     fn cpus(&self, count: usize, siblings: fn(usize) -> String, nodes: &[&str], node_gib: u64) {
         self.write(&format!("{CPUS}/online"), &format!("0-{}", count - 1));
-        self.write(&format!("{CPUS}/isolated"), "");
         for cpu in 0..count {
             self.write(&format!("{CPUS}/cpu{cpu}/topology/thread_siblings_list"), &siblings(cpu));
         }

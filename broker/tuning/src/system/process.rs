@@ -1,6 +1,8 @@
 //! A process's resource limits, CPU affinity and cgroup.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::Serialize;
 
@@ -74,16 +76,16 @@ impl System {
         self.pids().iter().any(|pid| self.read(format!("/proc/{pid}/comm")).as_deref() == Some(name))
     }
 
-    /// The names and the CPU affinities of a process's threads, in the order of their IDs.
-    pub fn threads(&self, pid: u32) -> Vec<(String, Vec<usize>)> {
-        let thread = |id: u32| {
-            let status = self.read(format!("/proc/{pid}/task/{id}/status"))?;
-            Some((
-                field(&status, "Name:")?.to_owned(),
-                parse_cpu_list(field(&status, "Cpus_allowed_list:")?)?,
-            ))
-        };
-        self.numbered(format!("/proc/{pid}/task"), "").into_iter().filter_map(thread).collect()
+    /// The `/proc` directories of a broker's core threads, by core number. Empty for other programs.
+    pub fn core_threads(&self, pid: u32) -> io::Result<BTreeMap<usize, PathBuf>> {
+        let tasks = PathBuf::from(format!("/proc/{pid}/task"));
+        let dirs = fs::read_dir(self.path(&tasks))?.flatten().map(|entry| tasks.join(entry.file_name()));
+        Ok(select_cores(dirs.filter_map(|dir| Some((self.read(dir.join("comm"))?, dir)))))
+    }
+
+    /// The CPU affinity of the thread with this `/proc` directory.
+    pub fn affinity(&self, thread: &Path) -> Option<Vec<usize>> {
+        parse_cpu_list(field(&self.read(thread.join("status"))?, "Cpus_allowed_list:")?)
     }
 
     fn cgroup(&self, groups: &str) -> Cgroup {
@@ -131,6 +133,20 @@ impl System {
     }
 }
 
+/// Selects the cores from a process's named threads, which `/proc` lists in the order of their creation.
+fn select_cores(threads: impl Iterator<Item = (String, PathBuf)>) -> BTreeMap<usize, PathBuf> {
+    let (mut cores, mut is_broker) = (BTreeMap::new(), false);
+    for (name, task) in threads {
+        // Other programs may also have threads named `core-N`, and the binary may have any name.
+        is_broker |= name == "signals";
+        if let Some(core) = name.strip_prefix("core-").and_then(|core| core.parse().ok()) {
+            // A thread that a core spawns has the core's name until it sets its own.
+            cores.entry(core).or_insert(task);
+        }
+    }
+    if is_broker { cores } else { BTreeMap::new() }
+}
+
 fn limit(limits: &str, name: &str) -> Option<Limit> {
     let parse = |value: &str| if value == "unlimited" { Some(UNLIMITED) } else { value.parse().ok() };
     let mut values = field(limits, name)?.split_whitespace();
@@ -138,3 +154,19 @@ fn limit(limits: &str, name: &str) -> Option<Limit> {
 }
 
 const CAP_IPC_LOCK: u64 = 1 << 14;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_core_is_the_oldest_thread_with_its_name() {
+        let select = |names: &[&str]| {
+            let named = names.iter().zip(0..).map(|(name, id)| ((*name).to_owned(), id.to_string().into()));
+            select_cores(named).into_iter().collect::<Vec<(usize, PathBuf)>>()
+        };
+        let broker = ["renamed-binary", "signals", "core-0", "core-1", "core-1", "core-0", "core-x"];
+        assert_eq!(select(&broker), [(0, "2".into()), (1, "3".into())]);
+        assert_eq!(select(&["other", "core-0"]), []);
+    }
+}

@@ -33,8 +33,17 @@ fn topology_and_interrupts_are_read() {
     let irq = |number| irqs.iter().find(|irq| irq.number == number).unwrap();
     assert_eq!((irqs.len(), irq(72).name.as_str(), &irq(72).affinity), (20, "eth0-TxRx-2", &Some(vec![2])));
     assert_eq!(irq(72).counts, BTreeMap::from([(2, 500_000)]));
-    assert_eq!([40, 41, 72].map(|number| irq(number).is_managed()), [false, true, false]);
+    assert_eq!([40, 41, 72].map(|number| irq(number).is_managed), [false, true, false]);
     assert!(system.is_running("irqbalance") && !system.is_running("chronyd") && !system.is_live());
+}
+
+#[test]
+fn an_offline_cpu_has_no_column_of_interrupts() {
+    let fixture = Fixture::empty();
+    fixture
+        .write("/proc/interrupts", "  CPU0 CPU2\n 36: 10 20 PCI-MSIX 1-edge nvme0q1\nLOC: 1 2 Local\nERR: 0");
+    let irqs = System::new(&fixture.root).irqs().unwrap();
+    assert_eq!((irqs.len(), &irqs[0].counts), (1, &BTreeMap::from([(0, 10), (2, 20)])));
 }
 
 #[test]

@@ -104,7 +104,8 @@ impl<'a> Document<'a> {
         for (index, table) in self.tables.iter().enumerate() {
             let (core, header) = (recommendation.cores.get(index), self.line_at(table.start));
             let mut cpu = core.and_then(cpu_line);
-            for entry in &table.entries {
+            let keeps_cpu = cpu.is_none() && core.is_some_and(|core| core.cpu.is_some());
+            for entry in table.entries.iter().filter(|entry| !(keeps_cpu && entry.name == "cpu")) {
                 if recommendation.decides(&entry.name) {
                     let line = cpu.take_if(|_| entry.name == "cpu");
                     edits.push((self.lines_of(entry), line.unwrap_or_default()));

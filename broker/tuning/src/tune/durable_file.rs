@@ -1,13 +1,16 @@
 //! Writes a small file so that a crash leaves either its old or its new content.
 
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
-/// Creates or replaces `path`. With a `model`, the file gets that file's mode, owner and group, so that the
-/// same users can read it: a configuration may hold secrets.
-pub fn write(path: &Path, bytes: &[u8], model: Option<&Metadata>) -> io::Result<()> {
+use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
+use rustix::io::Errno;
+
+/// Creates or replaces `path`. With a `model`, the file gets that file's mode, owner, group and ACL, so that
+/// the same users can read it: a configuration may hold secrets.
+pub fn write(path: &Path, bytes: &[u8], model: Option<&Path>) -> io::Result<()> {
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_string_lossy();
     let temporary = path.with_file_name(format!(".{name}.{}.tmp", std::process::id()));
     let mode = if model.is_some() { 0o600 } else { 0o644 };
@@ -26,14 +29,62 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-fn fill(mut file: File, bytes: &[u8], model: Option<&Metadata>) -> io::Result<()> {
+fn fill(mut file: File, bytes: &[u8], model: Option<&Path>) -> io::Result<()> {
     if let Some(model) = model {
+        let metadata = fs::metadata(model)?;
         // Only root can give a file away. The group's permissions must not pass to another group.
-        let owners = [Some(model.uid()), None];
-        let has_group = owners.into_iter().any(|owner| fchown(&file, owner, Some(model.gid())).is_ok());
-        let mode = model.mode() & if has_group { 0o666 } else { 0o606 };
+        let owners = [Some(metadata.uid()), None];
+        let has_group = owners.into_iter().any(|owner| fchown(&file, owner, Some(metadata.gid())).is_ok());
+        let mode = metadata.mode() & if has_group && copy_acl(model, &file).is_ok() { 0o666 } else { 0o606 };
         rustix::fs::fchmod(&file, rustix::fs::Mode::from_raw_mode(mode))?;
     }
     file.write_all(bytes)?;
     file.sync_all()
+}
+
+/// With an ACL, the mode's group bits are only a mask, and would otherwise become the group's permissions.
+fn copy_acl(model: &Path, file: &File) -> Result<(), Errno> {
+    let mut acl = vec![0; XATTR_BYTES_MAX];
+    match getxattr(model, ACL, &mut acl[..]) {
+        Ok(length) => fsetxattr(file, ACL, &acl[..length], XattrFlags::empty()),
+        // The file may have inherited one from its directory.
+        Err(Errno::NODATA | Errno::OPNOTSUPP) => match fremovexattr(file, ACL) {
+            Err(Errno::NODATA | Errno::OPNOTSUPP) => Ok(()),
+            removed => removed,
+        },
+        Err(error) => Err(error),
+    }
+}
+
+const ACL: &str = "system.posix_acl_access";
+const XATTR_BYTES_MAX: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use rustix::fs::setxattr;
+
+    use super::*;
+    use crate::system::fixture::Fixture;
+
+    #[test]
+    fn a_replaced_file_has_its_own_acl_and_no_other() {
+        let dir = Fixture::empty();
+        // The owner may read and write, one other user may read, and the group may not.
+        let (user, any) = (rustix::process::getuid().as_raw(), u32::MAX);
+        let entries = [(1, 6, any), (2, 4, user), (4, 0, any), (16, 4, any), (32, 0, any)];
+        let words = entries.into_iter().flat_map(|(tag, permissions, id)| [tag | (permissions << 16), id]);
+        let acl: Vec<u8> = [2].into_iter().chain(words).flat_map(u32::to_le_bytes).collect();
+        ["with", "without"].into_iter().for_each(|name| dir.write(name, "old"));
+        match setxattr(dir.path("with"), ACL, &acl, XattrFlags::empty()) {
+            Err(Errno::OPNOTSUPP) => return,
+            set => set.unwrap(),
+        }
+        setxattr(&dir.root, "system.posix_acl_default", &acl, XattrFlags::empty()).unwrap();
+        for (name, expected) in [("without", Err(Errno::NODATA)), ("with", Ok(&acl[..]))] {
+            let (path, mut found) = (dir.path(name), [0; 100]);
+            write(&path, b"new", Some(&path)).unwrap();
+            assert_eq!(getxattr(&path, ACL, &mut found[..]).map(|length| &found[..length]), expected);
+            let _ = rustix::fs::removexattr(&dir.root, "system.posix_acl_default");
+        }
+    }
 }

@@ -20,7 +20,7 @@ pub enum Tenancy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Core {
     pub cpu: Option<usize>,
-    /// Why it is this CPU.
+    /// Why it is this CPU. `None` if the configuration names it, and its line is kept.
     pub reason: Option<String>,
 }
 
@@ -89,7 +89,7 @@ fn unpinned(machine: &Machine, constraints: &Constraints) -> (Vec<Core>, String)
     if let Some(cpus) = constraints.cpus.as_ref().filter(|cpus| cpus.iter().all(is_usable))
         && constraints.tenancy == Tenancy::Unknown
     {
-        let kept = |cpu: &usize| Core { cpu: Some(*cpu), reason: Some("kept as configured".to_owned()) };
+        let kept = |cpu: &usize| Core { cpu: Some(*cpu), reason: None };
         return (cpus.iter().map(kept).collect(), "kept, as the configuration names their CPUs".to_owned());
     }
     let cpus = machine.cpus.len();

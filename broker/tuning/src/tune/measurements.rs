@@ -34,12 +34,18 @@ pub const PROBE_BYTES: u64 = 64 << 20;
 
 impl Measurements {
     /// A directory that does not exist yet is measured in its nearest ancestor that does, and is not created.
-    pub fn take(machine: &Machine, dirs: &[PathBuf], budget: &Budget<'_>) -> Result<Self, Error> {
+    pub fn take(
+        machine: &Machine,
+        dirs: &[PathBuf],
+        reserve_bytes: u64,
+        budget: &Budget<'_>,
+    ) -> Result<Self, Error> {
         let filesystems = by_filesystem(dirs)?;
         assert!(!filesystems.is_empty(), "a broker has a data directory");
         let time = budget.time.mul_f64((1.0 - WAKEUP_SHARE) / filesystems.len() as f64);
         let disks = filesystems.into_iter().map(|(existing, dirs)| {
-            measure_disk(&existing, dirs, &Budget { time, ..*budget }).map_err(|it| dir_error(&existing, &it))
+            measure_disk(&existing, dirs, reserve_bytes, &Budget { time, ..*budget })
+                .map_err(|it| dir_error(&existing, &it))
         });
         let disks = disks.collect::<Result<_, _>>()?;
         let first = &machine.cpus[0];
@@ -75,19 +81,30 @@ fn nearest_existing(dir: &Path) -> io::Result<(PathBuf, u64)> {
     Err(io::ErrorKind::NotFound.into())
 }
 
-fn measure_disk(existing: &Path, dirs: Vec<PathBuf>, budget: &Budget<'_>) -> io::Result<DiskMeasurement> {
+fn measure_disk(
+    existing: &Path,
+    dirs: Vec<PathBuf>,
+    reserve_bytes: u64,
+    budget: &Budget<'_>,
+) -> io::Result<DiskMeasurement> {
     let step = Budget { time: budget.time / (WRITE_SIZES.len() as u32 + 1), ..*budget };
     // A new file each time, because overwriting is cheaper than the first write to preallocated space.
-    let probe = || DiskProbe::create(existing, PROBE_BYTES);
+    let probe = || DiskProbe::create(existing, PROBE_BYTES, reserve_bytes);
     let (is_direct, fsync) = probe().and_then(|it| Ok((it.is_direct(), it.fsync_latency(&step)?)))?;
-    let throughput = WRITE_SIZES.iter().map(|bytes| probe()?.write_throughput(*bytes, &step));
+    // The sizes take turns, so that a busy period of the disk slows them all alike.
+    let (turn, mut rounds) = (Budget { time: step.time / ROUNDS, ..step }, WRITE_SIZES.map(|_| Vec::new()));
+    for _ in 0..ROUNDS {
+        for (bytes, rounds) in WRITE_SIZES.into_iter().zip(&mut rounds) {
+            rounds.push(probe()?.write_throughput(bytes, &turn)?);
+        }
+    }
     let space = rustix::fs::statvfs(existing)?;
     Ok(DiskMeasurement {
         dirs,
         capacity_bytes: Some(space.f_blocks.saturating_mul(space.f_frsize)).filter(|bytes| *bytes > 0),
         is_direct,
         fsync,
-        throughput: throughput.collect::<io::Result<_>>()?,
+        throughput: rounds.map(Throughput::of_rounds).into(),
     })
 }
 
@@ -100,6 +117,7 @@ fn dir_error(dir: &Path, error: &io::Error) -> Error {
     Error::new(format!("cannot measure the disk of {}: {error}", dir.display()), hint)
 }
 
+const ROUNDS: u32 = 5;
 const WAKEUP_SHARE: f64 = 0.1;
 
 #[cfg(test)]
@@ -115,14 +133,14 @@ mod tests {
         let (fixture, disk) = (Fixture::container(), Fixture::empty());
         let machine = Machine::read(&System::new(&fixture.root)).unwrap();
         let dirs = [disk.path("a/b"), disk.path("c")];
-        let measured = Measurements::take(&machine, &dirs, &Budget::of(Duration::ZERO)).unwrap();
+        let measured = Measurements::take(&machine, &dirs, 0, &Budget::of(Duration::ZERO)).unwrap();
         let [only] = &measured.disks[..] else { panic!("{measured:?}") };
         assert_eq!(only.dirs, dirs);
         assert_eq!(only.throughput.iter().map(|it| it.write_bytes).collect::<Vec<_>>(), WRITE_SIZES);
         assert_eq!(fs::read_dir(&disk.root).unwrap().count(), 0);
 
         disk.write("c", "a file");
-        let error = Measurements::take(&machine, &dirs[1..], &Budget::of(Duration::ZERO)).unwrap_err();
+        let error = Measurements::take(&machine, &dirs[1..], 0, &Budget::of(Duration::ZERO)).unwrap_err();
         assert!(error.text.contains("/c: Not a directory"), "{error}");
     }
 }

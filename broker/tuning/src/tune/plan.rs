@@ -1,6 +1,5 @@
 //! Decides which kernel settings to change for a broker, and why.
 
-use std::fs;
 use std::path::PathBuf;
 
 use serde::Serialize;
@@ -14,8 +13,8 @@ pub struct Host {
     /// The online CPUs.
     cpus: Vec<Cpu>,
     allowed_cpus: Option<Vec<usize>>,
-    /// Each with whether the kernel manages its affinity. `None` if the interrupts are hidden.
-    irqs: Option<Vec<(Irq, bool)>>,
+    /// `None` if the interrupts are hidden.
+    irqs: Option<Vec<Irq>>,
     has_irqbalance: bool,
     /// The disks below each data directory.
     disks: Vec<(PathBuf, Vec<Disk>)>,
@@ -38,24 +37,14 @@ pub struct Change {
 
 impl Host {
     pub fn read(system: &System, dirs: &[PathBuf]) -> Self {
-        // Recent kernels make the file of a managed interrupt read-only.
-        let with_mode = |irq: Irq| {
-            let file = fs::metadata(system.path(irq.affinity_path()));
-            let is_managed = irq.is_managed() || file.is_ok_and(|it| it.permissions().readonly());
-            (irq, is_managed)
-        };
         let disks = |dir: &PathBuf| system.mount_of(dir).map(|mount| system.disks_of(&mount));
         Self {
             cpus: system.cpus(),
             allowed_cpus: system.process(None).allowed_cpus,
-            irqs: system.irqs().map(|irqs| irqs.into_iter().map(with_mode).collect()),
+            irqs: system.irqs(),
             has_irqbalance: system.is_running("irqbalance"),
             disks: dirs.iter().map(|dir| (dir.clone(), disks(dir).unwrap_or_default())).collect(),
         }
-    }
-
-    fn cpu_ids(&self, is_included: impl Fn(&Cpu) -> bool) -> Vec<usize> {
-        self.cpus.iter().filter(|cpu| is_included(cpu)).map(|cpu| cpu.id).collect()
     }
 }
 
@@ -102,32 +91,20 @@ impl Plan {
                 self.notes.push(format!("no disk is visible below {}", dir.display()));
             }
             for disk in disks {
-                let Some(scheduler) = &disk.scheduler else { continue };
-                // Virtual disks often claim to be rotational, so `none` is never replaced.
-                let (wanted, why) = match (disk.is_rotational, scheduler.current.as_str()) {
-                    (Some(false), _) => ("none", "reordering only delays writes to an SSD"),
-                    (_, "bfq") => {
-                        ("mq-deadline", "bfq idles the disk between processes, which delays fsyncs")
-                    }
-                    _ => continue,
+                let Some((scheduler, (wanted, why))) = disk.scheduler.as_ref().zip(better_scheduler(disk))
+                else {
+                    continue;
                 };
-                if scheduler.current != wanted && scheduler.available.iter().any(|it| it == wanted) {
-                    let reason = format!("it stores {}, and {why}", dir.display());
-                    self.add(
-                        Tunable::Scheduler { disk: disk.name.clone() },
-                        &scheduler.current,
-                        wanted,
-                        &reason,
-                    );
-                }
+                let reason = format!("it stores {}, and {why}", dir.display());
+                self.add(Tunable::Scheduler { disk: disk.name.clone() }, &scheduler.current, wanted, &reason);
             }
         }
     }
 
     fn add_irqs(&mut self, host: &Host, pinned: &[usize]) {
-        let spare = spare_cpus(host, pinned);
+        let spare = spare_cpus(&host.cpus, pinned);
         let obstacle = match &host.irqs {
-            _ if pinned.is_empty() => "the configuration pins no core to a `cpu`".to_owned(),
+            _ if pinned.is_empty() => "the cores are not pinned".to_owned(),
             _ if spare.is_empty() => "every CPU has a core".to_owned(),
             None => "they are not visible here".to_owned(),
             Some(_) if host.has_irqbalance => format!(
@@ -140,19 +117,18 @@ impl Plan {
         self.notes.push(format!("interrupts are not moved: {obstacle}"));
     }
 
-    fn move_irqs(&mut self, host: &Host, irqs: &[(Irq, bool)], pinned: &[usize], spare: &[usize]) {
+    fn move_irqs(&mut self, host: &Host, irqs: &[Irq], pinned: &[usize], spare: &[usize]) {
         let mut managed = 0;
-        for (irq, is_managed) in irqs {
+        for irq in irqs {
             let Some(affinity) = &irq.affinity else { continue };
             let disturbed: Vec<usize> = affinity.iter().copied().filter(|cpu| pinned.contains(cpu)).collect();
-            managed += usize::from(*is_managed && !disturbed.is_empty());
-            // IRQ 0 is the timer and IRQ 2 the cascade of a PC, and neither can be moved.
-            if *is_managed || disturbed.is_empty() || matches!(irq.name.as_str(), "timer" | "cascade") {
+            managed += usize::from(irq.is_managed && !disturbed.is_empty());
+            if !irq.is_movable() || disturbed.is_empty() {
                 continue;
             }
             let tunable = Tunable::IrqAffinity { irq: irq.number, name: irq.name.clone() };
             let reason = format!("it can interrupt a core on CPU {}", format_cpu_list(&disturbed));
-            let to = format_cpu_list(&destination(host, affinity, spare));
+            let to = format_cpu_list(&destination(&host.cpus, affinity, spare));
             self.add(tunable, &format_cpu_list(affinity), &to, &reason);
         }
         if managed > 0 {
@@ -168,20 +144,36 @@ impl Plan {
     }
 }
 
+/// Returns the scheduler that a disk should have instead of its current one, and why.
+pub(crate) fn better_scheduler(disk: &Disk) -> Option<(&'static str, &'static str)> {
+    let scheduler = disk.scheduler.as_ref()?;
+    // Virtual disks often claim to be rotational, so `none` is never replaced.
+    let (wanted, why) = match (disk.is_rotational, scheduler.current.as_str()) {
+        (Some(false), _) => ("none", "reordering only delays writes to an SSD"),
+        (_, "bfq") => ("mq-deadline", "bfq idles the disk between processes, which delays fsyncs"),
+        _ => return None,
+    };
+    (scheduler.current != wanted && scheduler.available.iter().any(|it| it == wanted))
+        .then_some((wanted, why))
+}
+
 /// Returns the CPUs for interrupts: those that share no physical core with a core, or else all without one.
-fn spare_cpus(host: &Host, pinned: &[usize]) -> Vec<usize> {
+pub(crate) fn spare_cpus(cpus: &[Cpu], pinned: &[usize]) -> Vec<usize> {
     let is_free = |id: &usize| !pinned.contains(id);
-    let apart = host.cpu_ids(|cpu| is_free(&cpu.id) && cpu.siblings.iter().all(is_free));
-    if apart.is_empty() { host.cpu_ids(|cpu| is_free(&cpu.id)) } else { apart }
+    let apart = ids(cpus, |cpu| is_free(&cpu.id) && cpu.siblings.iter().all(is_free));
+    if apart.is_empty() { ids(cpus, |cpu| is_free(&cpu.id)) } else { apart }
 }
 
 /// Prefers the spare CPUs that the interrupt already has, then those of the same NUMA nodes.
-fn destination(host: &Host, affinity: &[usize], spare: &[usize]) -> Vec<usize> {
-    let nodes: Vec<_> =
-        host.cpus.iter().filter(|cpu| affinity.contains(&cpu.id)).map(|cpu| cpu.node).collect();
-    let own = host.cpu_ids(|cpu| spare.contains(&cpu.id) && affinity.contains(&cpu.id));
-    let near = host.cpu_ids(|cpu| spare.contains(&cpu.id) && nodes.contains(&cpu.node));
+pub(crate) fn destination(cpus: &[Cpu], affinity: &[usize], spare: &[usize]) -> Vec<usize> {
+    let nodes: Vec<_> = cpus.iter().filter(|cpu| affinity.contains(&cpu.id)).map(|cpu| cpu.node).collect();
+    let own = ids(cpus, |cpu| spare.contains(&cpu.id) && affinity.contains(&cpu.id));
+    let near = ids(cpus, |cpu| spare.contains(&cpu.id) && nodes.contains(&cpu.node));
     [own, near].into_iter().find(|cpus| !cpus.is_empty()).unwrap_or_else(|| spare.to_vec())
+}
+
+fn ids(cpus: &[Cpu], is_included: impl Fn(&Cpu) -> bool) -> Vec<usize> {
+    cpus.iter().filter(|cpu| is_included(cpu)).map(|cpu| cpu.id).collect()
 }
 
 const PERFORMANCE: &str = "performance";

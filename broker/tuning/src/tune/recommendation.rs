@@ -210,17 +210,17 @@ fn commit_log(disks: &[DiskMeasurement], cores: u64) -> (u64, String) {
 }
 
 /// Enough for about a hundred partitions to collect an efficient write each. The records must also fit in
-/// the commit log.
+/// the commit log. A size must be slow in every round to count as slow, so noise leaves the default.
 fn unwritten(disks: &[DiskMeasurement], commit_log_bytes: u64) -> (u64, String) {
     let efficient = |disk: &DiskMeasurement| {
-        let is_efficient = |rate: u64| rate >= best_rate(disk) / 5 * 4;
-        disk.throughput.iter().find(|it| is_efficient(it.bytes_per_second)).copied()
+        let best = best_rate(disk);
+        let write = disk.throughput.iter().find(|it| it.peak_bytes_per_second >= best / 5 * 4)?;
+        Some((write.write_bytes, best))
     };
-    let largest = disks.iter().filter_map(efficient).max_by_key(|it| it.write_bytes);
-    let write = largest.expect("the best size is efficient");
-    let (size, rate) = (format_bytes(write.write_bytes), format_bytes(write.bytes_per_second));
+    let (write_bytes, best) = disks.iter().filter_map(efficient).max().expect("the best size is efficient");
+    let (size, rate) = (format_bytes(write_bytes), format_bytes(best));
     let reason = format!("writes need {size} to reach 80% of the best rate ({rate}/s)");
-    match ((write.write_bytes * 96).max(24 * MIB), round_down(commit_log_bytes / 4 * 3)) {
+    match ((write_bytes * 96).max(24 * MIB), round_down(commit_log_bytes / 4 * 3)) {
         (wanted, limit) if wanted > limit => (limit, format!("{reason}; limited by the commit log")),
         (wanted, _) => (wanted, reason),
     }
@@ -228,14 +228,16 @@ fn unwritten(disks: &[DiskMeasurement], commit_log_bytes: u64) -> (u64, String) 
 
 /// Never below the default: smaller writes cost CPU time, which these measurements do not show.
 fn segment_write(disks: &[DiskMeasurement]) -> (u64, String) {
-    let rate = |disk: &DiskMeasurement, bytes| {
-        disk.throughput.iter().find(|it| it.write_bytes == bytes).map_or(0, |it| it.bytes_per_second)
-    };
-    let rates = disks.iter().map(|disk| (rate(disk, MIB), rate(disk, 2 * MIB)));
+    let of_size =
+        |disk: &DiskMeasurement, bytes| disk.throughput.iter().copied().find(|it| it.write_bytes == bytes);
+    // As for `unwritten_bytes`, the default has to be slower in every round.
+    let rates = disks.iter().filter_map(|disk| {
+        Some((of_size(disk, MIB)?.peak_bytes_per_second, of_size(disk, 2 * MIB)?.bytes_per_second))
+    });
     let gain_percent = |(small, large): &(u64, u64)| large.saturating_mul(100) / small.max(&1);
     let (small, large) = rates.max_by_key(gain_percent).expect("there is a disk");
     let bytes = if gain_percent(&(small, large)) >= 125 { 2 * MIB } else { MIB };
-    (bytes, format!("{}/s in writes of 1 MiB, {}/s in 2 MiB", format_bytes(small), format_bytes(large)))
+    (bytes, format!("up to {}/s in writes of 1 MiB, {}/s in 2 MiB", format_bytes(small), format_bytes(large)))
 }
 
 fn best_rate(disk: &DiskMeasurement) -> u64 {

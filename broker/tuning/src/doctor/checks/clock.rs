@@ -1,7 +1,7 @@
 //! Checks of the clock's speed and accuracy.
 
-use super::cores::Cores;
 use super::unread::unread;
+use crate::cores::Cores;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Severity::{Unknown, Warning};
 use crate::doctor::finding::{Remedy, Verdict};

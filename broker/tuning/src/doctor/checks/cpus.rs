@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::cores::{Cores, name_cpus};
 use super::unread::unread;
+use crate::cores::{Cores, name_cpus};
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Severity::{Note, Unknown, Warning};
 use crate::doctor::finding::{Remedy, Verdict};
 use crate::system::{Cpu, Irq, format_cpu_list};
+use crate::tune::plan::{destination, spare_cpus};
 
 pub(super) fn governor(facts: &Facts, cores: &Cores) -> Verdict {
     let cpus: Vec<&Cpu> = facts.cpus.iter().filter(|cpu| cores.cpus.contains(&cpu.id)).collect();
@@ -49,15 +50,15 @@ pub(super) fn interrupts(facts: &Facts, cores: &Cores) -> Verdict {
     }
     // A managed interrupt completes the I/O of its own CPU, which is where it belongs.
     let is_active =
-        |irq: &&Irq| !irq.is_managed() && irq.counts.values().sum::<u64>() >= ACTIVE_INTERRUPTS_MIN;
+        |irq: &&Irq| irq.is_movable() && irq.counts.values().sum::<u64>() >= ACTIVE_INTERRUPTS_MIN;
     let mut on_cores = Vec::new();
     for irq in irqs.iter().filter(is_active) {
-        let Some(cpus) = irq.effective_affinity.as_ref().or(irq.affinity.as_ref()) else {
+        let Some(cpus) = irq.cpus() else {
             return unread(facts, &format!("the affinity of IRQ {}", irq.number));
         };
         on_cores.extend(cpus.iter().any(|cpu| cores.cpus.contains(cpu)).then_some(irq));
     }
-    let (pinned, spare) = (name_cpus(&cores.cpus), spare_cpus(facts, cores));
+    let (pinned, spare) = (name_cpus(&cores.cpus), spare_cpus(&facts.cpus, &cores.cpus));
     if on_cores.is_empty() {
         return Verdict::ok(format!("no active, movable interrupt is on {pinned}"));
     }
@@ -78,16 +79,16 @@ pub(super) fn interrupts(facts: &Facts, cores: &Cores) -> Verdict {
         }
         false => Remedy::new("Move them to other CPUs, until the next boot:"),
     };
-    // One CPU each, because an interrupt controller may deliver to only the first CPU of a list.
-    let moves = on_cores.iter().zip(spare.iter().cycle());
-    Warning.because(
-        fact,
-        moves.fold(remedy, |all, (irq, cpu)| all.write(&irq.affinity_path(), &cpu.to_string())),
-    )
+    let add_move = |remedy: Remedy, irq: &Irq| {
+        let cpus = destination(&facts.cpus, irq.affinity.as_deref().unwrap_or_default(), &spare);
+        remedy.write(&irq.affinity_path(), &format_cpu_list(&cpus))
+    };
+    Warning.because(fact, on_cores.into_iter().fold(remedy, add_move))
 }
 
 pub(super) fn numa(facts: &Facts, cores: &Cores) -> Verdict {
-    let used = nodes_of(facts, cores);
+    let cpus = facts.cpus.iter().filter(|cpu| cores.cpus.contains(&cpu.id));
+    let used: BTreeSet<usize> = cpus.filter_map(|cpu| cpu.node).collect();
     if used.is_empty() {
         return unread(facts, "the NUMA topology");
     }
@@ -118,24 +119,6 @@ pub(super) fn numa(facts: &Facts, cores: &Cores) -> Verdict {
         ),
         _ => Verdict::ok("each core stays on its node"),
     }
-}
-
-fn nodes_of(facts: &Facts, cores: &Cores) -> BTreeSet<usize> {
-    facts.cpus.iter().filter(|cpu| cores.cpus.contains(&cpu.id)).filter_map(|cpu| cpu.node).collect()
-}
-
-/// Returns the best CPUs for interrupts: on a core's node, and not sharing a physical core with one.
-fn spare_cpus(facts: &Facts, cores: &Cores) -> Vec<usize> {
-    let nodes = nodes_of(facts, cores);
-    let cost = |cpu: &Cpu| {
-        (
-            cpu.node.is_some_and(|node| !nodes.contains(&node)),
-            cpu.siblings.iter().any(|it| cores.cpus.contains(it)),
-        )
-    };
-    let spare = facts.cpus.iter().filter(|cpu| !cores.cpus.contains(&cpu.id));
-    let least = spare.clone().map(cost).min();
-    spare.filter(|cpu| Some(cost(cpu)) == least).map(|cpu| cpu.id).collect()
 }
 
 /// A device with fewer interrupts since boot, such as a serial port, is not worth moving.

@@ -9,6 +9,7 @@ use crate::doctor::finding::Severity::{Note, Problem, Unknown, Warning};
 use crate::doctor::finding::{Remedy, Verdict, quote};
 use crate::measure::{format_bytes, format_duration};
 use crate::system::Disk;
+use crate::tune::plan::better_scheduler;
 
 pub(super) fn file_system(facts: &Facts, dir: &DataDir) -> Verdict {
     let Some(mount) = &dir.mount else { return unread(facts, "the mount") };
@@ -122,13 +123,7 @@ pub(super) fn scheduler(facts: &Facts, dir: &DataDir) -> Verdict {
     let (mut remedy, mut states) = (Remedy::new("Change it on the host, until the next boot:"), Vec::new());
     for disk in &dir.disks {
         let Some(scheduler) = &disk.scheduler else { continue };
-        // A disk that claims to be rotational may be virtual, so only bfq is known to be slow on it.
-        let best = match (disk.is_rotational, scheduler.current.as_str()) {
-            (Some(false), _) => "none",
-            (_, "bfq") => "mq-deadline",
-            (_, current) => current,
-        };
-        if scheduler.current != best && scheduler.available.iter().any(|it| it == best) {
+        if let Some((best, _)) = better_scheduler(disk) {
             remedy = remedy.write(&disk.scheduler_path(), best);
             states.push(format!("{} on {}, where {best} is faster", scheduler.current, disk.name));
         } else {

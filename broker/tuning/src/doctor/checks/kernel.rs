@@ -2,8 +2,8 @@
 
 use reactor::Kind;
 
-use super::cores::Cores;
 use super::unread::unread;
+use crate::cores::Cores;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Severity::{Note, Problem, Unknown, Warning};
 use crate::doctor::finding::{Remedy, Verdict};

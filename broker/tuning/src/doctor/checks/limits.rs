@@ -1,7 +1,7 @@
 //! Checks of resource limits. The broker raises its soft limits to the hard ones at startup.
 
-use super::cores::{Cores, name_cpus};
 use super::unread::unread;
+use crate::cores::{Cores, name_cpus};
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Severity::{Note, Problem, Warning};
 use crate::doctor::finding::{Remedy, Verdict, quote};
@@ -92,9 +92,8 @@ pub(super) fn cpu(facts: &Facts, cores: &Cores) -> Verdict {
 }
 
 pub(super) fn memory(facts: &Facts, cores: &Cores) -> Verdict {
-    let (Some(total), Some(limit)) = (facts.memory.total_bytes, facts.process.cgroup.memory_bytes) else {
-        return unread(facts, "the memory size or the cgroup's limit");
-    };
+    let Some(total) = facts.memory.total_bytes else { return unread(facts, "the memory size") };
+    let limit = facts.process.cgroup.memory_bytes.unwrap_or(UNLIMITED);
     let (needed, available) = (cores.sum(|core| core.memory_bytes), total.min(limit));
     let owner = if limit < total { "the cgroup's" } else { "the machine's" };
     let fact = format!(
@@ -104,7 +103,8 @@ pub(super) fn memory(facts: &Facts, cores: &Cores) -> Verdict {
     );
     // The rest is for requests, connections and the kernel.
     if needed <= available - available / 10 {
-        return Verdict::ok(fact);
+        let is_known = facts.process.cgroup.memory_bytes.is_some();
+        return if is_known { Verdict::ok(fact) } else { unread(facts, "the cgroup's memory limit") };
     }
     let mebibytes = needed.div_ceil(1 << 20) * 2;
     let remedy = match limit < total {

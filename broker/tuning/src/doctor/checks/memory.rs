@@ -1,7 +1,7 @@
 //! Checks of swap and huge pages.
 
-use super::cores::Cores;
 use super::unread::unread;
+use crate::cores::Cores;
 use crate::doctor::facts::Facts;
 use crate::doctor::finding::Severity::{Note, Warning};
 use crate::doctor::finding::{Remedy, Verdict};

@@ -63,6 +63,13 @@ fn tables_keep_their_listeners_pins_and_comments() {
 }
 
 #[test]
+fn a_kept_cpu_keeps_its_comment() {
+    let (mut kept, text) = (recommendation(&[Some(3)]), "[[core]]\ncpu = 3 # near the network card\n");
+    kept.cores[0].reason = None;
+    assert!(retune(text, &kept).unwrap().ends_with(text));
+}
+
+#[test]
 fn inline_cores_become_tables() {
     check(
         "core = [\n  { cpu = 7, listener = 'A://:1' }, {},\n]\na = 1\n",

@@ -1,3 +1,4 @@
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
@@ -46,7 +47,7 @@ fn interrupts_stay_if_moving_them_is_futile() {
         assert!(plan.notes.iter().any(|note| note.contains(why)), "{plan:?}");
     };
     check(Fixture::bare_metal(), &[1, 2, 3], "IRQBALANCE_BANNED_CPULIST=1-3");
-    check(server(), &[], "pins no core");
+    check(server(), &[], "not pinned");
     check(Fixture::virtual_machine(), &[0, 1, 2, 3], "every CPU has a core");
     check(Fixture::container(), &[1], "not visible");
 }

@@ -10,7 +10,11 @@ fn latency(micros: u64) -> Latency {
 }
 
 fn disk(fsync_us: u64, mib_per_second: [u64; 4]) -> DiskMeasurement {
-    let rate = |(write_bytes, rate)| Throughput { write_bytes, bytes_per_second: rate * MIB };
+    let rate = |(write_bytes, rate)| Throughput {
+        write_bytes,
+        bytes_per_second: rate * MIB,
+        peak_bytes_per_second: rate * MIB,
+    };
     DiskMeasurement {
         dirs: vec!["/disk".into()],
         capacity_bytes: Some(2000 * GIB),
@@ -82,8 +86,8 @@ fn a_dedicated_server_has_a_reason_for_every_value() {
         "tail_cache_bytes \"10752 MiB\" half of the 128 GiB of memory, divided by 6, less the buffers",
         "registered_buffer_bytes \"128 MiB\" direct writes reach 2.9 GiB/s, 500 MiB/s per core",
         "commit_log_bytes \"32 MiB\" fsync: median 30 µs, p99 90 µs, 500 samples",
-        "segment_write_bytes \"1 MiB\" 2.9 GiB/s in writes of 1 MiB, 2.9 GiB/s in 2 MiB",
-        "unwritten_bytes \"24 MiB\" writes need 256 KiB to reach 80% of the best rate (2.5 GiB/s)",
+        "segment_write_bytes \"1 MiB\" up to 2.9 GiB/s in writes of 1 MiB, 2.9 GiB/s in 2 MiB",
+        "unwritten_bytes \"24 MiB\" writes need 256 KiB to reach 80% of the best rate (2.9 GiB/s)",
     ];
     assert_eq!(lines, expected);
     assert_eq!(it.cores.iter().map(|core| core.cpu.unwrap()).collect::<Vec<_>>(), [1, 2, 3, 5, 6, 7]);
@@ -140,6 +144,9 @@ fn the_slowest_disk_decides() {
     let (fast, network) = (disk(30, [1500, 2600, 3000, 3000]), disk(900, [60, 125, 125, 125]));
     check(vec![fast.clone()], "2432MiB 256MiB 32MiB 1MiB 24MiB");
     check(vec![network.clone()], "2560MiB 64MiB 128MiB 1MiB 24MiB");
+    let mut busy = disk(900, [60, 70, 90, 125]);
+    busy.throughput[1..3].iter_mut().for_each(|it| it.peak_bytes_per_second = 120 * MIB);
+    check(vec![busy], "2560MiB 64MiB 128MiB 1MiB 24MiB");
     check(vec![fast, disk(8000, [8, 30, 80, 110])], "2304MiB 256MiB 128MiB 2MiB 96MiB");
     check(vec![DiskMeasurement { capacity_bytes: Some(GIB), ..network }], "2560MiB 64MiB 17MiB 1MiB 12MiB");
 }

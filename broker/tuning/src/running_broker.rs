@@ -1,39 +1,31 @@
 //! Finds the brokers that run on a machine, from `/proc` alone.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use crate::setup::Setup;
 use crate::system::System;
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct RunningBroker {
-    pub(super) pid: u32,
+pub(crate) struct RunningBroker {
+    pub(crate) pid: u32,
     /// The CPU affinity of each core.
-    pub(super) cores: Vec<Vec<usize>>,
+    pub(crate) cores: Vec<Vec<usize>>,
     /// `None` if its file descriptors cannot be read.
-    pub(super) uses_io_uring: Option<bool>,
+    pub(crate) uses_io_uring: Option<bool>,
     /// The directories that it has locked, as far as they are visible from here.
     #[serde(skip)]
-    pub(super) data_dirs: Vec<PathBuf>,
+    pub(crate) data_dirs: Vec<PathBuf>,
 }
 
 impl RunningBroker {
     /// Returns `None` if the process is not a broker.
-    pub(super) fn read(system: &System, pid: u32) -> Option<Self> {
-        let threads = system.threads(pid);
-        // Other programs may also have threads named `core-N`, and the binary may have any name.
-        threads.iter().find(|(name, _)| name == "signals")?;
-        let mut cores = BTreeMap::new();
-        for (name, cpus) in threads {
-            if let Some(core) = name.strip_prefix("core-").and_then(|core| core.parse::<usize>().ok()) {
-                // A thread that a core spawns has the core's name until it sets its own.
-                cores.entry(core).or_insert(cpus);
-            }
-        }
+    fn read(system: &System, pid: u32) -> Option<Self> {
+        let threads = system.core_threads(pid).ok()?;
+        let cores: Vec<_> = threads.values().filter_map(|dir| system.affinity(dir)).collect();
         if cores.is_empty() {
             return None;
         }
@@ -44,17 +36,40 @@ impl RunningBroker {
         let locks = locks.filter(|(link, target)| !system.is_live() || identity(link) == identity(target));
         Some(Self {
             pid,
-            cores: cores.into_values().collect(),
+            cores,
             uses_io_uring: (!files.is_empty()).then(|| files.iter().any(is_ring)),
             data_dirs: locks.filter_map(|(_, target)| Some(target.parent()?.to_owned())).collect(),
         })
     }
 
     /// Whether it may be the broker of these directories. Another user's broker cannot be ruled out.
-    pub(super) fn may_use(&self, system: &System, dirs: &[PathBuf]) -> bool {
+    fn may_use(&self, system: &System, dirs: &[PathBuf]) -> bool {
         let is_locked = |dir: &PathBuf| self.data_dirs.contains(&system.locate(dir));
         self.uses_io_uring.is_none() || dirs.iter().any(is_locked)
     }
+}
+
+/// Returns the broker to check, or the candidates if there are several.
+pub(crate) fn select_broker(
+    system: &System,
+    setup: &Setup,
+    pid: Option<u32>,
+) -> Result<(Option<RunningBroker>, Vec<u32>), String> {
+    if let Some(pid) = pid {
+        let broker = RunningBroker::read(system, pid);
+        let broker = broker.ok_or_else(|| format!("process {pid} is not a running Millstream broker"))?;
+        return Ok((Some(broker), Vec::new()));
+    }
+    let brokers = system.pids().into_iter().filter_map(|pid| RunningBroker::read(system, pid));
+    let mut brokers: Vec<_> =
+        brokers.filter(|broker| !setup.is_configured || broker.may_use(system, &setup.data_dirs)).collect();
+    if setup.is_configured && brokers.iter().any(|broker| !broker.data_dirs.is_empty()) {
+        brokers.retain(|broker| !broker.data_dirs.is_empty());
+    }
+    Ok(match brokers.len() {
+        0 | 1 => (brokers.pop(), Vec::new()),
+        _ => (None, brokers.iter().map(|broker| broker.pid).collect()),
+    })
 }
 
 /// Returns each descriptor's link and its target.
