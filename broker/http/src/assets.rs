@@ -32,6 +32,7 @@ static FILES: &[(&str, &[u8])] = embed! {
     "components/cells.js",
     "components/chart.js",
     "components/dialog.js",
+    "components/download.js",
     "components/fields.js",
     "components/icons.js",
     "components/list.js",

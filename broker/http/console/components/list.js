@@ -7,6 +7,7 @@ import { poll } from '../lib/poll.js';
 import { retain } from '../lib/render.js';
 import { currentQuery, setQuery } from '../lib/router.js';
 import { inline, name } from '../lib/text.js';
+import { download } from './download.js';
 import { icon } from './icons.js';
 import { button, card } from './panels.js';
 import { empty, loaded, notice } from './states.js';
@@ -85,10 +86,6 @@ export function choiceFilter(parameter, values) {
       values.map((value) => h('option', { value }, words(value))),
     ),
   );
-}
-
-export function download(href, label) {
-  return h('a.button', { href, download: true }, icon('download'), label);
 }
 
 export function warnings(texts = []) {

@@ -26,24 +26,33 @@ export function topicPath(topic, rest = '') {
 }
 
 export async function request(method, path, { query, body, signal } = {}) {
-  const isRead = method === 'GET';
+  const content = method === 'GET' ? undefined : JSON.stringify(body ?? {});
+  const { blob } = await send(apiUrl(path, query), { method, body: content, signal });
+  return blob.size > 0 ? JSON.parse(await blob.text()) : null;
+}
+
+/** The file has the name that the broker suggests, and a type that no browser renders. */
+export async function requestFile(url) {
+  const { blob, headers } = await send(url, {});
+  const name = headers.get('Content-Disposition')?.match(/filename="([^"]+)"/)?.[1] ?? 'download';
+  return new File([blob], name, { type: 'application/octet-stream' });
+}
+
+async function send(url, { method, body, signal }) {
   const signals = [AbortSignal.timeout(TIMEOUT_MS), signal].filter(Boolean);
-  let response, text;
+  const headers = { 'X-Millstream-Request': '1', ...(body && { 'Content-Type': 'application/json' }) };
+  let response, blob;
   try {
-    response = await fetch(apiUrl(path, query), {
-      method,
-      headers: { 'X-Millstream-Request': '1', ...(isRead ? {} : { 'Content-Type': 'application/json' }) },
-      body: isRead ? undefined : JSON.stringify(body ?? {}),
-      signal: AbortSignal.any(signals),
-    });
-    text = await response.text();
+    response = await fetch(url, { method, headers, body, signal: AbortSignal.any(signals) });
+    blob = await response.blob();
   } catch (error) {
     const isTimeout = error.name === 'TimeoutError';
     throw new ApiError(0, isTimeout ? 'The broker did not respond in time.' : 'The broker is unreachable.');
   }
-  if (response.ok) return text ? JSON.parse(text) : null;
-  if (response.status === 401 && path !== '/session') apiEvents.dispatchEvent(new Event('unauthenticated'));
-  throw new ApiError(response.status, errorMessage(text) ?? `The broker returned HTTP ${response.status}.`);
+  const { ok, status } = response;
+  if (ok) return { blob, headers: response.headers };
+  if (status === 401 && url !== apiUrl('/session')) apiEvents.dispatchEvent(new Event('unauthenticated'));
+  throw new ApiError(status, errorMessage(await blob.text()) ?? `The broker returned HTTP ${status}.`);
 }
 
 // A proxy in front of the broker may respond with anything.

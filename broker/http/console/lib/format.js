@@ -1,6 +1,7 @@
 // Numbers, sizes and times as text. An unknown value is a dash, never a zero.
 
 export const UNKNOWN = '–';
+export const TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 const integers = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 const known = (format) => (value) => (value == null ? UNKNOWN : format(value));
 

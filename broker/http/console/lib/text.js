@@ -25,10 +25,12 @@ export function content(text) {
 
 /** For attributes and titles, which cannot contain elements. */
 export function printable(text) {
-  return text
-    .split(HIDDEN)
-    .map((part, index) => (index % 2 ? escaped(part) : part))
-    .join('');
+  return text.replace(new RegExp(HIDDEN, 'gu'), escaped);
+}
+
+/** Like `content`, for text that is too long for an element per escape. */
+export function printableContent(text) {
+  return text.replace(new RegExp(HIDDEN_IN_CONTENT, 'gu'), escaped);
 }
 
 function marked(text, pattern) {

@@ -4,7 +4,7 @@ import { numberColumn, partitionLink, partitionName } from '../components/cells.
 import { chart } from '../components/chart.js';
 import { confirmDeletion } from '../components/dialog.js';
 import { filter, pagedTable, paging, warnings } from '../components/list.js';
-import { button, card, figures, meter, pageHeader } from '../components/panels.js';
+import { badge, button, card, figures, meter, pageHeader } from '../components/panels.js';
 import { loaded } from '../components/states.js';
 import { request } from '../lib/api.js';
 import { h } from '../lib/dom.js';
@@ -78,7 +78,8 @@ function lagCard({ history }) {
 
 function partitions(group, isStale) {
   const largest = Math.max(1, ...group.partitions.items.map((row) => row.lag));
-  const lagCell = (row) => (row.lag == null ? UNKNOWN : meter(row.lag / largest, count(row.lag)));
+  const lagCell = (row) =>
+    outOfRange(row) ?? (row.lag == null ? UNKNOWN : meter(row.lag / largest, count(row.lag)));
   return h(
     'div',
     { '--reading': `${count(largest).length}ch` },
@@ -98,6 +99,14 @@ function partitions(group, isStale) {
       whenEmpty: ['No partitions', 'The group has no assignment and no committed offset.'],
     }),
   );
+}
+
+function outOfRange({ committed_offset: committed, start_offset: start, end_offset: end, lag }) {
+  if (committed == null || end == null) return null;
+  if (committed > end) return badge('Committed beyond the end', 'warning');
+  return committed < start
+    ? [badge(`${count(start - committed)} deleted unread`, 'warning'), ' ', count(lag)]
+    : null;
 }
 
 function consumer({ client_id }) {

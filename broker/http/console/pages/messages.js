@@ -1,7 +1,8 @@
 // The message browser.
 
-import { download, warnings } from '../components/list.js';
+import { download } from '../components/download.js';
 import { icon } from '../components/icons.js';
+import { warnings } from '../components/list.js';
 import { button, card, meter } from '../components/panels.js';
 import { empty, failure, loading, notAuthorized, notice } from '../components/states.js';
 import { table } from '../components/table.js';
@@ -27,6 +28,9 @@ export function messagesTab(topic) {
     {},
     searchForm(topic, () => scan.restart()),
     status(scan, tail),
+    scan.unstable > 0 &&
+      !query.uncommitted &&
+      h('div.scan-status', `An open transaction hides ${plural(scan.unstable, 'offset')} at the end.`),
     warnings([...scan.warnings]),
     scan.error && scan.items.length > 0 && notice('warning', inline(scan.error.message)),
     scan.items.length > 0 ? messageTable(topic, scan.items, open) : withoutMessages(scan, tail),
@@ -69,6 +73,7 @@ function withoutMessages(scan, tail) {
   if (scan.isRunning) return loading();
   if (tail) return empty('Waiting for messages', 'New messages appear here as they arrive.');
   if (scan.isCancelled) return empty('No matches so far', 'The search was cancelled before the end.');
+  if (scan.warnings.size > 0) return empty('No messages', 'Some records could not be read.');
   const isPlain = Object.values(scan.query).filter((value) => value != null).length === 1;
   return empty('No messages', isPlain ? 'This topic has no committed records.' : 'No record matches.');
 }

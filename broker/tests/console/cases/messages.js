@@ -47,7 +47,7 @@ async function positions(tab) {
   await check('messages start at a time', async () => {
     const time = new Date(INVOICES.endMs - 2000).toISOString();
     await tab.go('/topics/invoices?from=time&time=0');
-    await tab.fill({ Time: time.slice(0, 19).replace(/:00$/, '') });
+    await tab.fill({ 'Time (UTC)': time.slice(0, 19).replace(/:00$/, '') });
     await tab.button('Search').click();
     await becomes(keys(tab), invoices(117, 118, 119));
     assert.equal((await tab.column('Messages', 'Timestamp'))[0], time.replace('T', ' ').slice(0, -1));

@@ -86,6 +86,11 @@ async function groups(tab, { admin }) {
     await becomes(() => tab.figure('Lag'), '85');
   });
 
+  await check('records that were deleted before a group read them are marked', async () => {
+    await admin.deleteTopicRecords({ topic: 'invoices', partitions: [{ partition: 0, offset: '4' }] });
+    await becomes(async () => (await tab.column('Partitions', 'Lag'))[0], /^4 deleted unread/);
+  });
+
   await check('delete a group', async () => {
     await tab.button('Delete').click();
     await tab.submit('Delete');

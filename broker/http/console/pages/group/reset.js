@@ -8,7 +8,7 @@ import { notice } from '../../components/states.js';
 import { table } from '../../components/table.js';
 import { request } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
-import { count, plural } from '../../lib/format.js';
+import { TIME_ZONE, count, plural } from '../../lib/format.js';
 import { canWrite } from '../../lib/session.js';
 import { name, printable } from '../../lib/text.js';
 
@@ -21,7 +21,7 @@ const TARGETS = [
   ['shift', 'A distance from the current offset'],
 ];
 const VALUE_FIELDS = {
-  time: ['Time', { type: 'datetime-local', step: 1 }],
+  time: [`Time (${TIME_ZONE})`, { type: 'datetime-local', step: 1 }],
   offset: ['Offset', { type: 'number', min: 0 }],
   shift: ['Distance', { type: 'number', placeholder: 'Negative to go back' }],
 };
@@ -51,6 +51,8 @@ export function openReset(group) {
       canReset(values) ? { label: 'Reset offsets', isDangerous: true } : { label: 'Preview' },
     submit: async (values) => {
       const body = { id: group.id, ...target(values), preview: !canReset(values) };
+      // A reset that fails may have been applied in part, so another attempt needs a new preview.
+      previewed = {};
       const result = await request('POST', '/group/reset', { body });
       if (!result.is_executed) {
         previewed = { target: JSON.stringify(target(values)), result };

@@ -1,6 +1,6 @@
 // An open message: its key or value in full, its headers and its metadata.
 
-import { download } from '../../components/list.js';
+import { download } from '../../components/download.js';
 import { button, segments } from '../../components/panels.js';
 import { toast } from '../../components/toast.js';
 import { apiUrl, request, topicPath } from '../../lib/api.js';
@@ -64,6 +64,10 @@ function viewer(payload, part, downloadUrl) {
   const formats = formatsOf(payload);
   const format = formats.includes(currentQuery().view) ? currentQuery().view : formats[0];
   const choices = Object.entries(FORMAT_LABELS).filter(([it]) => formats.includes(it));
+  const shown = retain('formatted payload', () => ({}));
+  if (shown.payload !== payload || shown.format !== format) {
+    Object.assign(shown, { payload, format, content: formatted(payload, format) });
+  }
   const isCopyable = payload.encoding === 'text' && !payload.is_truncated;
   return [
     h(
@@ -74,11 +78,7 @@ function viewer(payload, part, downloadUrl) {
       isCopyable && copyButton('Copy', 'copy', textOf(payload)),
       download(downloadUrl, 'Download'),
     ),
-    h(
-      'pre',
-      { class: `as-${format}`, tabindex: 0, role: 'region', 'aria-label': part },
-      formatted(payload, format),
-    ),
+    h('pre', { class: `as-${format}`, tabindex: 0, role: 'region', 'aria-label': part }, shown.content),
   ];
 }
 

@@ -2,7 +2,7 @@
 
 import { h } from '../../lib/dom.js';
 import { indentedTokens, isJson } from '../../lib/json.js';
-import { content, inline } from '../../lib/text.js';
+import { content, inline, printableContent } from '../../lib/text.js';
 
 const PREVIEW_CHARACTERS = 200;
 // Beyond this size, an element for each token or escape would make the page slow.
@@ -12,7 +12,9 @@ const HEX_ROW_BYTES = 16;
 /** The formats that suit a payload, the best first. */
 export function formatsOf({ encoding, data, is_truncated }) {
   if (encoding !== 'text') return ['hex', 'text'];
-  return isJson(data, is_truncated) ? ['json', 'text', 'hex'] : ['text', 'hex'];
+  if (!isJson(data, is_truncated)) return ['text', 'hex'];
+  // Indented, a large document has so many lines that the browser takes seconds to lay it out.
+  return data.length > MARKED_CHARACTERS_MAX ? ['text', 'json', 'hex'] : ['json', 'text', 'hex'];
 }
 
 export function preview(payload, whenNull, length = PREVIEW_CHARACTERS) {
@@ -25,9 +27,9 @@ export function preview(payload, whenNull, length = PREVIEW_CHARACTERS) {
 export function formatted(payload, format) {
   if (format === 'hex') return hexDump(bytesOf(payload));
   const text = textOf(payload);
-  if (format === 'text') return text.length > MARKED_CHARACTERS_MAX ? text : content(text);
+  if (format === 'text') return text.length > MARKED_CHARACTERS_MAX ? printableContent(text) : content(text);
   const tokens = indentedTokens(text);
-  if (text.length > MARKED_CHARACTERS_MAX) return tokens.map(([, token]) => token).join('');
+  if (text.length > MARKED_CHARACTERS_MAX) return printableContent(tokens.map(([, token]) => token).join(''));
   // Each string is isolated, so that right-to-left text does not reorder the punctuation around it.
   return tokens.map(([kind, token]) =>
     kind === 'punctuation' ? token : h(`bdi.json-${kind}`, content(token)),
@@ -52,11 +54,8 @@ function hexDump(bytes) {
   for (let at = 0; at < bytes.length; at += HEX_ROW_BYTES) {
     const row = bytes.subarray(at, at + HEX_ROW_BYTES);
     const ascii = String.fromCharCode(...row.map((byte) => (byte >= 0x20 && byte < 0x7f ? byte : 0x2e)));
-    lines.push(
-      `${at.toString(16).padStart(8, '0')}  ${hex(row)
-        .join(' ')
-        .padEnd(3 * HEX_ROW_BYTES)} ${ascii}`,
-    );
+    const digits = hex(row).join(' ');
+    lines.push(`${at.toString(16).padStart(8, '0')}  ${digits.padEnd(3 * HEX_ROW_BYTES)} ${ascii}`);
   }
   return lines.join('\n');
 }

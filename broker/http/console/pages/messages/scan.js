@@ -43,7 +43,14 @@ export class Scan {
 
   restart() {
     this.close();
-    Object.assign(this, { items: [], scanned: 0, remaining: 0, skipped: 0, warnings: new Set() });
+    Object.assign(this, {
+      items: [],
+      scanned: 0,
+      remaining: 0,
+      skipped: 0,
+      unstable: 0,
+      warnings: new Set(),
+    });
     this.#cursor = this.#tailCursor = undefined;
     this.more();
   }
@@ -127,6 +134,7 @@ export class Scan {
   async #call(query, signal) {
     const page = await request('GET', this.path, { query: { ...this.query, ...query }, signal });
     signal.throwIfAborted();
+    this.unstable = page.unstable_offsets;
     for (const warning of page.warnings) if (this.warnings.size < WARNINGS_MAX) this.warnings.add(warning);
     return page;
   }

@@ -4,7 +4,7 @@ import { checkbox, formValues, input, select } from '../../components/fields.js'
 import { icon } from '../../components/icons.js';
 import { button } from '../../components/panels.js';
 import { h } from '../../lib/dom.js';
-import { timestamp } from '../../lib/format.js';
+import { TIME_ZONE, timestamp } from '../../lib/format.js';
 import { currentQuery, setQuery } from '../../lib/router.js';
 
 const STARTS = [
@@ -67,7 +67,8 @@ export function searchForm(topic, reload) {
     { onsubmit, role: 'search' },
     select('Start', 'from', STARTS, { value: from, onchange }),
     from === 'offset' && input('Offset', 'offset', { value: offset, inputmode: 'numeric', pattern: '\\d+' }),
-    from === 'time' && input('Time', 'time', { type: 'datetime-local', step: 1, value: localTime(time) }),
+    from === 'time' &&
+      input(`Time (${TIME_ZONE})`, 'time', { type: 'datetime-local', step: 1, value: localTime(time) }),
     input('Partitions', 'partitions', {
       value: partitions,
       placeholder: range,
