@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use protocol::error_code::ErrorCode;
 use protocol::records::batch::{BatchView, batches};
 use protocol::records::compression::Decompressor;
 
@@ -36,7 +37,13 @@ pub fn seconds_behind(
         // A limit of one byte returns exactly one batch.
         let (bytes, _) = client.batches_from(leader, (&topic.name, index), unread.start, 1)?;
         let Some(Ok(batch)) = batches(&bytes).next() else { break };
-        if let Some(timestamp) = first_timestamp(&batch, unread.start, DECOMPRESSED_BYTES_MAX) {
+        let undecodable = |why| ClientError::Rejected {
+            what: format!("{} [{index}] at offset {}", topic.name, unread.start),
+            code: ErrorCode::INVALID_RECORD,
+            message: Some(why),
+        };
+        let found = first_timestamp(&batch, unread.start, DECOMPRESSED_BYTES_MAX).map_err(undecodable)?;
+        if let Some(timestamp) = found {
             return Ok((timestamp >= 0).then(|| (now_ms - timestamp).max(0) / 1_000));
         }
         unread.start = batch.next_offset();
@@ -44,19 +51,43 @@ pub fn seconds_behind(
     Ok(None)
 }
 
-/// Returns the timestamp of the batch's first record at or after `offset`. The batch's newest timestamp is
-/// the best estimate for a record that cannot be reached within `cap_bytes` of decompressed data.
-pub fn first_timestamp(batch: &BatchView<'_>, offset: i64, cap_bytes: usize) -> Option<i64> {
+/// Returns the timestamp of the batch's first record at or after `offset`. Fails if that record cannot be
+/// decoded, or not be reached within `cap_bytes` of decompressed data.
+pub fn first_timestamp(batch: &BatchView<'_>, offset: i64, cap_bytes: usize) -> Result<Option<i64>, String> {
     if batch.is_control() {
-        return None;
+        return Ok(None);
     }
-    let (mut decompressor, newest) = (Decompressor::new(), Some(batch.max_timestamp()));
-    let Ok(records) = batch.outlines(&mut decompressor, cap_bytes) else { return newest };
-    for record in records {
-        let Ok(record) = record else { return newest };
+    let mut decompressor = Decompressor::new();
+    for record in batch.outlines(&mut decompressor, cap_bytes).map_err(|error| error.to_string())? {
+        let record = record.map_err(|error| error.to_string())?;
         if batch.offset_of(&record) >= offset {
-            return Some(batch.timestamp_of(&record));
+            return Ok(Some(batch.timestamp_of(&record)));
         }
     }
-    None
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::records::batch::BatchHeader;
+    use protocol::records::builder::BatchBuilder;
+    use protocol::records::compression::Codec;
+
+    use super::*;
+
+    #[test]
+    fn a_batch_that_cannot_be_decoded_has_no_timestamp() {
+        let mut builder = BatchBuilder::new(BatchHeader { codec: Codec::Gzip, ..BatchHeader::default() });
+        for timestamp in [10, 20, 30] {
+            builder.append(timestamp, None, Some(b"value"), &[]).unwrap();
+        }
+        let mut bytes = builder.build().unwrap();
+        let first = |bytes: &[u8], offset| {
+            first_timestamp(&BatchView::parse(bytes).unwrap(), offset, DECOMPRESSED_BYTES_MAX)
+        };
+        assert_eq!((first(&bytes, 1), first(&bytes, 3)), (Ok(Some(20)), Ok(None)));
+        let records_at = bytes.len() - BatchView::parse(&bytes).unwrap().records_bytes().len();
+        bytes[records_at..].fill(0);
+        assert!(first(&bytes, 1).is_err());
+    }
 }

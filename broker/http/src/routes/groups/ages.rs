@@ -124,8 +124,11 @@ impl<'t> Search<'t> {
         for entry in entries(fetched.records()) {
             let Ok(entry) = entry else { return self.pending.clear() };
             let batch = entry.batch();
+            // As in the lag metric, the newest timestamp stands in for a record that cannot be reached.
+            let newest = Some(batch.max_timestamp());
             while let Some(offset) = self.pending.first().copied().filter(|it| *it < batch.next_offset())
-                && let Some(timestamp) = first_timestamp(&batch, offset, DECOMPRESSED_BYTES_MAX)
+                && let Some(timestamp) =
+                    first_timestamp(&batch, offset, DECOMPRESSED_BYTES_MAX).unwrap_or(newest)
             {
                 self.pending.remove(&offset);
                 self.found.insert(offset, NextRecord::Timestamp(timestamp));
