@@ -178,7 +178,8 @@ fn summary(snapshot: &Snapshot, topic: Option<&str>, history: &LagHistory, now_m
     let rates = history.record(&listing.name, topic, partitions, now_ms);
     // Only transaction markers remain if the age is 0.
     let is_caught_up = lag == Some(0) || lag_seconds == Some(0.0);
-    let (trend, catch_up_seconds) = trend::assess(if is_caught_up { Some(0) } else { lag }, rates);
+    let age = lag_seconds.filter(|_| !is_lag_seconds_partial);
+    let (trend, catch_up_seconds) = trend::assess(if is_caught_up { Some(0) } else { lag }, age, rates);
     let topics: BTreeSet<&String> = partitions.iter().map(|it| &it.topic).collect();
     GroupSummary {
         id: listing.name.clone(),

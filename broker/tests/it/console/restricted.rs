@@ -81,3 +81,25 @@ fn a_user_sees_and_changes_only_what_the_acls_allow() {
     );
     assert_eq!(client(&broker).committed("shared").unwrap()["readable"][&0], 4);
 }
+
+#[test]
+fn a_consumer_group_with_a_hidden_topic_shows_the_lag_of_its_other_topics() {
+    let (broker, http) = start_secured("console-hidden-topic", "SASL_PLAINTEXT", &[]);
+    let member = consumer(&broker, "shared", "consumer");
+    for topic in ["readable", "secret"] {
+        fill(&broker, topic, 1);
+        commit(&member, topic, &[4]);
+    }
+    join(&member, "secret");
+    for grant in ["read --topic readable", "describe --group shared"] {
+        let command = format!("acl add --allow-principal User:bob --operation {grant}");
+        broker.stdout_of(&command.split(' ').collect::<Vec<_>>(), "");
+    }
+    let bob = http.as_user("bob", "secret");
+    let (groups, group) = (bob.json("/v1/groups?topic=readable"), bob.json("/v1/group?id=shared"));
+    for summary in [&groups["items"][0], &group] {
+        assert_eq!((&summary["lag"], &summary["member_count"]), (&json!(6), &Value::Null), "{summary}");
+    }
+    assert!(group["warnings"][0].as_str().unwrap().contains("not authorized"), "{group}");
+    assert!(!format!("{groups}{group}").contains("secret"), "{groups}{group}");
+}

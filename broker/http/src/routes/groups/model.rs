@@ -45,7 +45,7 @@ pub(super) struct GroupSummary {
     pub(super) lag_seconds: Option<f64>,
     /// Whether the age is unknown for some partition, so that `lag_seconds` is a lower bound.
     pub(super) is_lag_seconds_partial: bool,
-    /// The rates, and any trend but `caught_up`, are null until the caller's requests span ten seconds.
+    /// The rates, and any trend but `caught_up`, are null until the caller's requests span 10 to 45 seconds.
     pub(super) trend: Option<Trend>,
     /// Records committed per second, over the last minute.
     pub(super) consume_rate: Option<f64>,
@@ -61,7 +61,7 @@ pub(super) enum Trend {
     /// No record is left to consume.
     CaughtUp,
     CatchingUp,
-    /// The group consumes about as fast as records arrive.
+    /// The group consumes about as fast as records arrive, or only the newest records are left.
     Steady,
     FallingBehind,
     /// The group has lag, and its offsets do not advance.

@@ -17,11 +17,14 @@ pub(super) struct LagHistory(Mutex<BTreeMap<SeriesKey, VecDeque<Sample>>>);
 /// The digest of a group's ID, which may be long, and the topic to which the samples are restricted.
 type SeriesKey = ([u8; 32], Option<String>);
 
-/// Records per second.
+/// Records per second, between two samples.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Rates {
     pub(super) consume: f64,
     pub(super) produce: f64,
+    span_ms: i64,
+    /// Whether the group has yet to commit records that already existed at the earlier sample.
+    has_backlog: bool,
 }
 
 /// Sums over the partitions whose lag is known.
@@ -42,6 +45,8 @@ const SAMPLE_INTERVAL_MIN_MS: i64 = 2_000;
 /// Consumers commit every five seconds by default, so a shorter span would show them as stalled.
 const SPAN_MIN_MS: i64 = 10_000;
 const SPAN_MAX_MS: i64 = 60_000;
+/// Kafka Streams commits every 30 seconds by default.
+const COMMIT_OVERDUE_MS: i64 = 45_000;
 /// Rates that differ by less than this fraction count as equal, since commits come in steps.
 const STEADY_TOLERANCE: f64 = 0.1;
 
@@ -95,21 +100,26 @@ impl LagHistory {
     }
 }
 
-/// Returns the trend, and the seconds until the group has caught up if it is catching up.
-pub(super) fn assess(lag: Option<i64>, rates: Option<Rates>) -> (Option<Trend>, Option<f64>) {
-    let (Some(lag @ 1..), Some(Rates { consume, produce })) = (lag, rates) else {
+/// Returns the trend, and the seconds until the group has caught up if it is catching up. Between two of its
+/// commits, a healthy group looks stalled, so that verdict needs more evidence than the rates.
+pub(super) fn assess(
+    lag: Option<i64>,
+    lag_seconds: Option<f64>,
+    rates: Option<Rates>,
+) -> (Option<Trend>, Option<f64>) {
+    let (Some(lag @ 1..), Some(Rates { consume, produce, span_ms, has_backlog })) = (lag, rates) else {
         return ((lag == Some(0)).then_some(Trend::CaughtUp), None);
     };
-    let gain = consume - produce;
-    if consume == 0.0 {
-        (Some(Trend::Stalled), None)
-    } else if gain.abs() <= STEADY_TOLERANCE * consume.max(produce) {
-        (Some(Trend::Steady), None)
-    } else if gain < 0.0 {
-        (Some(Trend::FallingBehind), None)
-    } else {
-        (Some(Trend::CatchingUp), Some(lag as f64 / gain))
+    let (gain, tolerance) = (consume - produce, STEADY_TOLERANCE * consume.max(produce));
+    if gain > tolerance {
+        return (Some(Trend::CatchingUp), Some(lag as f64 / gain));
     }
+    if !has_backlog || (consume > 0.0 && gain >= -tolerance) {
+        return (Some(Trend::Steady), None);
+    }
+    let is_overdue =
+        span_ms >= COMMIT_OVERDUE_MS || lag_seconds.is_none_or(|age| age * 1e3 >= COMMIT_OVERDUE_MS as f64);
+    (is_overdue.then_some(if consume == 0.0 { Trend::Stalled } else { Trend::FallingBehind }), None)
 }
 
 impl Sample {
@@ -148,6 +158,8 @@ fn rates(samples: &VecDeque<Sample>, now: Sample) -> Option<Rates> {
     (span_ms >= SPAN_MIN_MS).then(|| Rates {
         consume: per_second(now.committed - base.committed),
         produce: per_second(now.end - base.end),
+        span_ms,
+        has_backlog: now.committed < base.end,
     })
 }
 
@@ -210,18 +222,51 @@ mod tests {
         assert_eq!(history.samples("busy"), []);
     }
 
+    /// The rates over 50 s, after which some of the earlier records are left.
+    fn measured(consume: f64, produce: f64) -> Rates {
+        Rates { consume, produce, span_ms: 50_000, has_backlog: true }
+    }
+
     #[test]
     fn only_a_group_that_gains_has_a_time_to_catch_up() {
         for (lag, rates, expected) in [
             (Some(0), None, (Some(Trend::CaughtUp), None)),
             (Some(600), None, (None, None)),
-            (None, Some((30.0, 10.0)), (None, None)),
-            (Some(600), Some((30.0, 10.0)), (Some(Trend::CatchingUp), Some(30.0))),
-            (Some(600), Some((105.0, 100.0)), (Some(Trend::Steady), None)),
-            (Some(600), Some((10.0, 30.0)), (Some(Trend::FallingBehind), None)),
-            (Some(600), Some((0.0, 0.0)), (Some(Trend::Stalled), None)),
+            (None, Some(measured(30.0, 10.0)), (None, None)),
+            (Some(600), Some(measured(30.0, 10.0)), (Some(Trend::CatchingUp), Some(30.0))),
+            (Some(600), Some(measured(105.0, 100.0)), (Some(Trend::Steady), None)),
+            (Some(600), Some(measured(10.0, 30.0)), (Some(Trend::FallingBehind), None)),
+            (Some(600), Some(measured(0.0, 0.0)), (Some(Trend::Stalled), None)),
         ] {
-            assert_eq!(assess(lag, rates.map(|(consume, produce)| Rates { consume, produce })), expected);
+            assert_eq!(assess(lag, None, rates), expected);
         }
+    }
+
+    /// Watches a partition that gets a record every `arrival_s`, and whose group commits every `commit_s`.
+    fn trends(arrival_s: i64, commit_s: i64) -> Vec<Option<Trend>> {
+        let history = LagHistory::default();
+        let trend = |now: i64| {
+            let (committed, end) = ((now - now % commit_s) / arrival_s, now / arrival_s);
+            let (lag, age) = (Some(end - committed), (now - (committed + 1) * arrival_s) as f64);
+            let partition = GroupPartition {
+                committed_offset: Some(committed),
+                end_offset: Some(end),
+                lag,
+                ..Default::default()
+            };
+            assess(lag, Some(age), history.record("g", None, &[partition], now * 1_000)).0
+        };
+        (3..200).map(trend).collect()
+    }
+
+    #[test]
+    fn a_group_that_waits_for_its_next_commit_is_not_behind() {
+        for (arrival_s, commit_s) in [(1, 5), (1, 30), (71, 5), (7, 30)] {
+            let trends = trends(arrival_s, commit_s);
+            let is_behind = |it: &Option<Trend>| matches!(it, Some(Trend::Stalled | Trend::FallingBehind));
+            assert!(!trends.iter().any(is_behind), "{arrival_s} {commit_s}: {trends:?}");
+            assert!(trends[45..].iter().all(Option::is_some), "{arrival_s} {commit_s}: {trends:?}");
+        }
+        assert!(trends(1, 1_000)[45..].iter().all(|it| *it == Some(Trend::Stalled)));
     }
 }
