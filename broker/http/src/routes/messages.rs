@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use client::admin::{Client, Isolation, Topic};
+use client::admin::{Client, Isolation, LATEST, Topic};
 use cluster::access::Operation;
 use protocol::partitioner::partition_of_key;
 
@@ -62,7 +62,11 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
         ));
         indexes.truncate(PARTITIONS_MAX);
     }
+    // Queried first, so that records that arrive in between do not count as unstable.
+    let high_watermarks = high_watermarks(&mut brokers, &topic, &indexes);
     let logs = log_ranges(&mut brokers, &topic, &indexes, limits.isolation)?;
+    let unstable =
+        high_watermarks.iter().filter_map(|(index, end)| Some((end - logs.get(index)?.end).max(0)));
     let mut cursor = match &params.cursor {
         Some(text) => Cursor::decode(text, &topic)?.resumed(&topic, &indexes, &logs),
         None => first_cursor(&mut brokers, &topic, &params, &logs)?,
@@ -81,6 +85,7 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
         tail_cursor,
         scanned_offsets: cursor.scanned,
         remaining_offsets: cursor.remaining(),
+        unstable_offsets: unstable.sum(),
         warnings: brokers.into_warnings(),
         rows: None,
     };
@@ -198,6 +203,12 @@ fn log_ranges(
         brokers.check()?;
     }
     Ok(ranges)
+}
+
+fn high_watermarks(brokers: &mut Brokers<'_, '_>, topic: &Topic, indexes: &[i32]) -> Vec<(i32, i64)> {
+    let logs: Vec<Log<'_>> = indexes.iter().map(|index| (topic, *index)).collect();
+    let ends = indexes.iter().zip(brokers.offsets(&logs, LATEST, Isolation::ReadUncommitted));
+    ends.filter_map(|(index, end)| Some((*index, end?))).collect()
 }
 
 fn first_cursor(

@@ -165,6 +165,8 @@ fn markers_are_hidden_and_so_are_open_and_aborted_transactions_by_default() {
         assert_eq!(offsets(&scan(&api, "t", &format!("limit={limit}"))), [7, 6, 1, 0]);
     }
     assert_eq!(offsets(&scan(&api, "t", "uncommitted=true")), [10, 9, 7, 6, 4, 3, 1, 0]);
+    let unstable = |query| api.json(&format!("/v1/topics/t/messages{query}"))["unstable_offsets"].clone();
+    assert_eq!(["", "?uncommitted=true"].map(unstable), [2, 0]);
     for offset in ["2", "2?uncommitted=true", "4", "9", "99", "-1"] {
         api.fails(
             "GET",

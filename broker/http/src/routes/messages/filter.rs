@@ -23,7 +23,7 @@ impl Filter {
         if text.is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
             return Err(ApiError::bad_request(format!("`q` must have at most {TEXT_BYTES_MAX} bytes")));
         }
-        let text = text.map(|text| if params.match_case { text.to_owned() } else { text.to_lowercase() });
+        let text = text.map(|text| if params.match_case { text.to_owned() } else { folded(text) });
         Ok(Self { key, text, scope: params.search_in, matches_case: params.match_case })
     }
 
@@ -41,9 +41,14 @@ impl Filter {
         }
         let Some(text) = &self.text else { return true };
         // Text is also found between the bytes of a binary format, such as Avro.
-        let has_text = |bytes: &[u8]| match String::from_utf8_lossy(bytes) {
-            decoded if self.matches_case => decoded.contains(text),
-            decoded => decoded.to_lowercase().contains(text),
+        let is_in = |part: &str| match self.matches_case {
+            true => part.contains(text),
+            // Folding at most doubles the length.
+            false => part.len() * 2 >= text.len() && folded(part).contains(text),
+        };
+        let has_text = |bytes: &[u8]| match str::from_utf8(bytes) {
+            Ok(whole) => is_in(whole),
+            Err(_) => bytes.utf8_chunks().any(|chunk| is_in(chunk.valid())),
         };
         let covers = |scope| self.scope == scope || self.scope == SearchScope::All;
         (covers(SearchScope::Key) && record.key.is_some_and(has_text))
@@ -51,4 +56,10 @@ impl Filter {
             || (covers(SearchScope::Headers)
                 && record.headers().any(|it| has_text(it.key) || it.value.is_some_and(has_text)))
     }
+}
+
+/// The lower case of a Greek sigma depends on whether it ends a word, which a part of a word does not show.
+fn folded(text: &str) -> String {
+    let lower = text.to_lowercase();
+    if lower.contains('ς') { lower.replace('ς', "σ") } else { lower }
 }

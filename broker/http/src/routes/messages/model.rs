@@ -83,6 +83,8 @@ pub(super) struct Messages {
     pub(super) scanned_offsets: i64,
     /// The offsets that are left. In a live tail, how far it is behind.
     pub(super) remaining_offsets: i64,
+    /// The offsets from the oldest open transaction of each partition to its end, which need `uncommitted`.
+    pub(super) unstable_offsets: i64,
     /// What this call could not read, such as an offline partition or a batch that is too large.
     pub(super) warnings: Vec<String>,
     /// Replaces `items` for CSV.

@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
 
 use client::admin::Isolation;
 use protocol::records::aborted::AbortedFilter;
 use protocol::records::batch::BatchView;
-use protocol::records::compression::Decompressor;
+use protocol::records::compression::{DecompressError, Decompressor};
 use protocol::records::legacy::{Entry, entries};
+use protocol::records::record::RecordError;
 
 use super::cursor::{Cursor, Direction, Unread};
 use super::filter::Filter;
@@ -56,6 +58,9 @@ struct Progress {
 
 /// A larger batch is skipped with a warning, since a few kilobytes can expand to gigabytes.
 const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
+/// Larger batches take turns, so that concurrent scans do not multiply the memory that they need.
+const CONCURRENT_DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
+static LARGE_BATCH_TURN: Mutex<()> = Mutex::new(());
 const READ_BYTES_MIN: i32 = 16 << 10;
 const READ_BYTES_MAX: i32 = 1 << 20;
 /// The first window of a search, which expects few matches.
@@ -224,7 +229,16 @@ impl<'f> Scan<'f> {
         batch: &BatchView<'_>,
     ) -> Result<(), String> {
         batch.verify_crc().map_err(|error| error.to_string())?;
-        let records = batch.records(&mut self.decompressor, DECOMPRESSED_BYTES_MAX);
+        // Order: the large buffer is freed before the turn ends.
+        let (_turn, mut large);
+        let records = match batch.records(&mut self.decompressor, CONCURRENT_DECOMPRESSED_BYTES_MAX) {
+            Err(RecordError::Decompress(DecompressError::TooLarge { .. })) => {
+                _turn = LARGE_BATCH_TURN.lock().unwrap_or_else(PoisonError::into_inner);
+                large = Decompressor::new();
+                batch.records(&mut large, DECOMPRESSED_BYTES_MAX)
+            }
+            records => records,
+        };
         // One more than the limit is enough: the selection rejects it, and the next call resumes there.
         let mut matches = VecDeque::new();
         for record in records.map_err(|error| error.to_string())? {

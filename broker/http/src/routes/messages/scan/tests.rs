@@ -174,3 +174,37 @@ fn a_batch_that_expands_too_far_is_skipped_with_a_warning_and_uses_up_the_budget
     assert_eq!(calls.iter().map(Vec::len).collect::<Vec<_>>(), [0, 1]);
     assert_eq!((calls[1][0].offset, calls[1][0].timestamp_ms), (1, None));
 }
+
+#[test]
+fn a_search_ignores_case_in_parts_of_words_and_between_binary_bytes() {
+    let mut logs = [MemoryLog::default()];
+    for value in ["ΟΔΟΣΑ".as_bytes(), "οδος".as_bytes(), b"\xffOrder\xfe", b"or\xffder"] {
+        logs[0].append(0, Codec::None, &[1], value);
+    }
+    for (q, expected) in [("ΟΔΟΣ", &[0, 1][..]), ("ORDER", &[2])] {
+        let (calls, _) = scan_all(&logs, Direction::Forward, q, LIMITS);
+        assert_eq!(calls[0].iter().map(|it| it.offset).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
+fn a_large_batch_is_read_in_turn_and_a_small_one_at_once() {
+    let log_of = |bytes| {
+        let mut log = MemoryLog::default();
+        log.append(0, Codec::Zstd, &[1], &vec![0; bytes]);
+        [log]
+    };
+    let size_in = |logs: &[MemoryLog]| {
+        scan_all(logs, Direction::Forward, "", LIMITS).0[0][0].value.as_ref().unwrap().size
+    };
+    let (small, large) = (log_of(1 << 20), log_of(CONCURRENT_DECOMPRESSED_BYTES_MAX + 1));
+    let turn = LARGE_BATCH_TURN.lock().unwrap();
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| size_in(&large));
+        // Ten times the work of the other thread.
+        assert!((0..40).all(|_| size_in(&small) == 1 << 20));
+        let has_waited = !waiting.is_finished();
+        drop(turn);
+        assert_eq!((has_waited, waiting.join().unwrap()), (true, CONCURRENT_DECOMPRESSED_BYTES_MAX + 1));
+    });
+}
