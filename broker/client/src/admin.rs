@@ -185,10 +185,9 @@ impl Client {
         let candidates: Vec<String> = match target {
             Target::Node(node) => self.brokers.get(&node).cloned().into_iter().collect(),
             Target::Any => {
-                // Another broker may be frozen, but not the one in this process.
-                let local = self.settings.local_broker.as_ref().map(|local| &local.advertised);
-                let preferred = local.or(self.connections.keys().next());
-                preferred.into_iter().chain(&self.bootstrap).chain(self.brokers.values()).cloned().collect()
+                // A broker's own client bootstraps from that broker. Another may be frozen, but not that one.
+                let open = self.connections.keys().next().filter(|_| self.settings.local_broker.is_none());
+                open.into_iter().chain(&self.bootstrap).chain(self.brokers.values()).cloned().collect()
             }
         };
         let mut errors = Vec::new();
