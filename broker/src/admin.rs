@@ -39,7 +39,7 @@ pub(crate) mod scrape;
 pub(crate) mod systemd;
 
 use auth::Peer;
-use connection_limit::LimitedListener;
+use connection_limit::{LimitedListener, OpenConnections};
 use https::HttpsListener;
 use scrape::Scrape;
 
@@ -129,14 +129,15 @@ fn spawn(config: &Config, handle: Handle, watchdog_timeout: Option<Duration>) ->
         .then(|| runtime.block_on(https::load_key(&handle)))
         .transpose();
     let key = key.map_err(|error| io::Error::other(format!("cannot serve HTTP: {error}")))?;
-    let routes = routes(config, console.as_ref(), &handle);
+    let open = OpenConnections::default();
+    let routes = routes(config, console.as_ref(), &handle, &open);
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new().name("control".to_owned()).spawn(move || {
         if let Some(watchdog_timeout) = watchdog_timeout {
             runtime.spawn(systemd::feed_watchdog(handle.clone(), watchdog_timeout));
         }
         if let Some(listener) = listener {
-            runtime.spawn(serve(LimitedListener::new(listener), key, routes, handle));
+            runtime.spawn(serve(LimitedListener::new(listener, open), key, routes, handle));
         }
         // Do not wait for HTTP requests in flight: the cores have stopped, and any client could hold a
         // request open.
@@ -152,7 +153,7 @@ async fn listen(http: &HttpListener) -> io::Result<TcpListener> {
     bound.await.map_err(|error| io::Error::new(error.kind(), format!("cannot serve HTTP on {http}: {error}")))
 }
 
-fn routes(config: &Config, console: Option<&HttpApi>, handle: &Handle) -> Router {
+fn routes(config: &Config, console: Option<&HttpApi>, handle: &Handle, open: &OpenConnections) -> Router {
     let mut routes = Router::new().route("/livez", get(liveness)).route("/readyz", get(readiness));
     // The console's default port has no metrics, which only `http_login` could protect.
     if config.http.is_some() {
@@ -162,7 +163,7 @@ fn routes(config: &Config, console: Option<&HttpApi>, handle: &Handle) -> Router
     }
     let routes: Router = routes.with_state(handle.clone());
     match console {
-        Some(api) => routes.fallback_service(console::router(api, handle.clone())),
+        Some(api) => routes.fallback_service(console::router(api, handle.clone(), open.clone())),
         None => routes,
     }
 }

@@ -1,10 +1,12 @@
 //! Limits the number of HTTP connections, because they compete with logs for file descriptors. At the limit
-//! the oldest connection is closed, so that idle connections cannot lock out health checks.
+//! the oldest connection is closed, so that idle connections cannot lock out health checks. Browsers keep
+//! many connections open, so once the console has half of all, the oldest of those is closed instead.
 
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use axum::serve::Listener;
@@ -16,8 +18,18 @@ const CONNECTIONS_MAX: usize = 64;
 
 pub(super) struct LimitedListener {
     listener: TcpListener,
-    /// One entry per open connection, oldest first. Dropping an entry closes its connection.
-    open: VecDeque<oneshot::Receiver<()>>,
+    open: OpenConnections,
+}
+
+/// Oldest first.
+#[derive(Clone, Default)]
+pub(super) struct OpenConnections(Arc<Mutex<VecDeque<Slot>>>);
+
+struct Slot {
+    peer: SocketAddr,
+    is_console: bool,
+    /// Dropping it closes the connection.
+    receiver: oneshot::Receiver<()>,
 }
 
 pub(super) struct LimitedStream {
@@ -26,8 +38,31 @@ pub(super) struct LimitedStream {
 }
 
 impl LimitedListener {
-    pub(super) fn new(listener: TcpListener) -> Self {
-        Self { listener, open: VecDeque::new() }
+    pub(super) fn new(listener: TcpListener, open: OpenConnections) -> Self {
+        Self { listener, open }
+    }
+}
+
+impl OpenConnections {
+    pub(super) fn mark_as_console(&self, peer: SocketAddr) {
+        self.slots().iter_mut().filter(|slot| slot.peer == peer).for_each(|slot| slot.is_console = true);
+    }
+
+    fn admit(&self, peer: SocketAddr) -> oneshot::Sender<()> {
+        let mut slots = self.slots();
+        slots.retain_mut(|slot| slot.receiver.try_recv() == Err(oneshot::error::TryRecvError::Empty));
+        if slots.len() >= CONNECTIONS_MAX {
+            let is_crowded = slots.iter().filter(|slot| slot.is_console).count() >= CONNECTIONS_MAX / 2;
+            let evicted = slots.iter().position(|slot| is_crowded && slot.is_console).unwrap_or(0);
+            slots.remove(evicted);
+        }
+        let (sender, receiver) = oneshot::channel();
+        slots.push_back(Slot { peer, is_console: false, receiver });
+        sender
+    }
+
+    fn slots(&self) -> MutexGuard<'_, VecDeque<Slot>> {
+        self.0.lock().expect("no holder of this lock panics")
     }
 }
 
@@ -39,13 +74,7 @@ impl Listener for LimitedListener {
         // Let an evicted connection close before accepting the next one.
         tokio::task::yield_now().await;
         let (stream, peer) = Listener::accept(&mut self.listener).await;
-        self.open.retain_mut(|slot| slot.try_recv() == Err(oneshot::error::TryRecvError::Empty));
-        if self.open.len() >= CONNECTIONS_MAX {
-            self.open.pop_front();
-        }
-        let (slot, receiver) = oneshot::channel();
-        self.open.push_back(receiver);
-        (LimitedStream { stream, slot }, peer)
+        (LimitedStream { stream, slot: self.open.admit(peer) }, peer)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

@@ -8,8 +8,8 @@ use std::sync::mpsc;
 use reactor::Handle;
 
 use axum::Router;
-use axum::extract::{ConnectInfo, State};
-use axum::middleware::map_response_with_state;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use client::admin::address_of;
 use client::settings::{ClientSettings, LocalBroker};
@@ -22,6 +22,7 @@ use tokio::net::TcpListener;
 
 use super::CORE_TIMEOUT;
 use super::auth::{self, Peer};
+use super::connection_limit::OpenConnections;
 use crate::auth::tls_keys::ssl_settings;
 use crate::config::{Config, Listener};
 use crate::shard::current_shard;
@@ -49,15 +50,19 @@ pub(super) async fn listen_on_default_port() -> io::Result<TcpListener> {
     }
 }
 
-pub(super) fn router(api: &HttpApi, handle: Handle) -> Router {
-    api.router().layer(map_response_with_state(handle, log_failed_sign_in))
+pub(super) fn router(api: &HttpApi, handle: Handle, open: OpenConnections) -> Router {
+    api.router().layer(from_fn_with_state((handle, open), track_peer))
 }
 
-async fn log_failed_sign_in(
-    State(handle): State<Handle>,
+/// Counts the connection as the console's, and logs the client's address if it fails to sign in.
+async fn track_peer(
+    State((handle, open)): State<(Handle, OpenConnections)>,
     ConnectInfo(peer): ConnectInfo<Peer>,
-    response: Response,
+    request: Request,
+    next: Next,
 ) -> Response {
+    open.mark_as_console(peer.0);
+    let response = next.run(request).await;
     if response.extensions().get::<FailedSignIn>().is_some() {
         handle.send(0, Box::new(move || auth::report_failure(peer)));
     }
