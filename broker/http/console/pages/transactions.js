@@ -60,7 +60,7 @@ function hanging({ data, error }) {
   if (!data) return notice('info', h('span.pending', 'Searching for hanging transactions…'));
   const skipped =
     data.skipped_partitions > 0 &&
-    ` Not searched, for lack of a leader: ${plural(data.skipped_partitions, 'partition')}.`;
+    ` Not searched, for lack of a leader or of permission: ${plural(data.skipped_partitions, 'partition')}.`;
   if (data.total === 0) return notice(skipped ? 'info' : 'good', 'No hanging transactions.', skipped);
   const columns = [
     {

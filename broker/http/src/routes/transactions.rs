@@ -1,10 +1,14 @@
 //! Transactions: those that a coordinator knows, and hanging ones, which are open only in a partition.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::admin::hanging::{History, objection};
-use client::admin::transactions::{OpenTransaction, TransactionListing};
-use client::admin::{Client, IfMissing};
+use client::admin::transactions::{OpenTransaction, TransactionListing, now_ms};
+use client::admin::{Client, IfMissing, Target, Topic};
+use client::error::ClientError;
+use protocol::messages::describe_producers_request::TopicRequest;
+use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +21,8 @@ use crate::route::{Empty, Route};
 const SILENT_MS_DEFAULT: u32 = 900_000;
 /// The search visits every partition.
 const HANGING_LIFETIME: Duration = Duration::from_secs(30);
+/// The most partitions in one DescribeProducers request, which must complete within a short timeout.
+const PARTITIONS_PER_REQUEST: usize = 500;
 /// Each takes two requests.
 const DESCRIBED_MAX: usize = 200;
 
@@ -138,7 +144,7 @@ struct HangingParams {
 struct HangingTransactions {
     #[serde(flatten)]
     page: Page<HangingTransaction>,
-    /// How many partitions were not searched, because they have no leader.
+    /// How many partitions were not searched, because no leader responded or the user may not read them.
     skipped_partitions: usize,
 }
 
@@ -156,10 +162,10 @@ struct HangingTransaction {
 fn list_hanging(caller: &mut Caller<'_>, params: HangingParams) -> Result<HangingTransactions, ApiError> {
     let HangingParams { topic, silent_ms, paging } = params;
     let (mut found, skipped_partitions) = match topic {
-        Some(topic) => find_hanging(caller.client, Some(&topic), silent_ms)?,
+        Some(topic) => find_hanging(caller, Some(&topic), silent_ms)?,
         None => {
             let key = format!("hanging transactions {silent_ms:?}");
-            (*caller.cached(&key, HANGING_LIFETIME, |it| find_hanging(it.client, None, silent_ms))?).clone()
+            (*caller.cached(&key, HANGING_LIFETIME, |it| find_hanging(it, None, silent_ms))?).clone()
         }
     };
     found.retain(|it| paging.matches(&it.topic));
@@ -179,19 +185,69 @@ fn list_hanging(caller: &mut Caller<'_>, params: HangingParams) -> Result<Hangin
     Ok(HangingTransactions { page, skipped_partitions })
 }
 
-/// Also returns the number of partitions without a leader.
+fn silent_for(silent_ms: Option<u32>) -> Duration {
+    Duration::from_millis(silent_ms.unwrap_or(SILENT_MS_DEFAULT).into())
+}
+
+/// Also returns the number of partitions that were not searched.
 fn find_hanging(
-    client: &mut Client,
+    caller: &mut Caller<'_>,
     topic: Option<&str>,
     silent_ms: Option<u32>,
 ) -> Result<(Vec<OpenTransaction>, usize), ApiError> {
-    let topics = match topic {
-        Some(name) => vec![client.topic(name, IfMissing::Fail)?],
-        None => client.retry(Client::topics)?,
+    let mut topics = match topic {
+        Some(name) => vec![caller.client.topic(name, IfMissing::Fail)?],
+        None => caller.client.retry(Client::topics)?,
     };
-    let skipped = topics.iter().flat_map(|it| &it.partitions).filter(|it| it.leader.is_none()).count();
-    let silent_for = Duration::from_millis(silent_ms.unwrap_or(SILENT_MS_DEFAULT).into());
-    Ok((client.hanging_transactions(&topics, silent_for)?, skipped))
+    let cutoff_ms = now_ms() - silent_for(silent_ms).as_millis() as i64;
+    let results = caller.each_broker(|client, node| search_leader(client, node, &topics, cutoff_ms))?.results;
+    let total: usize = topics.iter().map(|it| it.partitions.len()).sum();
+    let searched: usize = results.iter().map(|(_, it)| it.searched).sum();
+    let suspects: BTreeSet<_> = results.into_iter().flat_map(|(_, it)| it.suspects).collect();
+    for Topic { name, partitions, .. } in &mut topics {
+        partitions.retain(|it| suspects.contains(&(name.clone(), it.index)));
+    }
+    Ok((caller.client.hanging_transactions(&topics, silent_for(silent_ms))?, total.saturating_sub(searched)))
+}
+
+#[derive(Default)]
+struct LeaderSearch {
+    searched: usize,
+    /// The partitions with an open transaction whose producer is silent.
+    suspects: Vec<(String, i32)>,
+}
+
+fn search_leader(
+    client: &mut Client,
+    node: i32,
+    topics: &[Topic],
+    last_write_cutoff_ms: i64,
+) -> Result<LeaderSearch, ClientError> {
+    let mut led = Vec::new();
+    for topic in topics {
+        let partitions = topic.partitions.iter().filter(|it| it.leader == Some(node));
+        led.extend(partitions.map(|it| (&topic.name, it.index)));
+    }
+    let mut search = LeaderSearch::default();
+    for chunk in led.chunks(PARTITIONS_PER_REQUEST) {
+        let topics = chunk.chunk_by(|a, b| a.0 == b.0).map(|same| TopicRequest {
+            name: same[0].0.clone(),
+            partition_indexes: same.iter().map(|it| it.1).collect(),
+        });
+        let request = DescribeProducersRequest { topics: topics.collect() };
+        let response: DescribeProducersResponse = client.request(Target::Node(node), &request, i16::MAX)?;
+        for topic in &response.topics {
+            for partition in topic.partitions.iter().filter(|it| it.error_code == 0) {
+                search.searched += 1;
+                let mut open =
+                    partition.active_producers.iter().filter(|it| it.current_txn_start_offset >= 0);
+                if open.any(|it| it.last_timestamp <= last_write_cutoff_ms) {
+                    search.suspects.push((topic.name.clone(), partition.partition_index));
+                }
+            }
+        }
+    }
+    Ok(search)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -205,8 +261,11 @@ struct AbortHangingParams {
 
 fn abort_hanging(caller: &mut Caller<'_>, params: AbortHangingParams) -> Result<Empty, ApiError> {
     let AbortHangingParams { topic, partition, producer_id, silent_ms } = params;
-    let (mut found, _) = find_hanging(caller.client, Some(&topic), silent_ms)?;
-    found.retain(|it| it.index == partition && it.producer_id.to_string() == producer_id);
+    let mut described = caller.client.topic(&topic, IfMissing::Fail)?;
+    described.leader(partition)?;
+    described.partitions.retain(|it| it.index == partition);
+    let mut found = caller.client.hanging_transactions(&[described], silent_for(silent_ms))?;
+    found.retain(|it| it.producer_id.to_string() == producer_id);
     let Some(open) = found.first() else {
         let message = format!("producer {producer_id} has no hanging transaction in {topic}-{partition}");
         return Err(ApiError::not_found(message));

@@ -82,6 +82,7 @@ fn every_node_shows_the_whole_cluster_and_names_a_missing_broker() {
     assert_eq!(activity["missing"][0]["code"], "timed_out");
     assert_eq!(activity["cores"].as_array().unwrap().len(), 2);
     until(&consoles[leader], "/v1/cluster", |it| it["brokers"][failing]["state"] == "unresponsive");
+    assert_eq!(consoles[leader].get("/v1/transactions/hanging").json()["skipped_partitions"], 2);
 
     servers[failing].kill();
     for http in [&consoles[leader], &consoles[(leader + 2) % 3]] {
