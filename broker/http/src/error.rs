@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use client::error::ClientError;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
+use protocol::primitives::EncodeError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -80,6 +81,9 @@ impl From<ClientError> for ApiError {
             // OAUTHBEARER rejects a token with a challenge.
             ClientError::Malformed { api, .. } if api == ApiKey::SaslAuthenticate.name() => {
                 Self::unauthenticated(message)
+            }
+            ClientError::Malformed { why, .. } if why == EncodeError::TooLong.to_string() => {
+                Self::bad_request("a parameter exceeds Kafka's limit of 32,767 bytes for text")
             }
             ClientError::Rejected { code, .. } => {
                 Self::new(status_of(code), &code.name().to_ascii_lowercase(), message)

@@ -53,7 +53,9 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap, names: &[String
         authority.is_some_and(|it| Some(it) == text(headers, "host") || is_among(host_of(it), names))
     });
     if !is_own_site || !is_own_origin {
-        return Err(ApiError::forbidden("cross_site", "requests from other sites are not accepted"));
+        let message =
+            "requests from other sites are not accepted; a reverse proxy's name belongs in `console_hosts`";
+        return Err(ApiError::forbidden("cross_site", message));
     }
     if method != Method::GET && method != Method::HEAD && text(headers, REQUEST_HEADER) != Some("1") {
         let message = format!("a {method} request needs the header `{REQUEST_HEADER}: 1`");

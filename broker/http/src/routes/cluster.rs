@@ -28,6 +28,9 @@ use problems::Problem;
 const SUMMARY_LIFETIME_FACTOR: u32 = 50;
 const SUMMARY_LIFETIME_MIN: Duration = Duration::from_secs(1);
 const SUMMARY_LIFETIME_MAX: Duration = Duration::from_secs(30);
+const DENIAL_KEY: &str = "quorum denial";
+/// The overview is polled, and each denial is a line in the audit log.
+const DENIAL_LIFETIME: Duration = Duration::from_secs(120);
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -85,7 +88,7 @@ struct QuorumMember {
 
 fn cluster(caller: &mut Caller<'_>, _: Empty) -> Result<Cluster, ApiError> {
     let (cluster_id, nodes) = caller.client.retry(Client::nodes)?;
-    let quorum = caller.quick_client().quorum().map_err(ApiError::from);
+    let quorum = quorum(caller);
     let is_complete = !quorum.as_ref().is_err_and(|error| error.status == StatusCode::FORBIDDEN);
     let disks = disks::query(caller, if is_complete { &nodes } else { &[] });
     let summary = partition_summary(caller, &nodes, quorum.is_ok())?;
@@ -108,6 +111,17 @@ fn cluster(caller: &mut Caller<'_>, _: Empty) -> Result<Cluster, ApiError> {
         unhealthy_partitions: summary.unhealthy.clone(),
         problems,
         is_complete,
+    })
+}
+
+fn quorum(caller: &mut Caller<'_>) -> Result<Quorum, ApiError> {
+    if let Some(denial) = caller.cache.get::<ApiError>(DENIAL_KEY) {
+        return Err((*denial).clone());
+    }
+    caller.quick_client().quorum().map_err(ApiError::from).inspect_err(|error| {
+        if error.status == StatusCode::FORBIDDEN {
+            caller.cache.put(DENIAL_KEY, Arc::new(error.clone()), DENIAL_LIFETIME);
+        }
     })
 }
 

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Backend, Server, read_body};
-use crate::authentication::{self, Credentials};
+use super::{Backend, FailedSignIn, Server, read_body};
+use crate::authentication::{self, Credentials, INVALID_CREDENTIALS};
 use crate::error::ApiError;
 use crate::guards;
 use crate::route::{Action, Empty, Route};
@@ -96,17 +96,32 @@ impl Server {
         result
     }
 
+    /// Invalid credentials are no error here: a browser may send a reverse proxy's, and must still get the
+    /// sign-in form.
     pub(super) async fn show_session(
         &self,
         backend: &Backend,
         headers: &HeaderMap,
     ) -> Result<Response, ApiError> {
-        let user = match self.identify(backend, headers).await {
-            Ok((_, user)) => Some(user),
-            Err(error) if error.code == "unauthenticated" => None,
-            Err(error) => return Err(error),
-        };
-        Ok(self.describe(backend, user.as_deref()).into_response())
+        match self.verified_user(backend, headers).await {
+            Ok(user) => Ok(self.describe(backend, Some(&user)).into_response()),
+            Err(error) if error.status == StatusCode::UNAUTHORIZED => {
+                let failed = (error.code == INVALID_CREDENTIALS).then_some(Extension(FailedSignIn));
+                Ok((failed, self.describe(backend, None)).into_response())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Like any other read, this notices revoked credentials.
+    async fn verified_user(&self, backend: &Backend, headers: &HeaderMap) -> Result<Arc<User>, ApiError> {
+        let (key, user) = self.identify(backend, headers).await?;
+        if key.is_none() {
+            return Ok(user);
+        }
+        let connector = backend.connector.clone();
+        let verified = self.workers.run(move || user.read(&connector, |_| Ok(())).map(|()| user)).await;
+        self.end_if_revoked(key, verified)
     }
 
     pub(super) async fn sign_in(
@@ -174,11 +189,13 @@ impl Server {
         format!("millstream_session_{}=", self.settings.node_id)
     }
 
+    /// Without `Path`, browsers send it only to the directory of the route, including a reverse proxy's
+    /// prefix. Other applications and other clusters on the same host then neither see nor replace it.
     fn cookie(&self, token: &str, headers: &HeaderMap) -> String {
         let is_behind_tls =
             guards::text(headers, "origin").is_some_and(|origin| origin.starts_with("https:"));
         let secure = if self.settings.uses_tls || is_behind_tls { "; Secure" } else { "" };
-        format!("{}{token}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_prefix())
+        format!("{}{token}; HttpOnly; SameSite=Strict{secure}", self.cookie_prefix())
     }
 
     fn cookie_key(&self, headers: &HeaderMap) -> Option<Key> {

@@ -41,7 +41,7 @@ fn sign_in(http: &Http, credentials: &Value) -> Http {
     let response = http.post("/v1/session", credentials);
     assert_eq!(response.json()["needs_sign_in"], false);
     let (cookie, attributes) = response.header("set-cookie").unwrap().split_once("; ").unwrap();
-    assert_eq!(attributes, "Path=/; HttpOnly; SameSite=Strict");
+    assert_eq!(attributes, "HttpOnly; SameSite=Strict");
     http.with("Cookie", &format!("other=1; {cookie}"))
 }
 
@@ -112,22 +112,26 @@ fn acls_apply_and_denials_are_audited_under_the_name_of_the_user() {
             (&json!(is_complete), is_complete)
         );
     }
+    (0..3).for_each(|_| drop(bob.get("/v1/cluster").json()));
     for path in ["/v1/acls", "/v1/users", "/v1/quotas", "/v1/activity", "/v1/history"] {
         admin.get(path).json();
         assert_eq!(bob.get(path).error(), "403 cluster_authorization_failed", "{path}");
     }
+    assert_eq!(admin.get("/v1/transactions/hanging").json()["skipped_partitions"], 0);
+    assert_eq!(bob.get("/v1/transactions/hanging").json()["skipped_partitions"], 2);
     let takeover = json!({"name": "admin", "password": "mine"});
     assert_eq!(bob.post("/v1/users", &takeover).error(), "403 cluster_authorization_failed");
     let is_denial =
         |line: &str| line.contains("User:bob is Denied") && line.contains("AlterUserScramCredentials");
     wait_until(TIMEOUT, "the denial is logged", || server.log().lines().any(is_denial));
+    assert_eq!(server.log().matches("request = DescribeQuorum").count(), 1, "polling repeats no denial");
 }
 
 #[test]
 fn a_session_ends_with_signing_out_a_new_password_or_the_user() {
     let (server, http) = start_secured("console-sessions", "SASL_PLAINTEXT", &[]);
     let [leaving, writing] = [(); 2].map(|()| sign_in(&http, &password_of("admin")));
-    let reading = sign_in(&http, &password_of("bob"));
+    let [reading, idle] = [(); 2].map(|()| sign_in(&http, &password_of("bob")));
     assert_eq!(leaving.get("/v1/session").json()["user"], "admin");
     assert!(leaving.delete("/v1/session").header("set-cookie").unwrap().ends_with("Max-Age=0"));
     assert_eq!(leaving.get("/v1/cluster").error(), "401 unauthenticated");
@@ -140,6 +144,20 @@ fn a_session_ends_with_signing_out_a_new_password_or_the_user() {
     reading.get("/v1/cluster").json();
     http.as_user("admin", "changed").delete("/v1/users?name=bob").json();
     wait_until(TIMEOUT, "the deleted user is signed out", || reading.get("/v1/transactions").status == 401);
+    wait_until(TIMEOUT, "every session has ended", || idle.get("/v1/session").json()["user"].is_null());
+}
+
+#[test]
+fn the_credentials_of_a_reverse_proxy_do_not_prevent_signing_in() {
+    let (server, http) = start_secured("console-proxy", "SASL_PLAINTEXT", &[]);
+    let proxied = http.as_user("visitor", "for the proxy");
+    assert_eq!(proxied.get("/v1/session").json()["needs_sign_in"], true);
+    wait_until(TIMEOUT, "the failure is logged", || server.log().contains("HTTP authentication failed"));
+    let metrics = http.get("/metrics").text();
+    let is_failure = |line: &&str| line.contains("error=\"SASL_AUTHENTICATION_FAILED\"");
+    let count = |line: &str| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap();
+    assert_eq!(metrics.lines().filter(is_failure).map(count).sum::<u64>(), 2, "one for each mechanism");
+    assert_eq!(sign_in(&proxied, &password_of("bob")).get("/v1/session").json()["user"], "bob");
 }
 
 #[test]
@@ -175,7 +193,7 @@ fn a_bearer_token_is_verified_by_the_listener() {
     let token = &format!("{signed}.{}", URL_SAFE_NO_PAD.encode(pair.sign(signed.as_bytes())));
     let bearer = |token: &str| http.with("Authorization", &format!("Bearer {token}")).get("/v1/session");
     assert_eq!(bearer(token).json()["user"], "alice");
-    assert_eq!(bearer(&token[..token.len() - 4]).error(), "401 invalid_credentials");
+    assert_eq!(bearer(&token[..token.len() - 4]).json()["needs_sign_in"], true);
     sign_in(&http, &json!({"token": token})).get("/v1/cluster").json();
 }
 

@@ -1,7 +1,7 @@
 //! Requests from other sites, malformed and slow requests, and overload.
 
 use std::fs;
-use std::io::Write;
+use std::io::{Read, Write};
 
 use serde_json::json;
 use test_support::test_dir::TestDir;
@@ -57,12 +57,29 @@ fn invalid_large_and_unfinished_requests_are_refused() {
         assert_eq!(http.get(path).error(), "400 bad_request", "{path}");
     }
     assert_eq!(http.post("/v1/users", &json!({"name": 1})).error(), "400 bad_request");
+    let too_long = json!({"name": "x".repeat(40_000), "password": "x"});
+    assert_eq!(http.post("/v1/users", &too_long).error(), "400 bad_request");
     assert_eq!(http.post("/v1/cluster", &json!({})).error(), "405 method_not_allowed");
     for (body_bytes, error) in [(5 << 20, "413 body_too_large"), (10, "408 body_timed_out")] {
         let mut stream = http.connect();
         stream.write_all(http.head("POST", "/v1/users", body_bytes).as_bytes()).unwrap();
         assert_eq!(Response::read(stream).error(), error);
     }
+}
+
+#[test]
+fn connections_of_browsers_do_not_evict_that_of_a_scraper() {
+    let (_server, http) = start("console-eviction", &[]);
+    let scraper = http.connect();
+    let browse = |_| {
+        let mut stream = http.connect();
+        stream.write_all(b"HEAD / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        stream
+    };
+    let mut browsers: Vec<_> = (0..100).map(browse).collect();
+    assert_eq!(http.send_on(scraper, "GET", "/metrics", &json!(null)).status, 200);
+    browsers[0].read_to_end(&mut Vec::new()).expect("the oldest connection of a browser is closed");
 }
 
 #[test]
