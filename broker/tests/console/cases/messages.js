@@ -156,6 +156,10 @@ async function tail(tab, producer) {
   });
 
   await check('the live tail skips what it cannot keep up with', async () => {
+    const messages = range(0, 1000).map((number) => ({ value: `m${number}`, partition: 0 }));
+    await producer.send({ topic: 'shipments', messages });
+    await becomes(async () => (await shown())[0], 'm999');
+    await becomes(() => tab.text('.scan-status'), /900 skipped/);
     await tab.go('/topics/clickstream?tail=1');
     await becomes(() => tab.text('.scan-status'), /skipped to keep up/);
     await eventually(async () => assert.ok((await shown()).length <= 200));

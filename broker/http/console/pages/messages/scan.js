@@ -120,15 +120,21 @@ export class Scan {
   async #readTail(signal) {
     const page = await this.#call({ from: 'end', cursor: this.#tailCursor, limit: PAGE_SIZE }, signal);
     this.#tailCursor = page.cursor;
-    const items = [...page.items.toReversed(), ...this.items];
+    this.#prepend(page.items.toReversed());
+    if (page.items.length < PAGE_SIZE || page.remaining_offsets <= TAIL_ITEMS_MAX) return;
+    const newest = await this.#call({ from: 'newest', limit: PAGE_SIZE }, signal);
+    this.#tailCursor = newest.tail_cursor;
+    this.skipped += page.remaining_offsets - newest.items.length;
+    this.#prepend(newest.items);
+  }
+
+  #prepend(messages) {
+    const listed = new Set(this.items.map(messageId));
+    this.items = [...messages.filter((message) => !listed.has(messageId(message))), ...this.items];
+    if (this.items.length <= TAIL_ITEMS_MAX || this.isRunning) return;
+    this.items.length = TAIL_ITEMS_MAX;
     // Once old messages are dropped, loading older ones would leave a gap.
-    if (items.length > TAIL_ITEMS_MAX && !this.isRunning)
-      [items.length, this.#cursor] = [TAIL_ITEMS_MAX, null];
-    this.items = items;
-    if (page.items.length === PAGE_SIZE && page.remaining_offsets > TAIL_ITEMS_MAX) {
-      this.skipped += page.remaining_offsets;
-      this.#tailCursor = (await this.#call({ from: 'end', limit: 1 }, signal)).cursor;
-    }
+    this.#cursor = null;
   }
 
   async #call(query, signal) {
