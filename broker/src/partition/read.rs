@@ -273,8 +273,15 @@ impl Partition {
         if fetched.offset > log.end_offset() && !self.is_sole_replica() {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
+        let was_further = self.has_follower_at(fetched.replica_id, fetched.offset.saturating_add(1));
         if let Some(proposal) = self.update_follower_progress(log, fetched)? {
             self.log_dir().cluster().propose_isr(self.clone(), proposal);
+        }
+        if was_further {
+            // This may be a late fetch of an abandoned session, such as that of the follower's former core.
+            // Its present session skips the partition while it is caught up, and has to report its position
+            // again.
+            self.notify_all();
         }
         Ok(())
     }
