@@ -11,17 +11,18 @@
 //! Only steps 1 to 3 can fail. The held work then goes to the old core.
 //!
 //! Invariant: from step 2 to step 5 no core applies metadata, and core 0 collects no checkpoint. So both
-//! cores have the same image, and nothing that visits all cores finds the partition twice or not at all.
+//! cores have the same image, and no checkpoint lists the partition twice or not at all.
 //!
 //! Fetches are not held. A watch on the old core reports where the partition has gone (`fetch/watch.rs`).
 
 use std::cell::Cell;
 use std::future::ready;
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::controller::is_internal_topic;
 use reactor::host;
-use reactor::timeout::with_deadline;
+use reactor::timeout::{with_deadline, with_timeout};
 use storage::disk::{Class, LocalFuture};
 use tokio::sync::Mutex;
 
@@ -39,6 +40,8 @@ pub(crate) use error::MoveError;
 
 /// How many moves may run or wait for their turn.
 const PENDING_MAX: usize = 64;
+/// How long a move holds up metadata while it waits for the checkpoint lock.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// One core's part in moving partitions. Get it with `mailbox::local`.
 pub(crate) struct Mover {
@@ -125,10 +128,7 @@ impl Mover {
         if previous_core != core {
             self.on(previous_core, async move |it| it.prepare(id, deadline_ns).await).await?;
         }
-        // Order: the metadata lock first, because applying metadata may write a checkpoint.
-        let locking =
-            async { (self.context.metadata_lock.lock().await, self.maintenance.lock_checkpoints().await) };
-        let locks = with_deadline(deadline_ns, locking).await.ok_or(MoveError::TimedOut)?;
+        let locks = with_deadline(deadline_ns, self.lock()).await.ok_or(MoveError::TimedOut)?;
         self.check(requested)?;
         if previous_core == core {
             self.on_every_core(move |it| it.context.placement.set_moved(id, core, reason)).await;
@@ -144,6 +144,19 @@ impl Mover {
         drop(locks);
         self.on(core, async move |it| it.context.metrics.record_partition_move(pause_ns)).await;
         Ok(Moved { previous_core, pause_ns })
+    }
+
+    /// Takes the metadata lock and the checkpoint lock. A checkpoint may be slow or hang on any disk, and
+    /// metadata does not wait for it.
+    async fn lock(&self) -> impl Sized {
+        loop {
+            drop(self.maintenance.lock_checkpoints().await);
+            // Order: the metadata lock first, because applying metadata may write a checkpoint.
+            let metadata = self.context.metadata_lock.lock().await;
+            if let Some(checkpoints) = with_timeout(LOCK_TIMEOUT, self.maintenance.lock_checkpoints()).await {
+                return (metadata, checkpoints);
+            }
+        }
     }
 
     fn check(&self, Move { id, core, reason, deadline_ns }: Move) -> Result<(), MoveError> {

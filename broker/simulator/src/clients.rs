@@ -29,7 +29,7 @@ use crate::world::World;
 
 pub(crate) const TOPIC: &str = "orders";
 /// Nothing is appended to it after the start, so no write makes a replica notice that its files are gone.
-const ARCHIVE: &str = "archive";
+pub(crate) const ARCHIVE: &str = "archive";
 
 pub(crate) struct Clients {
     world: World,

@@ -1,4 +1,4 @@
-//! An operator who moves partitions between a broker's cores while other faults happen.
+//! An operator who pins partitions to a broker's cores, and moves them while other faults happen.
 
 #[cfg(test)]
 pub(crate) mod steady_load;
@@ -16,11 +16,25 @@ use reactor::host;
 use storage::disk::memory::Random;
 
 use crate::client::Client;
+use crate::clients::{ARCHIVE, TOPIC};
+use crate::events::EVENTS;
 use crate::node::Node;
 use crate::process::Process;
 
 const MOVES_MAX: u64 = 16;
 const TIMEOUT_MS: i32 = 2000;
+
+/// The `[[core]]` tables for one start of a broker. Half of the starts have none.
+pub(crate) fn random_pins(cores: usize, random: &mut Random) -> Vec<String> {
+    if random.one_in(2) {
+        return Vec::new();
+    }
+    let mut pins = vec![Vec::new(); cores];
+    for pin in [format!("{TOPIC}-0"), format!("{TOPIC}-1"), format!("{ARCHIVE}-*"), format!("{EVENTS}-*")] {
+        pins[random.below(cores as u64) as usize].push(pin);
+    }
+    pins.iter().map(|pins| format!("[[core]]\npartitions = {pins:?}")).collect()
+}
 
 /// Starts a series of random moves from `process`, if the broker has several cores.
 pub(crate) fn start(process: &Rc<Process>, node: &Node, mut random: Random) {

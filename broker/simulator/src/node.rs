@@ -84,9 +84,15 @@ impl Node {
 
     /// Starts the broker. The number of cores may differ between starts.
     pub(crate) fn start(&mut self, cores: usize) {
+        self.start_with(cores, Vec::new());
+    }
+
+    /// Like [`Self::start`], with settings for this run only.
+    pub(crate) fn start_with(&mut self, cores: usize, settings: Vec<String>) {
         assert!(self.running.is_none(), "the broker is already running");
-        self.world.trace(format_args!("node {}: starts with {cores} cores", self.id));
-        let broker = Broker::new(self.settings.clone(), cores, &self.disk, &mut self.random);
+        self.world.trace(format_args!("node {}: starts with {cores} cores {settings:?}", self.id));
+        let broker =
+            Broker::new([self.settings.clone(), settings].concat(), cores, &self.disk, &mut self.random);
         let broker = broker.unwrap_or_else(|error| panic!("node {} cannot start: {error}", self.id));
         let pace = Latency {
             world: self.world.clone(),

@@ -53,7 +53,7 @@ impl Run {
 
     fn start(&mut self) {
         let cores = 1 + self.random.below(3) as usize;
-        self.node.start(cores);
+        self.node.start_with(cores, core_moves::random_pins(cores, &mut self.random));
     }
 
     /// Restarts the broker if it has exited or refused to start.

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use storage::disk::memory::Random;
 
 use crate::clients::Clients;
+use crate::core_moves;
 use crate::history::History;
 use crate::metadata::{Metadata, MetadataHistory};
 use crate::node::Node;
@@ -139,7 +140,7 @@ impl Run {
 
     fn start(&mut self, at: usize) {
         let cores = 1 + self.random.below(2) as usize;
-        self.nodes[at].start(cores);
+        self.nodes[at].start_with(cores, core_moves::random_pins(cores, &mut self.random));
     }
 
     fn reap_all(&mut self) {

@@ -66,7 +66,6 @@ impl World {
         self.0.random.borrow_mut().below(bound)
     }
 
-    /// An independent random generator, whose draws do not shift those of other components.
     /// Whether this operation is the one in `one_in` that takes far longer than usual.
     pub(crate) fn is_outlier(&self, one_in: u64) -> bool {
         self.below(one_in) == 0 && self.0.has_outliers.get()
@@ -78,6 +77,7 @@ impl World {
         self.0.has_outliers.set(false);
     }
 
+    /// An independent random generator, whose draws do not shift those of other components.
     pub(crate) fn fork_random(&self) -> Random {
         self.0.random.borrow_mut().fork()
     }

@@ -4,7 +4,7 @@
 //! total and usable bytes (KIP-827). v5: whether the directory is cordoned. A replica that is being moved is
 //! also listed in its destination, as a future replica with an approximate offset lag.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::connections::Caller;
 use crate::partition::log_dir::LogDir;
-use crate::partition::partitions::stored_replicas::PartitionFilter;
+use crate::partition::partitions::stored_replicas::{PartitionFilter, StoredReplica};
 use crate::request::{Reply, Request};
 use crate::shard::Shard;
 
@@ -42,7 +42,11 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Descri
             .await;
         let mut by_directory: HashMap<Uuid, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
             HashMap::new();
-        for replica in stored.into_iter().flatten() {
+        // A replica that is moving between cores may be on both.
+        let mut listed = HashSet::new();
+        let is_new =
+            |it: &StoredReplica| listed.insert((it.topic.clone(), it.index, it.future_lag.is_some()));
+        for replica in stored.into_iter().flatten().filter(is_new) {
             let partition = DescribeLogDirsPartition {
                 partition_index: replica.index,
                 partition_size: i64::try_from(replica.bytes).unwrap_or(i64::MAX),

@@ -12,7 +12,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use reactor::host;
 use storage::Error;
-use storage::commit_log::{CommitLog, remove_marker};
+use storage::commit_log::CommitLog;
 use storage::disk::Class;
 
 use super::Maintenance;
@@ -21,7 +21,7 @@ use crate::placement::PartitionId;
 
 pub(crate) mod files;
 
-use files::{LeftoverFiles, PartitionFrames};
+use files::{LeftoverFiles, PartitionFrames, remove_markers};
 
 /// How many logs a core replays concurrently. A log that a client requests is opened at once, in addition.
 const CONCURRENT_REPLAYS_MAX: usize = 32;
@@ -173,11 +173,11 @@ impl Maintenance {
         self.partitions.log_dirs.iter().map(|log_dir| log_dir.unreplayed.borrow().len()).sum()
     }
 
-    /// Core 0 only, once no core will create another commit log: removes the marker that keeps Apache Kafka
-    /// out from each log directory without a commit log.
+    /// Core 0 only, once no core will create another commit log: removes the markers from each log
+    /// directory without a commit log.
     pub(crate) async fn remove_commit_log_markers(&self) {
         for log_dir in &self.partitions.log_dirs {
-            if let Err(error) = remove_marker(&*log_dir.disk).await {
+            if let Err(error) = remove_markers(&*log_dir.disk).await {
                 tracing::warn!(
                     directory = %log_dir.location.path.display(),
                     %error,

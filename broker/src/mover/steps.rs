@@ -10,6 +10,7 @@ use reactor::timeout::with_deadline;
 use storage::disk::{Class, LocalFuture};
 
 use super::{MoveError, Mover};
+use crate::maintenance::commit_logs::files::write_move_marker;
 use crate::partition::Partition;
 use crate::partition::partitions::transfer::Transfer;
 use crate::placement::{PartitionId, PlacementReason};
@@ -27,6 +28,14 @@ impl Mover {
         }
         // A steady load may never leave a gap, and is drained during the pause.
         self.drain(&partition).await?;
+        // Either write also tests the disk. If it hangs already, it does so here, while metadata is applied.
+        let log_dir = partition.log_dir();
+        let number = log_dir.commit_log.borrow().as_ref().map(|commit_log| commit_log.number());
+        if let Some(number) = number {
+            write_move_marker(&*log_dir.disk, number).await?;
+        } else if log_dir.probe_failed().await {
+            return Err(MoveError::Storage("its log directory has failed".to_owned()));
+        }
         if let Some(log) = partition.log() {
             // Closing would delete the files of removed segments.
             log.sweep(i64::MAX).await?;
@@ -38,6 +47,11 @@ impl Mover {
     /// On the old core, which gets no more work for the partition: closes its log.
     pub(super) async fn depart(&self, id: PartitionId) -> Result<Transfer, MoveError> {
         let partition = self.local_replica(id)?;
+        // A directory move may be about to append in one of those directories, and rules this move out
+        // anyway.
+        if partition.current_move().is_none() {
+            self.partitions.revoke_discarded_elsewhere(&partition).await?;
+        }
         if !self.drain(&partition).await? {
             return Err(MoveError::Busy("its work in progress did not finish in time"));
         }

@@ -61,6 +61,11 @@ impl Partition {
         self.core_move.refused_ns.set(Some(host().now_ns()));
     }
 
+    fn has_refused_lately(&self) -> bool {
+        let is_recent = |refused_ns| host().now_ns() - refused_ns < REFUSAL_MEMORY.as_nanos() as u64;
+        self.core_move.refused_ns.get().is_some_and(is_recent)
+    }
+
     /// Whether the log is closed while commit logs hold frames that must first be replayed or revoked here.
     pub(crate) fn must_open_before_core_move(&self) -> bool {
         let (log_dir, key) = (self.log_dir(), (self.dir.topic_id, self.dir.partition));
@@ -72,7 +77,6 @@ impl Partition {
 
     /// What rules out a move for longer than is worth waiting.
     pub(crate) fn core_move_obstacle(&self) -> Option<&'static str> {
-        let is_recent = |refused_ns| host().now_ns() - refused_ns < REFUSAL_MEMORY.as_nanos() as u64;
         if self.current_move().is_some() {
             Some("it is moving to another log directory")
         } else if self.log().is_some_and(|log| log.is_compacting()) {
@@ -81,7 +85,7 @@ impl Partition {
             Some("it is being repaired")
         } else if self.must_open_before_core_move() || self.has_stale_checkpoints() {
             Some("its log is being recovered")
-        } else if self.log_dir().is_full.get() || self.core_move.refused_ns.get().is_some_and(is_recent) {
+        } else if self.log_dir().is_full.get() || self.has_refused_lately() {
             Some("its disk is full, or has just been")
         } else {
             None
@@ -110,7 +114,15 @@ impl Partition {
             *self.state.borrow_mut() = State::Opening(Vec::new());
             return Ok(false);
         };
-        let entry = self.pause_and_close(&log).await?;
+        let end_offset = log.end_offset();
+        self.pause_and_sync(&log).await?;
+        // The last appends may have been rolled back since the drain, with their successors among the held
+        // work.
+        if log.end_offset() < end_offset || self.has_refused_lately() {
+            self.end_pause(&log);
+            return Err(Error::Full);
+        }
+        let entry = self.close_paused(&log).await?;
         // Invariant: only the owner's commit log has frames that are not revoked. Replay relies on it.
         if let Err(error) = self.retry_revocations().await {
             self.resume_in(self.log_dir(), entry).await;

@@ -206,12 +206,13 @@ impl Partition {
     pub(crate) async fn pause_for_move(self: &Rc<Self>, dir_move: &Move) -> Result<(Rc<Log>, Entry), Error> {
         dir_move.check()?;
         let Some(log) = self.log() else { return Err(Error::Fenced("the log is not open".to_owned())) };
-        let entry = self.pause_and_close(&log).await?;
+        self.pause_and_sync(&log).await?;
+        let entry = self.close_paused(&log).await?;
         Ok((log, entry))
     }
 
-    /// Closes the open log durably, while requests wait. On failure they continue.
-    pub(super) async fn pause_and_close(self: &Rc<Self>, log: &Rc<Log>) -> Result<Entry, Error> {
+    /// Makes requests wait, and completes the appends to the open log. On failure the requests continue.
+    pub(super) async fn pause_and_sync(&self, log: &Rc<Log>) -> Result<(), Error> {
         *self.state.borrow_mut() = State::Opening(Vec::new());
         self.move_state.is_paused.set(true);
         // Order: let the group commit finish flushing what was appended.
@@ -221,10 +222,16 @@ impl Partition {
         // Order: fsync first, because a log that fails to close is reopened from its files, which must be
         // complete.
         let synced = if log.is_stalled() { Err(Error::Full) } else { log.sync().await };
-        if let Err(error) = synced {
-            self.finish_opening(State::Open(log.clone()), &Ok(log.clone()));
-            return Err(error);
-        }
+        synced.inspect_err(|_| self.end_pause(log))
+    }
+
+    /// Lets the waiting requests continue with the same instance of the log.
+    pub(super) fn end_pause(&self, log: &Rc<Log>) {
+        self.finish_opening(State::Open(log.clone()), &Ok(log.clone()));
+    }
+
+    /// Closes the log durably after [`Self::pause_and_sync`]. On failure the requests continue.
+    pub(super) async fn close_paused(self: &Rc<Self>, log: &Rc<Log>) -> Result<Entry, Error> {
         let known = log.checkpoint();
         let closed = log.close().await;
         if let Err(error) = log.revoke_committed().await {
@@ -239,7 +246,7 @@ impl Partition {
             }
             Err(error) => {
                 // Keep serving reads of the durable records.
-                self.finish_opening(State::Open(log.clone()), &Ok(log.clone()));
+                self.end_pause(log);
                 Err(error)
             }
         }

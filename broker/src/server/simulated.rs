@@ -42,8 +42,8 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// `settings` are `name=value` pairs, as on the command line. `disk` is the only data directory; what
-    /// startup writes to it before the cores run is durable immediately.
+    /// `settings` are `name=value` pairs, as on the command line, or `[[core]]` tables in TOML. `disk` is the
+    /// only data directory; what startup writes to it before the cores run is durable immediately.
     pub fn new(
         settings: Vec<String>,
         cores: usize,
@@ -201,6 +201,9 @@ impl Here {
 }
 
 fn load_config(settings: Vec<String>, cores: usize) -> Result<Config, String> {
+    let (tables, settings): (Vec<_>, Vec<_>) =
+        settings.into_iter().partition(|it| it.starts_with("[[core]]"));
+    let file = tables.join("\n");
     let command_line = CommandLine {
         data_dir: Some(PathBuf::from("simulated")),
         shards: Some(cores),
@@ -208,7 +211,7 @@ fn load_config(settings: Vec<String>, cores: usize) -> Result<Config, String> {
         ..CommandLine::default()
     };
     let sources = Sources {
-        file: None,
+        file: (!file.is_empty()).then_some(("simulated.toml", file.as_bytes())),
         environment: Vec::new(),
         command_line: &command_line,
         cpus: cores,

@@ -4,10 +4,36 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use storage::Error;
-use storage::commit_log::{Frame, LeftoverCommitLog, parse_file_name};
+use storage::checkpoint::write_atomically;
+use storage::commit_log::{Frame, LeftoverCommitLog, file_name, parse_file_name, remove_marker};
 use storage::disk::Disk;
 
 use crate::placement::PartitionId;
+
+/// The core in the name of a move marker: a file that is named like a commit log, but is none. Versions
+/// without moves between cores would replay the run's files in the wrong order, and refuse to start on it
+/// instead.
+const MOVE_MARKER_CORE: u32 = u32::MAX;
+const MOVE_MARKER_TEXT: &str = "A partition has moved between cores. Before you downgrade, run `millstream \
+                                recover` of the version that wrote this file. Do not remove it by hand.\n";
+
+/// Call before a partition moves to another core. `number` is that of this run's commit logs.
+pub(crate) async fn write_move_marker(disk: &dyn Disk, number: u64) -> Result<(), Error> {
+    write_atomically(disk, &file_name(MOVE_MARKER_CORE, number), MOVE_MARKER_TEXT.as_bytes().to_vec()).await
+}
+
+fn is_move_marker(name: &str) -> bool {
+    parse_file_name(name).is_some_and(|(core, _)| core == MOVE_MARKER_CORE)
+}
+
+/// Removes the move markers and the marker that keeps Apache Kafka out, unless a commit log is left.
+pub(super) async fn remove_markers(disk: &dyn Disk) -> Result<(), Error> {
+    let files = LeftoverFiles::list(disk).await?;
+    if files.names.iter().all(|(_, name)| is_move_marker(name)) {
+        files.remove(disk).await?;
+    }
+    remove_marker(disk).await.map(drop)
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeftoverFiles {
@@ -72,6 +98,9 @@ impl PartitionFrames {
     /// Reads one file of [`LeftoverFiles::names`] and groups its frames by partition.
     pub(crate) async fn read(disk: &dyn Disk, dir: usize, file: &(u64, String)) -> Result<Vec<Self>, Error> {
         let (number, name) = (file.0, &file.1);
+        if is_move_marker(name) {
+            return Ok(Vec::new());
+        }
         let mut grouped: BTreeMap<PartitionId, Vec<Frame>> = BTreeMap::new();
         for frame in LeftoverCommitLog::read(disk, name).await?.frames {
             let id = PartitionId { topic: frame.topic_id, index: frame.partition };

@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use protocol::ids::Uuid;
+use storage::Error;
 use storage::catalogue::Entry;
+use storage::log::Log;
 
 use super::Partitions;
 use crate::partition::Partition;
@@ -19,8 +21,6 @@ pub(crate) struct Transfer {
     replica: ReplicaSnapshot,
     log_dir: usize,
     directory_override: Option<Uuid>,
-    /// The log directories whose commit logs may hold frames of a discarded replica.
-    discarded_in: Vec<usize>,
     catalogue_sequence: u64,
     entry: Option<Entry>,
     checkpointed: Option<CheckpointedOffsets>,
@@ -29,17 +29,37 @@ pub(crate) struct Transfer {
 }
 
 impl Partitions {
+    /// On the old core: revokes the frames that a discarded replica of the partition may have left in the
+    /// other log directories. Another core could not, because replay applies a revocation only to its own
+    /// file.
+    pub(crate) async fn revoke_discarded_elsewhere(&self, partition: &Partition) -> Result<(), Error> {
+        let (dir, config) = (partition.dir(), Rc::new(partition.log_config()));
+        let key = (dir.topic_id, dir.partition);
+        for log_dir in self.log_dirs.iter().filter(|it| it.discarded.borrow().contains(&key)) {
+            let is_usable = log_dir.location.is_log_dir && !log_dir.is_offline.get();
+            let commit_log = log_dir.commit_log.borrow().clone();
+            if let Some(commit_log) = commit_log.filter(|_| is_usable && !partition.is_stored_in(log_dir)) {
+                // A clean entry without segments gives an empty log that touches no file.
+                let empty = Entry { topic_id: dir.topic_id.0, is_clean: true, ..Entry::default() };
+                let (disk, cache) = (log_dir.disk.clone(), log_dir.cache.clone());
+                let log = Log::open(disk, dir.clone(), config.clone(), Some(empty), cache, 0).await?;
+                log.commit_with(commit_log);
+                log.revoke_discarded().await?;
+                log_dir.discarded.borrow_mut().remove(&key);
+            }
+        }
+        Ok(())
+    }
+
     /// On the old core, after [`Partition::close_for_core_move`].
     pub(crate) fn export(&self, id: PartitionId, partition: &Partition, was_open: bool) -> Transfer {
         let (log_dir, directory) = (partition.log_dir(), partition.dir().directory());
         let index = self.log_dirs.iter().position(|it| partition.is_stored_in(it));
-        let is_discarded = |at: &usize| self.log_dirs[*at].discarded.borrow().contains(&(id.topic, id.index));
         Transfer {
             was_open,
             replica: partition.snapshot(),
             log_dir: index.expect("a partition is stored in one of its core's log directories"),
             directory_override: self.directory_overrides.borrow().get(&id).copied(),
-            discarded_in: (0..self.log_dirs.len()).filter(is_discarded).collect(),
             catalogue_sequence: log_dir.sequence.get(),
             entry: log_dir.entries.borrow().get(&directory).cloned(),
             checkpointed: log_dir.checkpointed.borrow().get(&directory).cloned(),
@@ -60,9 +80,6 @@ impl Partitions {
         log_dir.is_catalogue_dirty.set(true);
         // Of two files that list the log, startup takes the one with the higher sequence number.
         log_dir.sequence.set(log_dir.sequence.get().max(transfer.catalogue_sequence));
-        for at in transfer.discarded_in {
-            self.log_dirs[at].discarded.borrow_mut().insert((id.topic, id.index));
-        }
         self.clear_directory_override(id);
         if let Some(actual) = transfer.directory_override {
             Arc::make_mut(&mut self.directory_overrides.borrow_mut()).insert(id, actual);
@@ -81,9 +98,6 @@ impl Partitions {
     pub(crate) fn retire(&self, id: PartitionId, core: usize) -> Rc<Partition> {
         let partition = self.created.borrow_mut().remove(&id).expect("the partition was exported from here");
         partition.remove_from_catalogue();
-        for log_dir in &self.log_dirs {
-            log_dir.discarded.borrow_mut().remove(&(id.topic, id.index));
-        }
         self.clear_directory_override(id);
         partition.retire(core);
         partition

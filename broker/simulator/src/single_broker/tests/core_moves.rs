@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use protocol::messages::{MovePartitionToCoreRequest, MovePartitionToCoreResponse};
-use storage::catalogue;
 use storage::format::CLEAN_SHUTDOWN;
+use storage::{catalogue, commit_log};
 
 use super::*;
 use crate::clients::{create_topic, topic};
@@ -126,8 +126,8 @@ fn a_crash_at_any_step_loses_nothing_whatever_the_next_core_count() {
         run.node.crash(if steps % 4 == 0 { Crash::Killed } else { Crash::PowerLoss });
         run.node.start([3, 3, 2, 4, 4][steps as usize % 5]);
         assert_eq!(run.end_offset(), end, "after {steps} steps");
-        // The producer's state has survived too, so this is a duplicate.
-        run.write(end - 1..end);
+        // The producer's state has survived too, so these are duplicates.
+        run.write(end - 5..end);
         is_done
     });
 }
@@ -141,6 +141,7 @@ fn a_shutdown_at_any_step_is_clean() {
         assert!(run.node.stop(TIMEOUT));
         assert!(run.node.disk.contents(CLEAN_SHUTDOWN).is_some(), "after {steps} steps");
         assert_eq!(run.catalogued_on().len(), 1, "after {steps} steps");
+        assert!(!run.node.disk.paths().iter().any(|it| it.contains("-commit-")), "after {steps} steps");
         run.node.start(3);
         assert_eq!(run.end_offset(), end, "after {steps} steps");
         is_done
@@ -288,9 +289,11 @@ fn a_partition_that_is_being_compacted_is_refused_until_that_is_done() {
 #[test]
 fn a_log_that_cannot_be_closed_continues_on_its_core() {
     // The producer snapshot, and the revocation.
-    for path in [".snapshot", "millstream-commit-"] {
+    for is_revocation in [false, true] {
         let mut run = Run::for_moves(&[], &[]);
         let core = run.other_core();
+        let path =
+            &if is_revocation { format!("commit-{}-", (core + 2) % 3) } else { ".snapshot".to_owned() };
         let end = run.write_to_commit_log(0);
         run.node.disk.fail(Fault::on(Operation::Write).path(path).errno(ENOSPC).sticky());
         assert_eq!(run.try_move(request((TOPIC, 0), core)).0, ErrorCode::KAFKA_STORAGE_ERROR, "{path}");
@@ -313,8 +316,11 @@ fn held_appends_time_out_if_the_disk_hangs_and_stay_in_order() {
     run.move_to(core);
     run.move_to(-1);
     run.world.run_for(Duration::from_millis(100));
-    run.node.sync_delay.set(Duration::from_secs(4));
+    // The disk hangs only once it has passed the probe.
+    run.node.sync_delay.set(Duration::from_millis(500));
     let is_done = run.start_move(core, 0);
+    run.world.run_for(Duration::from_millis(100));
+    run.node.sync_delay.set(Duration::from_secs(4));
     run.world.run_for(Duration::from_millis(2500));
     assert!(is_done.get(), "the operator gets a response at its deadline");
     run.with_client(async |client| {
@@ -331,4 +337,77 @@ fn held_appends_time_out_if_the_disk_hangs_and_stay_in_order() {
     run.node.sync_delay.take();
     run.world.run_for(Duration::from_secs(5));
     assert_eq!(run.end_offset(), 6);
+}
+
+/// An unknown producer may start at any sequence number, unless the open log has refused its first batch.
+#[test]
+fn a_held_batch_does_not_overtake_one_that_the_pause_has_rolled_back() {
+    for delay_us in (0..40_000).step_by(250) {
+        let mut run = Run::for_moves(&[], &[]);
+        assert!(run.node.stop(TIMEOUT));
+        run.node.disk_us_max = 5000;
+        run.node.start(3);
+        let core = run.other_core();
+        run.with_client(async |client| {
+            produce(client, BatchHeader::default()).await;
+        });
+        run.world.run_for(Duration::from_millis(500));
+        let mut client = run.clients.wait_for("a connection", connect(run.node.address));
+        run.node
+            .disk
+            .fail(Fault::on(Operation::Write).path("orders-0/00000000000000000000.log").errno(ENOSPC));
+        run.start_move(core, 0);
+        let errors = run.clients.wait_for("the responses", async move {
+            for (offset, delay_us) in [(0, delay_us), (1, 1000)] {
+                host().sleep(Duration::from_micros(delay_us)).await;
+                client.send(9, &record(offset)).await.unwrap();
+            }
+            [acknowledgement(&mut client, TIMEOUT).await.0, acknowledgement(&mut client, TIMEOUT).await.0]
+        });
+        assert!(errors[0] == ErrorCode::NONE || errors[1] != ErrorCode::NONE, "{errors:?} at {delay_us} us");
+    }
+}
+
+#[test]
+fn pins_may_change_after_a_crash_that_follows_a_move() {
+    let pinned_to = |core: usize| {
+        let mut tables = vec!["[[core]]".to_owned(); 3];
+        tables[core].push_str("\npartitions = ['orders-0']");
+        tables
+    };
+    let (mut run, mut end) = (Run::for_moves(&[], &[]), 0);
+    for (moved, pinned) in [(0, 1), (2, 0), (1, 1), (0, 2)] {
+        end = run.write_to_commit_log(end);
+        run.move_to(moved);
+        end = run.write_to_commit_log(end);
+        run.node.crash(Crash::PowerLoss);
+        run.node.start_with(3, pinned_to(pinned));
+        assert_eq!(run.move_to(-1).previous_core, pinned as i32);
+        assert_eq!(run.end_offset(), end);
+    }
+}
+
+/// Versions without moves read every file with a commit log's name, and refuse to start if one is invalid.
+#[test]
+fn earlier_versions_cannot_replay_the_commit_logs_of_a_run_with_a_move() {
+    let is_refused = |run: &Run| {
+        let disk = run.node.disk.clone();
+        run.clients.wait_for("the files", async move {
+            let mut is_refused = false;
+            for name in disk.paths().iter().filter(|it| commit_log::parse_file_name(it).is_some()) {
+                is_refused |= commit_log::LeftoverCommitLog::read(&disk, name).await.is_err();
+            }
+            is_refused
+        })
+    };
+    let mut run = Run::for_moves(&[], &[]);
+    let (core, end) = (run.other_core(), run.write_to_commit_log(0));
+    assert!(!is_refused(&run));
+    run.move_to(core);
+    run.node.crash(Crash::PowerLoss);
+    assert!(is_refused(&run));
+    run.node.start(3);
+    assert_eq!(run.end_offset(), end);
+    run.world.run_for(Duration::from_secs(1));
+    assert!(!is_refused(&run));
 }

@@ -2,7 +2,9 @@
 
 use std::cell::Cell;
 
-use protocol::messages::MovePartitionToCoreResponse;
+use protocol::messages::{
+    FetchRequest, FetchResponse, MovePartitionToCoreRequest, MovePartitionToCoreResponse,
+};
 
 use super::*;
 use crate::clients::{create_topic, topic};
@@ -183,4 +185,33 @@ fn a_moved_replica_can_leave_its_broker_and_return() {
     run.switch_core(2);
     run.with_client(0, async |client| write(client, 3..5).await);
     run.assert_identical_replicas(5);
+}
+
+#[test]
+fn a_late_fetch_from_a_followers_former_core_does_not_stall_the_high_watermark() {
+    let run = Run::for_moves(0);
+    run.with_client(0, async |client| write(client, 0..1).await);
+    run.nodes[2].set_frozen(true);
+    let result = run.start_write(1);
+    let _: FetchResponse = run.call(0, 12, FetchRequest { replica_id: 2, ..fetch_request((TOPIC, 0), 1, 0) });
+    run.nodes[2].set_frozen(false);
+    run.world.run_for(Duration::from_secs(2));
+    assert_eq!(result.get(), Some((ErrorCode::NONE, 1)));
+}
+
+#[test]
+fn a_move_on_a_disk_that_hangs_already_does_not_hold_up_metadata() {
+    let run = Run::for_moves(0);
+    let core = run.with_client(0, async |client| 1 - move_to(client, -1).await.core);
+    run.with_client(0, async |client| write(client, 0..1).await);
+    run.world.run_for(Duration::from_secs(20));
+    run.nodes[0].sync_delay.set(Duration::from_secs(600));
+    run.with_client(0, async move |client| {
+        let request = MovePartitionToCoreRequest { timeout_ms: 60_000, ..request((TOPIC, 0), core) };
+        client.send(0, &request).await.unwrap();
+        reactor::host().sleep(Duration::from_millis(100)).await;
+    });
+    run.change_all(&PartitionChangeRecord { leader: 2, ..Default::default() });
+    run.world.run_for(Duration::from_secs(1));
+    assert_eq!(run.start_write(1).get(), Some((ErrorCode::NOT_LEADER_OR_FOLLOWER, -1)));
 }
