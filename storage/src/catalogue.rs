@@ -11,9 +11,11 @@
 //!   removed before the first append.
 //! - Any broker that runs on the data first raises the leader epoch of the metadata log. A file written
 //!   before the last epoch in which another implementation ran is outdated and is ignored entirely.
-//! - Partitions move between cores only across a restart. Before any request is served, all files of the new
-//!   layout are written and those of cores that no longer exist are removed. Until then two files may list
-//!   the same partition, and both are correct.
+//! - After a restart with another number of cores, all files of the new layout are written and those of cores
+//!   that no longer exist are removed, before any request is served. Until then two files may list the same
+//!   partition, and both are correct.
+//! - If a partition moves to another core, that core's file is written first, with the higher sequence
+//!   number.
 
 mod entry;
 mod file;
