@@ -56,6 +56,7 @@ async function positions(tab) {
   await check('records of an open transaction are shown only on request', async () => {
     await tab.go('/topics/settlements');
     await becomes(() => tab.text('.placeholder h3'), 'No messages');
+    await becomes(() => tab.text('.scan-status'), /hides 1 offset/);
     await tab.page.getByLabel('Include open and aborted transactions').check();
     await becomes(() => tab.column('Messages', 'Value'), ['not committed']);
   });

@@ -86,6 +86,19 @@ async function groups(tab, { admin }) {
     await becomes(() => tab.figure('Lag'), '85');
   });
 
+  await check('a shift that failed in part is not repeated without a new preview', async () => {
+    await tab.button('Reset offsets').click();
+    await tab.fill({ 'Reset to': 'A distance from the current offset', Distance: '1' });
+    await tab.button('Preview').click();
+    await tab.page.getByLabel('Replace the committed offsets').check();
+    const json = { is_executed: true, partitions: [{ topic: 'invoices', partition: 0, error: 'refused' }] };
+    await tab.page.route('**/v1/group/reset', (route) => route.fulfill({ json }), { times: 1 });
+    await tab.button('Reset offsets').click();
+    await becomes(() => tab.text('dialog [role=alert]'), /refused/);
+    assert.equal(await tab.text('dialog footer button:last-child'), 'Preview');
+    await tab.button('Cancel').click();
+  });
+
   await check('records that were deleted before a group read them are marked', async () => {
     await admin.deleteTopicRecords({ topic: 'invoices', partitions: [{ partition: 0, offset: '4' }] });
     await becomes(async () => (await tab.column('Partitions', 'Lag'))[0], /^4 deleted unread/);
