@@ -181,12 +181,18 @@ def works_with_kafkas_tools(trial):
     features = "tools.FeatureCommand", "--bootstrap-controller", cluster.controller_address
     trial.tool(*features, "upgrade", "--feature", "share.version=2")
     assert_matches(trial.tool(*features, "describe"), r"kraft.version\s.*FinalizedVersionLevel: 1", r"share.version\s.*FinalizedVersionLevel: 2")
-    snapshot = max((cluster.data(leader) / "__cluster_metadata-0").glob("*.checkpoint"))
+    # The leader may have a new disk and no snapshot yet, and the shell does not wait until it has read all of the file.
+    eventually(lambda: partitions_in_newest_snapshot(trial, leader), list(range(PARTITIONS)), "the partitions that the shell lists", 30)
+
+
+def partitions_in_newest_snapshot(trial, node):
+    snapshot = max((trial.cluster.data(node) / "__cluster_metadata-0").glob("*.checkpoint"))
     # The shell locks the data directory of the file that it is given.
-    copy = cluster.directory / "copy" / "__cluster_metadata-0" / snapshot.name
-    copy.parent.mkdir(parents=True)
+    copy = trial.cluster.directory / "copy" / "__cluster_metadata-0" / snapshot.name
+    copy.parent.mkdir(parents=True, exist_ok=True)
     copy.write_bytes(snapshot.read_bytes())
-    assert_matches(trial.tool("shell.MetadataShell", "--snapshot", copy, "ls", f"/image/topics/byName/{TOPIC}"), *(rf"\b{partition}\b" for partition in range(PARTITIONS)))
+    listing = trial.tool("shell.MetadataShell", "--snapshot", copy, "ls", f"/image/topics/byName/{TOPIC}")
+    return sorted(int(word) for word in listing.split() if word.isdigit())
 
 
 def combined(directory, kafka, ours):
