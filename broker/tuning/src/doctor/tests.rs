@@ -144,7 +144,8 @@ fn pasting_the_remedies_resolves_the_findings() {
 fn applying_a_plan_resolves_the_findings() {
     let dir = "/mnt/nvme";
     let two_cores = |pinning| Setup { cores: vec![CORE; 2], pinning, ..pinned(dir, &[]) };
-    let cases: [(Setup, fn(&Fixture)); 7] = [
+    type Change = fn(&Fixture);
+    let cases: [(Setup, Change); 7] = [
         (setup(dir), |_| {}),
         (pinned(dir, &[2, 3]), |_| {}),
         (Setup { pinning: Pin::Auto, ..pinned(dir, &[2, 3]) }, |_| {}),
