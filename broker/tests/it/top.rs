@@ -47,7 +47,8 @@ fn the_hot_partition_and_client_come_first() {
         broker.spawn_command(&["produce", "clicks", "--partition", "2", "-X", "client.id=tracker"]);
     let (mut input, records) = (producer.stdin.take().unwrap(), format!("{:1000}\n", "").repeat(500));
     wait_until(TIMEOUT, "top names the producer and its partition", || {
-        input.write_all(records.as_bytes()).unwrap();
+        // Each run of `top` is a client too, which opens connections. The producer must do far more.
+        (0..40).for_each(|_| input.write_all(records.as_bytes()).unwrap());
         let cores = view(&broker, "cores");
         let (partition, client) = (&cores["partitions"][0], &cores["clients"][0]);
         partition["topic"] == "clicks" && partition["partition"] == 2 && client["client_id"] == "tracker"
