@@ -149,6 +149,9 @@ def copies(address, name, rng, committed, aborted):
             if batch and (message is None or len(batch) == 200):
                 while rng.random() < 0.3:
                     copy()
+                    # An abort discards a batch that awaits a retry, and librdkafka reuses its sequence numbers.
+                    # If the batch was written, any broker takes the next copy for its duplicate.
+                    producer.flush()
                     producer.abort_transaction()
                     aborted.value += 1
                 copy()
