@@ -223,6 +223,7 @@ api_keys! {
     UnregisterController = 94, 0 - 0, Some(0), Both;
     DescribeActivity = 32000, 0 - 0, Some(0), Broker;
     MovePartitionToCore = 32001, 0 - 0, Some(0), Broker;
+    SchemaRegistry = 32002, 0 - 0, Some(0), Broker;
 }
 
 #[cfg(test)]

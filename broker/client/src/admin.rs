@@ -34,6 +34,7 @@ pub mod partitions;
 pub mod position;
 pub mod quotas;
 pub mod reassignments;
+mod registry;
 pub mod survey;
 mod tokens;
 mod topics;

@@ -26,7 +26,7 @@ const LAYERS: &[&[&str]] = &[
     &["connections"],
     &["fetch", "mover", "produce", "quota"],
     &["replication"],
-    &["coordinator", "maintenance"],
+    &["coordinator", "maintenance", "schemas"],
     &["auto_creation", "broker_connections"],
     &["metadata"],
     &["partition"],
@@ -43,14 +43,19 @@ const CRATES: &[(&str, &str, &[&str])] = &[
     ("broker/cluster", "cluster", &["protocol"]),
     ("broker/reactor", "reactor", &["storage"]),
     ("broker/security", "security", &["protocol", "storage", "cluster", "reactor"]),
-    ("broker/client", "client", &["protocol", "cluster", "reactor", "security"]),
+    ("broker/schema", "schema", &[]),
+    ("broker/registry", "registry", &["schema"]),
+    ("broker/client", "client", &["protocol", "cluster", "reactor", "security", "schema"]),
     ("broker/tuning", "tuning", &["storage", "reactor"]),
-    ("broker/cli", "cli", &["protocol", "cluster", "security", "client", "tuning"]),
-    ("broker/http", "http-api", &["protocol", "cluster", "security", "client"]),
+    ("broker/cli", "cli", &["protocol", "cluster", "security", "schema", "client", "tuning"]),
+    ("broker/http", "http-api", &["protocol", "cluster", "security", "schema", "client"]),
     (
         "broker",
         "broker",
-        &["protocol", "storage", "cluster", "reactor", "security", "client", "cli", "http-api", "tuning"],
+        &[
+            "protocol", "storage", "cluster", "reactor", "security", "schema", "registry", "client", "cli",
+            "http-api", "tuning",
+        ],
     ),
     ("broker/simulator", "simulator", &["broker", "protocol", "storage", "cluster", "reactor"]),
     ("broker/tidy", "tidy", &[]),
@@ -98,6 +103,14 @@ const PURE: &[(&str, &[&str])] = &[
     (
         "broker/client/src/group/member",
         &["async", ".await", "std::net", "std::thread", "Instant", "SystemTime"],
+    ),
+    (
+        "broker/schema/src/",
+        &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
+    ),
+    (
+        "broker/registry/src/",
+        &["async", ".await", "std::fs", "std::net", "std::thread", "Instant", "SystemTime"],
     ),
     ("storage/src/", &["std::fs", "std::net", "std::thread", "Instant", "SystemTime"]),
 ];

@@ -217,6 +217,8 @@ pub(crate) const MESSAGES: &[Codec] = &[
     codec::<SaslAuthenticateResponse>(),
     codec::<SaslHandshakeRequest>(),
     codec::<SaslHandshakeResponse>(),
+    codec::<SchemaRegistryRequest>(),
+    codec::<SchemaRegistryResponse>(),
     codec::<ShareAcknowledgeRequest>(),
     codec::<ShareAcknowledgeResponse>(),
     codec::<ShareFetchRequest>(),

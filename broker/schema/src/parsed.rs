@@ -1,0 +1,135 @@
+//! A parsed schema of any format.
+
+use crate::avro::AvroSchema;
+use crate::compatibility::{Direction, Incompatibility, Policy};
+use crate::error::{PayloadError, SchemaError};
+use crate::json_schema::JsonSchema;
+use crate::limits::SCHEMA_BYTES_MAX;
+use crate::protobuf::ProtobufSchema;
+use crate::source::{Format, Origin, Source};
+
+/// A schema with its references resolved. A parameter `message` holds the indexes that select a Protobuf
+/// message; empty means the first one. The other formats ignore it.
+#[derive(Debug)]
+pub struct Schema(Kind);
+
+#[derive(Debug)]
+enum Kind {
+    Avro(Box<AvroSchema>),
+    Protobuf(Box<ProtobufSchema>),
+    Json(Box<JsonSchema>),
+}
+
+impl Schema {
+    pub fn parse(source: &Source<'_>) -> Result<Self, SchemaError> {
+        if source.origin == Origin::New && source.text.len() > SCHEMA_BYTES_MAX {
+            return Err(SchemaError(format!("the schema exceeds {SCHEMA_BYTES_MAX} bytes")));
+        }
+        Ok(Self(match source.format {
+            Format::Avro => Kind::Avro(Box::new(AvroSchema::parse(source)?)),
+            Format::Protobuf => Kind::Protobuf(Box::new(ProtobufSchema::parse(source)?)),
+            Format::Json => Kind::Json(Box::new(JsonSchema::parse(source)?)),
+        }))
+    }
+
+    pub fn format(&self) -> Format {
+        match self.0 {
+            Kind::Avro(_) => Format::Avro,
+            Kind::Protobuf(_) => Format::Protobuf,
+            Kind::Json(_) => Format::Json,
+        }
+    }
+
+    /// The text that a registry stores.
+    pub fn canonical_text(&self) -> String {
+        match &self.0 {
+            Kind::Avro(it) => it.canonical_text(),
+            Kind::Protobuf(it) => it.canonical_text(),
+            Kind::Json(it) => it.canonical_text(),
+        }
+    }
+
+    pub fn normalized_text(&self) -> String {
+        match &self.0 {
+            Kind::Avro(it) => it.normalized_text(),
+            Kind::Protobuf(it) => it.normalized_text(),
+            Kind::Json(it) => it.normalized_text(),
+        }
+    }
+
+    /// The text for the API's `format` parameter, such as `resolved` or `serialized`, if that applies.
+    pub fn formatted_text(&self, format: &str) -> Option<String> {
+        match &self.0 {
+            Kind::Avro(it) => it.formatted_text(format),
+            Kind::Protobuf(it) => it.formatted_text(format),
+            Kind::Json(_) => None,
+        }
+    }
+
+    /// The name that subject name strategies use: a full name, or a JSON Schema's title.
+    pub fn record_name(&self, message: &[u32]) -> Option<String> {
+        match &self.0 {
+            Kind::Avro(it) => it.record_name(),
+            Kind::Protobuf(it) => it.record_name(message),
+            Kind::Json(it) => it.record_name(),
+        }
+    }
+
+    /// The indexes of the Protobuf message with this name.
+    pub fn message_indexes(&self, name: &str) -> Option<Vec<u32>> {
+        match &self.0 {
+            Kind::Protobuf(it) => it.message_indexes(name),
+            Kind::Avro(_) | Kind::Json(_) => None,
+        }
+    }
+
+    /// Why this schema may not follow `old`. Empty if it may.
+    pub fn incompatibilities(
+        &self,
+        old: &Self,
+        direction: Direction,
+        policy: Policy,
+    ) -> Vec<Incompatibility> {
+        let (reader, writer) = if direction == Direction::Backward { (self, old) } else { (old, self) };
+        match (&reader.0, &writer.0) {
+            (Kind::Avro(reader), Kind::Avro(writer)) => reader.check_reads(writer, direction),
+            (Kind::Protobuf(reader), Kind::Protobuf(writer)) => reader.check_reads(writer, direction),
+            (Kind::Json(reader), Kind::Json(writer)) => reader.check_reads(writer, direction, policy),
+            _ => vec![Incompatibility {
+                kind: "SCHEMA_TYPE_CHANGED",
+                description: format!(
+                    "The schema type changed from {} to {}",
+                    old.format().name(),
+                    self.format().name()
+                ),
+            }],
+        }
+    }
+
+    /// Checks a payload without its framing. For Avro and Protobuf, the time is linear in its size.
+    pub fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), PayloadError> {
+        match &self.0 {
+            Kind::Avro(it) => it.validate(payload),
+            Kind::Protobuf(it) => it.validate(message, payload),
+            Kind::Json(it) => it.validate(payload),
+        }
+    }
+
+    /// Appends the payload for a value in the format's JSON encoding.
+    pub fn encode(&self, message: &[u32], json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
+        match &self.0 {
+            Kind::Avro(it) => it.encode(json, out),
+            Kind::Protobuf(it) => it.encode(message, json, out),
+            Kind::Json(it) => it.encode(json, out),
+        }
+    }
+
+    /// Converts a payload to one line in the format's JSON encoding.
+    pub fn decode(&self, message: &[u32], payload: &[u8]) -> Result<String, PayloadError> {
+        match &self.0 {
+            Kind::Avro(it) => it.decode(payload),
+            Kind::Protobuf(it) => it.decode(message, payload),
+            Kind::Json(it) => it.decode(payload),
+        }
+    }
+}
