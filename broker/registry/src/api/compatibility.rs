@@ -1,0 +1,91 @@
+//! Chooses the versions that a schema is checked against, and reports the findings.
+
+use schema::{Incompatibility, Origin, Schema, SchemaError};
+use serde_json::json;
+
+use super::call::Call;
+use super::candidate::Candidate;
+use crate::config::{Config, Level};
+use crate::limits::INCOMPATIBILITIES_MAX;
+use crate::parser::Dependencies;
+use crate::request::Selector;
+use crate::response::{Response, Result};
+use crate::subject::Subject;
+use crate::versions::Version;
+
+pub(super) fn check(call: &Call<'_>, subject: &Subject, selector: Option<Selector>) -> Result {
+    let only = match selector {
+        None | Some(Selector::Latest) if call.registry.versions.latest(subject).is_none() => None,
+        _ => selector.map(|it| call.select(subject, it, false)).transpose()?,
+    };
+    let messages = messages(call, &Candidate::of_request(call, subject)?, only.map(|it| it.key.version))?;
+    let mut body = json!({"is_compatible": messages.is_empty()});
+    if call.flag("verbose") {
+        body["messages"] = messages.into();
+    }
+    Ok(Response::json(&body))
+}
+
+/// Why the candidate may not follow the subject's versions, or `only` one of them. Empty if it may.
+pub(super) fn messages(call: &Call<'_>, candidate: &Candidate, only: Option<i32>) -> Result<Vec<String>> {
+    let (schema, config) = (candidate.schema()?, &candidate.config);
+    let count = match config.level() {
+        Level::None => 0,
+        level if level.is_transitive() => usize::MAX,
+        _ => 1,
+    };
+    let group = config.compatibility_group.as_deref();
+    let earlier = call.registry.versions.live(&candidate.subject).rev().filter(|old| {
+        only.is_none_or(|it| it == old.key.version)
+            && group.is_none_or(|key| old.content.property(key) == candidate.content.property(key))
+    });
+    for old in earlier.take(count) {
+        let findings = compare(call, config, schema, old).unwrap_or_else(|error| {
+            vec![Incompatibility { kind: "OLD_SCHEMA_INVALID", description: error.0 }]
+        });
+        if !findings.is_empty() {
+            return Ok(describe(call, config.level(), old, &findings));
+        }
+    }
+    Ok(Vec::new())
+}
+
+fn compare(
+    call: &Call<'_>,
+    config: &Config,
+    new: &Schema,
+    old: &Version,
+) -> Result<Vec<Incompatibility>, SchemaError> {
+    let dependencies = Dependencies::of(&call.registry.versions, old)?;
+    let old = if config.level().is_transitive() {
+        call.registry.cache.parse(old, &dependencies)?
+    } else {
+        dependencies.parse(&old.content, Origin::Stored)?.into()
+    };
+    let policy = config.policy().unwrap_or_default();
+    let findings = config.level().directions().iter().flat_map(|it| new.incompatibilities(&old, *it, policy));
+    Ok(findings.take(INCOMPATIBILITIES_MAX).collect())
+}
+
+/// Descriptions quote the old version and its references, so they are for callers who may read those.
+fn describe(call: &Call<'_>, level: Level, old: &Version, findings: &[Incompatibility]) -> Vec<String> {
+    let dependencies = Dependencies::of(&call.registry.versions, old).unwrap_or_default();
+    let is_readable =
+        dependencies.subjects().chain([&old.key.subject]).all(|it| call.environment.may_read(it));
+    let mut messages = Vec::new();
+    for finding in findings {
+        let description = if is_readable {
+            &finding.description
+        } else {
+            "Details require permission to read the old schema"
+        };
+        messages.push(format!("{{errorType:'{}', description:'{description}'}}", finding.kind));
+    }
+    messages.push(format!("{{oldSchemaVersion: {}}}", old.key.version));
+    if is_readable {
+        messages.push(format!("{{oldSchema: '{}'}}", old.content.text));
+    }
+    let level = crate::json::print(&level).replace('"', "'");
+    messages.push(format!("{{validateFields: 'false', compatibility: {level}}}"));
+    messages
+}

@@ -1,0 +1,229 @@
+//! The registry's state, and how a record changes it.
+
+use std::sync::{Arc, OnceLock};
+
+use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
+use schema::framing::{Guid, SchemaId};
+use schema::{Format, Origin, Schema, SchemaError};
+use serde::de::DeserializeOwned;
+
+use crate::association::{Association, AssociationKey};
+use crate::config::{Config, Mode, ModeValue};
+use crate::parser::{Cache, Dependencies};
+use crate::record::{DeleteSubjectValue, IdValue, Key, SchemaValue, Sequence};
+use crate::subject::Subject;
+use crate::versions::{Counts, Version, VersionKey, Versions};
+
+/// A snapshot of the registry. Cloning takes constant time, and clones share their memory.
+#[derive(Clone, Debug, Default)]
+pub struct Registry {
+    pub(crate) versions: Versions,
+    /// Includes deleted contexts, whose ids stay used.
+    pub(crate) contexts: Map<Subject, Context>,
+    pub(crate) configs: Map<Subject, Config>,
+    pub(crate) modes: Map<Subject, ModeValue>,
+    pub(crate) associations: Map<AssociationKey, Association>,
+    /// The keys in the log that are not spelled as [`Key::encode`] would, and have no tombstone.
+    pub(crate) spellings: Set<(Key, Vec<u8>)>,
+    /// Versions, with their ids, that only other records keep out of the state. Each needs a tombstone before
+    /// those records are replaced, or compaction would bring it back.
+    pub(crate) shadowed: Map<VersionKey, i32>,
+    pub(crate) cache: Arc<Cache>,
+    sequence: Option<Sequence>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Context {
+    pub id_max: i32,
+    /// The value of its [`Key::IdMark`] record.
+    pub id_mark: i32,
+    /// Whether it has a [`Key::Context`] record.
+    pub is_declared: bool,
+}
+
+/// A registered schema, not yet parsed.
+#[derive(Clone, Debug)]
+pub struct Registered(Arc<Version>);
+
+impl Registered {
+    pub fn id(&self) -> i32 {
+        self.0.id
+    }
+
+    pub fn guid(&self) -> Guid {
+        self.0.guid
+    }
+
+    pub fn format(&self) -> Format {
+        self.0.content.format
+    }
+}
+
+impl Registry {
+    /// Applies a record without parsing its schema. Returns false if it is skipped, because it is unreadable,
+    /// of an unknown type, or in conflict with an earlier one.
+    pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>, timestamp_ms: i64) -> bool {
+        let Some((decoded, sequence)) = Key::decode(key) else { return false };
+        if decoded != Key::Noop && decoded.encode() != key {
+            let spelling = (decoded.clone(), key.to_vec());
+            match value {
+                Some(_) => self.spellings.insert_mut(spelling),
+                None => _ = self.spellings.remove_mut(&spelling),
+            }
+        }
+        match value {
+            Some(value) => self.advance(sequence) && self.put(decoded, value, timestamp_ms).is_some(),
+            None => {
+                self.remove(decoded);
+                true
+            }
+        }
+    }
+
+    /// Finds an id among the versions of a subject, or of its alias's target. Soft-deleted versions count.
+    pub fn find(&self, subject: &str, id: SchemaId) -> Option<Registered> {
+        let subject = Subject::new(subject);
+        let subject = self.alias_target(&subject).unwrap_or(subject);
+        self.versions.with_id(id, &subject).next().filter(|_| !subject.is_context()).cloned().map(Registered)
+    }
+
+    /// Finds a number in the default context, or a GUID in any context.
+    pub fn find_id(&self, id: SchemaId) -> Option<Registered> {
+        let scope = if matches!(id, SchemaId::Guid(_)) { Subject::global() } else { Subject::default() };
+        self.versions.with_id(id, &scope).next().cloned().map(Registered)
+    }
+
+    /// Parses a schema with its references, which is too slow for a core.
+    pub fn parse(&self, schema: &Registered) -> Result<Arc<Schema>, SchemaError> {
+        Dependencies::of(&self.versions, &schema.0)?.parse(&schema.0.content, Origin::Stored).map(Arc::new)
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.versions.counts()
+    }
+
+    pub(crate) fn context(&self, context: &Subject) -> Context {
+        self.contexts.get(context).copied().unwrap_or_default()
+    }
+
+    /// The config in effect. Each field but the alias is inherited separately.
+    pub(crate) fn config(&self, subject: &Subject) -> Config {
+        let [own, context, global] =
+            scopes(subject).map(|it| self.configs.get(&it).cloned().unwrap_or_default());
+        own.or(Config { alias: None, ..context.or(global) })
+    }
+
+    /// The mode in effect.
+    pub(crate) fn mode(&self, subject: &Subject) -> Mode {
+        let modes = scopes(subject).map(|scope| self.modes.get(&scope).map(|it| it.mode));
+        if modes.contains(&Some(Mode::ReadOnlyOverride)) {
+            return Mode::ReadOnlyOverride;
+        }
+        modes.into_iter().flatten().next().unwrap_or_default()
+    }
+
+    /// An alias of an alias is not followed.
+    pub(crate) fn alias_target(&self, subject: &Subject) -> Option<Subject> {
+        let target = subject.resolve(self.configs.get(subject)?.alias.as_ref()?);
+        (!subject.is_context() && !target.is_context()).then_some(target)
+    }
+
+    pub(crate) fn associations_of(&self, subject: &Subject) -> impl Iterator<Item = &Association> {
+        let entries = self.associations.range((subject.clone(), String::new(), String::new())..);
+        entries.map(|(_, it)| it).take_while(move |it| it.subject == *subject)
+    }
+
+    /// Returns false for a record that lost the race between two Redpanda nodes for an offset. The actual
+    /// offset is no evidence of that, because a copy of the topic has other offsets.
+    fn advance(&mut self, sequence: Option<Sequence>) -> bool {
+        let Some(next) = sequence else { return true };
+        let has_won = self.sequence.is_none_or(|last| next.offset > last.offset || next.node == last.node);
+        if has_won {
+            self.sequence = Some(next);
+        }
+        has_won
+    }
+
+    fn put(&mut self, key: Key, value: &[u8], timestamp_ms: i64) -> Option<()> {
+        match key {
+            Key::Schema(key) => self.put_version(key, value, timestamp_ms)?,
+            Key::Config(subject) => self.configs.insert_mut(subject, decode(value)?),
+            Key::Mode(subject) => self.modes.insert_mut(subject, decode(value)?),
+            Key::DeleteSubject(subject) => {
+                let DeleteSubjectValue { version: last } = decode(value)?;
+                for version in self.versions.clone().live(&subject).take_while(|it| it.key.version <= last) {
+                    self.versions.insert(Version { is_deleted: true, ..Version::clone(version) });
+                }
+            }
+            Key::ClearSubject(scope) => {
+                for version in self.versions.clone().in_scope(&scope).filter(|it| it.is_deleted) {
+                    self.versions.remove(&version.key);
+                    self.shadowed.insert_mut(version.key.clone(), version.id);
+                }
+            }
+            Key::Context(context) => self.update_context(context, |it| it.is_declared = true),
+            Key::IdMark(context) => {
+                let IdValue { id } = decode(value)?;
+                self.update_context(context, |it| (it.id_max, it.id_mark) = (it.id_max.max(id), id));
+            }
+            Key::Association(key) => self.associations.insert_mut(key, decode(value)?),
+            Key::Noop => {}
+        }
+        Some(())
+    }
+
+    fn put_version(&mut self, key: VersionKey, bytes: &[u8], timestamp_ms: i64) -> Option<()> {
+        let value = decode::<SchemaValue>(bytes);
+        // The id is used even if the rest is unreadable, as with a schema of a plugin's format.
+        let id = value.as_ref().map(|it| it.id).or_else(|| decode::<IdValue>(bytes).map(|it| it.id))?;
+        self.update_context(key.subject.context(), |it| it.id_max = it.id_max.max(id));
+        let SchemaValue { content, deleted: is_deleted, .. } = value?;
+        let (guid, fingerprints) = (content.guid(), OnceLock::new());
+        if !self.versions.insert(Version {
+            key: key.clone(),
+            id,
+            guid,
+            content,
+            is_deleted,
+            timestamp_ms,
+            fingerprints,
+        }) {
+            if self.versions.get(&key).is_none() {
+                self.shadowed.insert_mut(key, id);
+            }
+            return None;
+        }
+        self.shadowed.remove_mut(&key);
+        Some(())
+    }
+
+    fn remove(&mut self, key: Key) {
+        match key {
+            Key::Schema(key) => {
+                self.versions.remove(&key);
+                self.shadowed.remove_mut(&key);
+            }
+            Key::Config(subject) => _ = self.configs.remove_mut(&subject),
+            Key::Mode(subject) => _ = self.modes.remove_mut(&subject),
+            Key::Context(context) => self.update_context(context, |it| it.is_declared = false),
+            Key::IdMark(context) => self.update_context(context, |it| it.id_mark = 0),
+            Key::Association(key) => _ = self.associations.remove_mut(&key),
+            Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Noop => {}
+        }
+    }
+
+    fn update_context(&mut self, name: Subject, update: impl FnOnce(&mut Context)) {
+        let mut context = self.context(&name);
+        update(&mut context);
+        self.contexts.insert_mut(name, context);
+    }
+}
+
+/// Where a subject's config and mode are sought, in order.
+fn scopes(subject: &Subject) -> [Subject; 3] {
+    [subject.clone(), subject.context(), Subject::global()]
+}
+
+fn decode<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
+    serde_json::from_slice(value).ok()
+}
