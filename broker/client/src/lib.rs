@@ -6,6 +6,7 @@
 //! - [`blocking`] drives it on a blocking socket, and [`peer`] on a core's reactor.
 //! - [`admin`] routes requests over blocking connections to the brokers of a cluster, and retries them.
 //! - [`group`] is a member of a consumer group.
+//! - [`schemas`] calls the schema registry, and encodes and decodes records by their schemas.
 
 pub mod admin;
 pub mod blocking;
@@ -13,4 +14,5 @@ pub mod connection;
 pub mod error;
 pub mod group;
 pub mod peer;
+pub mod schemas;
 pub mod settings;

@@ -1,0 +1,11 @@
+//! The schema registry's operations, as methods of [`Client`](crate::admin::Client), and a [`Codec`] that
+//! converts between JSON text and the keys and values of records.
+
+mod calls;
+mod codec;
+mod error;
+mod references;
+
+pub use calls::{Reference, RegisteredSchema, SchemaText, Version};
+pub use codec::{Codec, Decoded, Encoder, SchemaChoice};
+pub use error::RegistryError;

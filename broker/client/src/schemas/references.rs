@@ -1,0 +1,73 @@
+//! Fetches the schemas that a schema refers to.
+
+use std::collections::BTreeSet;
+
+use schema::limits::{DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, REFERENCE_DEPTH_MAX};
+use schema::{Dependency, Origin, Schema, SchemaError, Source};
+
+use super::calls::{SchemaText, Version};
+use super::error::RegistryError;
+use crate::admin::Client;
+
+/// Returns the parsed schema, and the size of all texts in it. `subject` is that of the schema.
+pub(super) fn parse(
+    client: &mut Client,
+    subject: &str,
+    schema: &SchemaText,
+    origin: Origin,
+) -> Result<(Schema, usize), RegistryError> {
+    let mut resolver = Resolver::default();
+    resolver.fetch(client, subject, schema, 0)?;
+    let dependencies: Vec<_> = resolver.texts.iter().map(|(name, text)| Dependency { name, text }).collect();
+    let source = Source { format: schema.format, text: &schema.text, dependencies: &dependencies, origin };
+    Ok((Schema::parse(&source)?, resolver.bytes + schema.text.len()))
+}
+
+#[derive(Default)]
+struct Resolver {
+    /// The first reference with a name defines it.
+    names: BTreeSet<String>,
+    texts: Vec<(String, String)>,
+    bytes: usize,
+}
+
+impl Resolver {
+    fn fetch(
+        &mut self,
+        client: &mut Client,
+        referrer: &str,
+        schema: &SchemaText,
+        depth: usize,
+    ) -> Result<(), RegistryError> {
+        for reference in &schema.references {
+            if !self.names.insert(reference.name.clone()) {
+                continue;
+            }
+            let subject = in_context_of(referrer, &reference.subject);
+            let found = client.schema_by_version(&subject, Version::Number(reference.version), true)?.schema;
+            self.bytes += found.text.len();
+            if depth == REFERENCE_DEPTH_MAX
+                || self.names.len() > DEPENDENCIES_MAX
+                || self.bytes > DEPENDENCY_BYTES_MAX
+            {
+                return Err(RegistryError::Schema(SchemaError(format!(
+                    "its references exceed {REFERENCE_DEPTH_MAX} levels, {DEPENDENCIES_MAX} schemas or \
+                     {DEPENDENCY_BYTES_MAX} bytes"
+                ))));
+            }
+            self.fetch(client, &subject, &found, depth + 1)?;
+            self.texts.push((reference.name.clone(), found.text));
+        }
+        Ok(())
+    }
+}
+
+/// A reference that names no context stays in that of its referrer.
+fn in_context_of(referrer: &str, subject: &str) -> String {
+    match referrer.strip_prefix(":.").and_then(|rest| rest.split_once(':')) {
+        Some((context, _)) if !context.is_empty() && !subject.starts_with(":.") => {
+            format!(":.{context}:{subject}")
+        }
+        _ => subject.to_owned(),
+    }
+}
