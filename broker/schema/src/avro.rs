@@ -1,44 +1,77 @@
+//! Avro. Where the specification leaves a choice, this follows Apache Avro's Java library, whose output
+//! existing registries store.
+
+mod binary;
+mod decoder;
+mod defaults;
+mod encoder;
+mod graph;
+mod name;
+mod numbers;
+mod parser;
+mod printer;
+mod resolution;
+mod validator;
+
+use self::graph::{Graph, Kind};
+use self::printer::Style;
 use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
+use crate::json_text::Json;
+use crate::limits::SCHEMA_DEPTH_MAX;
 use crate::source::Source;
 
 #[derive(Debug)]
-pub(crate) enum AvroSchema {}
+pub(crate) struct AvroSchema {
+    graph: Graph,
+    canonical: String,
+}
 
 impl AvroSchema {
-    pub(crate) fn parse(_: &Source<'_>) -> Result<Self, SchemaError> {
-        Err(SchemaError("unsupported schema type".to_owned()))
+    pub(crate) fn parse(source: &Source<'_>) -> Result<Self, SchemaError> {
+        let graph = parser::parse(source).map_err(SchemaError)?;
+        // Printing moves a definition to its first use, which can be deeper than it was in the source.
+        let canonical = printer::print(&graph, Style::Canonical)
+            .filter(|text| Json::parse(text, SCHEMA_DEPTH_MAX).is_ok())
+            .ok_or_else(|| SchemaError(format!("nested more than {SCHEMA_DEPTH_MAX} levels deep")))?;
+        Ok(Self { graph, canonical })
     }
 
     pub(crate) fn canonical_text(&self) -> String {
-        match *self {}
+        self.canonical.clone()
     }
 
     pub(crate) fn normalized_text(&self) -> String {
-        match *self {}
+        printer::print(&self.graph, Style::Normalized).expect("it is as deep as the canonical text")
+    }
+
+    pub(crate) fn formatted_text(&self, format: &str) -> Option<String> {
+        format.eq_ignore_ascii_case("resolved").then(|| printer::print(&self.graph, Style::Resolved))?
     }
 
     pub(crate) fn record_name(&self) -> Option<String> {
-        match *self {}
+        let root = &self.graph[self.graph.root];
+        matches!(root.kind, Kind::Record(_)).then(|| root.to_string())
     }
 
-    pub(crate) fn check_reads(&self, _writer: &Self, _: Direction) -> Vec<Incompatibility> {
-        match *self {}
+    pub(crate) fn check_reads(&self, writer: &Self, direction: Direction) -> Vec<Incompatibility> {
+        resolution::check(&self.graph, &writer.graph, direction)
     }
 
-    pub(crate) fn validate(&self, _: &[u8]) -> Result<(), PayloadError> {
-        match *self {}
+    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), PayloadError> {
+        validator::validate(&self.graph, payload).map_err(|error| *error)
     }
 
-    pub(crate) fn encode(&self, _: &str, _: &mut Vec<u8>) -> Result<(), PayloadError> {
-        match *self {}
+    pub(crate) fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
+        encoder::encode(&self.graph, json, expansion_max(json.len()), out)
     }
 
-    pub(crate) fn decode(&self, _: &[u8]) -> Result<String, PayloadError> {
-        match *self {}
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, PayloadError> {
+        decoder::decode(&self.graph, payload, expansion_max(payload.len())).map_err(|error| *error)
     }
+}
 
-    pub(crate) fn formatted_text(&self, _: &str) -> Option<String> {
-        match *self {}
-    }
+/// Bounds the result of a conversion, in which a few bytes can stand for long names and large defaults.
+fn expansion_max(input_bytes: usize) -> usize {
+    ((1 << 20) + 1024 * input_bytes).min((64 << 20) + 8 * input_bytes)
 }

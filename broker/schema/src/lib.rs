@@ -9,6 +9,7 @@ mod compatibility;
 mod error;
 pub mod framing;
 mod json_schema;
+mod json_text;
 pub mod limits;
 mod parsed;
 mod protobuf;

@@ -1,0 +1,95 @@
+//! Converts the binary encoding to the JSON encoding.
+
+use std::fmt::{Display, Write};
+
+use super::binary::{ReadResult, Reader, invalid, utf8};
+use super::graph::{Graph, Kind, NodeId, Record};
+use super::{numbers, validator};
+use crate::json_text::Quoted;
+
+pub(super) fn decode(graph: &Graph, payload: &[u8], bytes_max: usize) -> ReadResult<String> {
+    // Order: validation names the bad field, and bounds the depth and the number of values.
+    validator::validate(graph, payload)?;
+    let mut decoder = Decoder { graph, json: String::new(), bytes_max };
+    decoder.value(graph.root, &mut Reader(payload))?;
+    Ok(decoder.json)
+}
+
+struct Decoder<'a> {
+    graph: &'a Graph,
+    json: String,
+    bytes_max: usize,
+}
+
+impl Decoder<'_> {
+    fn value(&mut self, id: NodeId, reader: &mut Reader<'_>) -> ReadResult<()> {
+        match &self.graph[id].kind {
+            Kind::Record(record) => self.record(record, reader),
+            Kind::Array(items) => self.items(*items, false, reader),
+            Kind::Map(values) => self.items(*values, true, reader),
+            Kind::Union(branches) => self.union(branches, reader),
+            kind => self.scalar(kind, reader),
+        }
+    }
+
+    fn record(&mut self, record: &Record, reader: &mut Reader<'_>) -> ReadResult<()> {
+        self.write('{')?;
+        for field in &record.fields {
+            self.begin_item(Some(&field.name))?;
+            self.value(field.node, reader)?;
+        }
+        self.write('}')
+    }
+
+    fn items(&mut self, id: NodeId, has_keys: bool, reader: &mut Reader<'_>) -> ReadResult<()> {
+        self.write(if has_keys { '{' } else { '[' })?;
+        while let Some(block) = reader.block()? {
+            for _ in 0..block.count {
+                self.begin_item(has_keys.then(|| utf8(reader.bytes()?)).transpose()?)?;
+                self.value(id, reader)?;
+            }
+        }
+        self.write(if has_keys { '}' } else { ']' })
+    }
+
+    fn union(&mut self, branches: &[NodeId], reader: &mut Reader<'_>) -> ReadResult<()> {
+        let id = *reader.one_of(branches, "union branch")?;
+        if matches!(self.graph[id].kind, Kind::Null) {
+            return self.write("null");
+        }
+        self.write('{')?;
+        self.begin_item(Some(&self.graph[id].to_string()))?;
+        self.value(id, reader)?;
+        self.write('}')
+    }
+
+    fn scalar(&mut self, kind: &Kind, reader: &mut Reader<'_>) -> ReadResult<()> {
+        let latin1 = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect::<String>();
+        match kind {
+            Kind::Boolean => self.write(reader.boolean()?),
+            Kind::Int | Kind::Long => self.write(reader.long()?),
+            Kind::Float => self.write(numbers::float(f32::from_le_bytes(reader.array()?))),
+            Kind::Double => self.write(numbers::double(f64::from_le_bytes(reader.array()?))),
+            Kind::Bytes => self.write(Quoted(&latin1(reader.bytes()?))),
+            Kind::Fixed(size) => self.write(Quoted(&latin1(reader.fixed(*size)?))),
+            Kind::String => self.write(Quoted(utf8(reader.bytes()?)?)),
+            Kind::Enum(it) => self.write(Quoted(reader.one_of(&it.symbols, "enum symbol")?.as_str())),
+            _ => self.write("null"),
+        }
+    }
+
+    fn begin_item(&mut self, key: Option<&str>) -> ReadResult<()> {
+        if !self.json.ends_with(['{', '[']) {
+            self.json.push(',');
+        }
+        key.map_or(Ok(()), |key| self.write(format_args!("{}:", Quoted(key))))
+    }
+
+    fn write(&mut self, text: impl Display) -> ReadResult<()> {
+        write!(self.json, "{text}").expect("writing to a string does not fail");
+        if self.json.len() > self.bytes_max {
+            return Err(invalid(format_args!("as JSON, it exceeds {} bytes", self.bytes_max)));
+        }
+        Ok(())
+    }
+}

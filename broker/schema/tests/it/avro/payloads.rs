@@ -1,0 +1,85 @@
+//! The binary and JSON encodings.
+
+use serde_json::json;
+
+use super::{encode, parse, record, with_default};
+
+#[test]
+fn values_have_the_encodings_of_the_specification() {
+    for (schema, json, bytes) in [
+        (json!("int"), "-2147483648", &b"\xff\xff\xff\xff\x0f"[..]),
+        (json!("long"), "9223372036854775807", b"\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
+        (json!("float"), "0.1", b"\xcd\xcc\xcc\x3d"),
+        (json!("double"), r#""-Infinity""#, b"\0\0\0\0\0\0\xf0\xff"),
+        (json!("bytes"), r#""\u0000ÿ""#, b"\x04\0\xff"),
+        (record("R", &[json!("long"), json!("string")]), r#"{"f0":27,"f1":"foo"}"#, b"\x36\x06foo"),
+        (json!({"type": "array", "items": "long"}), "[3,27]", b"\x04\x06\x36\0"),
+        (json!({"type": "map", "values": "boolean"}), r#"{"é":true}"#, b"\x02\x04\xc3\xa9\x01\0"),
+        (json!(["null", record("a.R", &[])]), r#"{"a.R":{}}"#, b"\x02"),
+        (json!(["int", "null"]), "null", b"\x02"),
+    ] {
+        let schema = parse(&schema);
+        assert_eq!(encode(&schema, json).unwrap(), bytes, "{json}");
+        assert_eq!(schema.decode(&[], bytes).unwrap(), json);
+    }
+    let array = parse(&json!({"type": "array", "items": "int"}));
+    assert_eq!(array.decode(&[], &[3, 4, 2, 4, 2, 6, 0]).unwrap(), "[1,2,3]");
+}
+
+#[test]
+fn defaults_and_labels_may_be_left_out() {
+    let map = json!({"type": "map", "values": "int"});
+    for (schema, json, full) in [
+        (json!(["null", "string", "int"]), "1", r#"{"int":1}"#),
+        (json!(["int", "double"]), "1.5", r#"{"double":1.5}"#),
+        (json!([record("A", &[]), record("B", &[json!("int")])]), r#"{"f0":1}"#, r#"{"B":{"f0":1}}"#),
+        (with_default(json!(["long", "int"]), json!(1)), "{}", r#"{"d":{"long":1}}"#),
+        (with_default(json!([map, "int"]), json!({"int": 1})), "{}", r#"{"d":{"map":{"int":1}}}"#),
+    ] {
+        let schema = parse(&schema);
+        assert_eq!(schema.decode(&[], &encode(&schema, json).unwrap()).unwrap(), full);
+    }
+}
+
+#[test]
+fn invalid_json_values_name_the_field() {
+    let optional = json!(["null", record("Line", &[json!("int")])]);
+    for (items, json, expected) in [
+        (&json!("int"), "2147483648", ": expected int, found 2147483648"),
+        (&json!("long"), "1.5", ": expected long"),
+        (&json!("float"), "1e39", ": expected float"),
+        (&json!("bytes"), r#""€""#, ": expected bytes"),
+        (&json!(["int", "long"]), "1", ": it could be int or long"),
+        (&json!(["int", "long"]), "null", ": expected one of [int, long]"),
+        (&optional, "{}", ".f0: it is missing"),
+        (&optional, r#"{"f0":1,"typo":2}"#, ".typo: it is not in the schema"),
+    ] {
+        let schema = parse(&record("R", &[json!({"type": "array", "items": items})]));
+        let error = encode(&schema, &format!(r#"{{"f0":[{json}]}}"#)).unwrap_err();
+        assert!(error.starts_with(&format!("field f0[0]{expected}")), "{error}");
+    }
+}
+
+#[test]
+fn invalid_payloads_name_the_field() {
+    let array = json!({"type": "array", "items": record("Line", &[json!("boolean")])});
+    for (field_type, bytes, expected) in [
+        (json!("int"), &b"\xff\xff\xff\xff\x10"[..], "field f0: an integer exceeds 32 bits"),
+        (json!("long"), &[0x80; 11], "field f0: an integer exceeds 64 bits"),
+        (json!("string"), b"\x02\xff", "field f0: a string is not valid UTF-8"),
+        (json!("bytes"), b"\x01", "field f0: a length is negative"),
+        (json!(["null"]), b"\x01", "field f0: there is no union branch -1"),
+        (
+            json!({"type": "enum", "name": "E", "symbols": ["A"]}),
+            b"\x02",
+            "field f0: there is no enum symbol 1",
+        ),
+        (json!({"type": "map", "values": "int"}), b"\x02\x02k", "field f0[\"k\"]: the payload ends"),
+        (array.clone(), &[2, 0, 4, 1, 2, 0], "field f0[2].f0: a boolean"),
+        (array, &[1, 4, 0, 0], "field f0: a block's size"),
+        (json!("int"), &[0, 0], "the value ends after 1 of 2 bytes"),
+    ] {
+        let error = parse(&record("R", &[field_type])).validate(&[], bytes).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}

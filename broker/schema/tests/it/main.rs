@@ -1,0 +1,6 @@
+//! Tests of the three formats through `Schema`.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod avro;
+mod cases;
+mod random;
