@@ -6,18 +6,16 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use reactor::Handle;
-use reactor::runtime::thread_spawn_error;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use http_api::HttpApi;
+use http_api::{HttpApi, accept_header};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -28,20 +26,23 @@ use crate::replication::readiness::explain;
 use crate::shard::{Shard, current_shard, gauges};
 use security::tls::key::TlsKey;
 
-mod accept_header;
 mod auth;
 mod connection_limit;
 mod console;
+pub(crate) mod gateways;
 mod https;
 mod process;
 pub(crate) mod prometheus;
 pub(crate) mod scrape;
+mod service_thread;
 pub(crate) mod systemd;
+mod upstream;
 
 use auth::Peer;
 use connection_limit::{LimitedListener, OpenConnections};
 use https::HttpsListener;
 use scrape::Scrape;
+use service_thread::ServiceThread;
 
 /// A core that does not respond within this time is considered stuck.
 const CORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,8 +59,7 @@ struct Scraper {
 pub(crate) struct ControlThread {
     address: Option<SocketAddr>,
     console: Option<HttpApi>,
-    stop: Option<oneshot::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<ServiceThread>,
 }
 
 impl ControlThread {
@@ -79,7 +79,7 @@ impl ControlThread {
         let is_chosen = |name: &String| config.console.listener.as_ref() == Some(name);
         let chosen = config.listeners.iter().zip(bound).find(|(listener, _)| is_chosen(&listener.name));
         let Some((api, (listener, bound))) = self.console.as_ref().zip(chosen) else { return Ok(false) };
-        match console::upstream(config, listener, *bound, handle) {
+        match upstream::describe(config, listener, *bound, console::CLIENT_ID, handle) {
             Ok(upstream) => api.open(upstream),
             Err(error) if config.console.is_implied => {
                 tracing::warn!(%error, "the console is not served");
@@ -90,12 +90,9 @@ impl ControlThread {
         Ok(true)
     }
 
-    pub(crate) fn stop(mut self) {
-        if let Some(stop) = self.stop.take() {
-            let _ = stop.send(());
-        }
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
+    pub(crate) fn stop(self) {
+        if let Some(thread) = self.thread {
+            thread.stop();
         }
     }
 }
@@ -117,7 +114,7 @@ pub(crate) fn start(config: &Config, handle: Handle) -> io::Result<ControlThread
 }
 
 fn spawn(config: &Config, handle: Handle, watchdog_timeout: Option<Duration>) -> io::Result<ControlThread> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = service_thread::runtime()?;
     let console = console::create(config);
     let listener = match &config.http {
         Some(http) => Some(runtime.block_on(listen(http))?),
@@ -127,25 +124,16 @@ fn spawn(config: &Config, handle: Handle, watchdog_timeout: Option<Duration>) ->
     let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
     let key = (config.http_tls && listener.is_some())
         .then(|| runtime.block_on(https::load_key(&handle)))
-        .transpose();
-    let key = key.map_err(|error| io::Error::other(format!("cannot serve HTTP: {error}")))?;
+        .transpose()?;
     let open = OpenConnections::default();
     let routes = routes(config, console.as_ref(), &handle, &open);
-    let (stop, stopped) = oneshot::channel();
-    let thread = thread::Builder::new().name("control".to_owned()).spawn(move || {
-        if let Some(watchdog_timeout) = watchdog_timeout {
-            runtime.spawn(systemd::feed_watchdog(handle.clone(), watchdog_timeout));
-        }
-        if let Some(listener) = listener {
-            runtime.spawn(serve(LimitedListener::new(listener, open), key, routes, handle));
-        }
-        // Do not wait for HTTP requests in flight: the cores have stopped, and any client could hold a
-        // request open.
-        let _ = runtime.block_on(stopped);
-        runtime.shutdown_timeout(Duration::from_millis(100));
-    });
-    let thread = thread.map_err(thread_spawn_error)?;
-    Ok(ControlThread { address, console, stop: Some(stop), thread: Some(thread) })
+    if let Some(watchdog_timeout) = watchdog_timeout {
+        runtime.spawn(systemd::feed_watchdog(handle.clone(), watchdog_timeout));
+    }
+    if let Some(listener) = listener {
+        runtime.spawn(serve(LimitedListener::new(listener, open), key, routes, handle));
+    }
+    Ok(ControlThread { address, console, thread: Some(ServiceThread::spawn("control", runtime)?) })
 }
 
 async fn listen(http: &HttpListener) -> io::Result<TcpListener> {

@@ -16,6 +16,7 @@ pub(crate) mod definition;
 pub(crate) mod describe;
 pub(crate) mod disclosure;
 mod file;
+mod gateways;
 pub(crate) mod groups;
 mod kafka_file;
 pub(crate) mod kafka_variables;
@@ -38,6 +39,7 @@ pub(crate) mod roles;
 pub(crate) mod sasl;
 pub(crate) mod secrets;
 pub(crate) mod transactions;
+mod upstream;
 pub(crate) mod values;
 mod variables;
 
@@ -57,6 +59,7 @@ use reactor::{CorePlan, Kind, Pin, Plan};
 use security::java_options::JavaOptions;
 
 use cores::planned_cores;
+pub(crate) use gateways::{Gateway, GatewayKind};
 use layers::Layers;
 pub(crate) use listeners::{HTTP, HttpListener, Listener};
 use values::{Origin, Problem, Values};
@@ -90,6 +93,7 @@ pub(crate) struct Config {
     pub(crate) replication: replication::Replication,
     pub(crate) quotas: quotas::Windows,
     pub(crate) http: Option<HttpListener>,
+    pub(crate) gateways: Vec<Gateway>,
     pub(crate) http_tls: bool,
     pub(crate) http_login: bool,
     pub(crate) console: console::Console,
@@ -370,6 +374,17 @@ impl Config {
         Duration::from_millis(self.shutdown_timeout_ms)
     }
 
+    /// The HTTP ports that a start requires, each with its setting.
+    pub(crate) fn http_ports(&self) -> impl Iterator<Item = (&'static str, &HttpListener)> {
+        let gateways =
+            self.gateways.iter().filter(|it| !it.is_implied).map(|it| (it.kind.setting(), &it.address));
+        self.http.iter().map(|http| ("http_listen", http)).chain(gateways)
+    }
+
+    pub(crate) fn serves_https(&self) -> bool {
+        self.http_tls && self.http_ports().next().is_some()
+    }
+
     /// Returns the memory budget for decoding a request of `body_bytes` bytes.
     pub(crate) fn request_weight_max(&self, body_bytes: usize) -> usize {
         REQUEST_WEIGHT_BASE + body_bytes.saturating_mul(REQUEST_WEIGHT).min(REQUEST_WEIGHT_MAX)
@@ -386,6 +401,7 @@ struct Parts {
     growth_obstacle: Option<String>,
     http: Option<HttpListener>,
     console: console::Console,
+    gateways: Vec<Gateway>,
     authorizer: Option<Authorizer>,
 }
 
@@ -423,13 +439,14 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
     };
     listeners.extend(cluster.controller_listeners);
     sasl.extend(cluster.sasl);
-    let http = or_record(http(values), problems);
+    let http = or_record(HttpListener::read(values, "http_listen"), problems);
     let authorizer = or_record(access::authorizer(values, warnings), problems);
     if roles::names_several_controllers(values) {
         problems.extend(quorum_access::check(values, &listeners, authorizer.as_ref()).err());
     }
-    let node = console::Node { values, listeners: &listeners, sasl: &sasl, http: http.as_ref() };
+    let node = upstream::Node { values, listeners: &listeners, sasl: &sasl, http: http.as_ref() };
     let console = console::read(&node, problems, warnings);
+    let gateways = gateways::read(&node, sources.command_line.dev, problems, warnings);
     if !problems.is_empty() && !unresolved.is_empty() {
         let names = unresolved.join(", ");
         let message = format!(
@@ -446,6 +463,7 @@ fn validate(layers: &mut Layers, sources: &Sources<'_>) -> Parts {
         growth_obstacle,
         http,
         console,
+        gateways,
         authorizer,
     }
 }
@@ -485,8 +503,8 @@ fn cluster_parts(
 }
 
 fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigError> {
-    let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, http, console, authorizer } =
-        validate(&mut layers, sources);
+    let parts = validate(&mut layers, sources);
+    let Parts { listeners, sasl, cores, pins, membership, growth_obstacle, console, authorizer, .. } = parts;
     let Layers { values, cores: tables, kafka_findings, problems, warnings, unresolved, provided, .. } =
         layers;
     if !problems.is_empty() {
@@ -510,7 +528,8 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         quorum: quorum::read(&values, &mut Vec::new()),
         replication: replication::Replication::of(&values),
         quotas: quotas::Windows::of(&values),
-        http,
+        http: parts.http,
+        gateways: parts.gateways,
         http_tls: values.boolean("http_tls"),
         http_login: values.boolean("http_login"),
         console,
@@ -680,12 +699,6 @@ fn literal_path_warning(dir: &str) -> Option<String> {
     has_shell_syntax.then(|| {
         format!("the data directory `{dir}` is taken literally: `~`, `$` and `#` have no special meaning")
     })
-}
-
-fn http(values: &Values) -> Result<Option<HttpListener>, Problem> {
-    let text = values.text("http_listen").filter(|text| !text.is_empty());
-    let listener = text.map(|text| HttpListener::parse(&text)).transpose();
-    listener.map_err(|message| values.problem("http_listen", message))
 }
 
 impl fmt::Display for ConfigError {

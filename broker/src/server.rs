@@ -18,9 +18,10 @@ use cluster::transactions::Transactions;
 use protocol::ids::Uuid;
 use storage::disk::{Class, LocalFuture};
 
+use crate::admin::gateways::Gateways;
 use crate::admin::{self, systemd};
 use crate::auth::Auth;
-use crate::config::Config;
+use crate::config::{Config, GatewayKind};
 use crate::context::CoreContext;
 use crate::maintenance::catalogues::LastShutdown;
 use crate::maintenance::unsynced;
@@ -168,9 +169,13 @@ pub(crate) fn run(mut config: Config) -> Result<(), ServerError> {
     let has_console = control.open_console(&config, &bound, runtime.handle())?;
     let (metrics, console) =
         (config.http.as_ref().and(control.address()), control.address().filter(|_| has_console));
-    banner::print(&config, &runtime, &listening, banner::Http { metrics, console });
+    let gateways = Gateways::start(&config, &bound, &runtime.handle())?;
+    let [registry, rest] =
+        [GatewayKind::SchemaRegistry, GatewayKind::RestProxy].map(|it| gateways.address(it));
+    banner::print(&config, &runtime, &listening, banner::Http { metrics, console, registry, rest });
     systemd::notify_ready();
     let joined = runtime.join();
+    gateways.stop();
     control.stop();
     drop(dirs);
     joined.map_err(ServerError::from)

@@ -13,10 +13,16 @@ use crate::error::ApiError;
 use crate::user::{Connector, User};
 
 pub(crate) const INVALID_CREDENTIALS: &str = "invalid_credentials";
+pub(crate) const PASSWORD: &str = "password";
 
 /// In the order in which they are tried. A user may have a password for only one of them.
 const PASSWORD_MECHANISMS: [Mechanism; 3] =
     [Mechanism::ScramSha512, Mechanism::ScramSha256, Mechanism::Plain];
+
+/// An extension of the response to a request with invalid credentials. The listener sees only the broker's
+/// address, so the owner of the HTTP connection should log the client's.
+#[derive(Clone, Copy, Debug)]
+pub struct FailedSignIn;
 
 pub(crate) enum Credentials {
     Password { user: String, password: String },
@@ -79,7 +85,7 @@ fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
 
 /// The ways to sign in that a listener with these mechanisms offers.
 pub(crate) fn methods(mechanisms: &[Mechanism]) -> Vec<&'static str> {
-    let password = PASSWORD_MECHANISMS.iter().any(|it| mechanisms.contains(it)).then_some("password");
+    let password = PASSWORD_MECHANISMS.iter().any(|it| mechanisms.contains(it)).then_some(PASSWORD);
     password.into_iter().chain(mechanisms.contains(&Mechanism::OauthBearer).then_some("token")).collect()
 }
 

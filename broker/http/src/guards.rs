@@ -10,14 +10,13 @@ use crate::error::ApiError;
 /// No form can send this header, and a script of another origin only after a CORS preflight, which fails.
 pub(crate) const REQUEST_HEADER: &str = "X-Millstream-Request";
 
-const SECURITY_HEADERS: [(&str, &str); 6] = [
+const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; font-src 'self'; \
          connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
          require-trusted-types-for 'script'; trusted-types 'none'",
     ),
-    ("x-content-type-options", "nosniff"),
     ("x-frame-options", "DENY"),
     ("referrer-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
@@ -28,31 +27,29 @@ pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
     for (name, value) in SECURITY_HEADERS {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
+    add_data_headers(headers);
+}
+
+/// The shorter set for a port that serves no pages.
+pub(crate) fn add_data_headers(headers: &mut HeaderMap) {
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
 }
 
 /// Against DNS rebinding, in which a foreign site's name starts to resolve to this server. That needs a name,
 /// so IP addresses are always accepted.
 pub(crate) fn check_host(headers: &HeaderMap, names: &[&[String]]) -> Result<(), ApiError> {
-    let host = host_of(text(headers, "host").unwrap_or_default());
-    let is_known = host.eq_ignore_ascii_case("localhost") || names.iter().any(|names| is_among(host, names));
-    if host.parse::<IpAddr>().is_ok() || is_known {
+    let host = host(headers);
+    if is_known(host, names) {
         return Ok(());
     }
     let message = format!("the host name `{host}` is not accepted; add it to `console_hosts`");
     Err(ApiError::forbidden("unknown_host", message))
 }
 
-/// Against cross-site requests. Scripts send neither `Origin` nor `Sec-Fetch-Site`.
+/// Against cross-site requests.
 pub(crate) fn check_origin(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), ApiError> {
-    let is_own_site =
-        text(headers, "sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
-    let is_own_origin = text(headers, "origin").is_none_or(|origin| {
-        let authority = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
-        // A reverse proxy may replace the Host header.
-        authority.is_some_and(|it| Some(it) == text(headers, "host") || is_among(host_of(it), names))
-    });
-    if !is_own_site || !is_own_origin {
+    if is_cross_site(headers, names) {
         let message =
             "requests from other sites are not accepted; a reverse proxy's name belongs in `console_hosts`";
         return Err(ApiError::forbidden("cross_site", message));
@@ -62,6 +59,41 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap, names: &[String
         return Err(ApiError::forbidden("missing_request_header", message));
     }
     Ok(())
+}
+
+/// Scripts send neither `Origin` nor `Sec-Fetch-Site`.
+pub(crate) fn is_cross_site(headers: &HeaderMap, names: &[String]) -> bool {
+    let is_own_site =
+        text(headers, "sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
+    let is_own_origin = text(headers, "origin").is_none_or(|origin| {
+        let authority = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
+        // A reverse proxy may replace the Host header.
+        authority.is_some_and(|it| Some(it) == text(headers, "host") || is_among(host_of(it), names))
+    });
+    !is_own_site || !is_own_origin
+}
+
+/// Browsers send `Origin` with every method but GET and HEAD. For those two this is only a heuristic:
+/// PowerShell has a browser's `User-Agent`, and Node.js sends `Accept-Language`.
+pub(crate) fn is_from_browser(headers: &HeaderMap) -> bool {
+    let has_browser_agent = text(headers, "user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"));
+    headers.contains_key(header::ORIGIN)
+        || (has_browser_agent && headers.contains_key(header::ACCEPT_LANGUAGE))
+}
+
+pub(crate) fn host(headers: &HeaderMap) -> &str {
+    host_of(text(headers, "host").unwrap_or_default())
+}
+
+pub(crate) fn is_known(host: &str, names: &[&[String]]) -> bool {
+    host.parse::<IpAddr>().is_ok()
+        || host.eq_ignore_ascii_case("localhost")
+        || names.iter().any(|names| is_among(host, names))
+}
+
+/// Whether a foreign site could own the name, unlike `broker` or `host.docker.internal`.
+pub(crate) fn is_public_name(host: &str) -> bool {
+    host.contains('.') && ![".internal", ".localhost", ".cluster.local"].iter().any(|it| host.ends_with(it))
 }
 
 /// A header that is not text is returned as empty, so that it matches nothing.

@@ -15,7 +15,7 @@ use axum::routing::{MethodFilter, get, on};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use crate::authentication::INVALID_CREDENTIALS;
+use crate::authentication::{FailedSignIn, INVALID_CREDENTIALS};
 use crate::caller::Caller;
 use crate::delivery::Delivery;
 use crate::error::ApiError;
@@ -32,6 +32,7 @@ const QUEUED_MAX: usize = 32;
 /// Clients that are not authenticated yet have workers of their own, so they cannot keep out the others.
 const SIGN_IN_WORKERS_MAX: usize = 2;
 const SIGN_INS_QUEUED_MAX: usize = 16;
+const IDLE_CONNECTIONS_MAX: usize = 32;
 const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -50,11 +51,6 @@ pub struct Settings {
 /// The API and the console of one node.
 #[derive(Clone)]
 pub struct HttpApi(Arc<Server>);
-
-/// An extension of the response to a request with invalid credentials. The listener sees only the broker's
-/// address, so the owner of the HTTP connection should log the client's.
-#[derive(Clone, Copy, Debug)]
-pub struct FailedSignIn;
 
 struct Server {
     settings: Settings,
@@ -96,9 +92,9 @@ impl HttpApi {
     }
 
     pub fn open(&self, upstream: Upstream) {
-        let anonymous = || Arc::new(User::new(Some("ANONYMOUS".to_owned()), upstream.settings.clone()));
-        let anonymous = upstream.mechanisms.is_empty().then(anonymous);
-        let backend = Backend { connector: Arc::new(Connector::new(upstream)), anonymous };
+        let anonymous = upstream.anonymous_user();
+        let backend =
+            Backend { connector: Arc::new(Connector::new(upstream, IDLE_CONNECTIONS_MAX)), anonymous };
         assert!(self.0.backend.set(backend).is_ok(), "the API is opened once");
     }
 

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::http::{HeaderMap, header};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rustix::rand::{GetRandomFlags, getrandom};
@@ -15,15 +16,18 @@ use crate::user::User;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 const SESSIONS_MAX: usize = 256;
-/// Keeps one user from ending the sessions of the others.
 const SESSIONS_PER_USER_MAX: usize = 16;
 
 /// A digest of the client's secret, so that the time of a lookup reveals nothing about other secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Key([u8; 32]);
 
-#[derive(Default)]
-pub(crate) struct Sessions(HashMap<Key, Session>);
+pub(crate) struct Sessions {
+    by_key: HashMap<Key, Session>,
+    total_max: usize,
+    /// Keeps one user from ending the sessions of the others.
+    per_user_max: usize,
+}
 
 struct Session {
     user: Arc<User>,
@@ -36,7 +40,11 @@ impl Key {
         Self(Sha256::new_with_prefix("cookie ").chain_update(token).finalize().into())
     }
 
-    pub(crate) fn of_authorization(header: &[u8]) -> Self {
+    pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Self> {
+        headers.get(header::AUTHORIZATION).map(|it| Self::of_authorization(it.as_bytes()))
+    }
+
+    fn of_authorization(header: &[u8]) -> Self {
         Self(Sha256::new_with_prefix("header ").chain_update(header).finalize().into())
     }
 }
@@ -48,9 +56,19 @@ pub(crate) fn new_token() -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
+impl Default for Sessions {
+    fn default() -> Self {
+        Self::new(SESSIONS_MAX, SESSIONS_PER_USER_MAX)
+    }
+}
+
 impl Sessions {
+    pub(crate) fn new(total_max: usize, per_user_max: usize) -> Self {
+        Self { by_key: HashMap::new(), total_max, per_user_max }
+    }
+
     pub(crate) fn find(&mut self, key: Key, now: Instant) -> Option<Arc<User>> {
-        let session = self.0.get_mut(&key).filter(|session| session.is_valid(now))?;
+        let session = self.by_key.get_mut(&key).filter(|session| session.is_valid(now))?;
         session.last_used = now;
         Some(session.user.clone())
     }
@@ -58,25 +76,25 @@ impl Sessions {
     /// At a limit, the session that was used least recently ends.
     pub(crate) fn start(&mut self, key: Key, user: Arc<User>, now: Instant) {
         let is_own = |session: &Session| session.user.name == user.name;
-        let has_too_many = self.0.values().filter(|it| is_own(it)).count() >= SESSIONS_PER_USER_MAX;
-        if has_too_many || self.0.len() >= SESSIONS_MAX {
-            let candidates = self.0.iter().filter(|(_, session)| !has_too_many || is_own(session));
+        let has_too_many = self.by_key.values().filter(|it| is_own(it)).count() >= self.per_user_max;
+        if has_too_many || self.by_key.len() >= self.total_max {
+            let candidates = self.by_key.iter().filter(|(_, session)| !has_too_many || is_own(session));
             if let Some(oldest) = candidates.min_by_key(|(_, session)| session.last_used).map(|(key, _)| *key)
             {
-                self.0.remove(&oldest);
+                self.by_key.remove(&oldest);
             }
         }
-        self.0.insert(key, Session { user, started: now, last_used: now });
+        self.by_key.insert(key, Session { user, started: now, last_used: now });
     }
 
     pub(crate) fn end(&mut self, key: Key) {
-        self.0.remove(&key);
+        self.by_key.remove(&key);
     }
 
     /// Ends the expired sessions, and returns the users of the others.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<Arc<User>> {
-        self.0.retain(|_, session| session.is_valid(now));
-        self.0.values().map(|session| session.user.clone()).collect()
+        self.by_key.retain(|_, session| session.is_valid(now));
+        self.by_key.values().map(|session| session.user.clone()).collect()
     }
 }
 
@@ -118,10 +136,10 @@ mod tests {
         let at = |number: usize| start + Duration::from_millis(number as u64);
         sessions.start(key(0), user("alice"), start);
         (1..=1000).for_each(|number| sessions.start(key(number), user("bob"), at(number)));
-        assert_eq!(sessions.0.len(), 1 + SESSIONS_PER_USER_MAX);
-        assert!(sessions.0.contains_key(&key(0)) && sessions.0.contains_key(&key(1000)));
+        assert_eq!(sessions.by_key.len(), 1 + SESSIONS_PER_USER_MAX);
+        assert!(sessions.by_key.contains_key(&key(0)) && sessions.by_key.contains_key(&key(1000)));
         (1001..2000).for_each(|number| sessions.start(key(number), user(&number.to_string()), at(number)));
-        assert_eq!(sessions.0.len(), SESSIONS_MAX);
+        assert_eq!(sessions.by_key.len(), SESSIONS_MAX);
     }
 
     #[test]

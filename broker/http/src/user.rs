@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use axum::http::StatusCode;
 use client::admin::Client;
 use client::settings::ClientSettings;
 use security::sasl::Mechanism;
@@ -16,8 +17,6 @@ use crate::error::ApiError;
 const KAFKA_TIMEOUT: Duration = Duration::from_secs(10);
 /// A Kafka connection outlives its user's password, so connections are replaced after this time.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(15);
-/// The most sets of idle connections, over all users.
-const IDLE_MAX: usize = 32;
 
 /// Decides whether the named user may use the API. `None` is a user whose name is unknown.
 type Admission = Box<dyn Fn(Option<&str>) -> Result<(), Refusal> + Send + Sync>;
@@ -54,6 +53,8 @@ pub(crate) struct User {
     settings: ClientSettings,
     cache: Cache,
     idle: Mutex<Vec<(Connections, OwnedSemaphorePermit)>>,
+    /// When the listener last accepted the credentials.
+    verified: Mutex<Instant>,
 }
 
 /// What one request needs. Concurrent requests of a user each have their own.
@@ -63,9 +64,18 @@ struct Connections {
     opened: Instant,
 }
 
+impl Upstream {
+    /// The user of every request, if the listener has no authentication.
+    pub(crate) fn anonymous_user(&self) -> Option<Arc<User>> {
+        let anonymous = || Arc::new(User::new(Some("ANONYMOUS".to_owned()), self.settings.clone()));
+        self.mechanisms.is_empty().then(anonymous)
+    }
+}
+
 impl Connector {
-    pub(crate) fn new(upstream: Upstream) -> Self {
-        Self { upstream, idle_permits: Arc::new(Semaphore::new(IDLE_MAX)) }
+    /// `idle_max` limits the sets of idle connections, over all users.
+    pub(crate) fn new(upstream: Upstream, idle_max: usize) -> Self {
+        Self { upstream, idle_permits: Arc::new(Semaphore::new(idle_max)) }
     }
 
     fn open(&self, user: &User) -> Result<Connections, ApiError> {
@@ -77,13 +87,24 @@ impl Connector {
             Refusal::Unavailable(why) => ApiError::unavailable(why),
         })?;
         client.refresh_brokers()?;
+        *user.verified() = Instant::now();
         Ok(Connections { client, quick_clients: BTreeMap::new(), opened: Instant::now() })
     }
 }
 
 impl User {
     pub(crate) fn new(name: Option<String>, settings: ClientSettings) -> Self {
-        Self { name, settings, cache: Cache::default(), idle: Mutex::default() }
+        Self {
+            name,
+            settings,
+            cache: Cache::default(),
+            idle: Mutex::default(),
+            verified: Mutex::new(Instant::now()),
+        }
+    }
+
+    pub(crate) fn is_recently_verified(&self) -> bool {
+        self.verified().elapsed() < CONNECTION_LIFETIME
     }
 
     /// Runs `action` with this user's connections. Blocks.
@@ -92,13 +113,23 @@ impl User {
         connector: &Connector,
         action: impl FnOnce(&mut Caller<'_>) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
+        self.with_connections(connector, action, |error| error.status)
+    }
+
+    /// Like [`Self::read`], for any type of error.
+    pub(crate) fn with_connections<T, E: From<ApiError>>(
+        &self,
+        connector: &Connector,
+        action: impl FnOnce(&mut Caller<'_>) -> Result<T, E>,
+        status: fn(&E) -> StatusCode,
+    ) -> Result<T, E> {
         self.close_expired();
         let idle = self.idle().pop().map(|(connections, _)| connections);
         let mut connections = idle.map_or_else(|| connector.open(self), Ok)?;
         let Connections { client, quick_clients, .. } = &mut connections;
         let result = action(&mut Caller { client, cache: &self.cache, quick_clients });
         // After a failure of the cluster, a connection may still have a response in flight.
-        let is_reusable = result.as_ref().err().is_none_or(|error| !error.status.is_server_error());
+        let is_reusable = result.as_ref().err().is_none_or(|error| !status(error).is_server_error());
         if is_reusable && let Ok(permit) = connector.idle_permits.clone().try_acquire_owned() {
             self.idle().push((connections, permit));
         }
@@ -121,6 +152,10 @@ impl User {
     pub(crate) fn close_expired(&self) {
         self.idle().retain(|(connections, _)| connections.opened.elapsed() < CONNECTION_LIFETIME);
         self.cache.remove_expired();
+    }
+
+    fn verified(&self) -> MutexGuard<'_, Instant> {
+        self.verified.lock().expect("no holder of this lock panics")
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(Connections, OwnedSemaphorePermit)>> {

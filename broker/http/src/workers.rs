@@ -1,5 +1,5 @@
-//! Runs blocking jobs on a bounded number of threads, at the lowest priority. A thread lives as long as its
-//! job, so an idle server has none.
+//! Runs blocking jobs on a bounded number of threads. A thread lives as long as its job, so an idle server
+//! has none.
 
 use std::sync::Arc;
 use std::thread;
@@ -18,11 +18,23 @@ const LOWEST_PRIORITY: i32 = 19;
 pub(crate) struct Workers {
     threads: Arc<Semaphore>,
     waiting: Semaphore,
+    is_background: bool,
 }
 
 impl Workers {
+    /// Workers at the lowest priority.
     pub(crate) fn new(threads_max: usize, waiting_max: usize) -> Self {
-        Self { threads: Arc::new(Semaphore::new(threads_max)), waiting: Semaphore::new(waiting_max) }
+        Self {
+            threads: Arc::new(Semaphore::new(threads_max)),
+            waiting: Semaphore::new(waiting_max),
+            is_background: true,
+        }
+    }
+
+    /// Workers at the cores' priority, so that a busy broker does not starve them. Only the limit on
+    /// connections bounds their queue.
+    pub(crate) fn for_applications(threads_max: usize) -> Self {
+        Self { is_background: false, ..Self::new(threads_max, Semaphore::MAX_PERMITS) }
     }
 
     /// Dropping the future cancels a job that has not started. One that has started keeps its thread until it
@@ -36,9 +48,13 @@ impl Workers {
         let permit = acquired.ok().and_then(Result::ok).ok_or_else(ApiError::busy)?;
         drop(waiting);
         let (sender, result) = oneshot::channel();
-        let spawned = thread::Builder::new().name("http-worker".to_owned()).spawn(move || {
-            // On Linux this applies to one thread. A sandbox may forbid it.
-            let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), LOWEST_PRIORITY);
+        let is_background = self.is_background;
+        let name = if is_background { "http-worker" } else { "gateway-worker" };
+        let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
+            if is_background {
+                // On Linux this applies to one thread. A sandbox may forbid it.
+                let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), LOWEST_PRIORITY);
+            }
             let _ = sender.send(job());
             drop(permit);
         });

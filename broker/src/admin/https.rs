@@ -9,6 +9,7 @@ use reactor::Handle;
 
 use axum::serve::Listener;
 use rustls::server::Acceptor;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
@@ -38,16 +39,25 @@ pub(super) struct HttpsListener {
     address: SocketAddr,
 }
 
+/// Performs handshakes with the current key.
+#[derive(Clone)]
+pub(super) struct TlsAcceptor {
+    key: watch::Receiver<TlsKey>,
+    log: Arc<Mutex<HandshakeLog>>,
+    started: Instant,
+}
+
 /// Loads the TLS key from the current settings, including dynamic ones. Blocks on file I/O.
-pub(super) async fn load_key(handle: &Handle) -> Result<TlsKey, String> {
+pub(super) async fn load_key(handle: &Handle) -> io::Result<TlsKey> {
+    let failed = |why: String| io::Error::other(format!("cannot serve HTTP: {why}"));
     for _ in 0..STARTUP_ATTEMPTS {
         if let Some(values) = current_settings(handle).await {
             return ssl_settings(&values, HTTP)
                 .and_then(TlsKey::for_server)
-                .map_err(|error| error.to_string());
+                .map_err(|error| failed(error.to_string()));
         }
     }
-    Err("core 0 does not respond".to_owned())
+    Err(failed("core 0 does not respond".to_owned()))
 }
 
 async fn current_settings(handle: &Handle) -> Option<Values> {
@@ -62,9 +72,7 @@ impl HttpsListener {
     pub(super) fn new(listener: LimitedListener, key: TlsKey, handle: Handle) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (sender, established) = mpsc::channel(BACKLOG_MAX);
-        let (reloaded, current) = watch::channel(key.clone());
-        tokio::spawn(reload_keys(key, handle, reloaded));
-        tokio::spawn(accept(listener, current, sender));
+        tokio::spawn(accept(listener, TlsAcceptor::new(key, handle), sender));
         Ok(Self { established, address })
     }
 }
@@ -82,29 +90,45 @@ impl Listener for HttpsListener {
     }
 }
 
-async fn accept(
-    mut listener: LimitedListener,
-    key: watch::Receiver<TlsKey>,
-    sender: mpsc::Sender<Established>,
-) {
-    let (log, started) = (Arc::new(Mutex::new(HandshakeLog::default())), Instant::now());
+impl TlsAcceptor {
+    pub(super) fn new(key: TlsKey, handle: Handle) -> Self {
+        let (reloaded, current) = watch::channel(key.clone());
+        tokio::spawn(reload_keys(key, handle, reloaded));
+        Self { key: current, log: Arc::default(), started: Instant::now() }
+    }
+
+    /// Logs a failed handshake.
+    pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        peer: SocketAddr,
+    ) -> Option<TlsStream<S>> {
+        let side = self.key.borrow().config.clone();
+        let established = timeout(HANDSHAKE_TIMEOUT, handshake(stream, &side)).await;
+        let report = |error| {
+            let log = self.log.lock().expect("no holder of this lock panics");
+            log.failed(HTTP, peer, &explain_io(error), self.started.elapsed().as_nanos() as u64);
+        };
+        established.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(report).ok()
+    }
+}
+
+async fn accept(mut listener: LimitedListener, acceptor: TlsAcceptor, sender: mpsc::Sender<Established>) {
     loop {
         let (stream, peer) = listener.accept().await;
-        let (side, sender, log) = (key.borrow().config.clone(), sender.clone(), log.clone());
+        let (acceptor, sender) = (acceptor.clone(), sender.clone());
         tokio::spawn(async move {
-            let established = timeout(HANDSHAKE_TIMEOUT, handshake(stream, &side)).await;
-            match established.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                Ok(stream) => _ = sender.send((stream, peer)).await,
-                Err(error) => {
-                    let log = log.lock().expect("no holder of this lock panics");
-                    log.failed(HTTP, peer, &explain_io(error), started.elapsed().as_nanos() as u64);
-                }
+            if let Some(stream) = acceptor.accept(stream, peer).await {
+                let _ = sender.send((stream, peer)).await;
             }
         });
     }
 }
 
-async fn handshake(stream: LimitedStream, side: &ServerConfigs) -> io::Result<TlsStream<LimitedStream>> {
+async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    side: &ServerConfigs,
+) -> io::Result<TlsStream<S>> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let config = side.config_for(&start.client_hello());
     start.into_stream(config).await

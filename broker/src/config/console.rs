@@ -1,18 +1,15 @@
-//! The settings of the console and its API. The console is a client of one listener, so these checks keep it
-//! from admitting anybody whom that listener would keep out.
+//! The settings of the console and its API.
 
-use std::collections::BTreeMap;
-
-use security::sasl::Mechanism;
-use security::sasl::settings::Sasl;
-
-use super::listeners::{HttpListener, Listener, is_loopback};
-use super::values::{Origin, Problem, Values};
+use super::listeners::Listener;
+use super::upstream::{Node, SettingNames};
+use super::values::{Origin, Problem};
 
 const ENABLED: &str = "console";
-const LISTENER: &str = "console_listener";
-const HOSTS: &str = "console_hosts";
-const CLIENT_AUTH: &str = "ssl.client.auth";
+const NAMES: SettingNames = SettingNames {
+    address: "http_listen",
+    listener: "console_listener",
+    allow_anonymous: "console_allow_anonymous",
+};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Console {
@@ -22,19 +19,10 @@ pub(crate) struct Console {
     pub(crate) is_implied: bool,
     pub(crate) listener: Option<String>,
     pub(crate) allows_writes: bool,
-    allows_anonymous: bool,
     /// The setting `console_hosts`.
     pub(crate) hosts: Vec<String>,
     /// This node's names in other settings.
     pub(crate) own_hosts: Vec<String>,
-}
-
-/// What the console's settings are checked against.
-pub(super) struct Node<'a> {
-    pub(super) values: &'a Values,
-    pub(super) listeners: &'a [Listener],
-    pub(super) sasl: &'a BTreeMap<String, Sasl>,
-    pub(super) http: Option<&'a HttpListener>,
 }
 
 pub(super) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut Vec<String>) -> Console {
@@ -42,17 +30,11 @@ pub(super) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
     let mut console = Console {
         is_served: false,
         is_implied: values.given(ENABLED).is_some_and(|given| given.origin == Origin::Dev),
-        listener: values.text(LISTENER).filter(|name| !name.is_empty()).map(|name| name.to_uppercase()),
+        listener: node.listener_name(NAMES.listener),
         allows_writes: values.boolean("console_writes"),
-        allows_anonymous: values.boolean("console_allow_anonymous"),
-        hosts: values.list(HOSTS).unwrap_or_default(),
+        hosts: node.host_names("console_hosts", problems),
         own_hosts: Vec::new(),
     };
-    if let Some(host) = console.hosts.iter().find(|host| host.contains([':', '/', '*'])) {
-        let message =
-            format!("`{host}` is not a host name: leave out the scheme and the port, and use no `*`");
-        problems.push(values.problem(HOSTS, message));
-    }
     // After an error, listeners that merely failed to parse would be reported as missing.
     if !values.boolean(ENABLED) || !problems.is_empty() {
         return console;
@@ -63,9 +45,9 @@ pub(super) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
         warnings.extend((!console.is_implied).then(|| warning.to_owned()));
         return console;
     }
-    match node.choose_listener(&console).and_then(|it| node.check_access(&console, it).map(|()| it)) {
+    match choose_listener(node, console.is_implied) {
         Ok(listener) => {
-            if listener.protocol.uses_sasl() && node.is_public() && !values.boolean("http_tls") {
+            if listener.protocol.uses_sasl() && is_public(node) && !values.boolean("http_tls") {
                 warnings.push("the console receives passwords in clear text: set `http_tls=true`".to_owned());
             }
             console.own_hosts.push(listener.advertised_host.clone());
@@ -85,69 +67,33 @@ pub(super) fn read(node: &Node<'_>, problems: &mut Vec<Problem>, warnings: &mut 
     }
 }
 
-impl Node<'_> {
-    /// A per-core listener is unsuitable, because its clients may be shown cores instead of brokers.
-    fn choose_listener(&self, console: &Console) -> Result<&Listener, String> {
-        let candidates = || self.listeners.iter().filter(|it| !it.is_controller && it.core.is_none());
-        let chosen = match &console.listener {
-            Some(name) => candidates().find(|it| it.name == *name),
-            None => candidates().find(|it| it.protocol.uses_sasl()).or_else(|| candidates().next()),
-        };
-        chosen.ok_or_else(|| {
-            let names: Vec<&str> = candidates().map(|it| it.name.as_str()).collect();
-            format!("`{LISTENER}` must be a client listener that all cores share: {}", names.join(", "))
-        })
-    }
-
-    fn check_access(&self, console: &Console, listener: &Listener) -> Result<(), String> {
-        let (values, name, uses_sasl) = (self.values, &listener.name, listener.protocol.uses_sasl());
-        // Kafka: a SASL listener requests client certificates only if that is set for the listener.
-        let requires_certificate = listener.protocol.is_encrypted()
-            && (!uses_sasl || values.is_given_for(name, CLIENT_AUTH))
-            && values
-                .narrowed_to(name)
-                .text(CLIENT_AUTH)
-                .is_some_and(|it| it.eq_ignore_ascii_case("required"));
-        let is_kerberos_only =
-            self.sasl.get(name).is_some_and(|sasl| sasl.mechanisms.iter().all(|it| *it == Mechanism::Gssapi));
-        let other_listener = format!("set `{LISTENER}` to a listener with SCRAM, PLAIN or OAUTHBEARER");
-        Err(if self.http.is_none() && (values.boolean("http_tls") || values.boolean("http_login")) {
-            "with `http_tls` or `http_login`, it needs `http_listen`".to_owned()
-        } else if requires_certificate {
-            format!("listener {name} requires client certificates, which it cannot pass on; {other_listener}")
-        } else if uses_sasl && is_kerberos_only {
-            format!("listener {name} offers only Kerberos, which it cannot pass on; {other_listener}")
-        } else if !uses_sasl && values.boolean("http_login") {
-            format!("`http_login` is set, but listener {name} has no authentication; {other_listener}")
-        } else if !uses_sasl && self.is_public() && !console.allows_anonymous {
-            format!(
-                "listener {name} has no authentication, so whoever reaches `http_listen` could read all \
-                 records; listen on 127.0.0.1, set `console_allow_anonymous=true`, or {other_listener}"
-            )
-        } else if uses_sasl && self.is_public() && console.is_implied {
+fn choose_listener<'a>(node: &'a Node<'_>, is_implied: bool) -> Result<&'a Listener, String> {
+    node.check_default_port(NAMES.address)?;
+    let listener = node.upstream(&NAMES, is_public(node))?;
+    if listener.protocol.uses_sasl() && is_public(node) && is_implied {
+        return Err(
             "`http_listen` is not a loopback address; set `console=true` to serve it there".to_owned()
-        } else {
-            return Ok(());
-        })
+        );
     }
+    Ok(listener)
+}
 
-    fn is_public(&self) -> bool {
-        self.http.is_some_and(|http| !is_loopback(http.host()))
-    }
+fn is_public(node: &Node<'_>) -> bool {
+    node.http.is_some_and(|http| !http.is_loopback())
 }
 
 #[cfg(test)]
-mod tests {
-    use crate::config::{CommandLine, Config, Sources};
+pub(super) mod tests {
+    use crate::config::{CommandLine, Config, ConfigError, Sources};
 
-    const SASL: &str = "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 sasl.enabled.mechanisms=SCRAM-SHA-256";
-    const MUTUAL_TLS: &str = "listeners=SSL://:1 ssl.keystore.location=/k ssl.truststore.location=/t \
+    pub(crate) const SASL: &str =
+        "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 sasl.enabled.mechanisms=SCRAM-SHA-256";
+    pub(crate) const MUTUAL_TLS: &str = "listeners=SSL://:1 ssl.keystore.location=/k ssl.truststore.location=/t \
                               ssl.client.auth=required";
-    const CONTROLLER: &str = "process.roles=controller node.id=1 controller.listener.names=CONTROLLER \
+    pub(crate) const CONTROLLER: &str = "process.roles=controller node.id=1 controller.listener.names=CONTROLLER \
                               listeners=CONTROLLER://127.0.0.1:1 controller.quorum.voters=1@127.0.0.1:1";
 
-    /// Returns the console's listener or `off`, followed by its warnings; or the error.
-    fn outcome(dev: bool, settings: &str) -> String {
+    pub(crate) fn load(dev: bool, settings: &str) -> Result<Config, ConfigError> {
         let settings = settings.split_whitespace().map(str::to_owned).collect();
         let sources = Sources {
             file: None,
@@ -158,7 +104,12 @@ mod tests {
             read: |_| Err("there are no files".to_owned()),
             resolve: |_| None,
         };
-        Config::load(&sources).map_or_else(
+        Config::load(&sources)
+    }
+
+    /// Returns the console's listener or `off`, followed by its warnings; or the error.
+    fn outcome(dev: bool, settings: &str) -> String {
+        load(dev, settings).map_or_else(
             |error| format!("error: {error}"),
             |config| {
                 let listener = config.console.listener.filter(|_| config.console.is_served);

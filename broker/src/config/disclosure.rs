@@ -26,7 +26,8 @@ const PLAIN_TEXT: &str = "advertised.listeners authorizer.class.name broker.rack
     listener.security.protocol.map listeners log.dir log.dirs metadata.log.dir partitions \
     sasl.enabled.mechanisms sasl.mechanism.controller.protocol sasl.mechanism.inter.broker.protocol \
     security.inter.broker.protocol ssl.cipher.suites ssl.client.auth ssl.enabled.protocols \
-    ssl.endpoint.identification.algorithm ssl.keystore.type ssl.protocol ssl.truststore.type";
+    ssl.endpoint.identification.algorithm ssl.keystore.type ssl.protocol ssl.truststore.type \
+    gateway_listener rest_listen schema_registry_listen";
 
 impl Disclosed {
     /// `may_be_provided` is whether a config provider may have supplied a part of the value.

@@ -39,7 +39,9 @@ pub(super) struct Declared {
     pub(super) is_http: bool,
 }
 
-/// The listener name whose `ssl.` settings apply to `http_listen`.
+/// The settings with the addresses of HTTP ports.
+pub(super) const HTTP_ADDRESSES: [&str; 3] = ["http_listen", "schema_registry_listen", "rest_listen"];
+/// The listener name whose `ssl.` settings apply to the HTTP ports.
 pub(crate) const HTTP: &str = "HTTP";
 const CONTROLLERS: &str = "controller.listener.names";
 
@@ -120,7 +122,7 @@ pub(super) fn declared(values: &Values, cores: &[Values]) -> Vec<Declared> {
         name,
     };
     let mut all: Vec<_> = names.chain(controllers.clone()).map(declare).collect();
-    if values.text("http_listen").is_some_and(|address| !address.is_empty()) {
+    if HTTP_ADDRESSES.iter().any(|setting| values.text(setting).is_some_and(|address| !address.is_empty())) {
         let is_encrypted = values.boolean("http_tls");
         let protocol = if is_encrypted { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
         all.push(Declared { name: HTTP.to_owned(), protocol, is_controller: false, is_http: true });
@@ -355,7 +357,7 @@ pub(crate) fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if found.is_empty() { Err(io::Error::other("the host name resolves to no address")) } else { Ok(found) }
 }
 
-/// The `host:port` of the HTTP server. An empty host means all interfaces.
+/// The `host:port` of an HTTP port. An empty host means all interfaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HttpListener {
     host: String,
@@ -368,7 +370,21 @@ impl HttpListener {
         Ok(Self { host: endpoint.host, port: endpoint.port })
     }
 
-    pub(super) fn host(&self) -> &str {
+    /// An empty setting disables the port.
+    pub(super) fn read(values: &Values, setting: &str) -> Result<Option<Self>, Problem> {
+        let text = values.text(setting).filter(|text| !text.is_empty());
+        text.map(|text| Self::parse(&text)).transpose().map_err(|message| values.problem(setting, message))
+    }
+
+    pub(super) fn loopback(port: u16) -> Self {
+        Self { host: Ipv4Addr::LOCALHOST.to_string(), port }
+    }
+
+    pub(super) fn is_loopback(&self) -> bool {
+        is_loopback(&self.host)
+    }
+
+    pub(crate) fn host(&self) -> &str {
         &self.host
     }
 

@@ -69,8 +69,22 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
          same setting."),
     node("audit_log", String, Text("denied"), OneOf(&["off", "denied", "all"]), Medium, Honoured,
         "Which authorization decisions are logged."),
+    node("schema_registry_listen", String, Null, Any, Medium, Honoured,
+        "The `host:port` of the schema registry's HTTP API, which also enables the registry. With `--dev` the \
+         default is 127.0.0.1:8081, and an empty value turns it off."),
+    node("rest_listen", String, Null, Any, Medium, Honoured,
+        "The `host:port` of the REST proxy. With `--dev` the default is 127.0.0.1:8082, and an empty value \
+         turns it off."),
+    node("gateway_listener", String, Null, Any, Low, Honoured,
+        "The listener that the gateways, `schema_registry_listen` and `rest_listen`, connect to with their \
+         clients' credentials. The default is the first one with SASL, or else the first."),
+    node("gateway_hosts", List, Text(""), Any, Low, Honoured,
+        "Further host names under which browsers, or a reverse proxy on this machine, reach the gateways."),
+    node("gateway_allow_anonymous", Boolean, Text("false"), Any, Low, Honoured,
+        "Whether a gateway may be served on an address other than loopback although its listener has no \
+         authentication. Whoever reaches it can then do what anonymous clients can."),
     node("http_tls", Boolean, Text("false"), Any, Medium, Honoured,
-        "Whether HTTP uses TLS, with the keys of a listener named HTTP: \
+        "Whether all HTTP ports use TLS, with the keys of a listener named HTTP: \
          `listener.name.http.ssl.keystore.location`, or the general `ssl.keystore.location`."),
     node("http_login", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether metrics require password authentication as a user who may describe the cluster; the \

@@ -494,9 +494,9 @@ fn another(name: &str, kind: SettingKind) -> &'static str {
         ("group.consumer.session.timeout.ms", _) => "50000",
         ("group.consumer.min.session.timeout.ms", _) => "44000",
         ("auto_balance" | "http_tls" | "http_login", _) => "true",
-        ("console" | "console_writes" | "console_allow_anonymous", _) => "true",
+        ("console" | "console_writes", _) => "true",
         ("max.connections.per.ip.overrides", _) => "'127.0.0.1:1'",
-        ("http_listen", _) => "'127.0.0.1:1'",
+        ("http_listen" | "schema_registry_listen" | "rest_listen", _) => "'127.0.0.1:1'",
         ("replica.selector.class", _) => "'org.apache.kafka.common.replica.RackAwareReplicaSelector'",
         (_, SettingKind::Boolean) => "false",
         (_, SettingKind::Int | SettingKind::Long | SettingKind::Short) => "12345678",
@@ -554,6 +554,11 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(shown(with_map), before);
                 continue;
             }
+            // These decide whether a port is served, which the tests of `console` and `gateways` check.
+            (
+                "console_allow_anonymous" | "gateway_allow_anonymous" | "gateway_listener" | "gateway_hosts",
+                _,
+            ) => continue,
             ("balance_cores", _) => "true",
             ("balance_cores_load_percent", _) => {
                 assert_ne!(

@@ -92,7 +92,7 @@ fn is_unenforced(config: &Config, key: &str) -> bool {
 }
 
 fn is_https(config: &Config, listener: &str) -> bool {
-    listener == HTTP && config.http.is_some() && config.http_tls
+    listener == HTTP && config.serves_https()
 }
 
 fn reaches_controllers_by_tls(config: &Config, listener: &str) -> bool {

@@ -12,10 +12,12 @@ use super::BoundListener;
 use crate::config::{Config, Durability};
 
 /// Where the parts of the HTTP server are served.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Http {
     pub(super) metrics: Option<SocketAddr>,
     pub(super) console: Option<SocketAddr>,
+    pub(super) registry: Option<SocketAddr>,
+    pub(super) rest: Option<SocketAddr>,
 }
 
 /// Prints the banner. Called once clients are accepted.
@@ -83,6 +85,8 @@ fn text(config: &Config, found: &str, listening: &[BoundListener], http: Http) -
     lines.extend(http.metrics.map(|http| format!("  metrics   {scheme}://{http}/metrics")));
     let access = if config.console.allows_writes { "" } else { " (read-only; see `console_writes`)" };
     lines.extend(http.console.map(|http| format!("  console   {scheme}://{http}/{access}")));
+    lines.extend(http.registry.map(|http| format!("  registry  {scheme}://{http}")));
+    lines.extend(http.rest.map(|http| format!("  rest      {scheme}://{http}")));
     if let (Some(first), Some(listener)) = (listening.first(), config.listeners.first()) {
         let port = match listener.advertised_port {
             0 => first.addresses[0].port(),
@@ -125,7 +129,7 @@ mod tests {
 
     fn banner(settings: &[&str], listening: &[BoundListener]) -> String {
         let config = load("", settings);
-        let http = Http { metrics: Some(([127, 0, 0, 1], 80).into()), console: None };
+        let http = Http { metrics: Some(([127, 0, 0, 1], 80).into()), ..Http::default() };
         text(&config, "machine   Linux\nreactor   ring\n", listening, http)
     }
 

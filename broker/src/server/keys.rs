@@ -66,7 +66,7 @@ impl AllKeys {
 
 /// Opens the static key of the HTTP server.
 pub(super) fn check_http(config: &Config) -> Result<(), ServerError> {
-    if config.http_tls && config.http.is_some() {
+    if config.serves_https() {
         let key = ssl_settings(&config.values, HTTP).and_then(TlsKey::for_server);
         key.map_err(|source| ServerError::Keys { listener: HTTP.to_owned(), source })?;
     }

@@ -10,8 +10,8 @@ use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Backend, FailedSignIn, Server, read_body};
-use crate::authentication::{self, Credentials, INVALID_CREDENTIALS};
+use super::{Backend, Server, read_body};
+use crate::authentication::{self, Credentials, FailedSignIn, INVALID_CREDENTIALS};
 use crate::error::ApiError;
 use crate::guards;
 use crate::route::{Action, Empty, Route};
@@ -72,7 +72,7 @@ impl Server {
         }
         // Order: a browser also sends the Basic credentials that it was given for /metrics.
         let of_cookie = self.cookie_key(headers);
-        let of_header = headers.get(header::AUTHORIZATION).map(|it| Key::of_authorization(it.as_bytes()));
+        let of_header = Key::of_headers(headers);
         for key in of_cookie.into_iter().chain(of_header) {
             if let Some(user) = self.sessions().find(key, Instant::now()) {
                 return Ok((Some(key), user));

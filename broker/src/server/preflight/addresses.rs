@@ -13,22 +13,28 @@ use crate::server::ServerError;
 pub(super) fn check(config: &Config) -> Result<(), ServerError> {
     match failures(config).find(|(kind, _)| *kind != ErrorKind::AddrInUse) {
         Some((_, error)) => Err(error),
-        None => Ok(check_http_port(config)?),
+        None => Ok(check_http_ports(config)?),
     }
 }
 
-/// Fails if the broker's own listeners take every address that the HTTP server could use.
-fn check_http_port(config: &Config) -> io::Result<()> {
-    let Some(http) = &config.http else { return Ok(()) };
-    let wanted = http.addresses()?;
-    let port = wanted.first().map(SocketAddr::port).filter(|port| *port != 0);
-    for listener in config.listeners.iter().filter(|listener| Some(listener.port) == port) {
-        let taken = listener.addresses()?;
-        if wanted.iter().all(|a| taken.iter().any(|b| covers(a, b) || covers(b, a))) {
-            return Err(io::Error::other(format!(
-                "cannot serve HTTP on {http}: listener {listener} has the same port; change `http_listen`"
-            )));
+/// Fails if the broker's other ports take every address that an HTTP port could use.
+fn check_http_ports(config: &Config) -> io::Result<()> {
+    let mut owners = Vec::new();
+    for (setting, http) in config.http_ports() {
+        let wanted = http.addresses()?;
+        let Some(port) = wanted.first().map(SocketAddr::port).filter(|port| *port != 0) else { continue };
+        for listener in config.listeners.iter().filter(|listener| listener.port == port) {
+            owners.push((format!("listener {listener}"), listener.addresses()?));
         }
+        for (owner, taken) in &owners {
+            if wanted.iter().all(|a| taken.iter().any(|b| b.port() == port && (covers(a, b) || covers(b, a))))
+            {
+                return Err(io::Error::other(format!(
+                    "cannot serve HTTP on {http}: {owner} has the same port; change `{setting}`"
+                )));
+            }
+        }
+        owners.push((format!("`{setting}`"), wanted));
     }
     Ok(())
 }
@@ -49,7 +55,7 @@ fn failures(config: &Config) -> impl Iterator<Item = (ErrorKind, ServerError)> +
         let source = listener.addresses().and_then(bind_any).err()?;
         Some((source.kind(), ServerError::Listen { address: listener.to_string(), source }))
     });
-    let of_http = config.http.iter().filter_map(|http| {
+    let of_http = config.http_ports().filter_map(|(_, http)| {
         let error = http.addresses().and_then(bind_any).err()?;
         Some((error.kind(), io::Error::other(format!("cannot serve HTTP on {http}: {error}")).into()))
     });

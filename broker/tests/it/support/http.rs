@@ -1,4 +1,4 @@
-//! A minimal HTTP client for the console's API.
+//! A minimal HTTP client for the console's API and the gateways.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -29,12 +29,17 @@ pub(crate) struct Response {
 impl Http {
     /// A client of the console that the server's banner names.
     pub(crate) fn of(server: &mut Server) -> Self {
+        Self::at(server, "console").with("X-Millstream-Request", "1")
+    }
+
+    /// A client of the port that has this label in the banner, such as `registry` or `rest`.
+    pub(crate) fn at(server: &mut Server, label: &str) -> Self {
         server.until_banner();
         let banner = server.banner();
-        let url = banner.lines().find_map(|line| line.trim_start().strip_prefix("console   "));
-        let address = url.and_then(|url| url.split('/').nth(2)).expect("the console is served");
+        let url = banner.lines().find_map(|line| line.trim_start().strip_prefix(label));
+        let address = url.and_then(|url| url.split('/').nth(2)).expect("the port is served");
         let client = Self { address: address.parse().unwrap(), headers: Vec::new() };
-        client.with("Host", address).with("X-Millstream-Request", "1")
+        client.with("Host", address)
     }
 
     /// Sets a header, or removes it if the value is empty.

@@ -1,8 +1,14 @@
 //! Content negotiation with the HTTP `Accept` header.
 
 /// Whether the header prefers media type `this` to `other`. At equal quality the more specific match wins.
-pub(super) fn prefers(accept: &str, this: &str, other: &str) -> bool {
+pub fn prefers(accept: &str, this: &str, other: &str) -> bool {
     preference(accept, this) > preference(accept, other)
+}
+
+/// The offered type that the header prefers, and among equals the first.
+pub(crate) fn choose<'a>(accept: &str, offered: &[&'a str]) -> Option<&'a str> {
+    let best = offered.iter().copied().rev().max_by_key(|it| preference(accept, it));
+    best.filter(|it| preference(accept, it) > (0, 0))
 }
 
 /// The quality of a media type, in thousandths, and the specificity of the range that matched it.

@@ -1,0 +1,198 @@
+//! An admitted request, as its handler sees it. Handlers run on the thread that serves all connections, so
+//! they leave parsing, serializing and everything that blocks to [`Call::run`].
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::{FromRequestParts, Request};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::error::RestError;
+use super::gateway::{Gateway, GatewaySettings};
+use super::media;
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::guards;
+use crate::user::User;
+
+pub(super) const BODY_BYTES_MAX: usize = 32 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// This much of a body needs no budget, since connections are limited.
+const UNBUDGETED_BYTES: usize = 16 << 10;
+
+#[derive(Clone)]
+pub(super) struct Call {
+    gateway: Arc<Gateway>,
+    user: Arc<User>,
+    pub(super) headers: Arc<HeaderMap>,
+    pub(super) uri: Uri,
+}
+
+/// Like axum's extractor of this name, with the proxy's error format.
+pub(super) struct Path<T>(pub(super) T);
+
+/// A request's share of the memory for bodies.
+pub(super) struct Reservation(OwnedSemaphorePermit);
+
+struct ReservedBody {
+    bytes: Vec<u8>,
+    reservation: Reservation,
+}
+
+impl Call {
+    pub(super) fn new(gateway: Arc<Gateway>, user: Arc<User>, request: &Request) -> Self {
+        Self { gateway, user, headers: Arc::new(request.headers().clone()), uri: request.uri().clone() }
+    }
+
+    /// `ANONYMOUS` if the listener has no authentication, and `None` for a token that names no user.
+    pub(super) fn user_name(&self) -> Option<&str> {
+        self.user.name.as_deref()
+    }
+
+    pub(super) fn settings(&self) -> &GatewaySettings {
+        &self.gateway.settings
+    }
+
+    /// The start of absolute links: the URL by which the client reached the proxy, without a final slash.
+    pub(super) fn base_url(&self) -> String {
+        let first = |name| {
+            let value = guards::text(&self.headers, name)?.split(',').next()?.trim();
+            Some(value).filter(|value| !value.is_empty())
+        };
+        let uses_tls = first("x-forwarded-proto").map_or(self.settings().uses_tls, |it| it == "https");
+        let host = first("x-forwarded-host").or_else(|| first("host")).unwrap_or(&self.settings().address);
+        let prefix = first("x-forwarded-prefix").unwrap_or_default().trim_end_matches('/');
+        format!("{}://{host}{prefix}", if uses_tls { "https" } else { "http" })
+    }
+
+    pub(super) fn query<T: DeserializeOwned>(&self) -> Result<T, RestError> {
+        let query = axum::extract::Query::try_from_uri(&self.uri);
+        query.map(|query| query.0).map_err(|error| RestError::bad_request(error.body_text()))
+    }
+
+    /// Reads a whole body, for [`media::parse`].
+    pub(super) async fn read(&self, body: Body) -> Result<Bytes, RestError> {
+        self.read_at_most(body, BODY_BYTES_MAX).await
+    }
+
+    pub(super) async fn read_at_most(&self, body: Body, bytes_max: usize) -> Result<Bytes, RestError> {
+        let too_large = || RestError::new(413, format!("the body exceeds {} MiB", bytes_max >> 20));
+        if body.size_hint().lower() > bytes_max as u64 {
+            return Err(too_large());
+        }
+        let reading = async {
+            let mut chunks = body.into_data_stream();
+            let mut body = ReservedBody { bytes: Vec::new(), reservation: self.reservation() };
+            while let Some(chunk) = chunks.next().await {
+                let chunk = chunk.map_err(|_| RestError::bad_request("the body is incomplete"))?;
+                if body.bytes.len() + chunk.len() > bytes_max {
+                    return Err(too_large());
+                }
+                body.reservation.resize(body.bytes.len() + chunk.len())?;
+                body.bytes.extend_from_slice(&chunk);
+            }
+            Ok(Bytes::from_owner(body))
+        };
+        tokio::time::timeout(BODY_TIMEOUT, reading).await.unwrap_or_else(|_| {
+            Err(RestError::new(408, format!("the body did not arrive within {} s", BODY_TIMEOUT.as_secs())))
+        })
+    }
+
+    /// Returns an empty reservation.
+    pub(super) fn reservation(&self) -> Reservation {
+        let permit = self.gateway.body_budget.clone().try_acquire_many_owned(0);
+        Reservation(permit.expect("the semaphore is never closed"))
+    }
+
+    /// Runs `action` on a worker, with the user's connections. Workers are few, so it must not wait for
+    /// records or for the HTTP client.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        action: impl FnOnce(&Self, &mut Caller<'_>) -> Result<T, RestError> + Send + 'static,
+    ) -> Result<T, RestError> {
+        let call = self.clone();
+        self.gateway.workers.run(move || Ok(call.run_here(|caller| action(&call, caller)))).await?
+    }
+
+    /// Like [`Self::run`], but blocks this thread. Connections are replaced regularly, so repeated calls
+    /// notice revoked credentials.
+    pub(super) fn run_here<T>(
+        &self,
+        action: impl FnOnce(&mut Caller<'_>) -> Result<T, RestError>,
+    ) -> Result<T, RestError> {
+        self.user.with_connections(&self.gateway.connector, action, RestError::status)
+    }
+
+    /// Runs `action` on a worker, and responds with its result as JSON.
+    pub(super) async fn respond<T: Serialize>(
+        self,
+        action: impl FnOnce(&Self, &mut Caller<'_>) -> Result<T, RestError> + Send + 'static,
+    ) -> Result<Response, RestError> {
+        let offered = if self.uri.path().starts_with("/v3/") { &[media::JSON][..] } else { &media::V2_TYPES };
+        // Clients often send one `Accept` header for all routes, so no JSON type is refused.
+        let media_type = media::negotiate(&self.headers, offered).unwrap_or(offered[0]);
+        let json = self.run(|call, caller| action(call, caller).map(|value| media::to_json(&value))).await?;
+        self.response(StatusCode::OK, media_type, json)
+    }
+
+    /// Sends `body` within the memory budget and the deadline for responses.
+    pub(super) fn response(
+        &self,
+        status: StatusCode,
+        media_type: &'static str,
+        body: Vec<u8>,
+    ) -> Result<Response, RestError> {
+        let headers = [
+            (header::CONTENT_TYPE, HeaderValue::from_static(media_type)),
+            (header::CONTENT_LENGTH, body.len().into()),
+        ];
+        Ok((status, headers, self.gateway.delivery.body(body)?).into_response())
+    }
+}
+
+impl Reservation {
+    /// Fails instead of waiting, since requests that each hold a part could wait for each other.
+    pub(super) fn resize(&mut self, bytes: usize) -> Result<(), RestError> {
+        let (held, needed) = (self.0.num_permits(), bytes.saturating_sub(UNBUDGETED_BYTES));
+        if needed <= held {
+            drop(self.0.split(held - needed));
+        } else {
+            let missing = u32::try_from(needed - held).unwrap_or(u32::MAX);
+            let more = self.0.semaphore().clone().try_acquire_many_owned(missing);
+            self.0.merge(more.map_err(|_| ApiError::busy())?);
+        }
+        Ok(())
+    }
+}
+
+impl AsRef<[u8]> for ReservedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Call {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(parts.extensions.get::<Self>().expect("every request is admitted before its handler runs").clone())
+    }
+}
+
+impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Path<T> {
+    type Rejection = RestError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, RestError> {
+        let path = axum::extract::Path::from_request_parts(parts, state).await;
+        path.map(|path| Self(path.0)).map_err(|error| RestError::new(404, error.body_text()))
+    }
+}
