@@ -1,48 +1,134 @@
+//! Protobuf schemas, in proto2 or proto3, given as text or as a base64 `FileDescriptorProto`.
+//!
+//! Both forms become a syntax tree, from which texts and descriptors are printed. The tree and its imports
+//! are linked into a model for validation and compatibility checks. `prost_reflect` provides the JSON mapping
+//! and the encoding of options.
+
+mod ast;
+mod builtin;
+mod checker;
+mod descriptor;
+mod json;
+mod lexer;
+mod loader;
+mod model;
+mod normalizer;
+mod parser;
+mod printer;
+mod resolver;
+mod rules;
+mod validator;
+
+use std::sync::OnceLock;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::{DescriptorPool, MessageDescriptor};
+
+use self::ast::File;
+use self::descriptor::{pool, reader, writer};
+use self::loader::Input;
+use self::model::{MessageType, Model};
 use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
-use crate::source::Source;
+use crate::source::{Origin, Source};
 
 #[derive(Debug)]
-pub(crate) enum ProtobufSchema {}
+pub(crate) struct ProtobufSchema {
+    file: File,
+    imports: Vec<File>,
+    model: Model,
+    /// Built for the first conversion to or from JSON.
+    pool: OnceLock<Result<DescriptorPool, SchemaError>>,
+}
 
 impl ProtobufSchema {
-    pub(crate) fn parse(_: &Source<'_>) -> Result<Self, SchemaError> {
-        Err(SchemaError("unsupported schema type".to_owned()))
+    pub(crate) fn parse(source: &Source<'_>) -> Result<Self, SchemaError> {
+        let input = Input::new(source.text);
+        let schema = Self::link(input.parse()?, source)?;
+        if source.origin == Origin::New
+            && schema.model.messages.is_empty()
+            && schema.normalized_text().is_empty()
+        {
+            return Err(SchemaError("the schema is empty".to_owned()));
+        }
+        // A descriptor's custom options can be decoded only once their definitions are linked.
+        if let Input::Descriptor(bytes) = input
+            && let Some(pool) = pool::for_options(&schema.imports, &schema.file)
+        {
+            return Self::link(reader::read(&bytes, &pool)?, source);
+        }
+        Ok(schema)
     }
 
     pub(crate) fn canonical_text(&self) -> String {
-        match *self {}
+        printer::print(&self.file)
     }
 
     pub(crate) fn normalized_text(&self) -> String {
-        match *self {}
+        printer::print(&normalizer::normalize(self.file.clone()))
     }
 
-    pub(crate) fn record_name(&self, _: &[u32]) -> Option<String> {
-        match *self {}
+    pub(crate) fn formatted_text(&self, format: &str) -> Option<String> {
+        (format == "serialized").then(|| {
+            let pool = pool::for_options(&self.imports, &self.file).unwrap_or_else(DescriptorPool::global);
+            BASE64_STANDARD.encode(writer::serialize(&self.file, &pool))
+        })
     }
 
-    pub(crate) fn check_reads(&self, _writer: &Self, _: Direction) -> Vec<Incompatibility> {
-        match *self {}
+    pub(crate) fn record_name(&self, indexes: &[u32]) -> Option<String> {
+        self.model.select(indexes).next().map(|message| message.full_name.clone())
     }
 
-    pub(crate) fn validate(&self, _: &[u32], _: &[u8]) -> Result<(), PayloadError> {
-        match *self {}
+    pub(crate) fn message_indexes(&self, name: &str) -> Option<Vec<u32>> {
+        self.model.indexes(name)
     }
 
-    pub(crate) fn encode(&self, _: &[u32], _: &str, _: &mut Vec<u8>) -> Result<(), PayloadError> {
-        match *self {}
+    pub(crate) fn check_reads(&self, writer: &Self, direction: Direction) -> Vec<Incompatibility> {
+        checker::check_reads(&self.model, &writer.model, direction)
     }
 
-    pub(crate) fn decode(&self, _: &[u32], _: &[u8]) -> Result<String, PayloadError> {
-        match *self {}
+    pub(crate) fn validate(&self, indexes: &[u32], payload: &[u8]) -> Result<(), PayloadError> {
+        self.matching_message(indexes, payload).map(drop)
     }
 
-    pub(crate) fn formatted_text(&self, _: &str) -> Option<String> {
-        match *self {}
+    pub(crate) fn encode(&self, indexes: &[u32], json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
+        let message = self.model.select(indexes).next().ok_or_else(|| unknown_message(indexes))?;
+        let payload = json::encode(self.descriptor(message)?, json)?;
+        // The library does not check required fields.
+        validator::validate(&self.model, message, &payload)?;
+        out.extend(payload);
+        Ok(())
     }
 
-    pub(crate) fn message_indexes(&self, _: &str) -> Option<Vec<u32>> {
-        match *self {}
+    pub(crate) fn decode(&self, indexes: &[u32], payload: &[u8]) -> Result<String, PayloadError> {
+        json::decode(&self.descriptor(self.matching_message(indexes, payload)?)?, payload)
     }
+
+    fn link(mut file: File, source: &Source<'_>) -> Result<Self, SchemaError> {
+        let imports = loader::load(&mut file, source)?;
+        Ok(Self { model: Model::new(&imports, &file)?, file, imports, pool: OnceLock::new() })
+    }
+
+    /// The first message that the indexes can mean and that the payload matches.
+    fn matching_message(&self, indexes: &[u32], payload: &[u8]) -> Result<&MessageType, PayloadError> {
+        let check = |message| validator::validate(&self.model, message, payload).map(|()| message);
+        let mut outcomes = self.model.select(indexes).map(check);
+        let first = outcomes.next().ok_or_else(|| unknown_message(indexes))?;
+        first.or_else(|error| outcomes.find_map(Result::ok).ok_or(error))
+    }
+
+    fn descriptor(&self, message: &MessageType) -> Result<MessageDescriptor, PayloadError> {
+        let pool = self.pool.get_or_init(|| pool::for_payloads(&self.imports, &self.file, &self.model));
+        let pool = pool
+            .as_ref()
+            .map_err(|error| PayloadError::new(format!("the schema has no JSON mapping: {error}")))?;
+        Ok(pool
+            .get_message_by_name(&message.full_name)
+            .expect("the pool and the model have the same messages"))
+    }
+}
+
+fn unknown_message(indexes: &[u32]) -> PayloadError {
+    PayloadError::new(format!("the schema has no message at the indexes {indexes:?}"))
 }

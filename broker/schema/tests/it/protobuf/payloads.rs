@@ -1,0 +1,112 @@
+//! Validation, message indexes and the JSON mapping.
+
+use super::*;
+
+#[test]
+fn an_invalid_payload_is_refused_with_its_field() {
+    let schema = parse(EVERYTHING);
+    for (payload, error) in [
+        (&b""[..], "field id: the required field is missing"),
+        (b"\x08\x01", "field id: expected string, found a varint"),
+        (b"\x0a\x01\xff", "field id: invalid UTF-8"),
+        (b"\x0a\x05ab", "field id: the value is truncated"),
+        (b"\x1a\x02\x01\x80", "field counts: the value is truncated"),
+        (b"\x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02", "field counts: a varint exceeds 64 bits"),
+        (b"\x2a\x00\x0a\x00\x2a\x02\x12\x00", "field parts[1].value.id: the required field is missing"),
+        (b"\x33\x0a\x00\x34\x33\x34", "field note[1].text: the required field is missing"),
+        (b"\xa0\x06\x01", "field line: expected shop.v1.Order.Line, found a varint"),
+        (b"\x74", "field #14: expected a value, found the end of a group"),
+        (b"\x00", "invalid field number"),
+    ] {
+        assert_eq!(schema.validate(&[1], payload).unwrap_err().to_string(), error);
+    }
+    // Packed and unpacked items, an unknown enum number, an unknown field and an unknown group.
+    assert_eq!(
+        schema.validate(&[1], b"\x0a\x00\x1a\x01\x01\x18\x02\x38\x05\x70\x01\x73\x08\x01\x74"),
+        Ok(())
+    );
+    assert!(schema.validate(&[2], b"").unwrap_err().reason.contains("no message"));
+}
+
+#[test]
+fn indexes_may_count_map_entries() {
+    let text = proto3(
+        "package p; message A { map<bool, A> m = 1; message B { int32 b = 1; } message C { string c = 1; } }",
+    );
+    let descriptor = parse(&parse_descriptor(&compile(&text)).canonical_text());
+    assert_eq!(descriptor.message_indexes("p.A.B"), Some(vec![0, 1]));
+    assert_eq!(descriptor.record_name(&[0, 1]).unwrap(), "p.A.B");
+    assert_eq!(descriptor.record_name(&[0, 0]), None);
+
+    let normalized = parse(&descriptor.normalized_text());
+    assert_eq!(normalized.message_indexes("A.B"), Some(vec![0, 0]));
+    assert_eq!(normalized.message_indexes("A.MEntry"), None);
+    for entries in [0, 1] {
+        assert_eq!(normalized.decode(&[0, entries], b"\x08\x01").unwrap(), r#"{"b":1}"#);
+        assert_eq!(normalized.decode(&[0, entries + 1], b"\x0a\x01x").unwrap(), r#"{"c":"x"}"#);
+    }
+}
+
+#[test]
+fn json_is_mapped_both_ways() {
+    let schema = parse(&proto3(
+        "import 'google/protobuf/timestamp.proto'; enum E { A = 0; B = 1; }
+         message M { int64 big_sum = 1; bytes raw = 2; E e = 3; google.protobuf.Timestamp at = 4;
+                     map<string, int32> m = 5; optional bool flag = 6; repeated M more = 7; }",
+    ));
+    let json = r#"{"bigSum":"9007199254740993","raw":"/w==","e":"B","at":"2020-01-02T03:04:05Z","m":{"a":1,"b":2,"c":3,"d":4,"e":5},"flag":false}"#;
+    let mut payload = Vec::new();
+    schema.encode(&[], json, &mut payload).unwrap();
+    assert_eq!(schema.decode(&[], &payload).unwrap(), json);
+
+    let mut payload = vec![9];
+    for (json, field) in
+        [(r#"{"more":[{},{"e":"C"}]}"#, "more[1].e"), ("{} {}", ""), (r#"{"other":1}"#, ""), ("{", "")]
+    {
+        assert_eq!(schema.encode(&[], json, &mut payload).unwrap_err().field, field, "{json}");
+    }
+    assert_eq!(parse(EVERYTHING).encode(&[1], "{}", &mut payload).unwrap_err().field, "id");
+    schema.encode(&[], r#"{"big_sum":1}"#, &mut payload).unwrap();
+    assert_eq!(payload, [9, 8, 1]);
+}
+
+#[test]
+fn redefined_options_have_no_json_mapping() {
+    let text =
+        proto3("package google.protobuf; message FieldOptions { repeated int32 a = 2 [packed = true]; }");
+    assert!(parse(&text).decode(&[], b"").unwrap_err().reason.contains("redefines"));
+}
+
+#[test]
+fn nesting_is_limited() {
+    on_small_stack(|| {
+        let schema = parse(&proto3(
+            "import 'google/protobuf/any.proto'; message M { M m = 1; google.protobuf.Any any = 2; }",
+        ));
+        let nested = |depth| (1..depth).fold(Vec::new(), |inner, _| delimited(1, &inner));
+        let (json, mut payload) = (schema.decode(&[], &nested(50)).unwrap(), Vec::new());
+        schema.encode(&[], &json, &mut payload).unwrap();
+        assert_eq!(payload, nested(50));
+        assert_eq!(schema.validate(&[], &nested(100)), Ok(()));
+
+        let pack = |inner: Vec<u8>, _| {
+            delimited(2, &[delimited(1, b"type.googleapis.com/M"), delimited(2, &inner)].concat())
+        };
+        for payload in [
+            nested(101),
+            vec![0x73; 100_000],
+            (0..2000).fold(Vec::new(), pack),
+            (0..49).fold(nested(100), pack),
+        ] {
+            assert!(schema.decode(&[], &payload).unwrap_err().reason.contains("levels deep"));
+        }
+        let packed = |depth| {
+            r#"{"any":"#.repeat(depth)
+                + "null"
+                + &r#","@type":"type.googleapis.com/M"}"#.repeat(depth - 1)
+                + "}"
+        };
+        assert_eq!(schema.encode(&[], &packed(50), &mut payload), Ok(()));
+        assert!(schema.encode(&[], &packed(10_000), &mut payload).unwrap_err().reason.contains("50"));
+    });
+}

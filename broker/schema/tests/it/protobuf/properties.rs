@@ -1,0 +1,93 @@
+//! Generated and mutated schemas and payloads.
+
+use prost_reflect::{DescriptorPool, DynamicMessage};
+use schema::{Direction, Policy};
+
+use super::*;
+use crate::random::Random;
+
+#[test]
+fn every_form_of_a_schema_means_the_same_to_another_compiler() {
+    let generated = (0..60).map(|seed| {
+        proto3(&format!("package a.b; enum E {{ Z = 0; N = -1; }} {}", message(&mut Random(seed), "Top", 2)))
+    });
+    for text in generated.chain([EVERYTHING.to_owned()]) {
+        let (schema, expected) = (parse(&text), parse_descriptor(&compile(&text)));
+        check_printing(&schema);
+        assert_eq!(parse(&serialized(&schema)).normalized_text(), schema.normalized_text());
+        let mut pool = DescriptorPool::global();
+        pool.decode_file_descriptor_proto(&BASE64_STANDARD.decode(serialized(&schema)).unwrap()[..]).unwrap();
+        let ours = pool.get_file_by_name("default").unwrap();
+        for file in [ours, compile(&schema.canonical_text()), compile(&schema.normalized_text())] {
+            assert_eq!(parse_descriptor(&file).normalized_text(), expected.normalized_text());
+        }
+        for direction in [Direction::Backward, Direction::Forward] {
+            assert_eq!(schema.incompatibilities(&expected, direction, Policy::Strict), [], "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_mutated_schema_is_refused_or_printed_stably() {
+    let descriptor = BASE64_STANDARD.decode(serialized(&parse(EVERYTHING))).unwrap();
+    let mut accepted = 0;
+    for seed in 0..300 {
+        let text = String::from_utf8_lossy(&Random(seed).mutate(EVERYTHING.as_bytes())).into_owned();
+        for schema in [text, BASE64_STANDARD.encode(Random(seed).mutate(&descriptor))]
+            .iter()
+            .flat_map(|it| try_parse(it))
+        {
+            check_printing(&schema);
+            assert!(!serialized(&schema).is_empty());
+            assert!(schema.decode(&[], b"").ok().is_none_or(|json| json == "{}"), "seed {seed}");
+            accepted += 1;
+        }
+    }
+    assert!(accepted > 20, "{accepted}");
+}
+
+#[test]
+fn the_validator_agrees_with_a_decoder_on_mutated_payloads() {
+    let text = EVERYTHING.replace("required", "optional");
+    let (schema, order) = (parse(&text), compile(&text).messages().nth(1).unwrap());
+    let json = r#"{"id":"é","blob":"AAE=","counts":[1,-1],"R":1.5,"note":[{"text":"a"},{}],"card":7,"[shop.v1.Order.Line.line]":{}}"#;
+    let (mut payload, mut accepted) = (Vec::new(), 0);
+    schema.encode(&[1], json, &mut payload).unwrap();
+    payload.extend(delimited(5, &delimited(2, &payload)));
+    for seed in 0..5000 {
+        let mutated = Random(seed).mutate(&payload);
+        let (ours, theirs) =
+            (schema.validate(&[1], &mutated), DynamicMessage::decode(order.clone(), &mutated[..]));
+        assert_eq!(ours.is_ok(), theirs.is_ok(), "seed {seed}: {ours:?}, {:?}", theirs.as_ref().err());
+        accepted += usize::from(ours.is_ok());
+    }
+    assert!((200..4800).contains(&accepted), "{accepted}");
+}
+
+fn check_printing(schema: &Schema) {
+    let (canonical, normalized) = (schema.canonical_text(), schema.normalized_text());
+    let stored = parse_stored(&canonical);
+    assert_eq!(stored.canonical_text(), canonical);
+    assert_eq!(stored.normalized_text(), normalized);
+    assert_eq!(parse_stored(&normalized).normalized_text(), normalized);
+    assert_eq!(stored.incompatibilities(schema, Direction::Backward, Policy::Strict), []);
+}
+
+fn message(random: &mut Random, name: &str, depth: usize) -> String {
+    let types =
+        ["int32", "sint64", "fixed32", "double", "bool", "string", "bytes", "E", "b.Top", ".a.b.E", name];
+    let mut statements = Vec::new();
+    for n in 1..=random.below(9) {
+        let kind = random.pick(&types);
+        let options = random.pick(&["", "", "[deprecated = true]", "[deprecated = false, ctype = CORD]"]);
+        let statement = match random.below(7) {
+            0 if depth > 0 => message(random, &format!("M{n}"), depth - 1),
+            1 => format!("map<string, {kind}> by_key{n} = {n} {options};"),
+            2 => format!("oneof o{n} {{ bool g{n} = 10{n}; {kind} f{n} = {n} {options}; }}"),
+            3 => format!("reserved {n}000 to {n}005, {n}; /* and */ reserved 'f{n}';"),
+            _ => format!("{} {kind} f{n} = {n} {options};", random.pick(&["", "optional", "repeated"])),
+        };
+        statements.insert(random.below(n), statement);
+    }
+    format!("message {name} {{ {} }}", statements.join("\n"))
+}
