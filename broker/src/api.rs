@@ -85,6 +85,7 @@ mod remove_raft_voter;
 mod renew_delegation_token;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod schema_registry;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -240,6 +241,7 @@ const BROKER_APIS: &[Api] = &[
         key: ApiKey::MovePartitionToCore,
         handle: |s, c, r| decoded(s, c, r, move_partition_to_core::handle),
     },
+    Api { key: ApiKey::SchemaRegistry, handle: |s, c, r| decoded(s, c, r, schema_registry::handle) },
 ];
 
 /// The APIs of a controller listener. It also serves those of [`BROKER_APIS`] that Kafka's controllers serve.
@@ -399,7 +401,7 @@ mod tests {
         text.push_str(&table(ApiKey::is_for_controller, controller_api));
         text.push_str("\nFetch reads only the metadata log here, and needs version 13 or newer.\n");
         text.push_str(
-            "\n## Private APIs\n\nBroker listeners also serve two APIs that Apache Kafka does not have, for the \
+            "\n## Private APIs\n\nBroker listeners also serve three APIs that Apache Kafka does not have, for the \
              console and the commands.\nApiVersions lists them only for Millstream's own client, which it \
              recognizes by its software name. They are\nauthenticated, [authorized](permissions.md) and \
              throttled like any other. `protocol/schemas/millstream.txt`\ndefines their fields.\n\n\
@@ -408,6 +410,7 @@ mod tests {
         for (key, purpose) in [
             (ApiKey::DescribeActivity, "Reports the [load of cores, partitions and clients](activity.md)"),
             (ApiKey::MovePartitionToCore, "Moves a replica to another core of its broker"),
+            (ApiKey::SchemaRegistry, "Carries one request of the [schema registry](schemas.md)'s HTTP API"),
         ] {
             let (min, max) = key.versions();
             text.push_str(&format!("| {} | {} | {min}-{max} | {purpose} |\n", key.name(), key as i16));

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cluster::controller::{CreateTopics, is_internal_topic};
+use cluster::controller::{ApiError, CreateTopics, is_internal_topic};
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -67,6 +67,10 @@ impl RecentlyLogged {
 /// Returns the settings of a topic created on first use. Kafka: values set in the broker's own configuration
 /// take precedence over the controller's defaults. A single node is its own controller.
 pub(crate) fn default_topic(context: &CoreContext, name: String) -> CreatableTopic {
+    let registry = &context.config.schema_registry;
+    if registry.is_configured && name == registry.topic.name {
+        return registry.topic.clone();
+    }
     let configured = |setting| {
         let given = context.config.values.given(setting).filter(|_| context.is_cluster_member());
         given.and_then(|it| it.text.trim().parse::<i32>().ok()).unwrap_or(-1)
@@ -83,7 +87,8 @@ fn creation_request(context: &CoreContext, mut topics: Vec<CreatableTopic>) -> C
     // The definitions of the internal topics date from startup, when this may have been a single node.
     if context.is_cluster_member() {
         let brokers = context.image.borrow().brokers.len();
-        for topic in &mut topics {
+        // Without the registry, `_schemas` is a topic like any other, and those have no configs.
+        for topic in topics.iter_mut().filter(|topic| !topic.configs.is_empty()) {
             let factor = context.config.replication_factor_in_cluster(&topic.name, brokers);
             topic.replication_factor = factor.unwrap_or(topic.replication_factor);
         }
@@ -127,6 +132,18 @@ impl AutoCreation {
             self.track_creation(vec![topic.name.clone()], response)
         });
         Box::pin(async move { _ = completed.acquire().await })
+    }
+
+    /// Like [`Self::create_internal_topic`], for a caller that can report a failure to its client.
+    pub(crate) async fn try_create_topic(self: &Rc<Self>, topic: &CreatableTopic) -> Result<(), ApiError> {
+        let response = self.decide_creation(creation_request(&self.context, vec![topic.clone()]), None).await;
+        let mut response = response.map_err(|why| ApiError::new(ErrorCode::REQUEST_TIMED_OUT, why))?;
+        let result = response.topics.pop().unwrap_or_default();
+        self.log_topic_result(&result);
+        match ErrorCode(result.error_code) {
+            ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS => Ok(()),
+            code => Err(ApiError { code, message: result.error_message }),
+        }
     }
 
     fn decide_creation(

@@ -37,6 +37,8 @@ pub(crate) enum Lane {
     SlowMarkers,
     /// Requests that measure the lag of consumer groups.
     Lag,
+    /// Reads of the schema registry's topic.
+    Schemas,
 }
 
 /// The connections of one lane to one broker. Each carries one request at a time, and a request may wait for

@@ -37,6 +37,7 @@ pub(crate) mod replication;
 mod restrictions;
 pub(crate) mod roles;
 pub(crate) mod sasl;
+pub(crate) mod schema_registry;
 pub(crate) mod secrets;
 pub(crate) mod transactions;
 mod upstream;
@@ -125,6 +126,7 @@ pub(crate) struct Config {
     pub(crate) num_partitions: i32,
     pub(crate) log_initial_task_delay_ms: u64,
     pub(crate) log_retention_check_interval_ms: u64,
+    pub(crate) schema_registry: schema_registry::SchemaRegistry,
     pub(crate) groups: GroupSettings,
     /// The definition from which `__consumer_offsets` is created.
     pub(crate) offsets_topic: CreatableTopic,
@@ -303,7 +305,7 @@ impl Config {
     /// for other topics. A node with the single-node default of 1 uses Kafka's default if it can.
     pub(crate) fn replication_factor_in_cluster(&self, topic: &str, brokers: usize) -> Option<i16> {
         let setting = match topic {
-            groups::OFFSETS_TOPIC => "offsets.topic.replication.factor",
+            groups::OFFSETS_TOPIC | schema_registry::SCHEMAS_TOPIC => "offsets.topic.replication.factor",
             transactions::TRANSACTIONS_TOPIC => "transaction.state.log.replication.factor",
             _ => return None,
         };
@@ -558,6 +560,7 @@ fn build(mut layers: Layers, sources: &Sources<'_>) -> Result<Config, ConfigErro
         log_initial_task_delay_ms: values.size("log.initial.task.delay.ms") as u64,
         log_retention_check_interval_ms: values.size("log.retention.check.interval.ms") as u64,
         groups: GroupSettings { authorizer: authorizer.clone(), ..groups::settings(&values) },
+        schema_registry: schema_registry::SchemaRegistry::of(&values),
         offsets_topic: groups::offsets_topic(&values),
         transactions: transactions::settings(&values),
         transactions_topic: transactions::topic(&values),

@@ -31,6 +31,7 @@ mod promise;
 mod quota;
 mod replication;
 mod request;
+mod schemas;
 mod server;
 mod shard;
 mod telemetry;

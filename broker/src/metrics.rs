@@ -25,6 +25,7 @@ pub(crate) mod recent;
 mod reference;
 pub(crate) mod registry;
 pub(crate) mod replication;
+pub(crate) mod schemas;
 pub(crate) mod state;
 pub(crate) mod topics;
 
@@ -36,6 +37,7 @@ use membership::MembershipMetrics;
 use metric::{Core, Number, Source};
 use recent::RecentCounts;
 use replication::ReplicationMetrics;
+use schemas::SchemaMetrics;
 use state::CoreState;
 use topics::TopicTable;
 
@@ -103,6 +105,7 @@ pub(crate) struct Metrics {
     pub(crate) topics: TopicTable,
     pub(crate) recent: RecentCounts,
     pub(crate) coordinators: CoordinatorMetrics,
+    pub(crate) schemas: SchemaMetrics,
     pub(crate) auth: AuthMetrics,
     pub(crate) controller: ControllerMetrics,
     pub(crate) membership: MembershipMetrics,

@@ -27,6 +27,7 @@ use crate::partition::partitions::Partitions;
 use crate::produce::ProduceService;
 use crate::quota::Quotas;
 use crate::replication::Replication;
+use crate::schemas::Schemas;
 use crate::telemetry::service::TelemetryService;
 
 mod apply;
@@ -46,6 +47,7 @@ pub(crate) struct Shard {
     pub(crate) auto_creation: Rc<AutoCreation>,
     pub(crate) quotas: Rc<Quotas>,
     pub(crate) coordinators: Rc<Coordinators>,
+    pub(crate) schemas: Rc<Schemas>,
     pub(crate) maintenance: Rc<Maintenance>,
     pub(crate) replication: Rc<Replication>,
     pub(crate) produce: Rc<ProduceService>,
@@ -77,6 +79,13 @@ impl Shard {
             brokers.clone(),
             Rc::new(ProducerIds::new(context.clone(), controller.clone())),
         ));
+        let schemas = Rc::new(Schemas::new(
+            context.clone(),
+            partitions.clone(),
+            controller.clone(),
+            auto_creation.clone(),
+            brokers.clone(),
+        ));
         let maintenance = Rc::new(Maintenance::new(context.clone(), partitions.clone(), controller.clone()));
         let replication = Replication::new(
             context.clone(),
@@ -107,6 +116,7 @@ impl Shard {
             controller,
             auto_creation,
             coordinators,
+            schemas,
             maintenance,
             replication,
         });
@@ -130,6 +140,7 @@ impl Shard {
         mailbox::register(&self.activity);
         mailbox::register(&self.auth);
         mailbox::register(&self.telemetry);
+        self.schemas.register_components();
         let (context, partitions) = (self.context.clone(), self.partitions.clone());
         let mover = Mover::new(context, partitions, self.maintenance.clone(), self.replication.clone());
         mailbox::register(&Rc::new(mover));

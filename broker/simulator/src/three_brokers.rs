@@ -122,9 +122,9 @@ impl Run {
         }
     }
 
-    /// Starts the cluster, or only the first node of one that grows, and then the clients.
-    fn start_workload(&mut self) {
-        let replicas = if self.topology.layout == Layout::Growing {
+    /// Starts the cluster, or only the first node of one that grows. Returns the number of brokers.
+    fn start_first_nodes(&mut self) -> i16 {
+        let brokers = if self.topology.layout == Layout::Growing {
             self.start(0);
             1
         } else {
@@ -132,6 +132,11 @@ impl Run {
             3
         };
         self.set_initial_features();
+        brokers
+    }
+
+    fn start_workload(&mut self) {
+        let replicas = self.start_first_nodes();
         let broker = self.nodes[0].address;
         self.clients.create_topics(broker, replicas, &[("min.insync.replicas", "2")]);
         self.clients.start_cleaned_topics(broker, replicas, &mut self.random);

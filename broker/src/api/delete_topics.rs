@@ -28,14 +28,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Delete
     );
     let (header, mut body) = (request.header, request.body);
     // Kafka: if topic deletion is disabled, every caller gets that error and authorization is skipped.
-    let denied = match shard.context.config.delete_topic_enable {
-        true => remove_unauthorized(
-            &caller.image(&shard.context),
-            shard.auth.permissions(caller, header.key),
-            &mut body,
-        ),
-        false => Vec::new(),
-    };
+    let mut denied = Vec::new();
+    if shard.context.config.delete_topic_enable {
+        denied
+            .extend(shard.auth.permissions(caller, header.key).topic_protection().refuse_deletion(&mut body));
+        let permissions = shard.auth.permissions(caller, header.key);
+        denied.extend(remove_unauthorized(&caller.image(&shard.context), permissions, &mut body));
+    }
     let mut failed = requested_topics(&body, header.version);
     let command = DeleteTopics { request: body, version: header.version };
     let decision = shard.controller.send_with_quota(command, mutation_quota);

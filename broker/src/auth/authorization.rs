@@ -12,6 +12,7 @@ use crate::connections::Caller;
 
 pub(crate) mod audit;
 pub(crate) mod permissions;
+mod topic_protection;
 
 /// Authorizes the operations of one caller in one request.
 #[derive(Clone, Copy)]

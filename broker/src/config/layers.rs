@@ -324,6 +324,7 @@ fn dev() -> Vec<Entry> {
     [
         ("log.dir", "millstream-data"),
         ("listeners", "PLAINTEXT://127.0.0.1:9092"),
+        ("schema_registry", "true"),
         ("pinning", "off"),
         ("console", "true"),
     ]

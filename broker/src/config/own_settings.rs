@@ -89,6 +89,9 @@ pub(crate) const OWN_SETTINGS: &[OwnSetting] = &[
     node("http_login", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether metrics require password authentication as a user who may describe the cluster; the \
          health endpoints stay open."),
+    node("schema_registry", Boolean, Text("false"), Any, Medium, Honoured,
+        "Whether this broker serves the schema registry and protects its topic, `_schemas`. If it is not set, \
+         `--dev` and `schema_registry_listen` enable it."),
     node("console", Boolean, Text("false"), Any, Medium, Honoured,
         "Whether the web console and the API under `/v1` are served at `http_listen`, or at 127.0.0.1:9080 if \
          that is not set. `--dev` enables it."),

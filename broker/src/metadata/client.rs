@@ -205,6 +205,12 @@ impl ControllerClient {
         host().wall_ms() - (host().now_ns().saturating_sub(as_of_ns) / 1_000_000) as i64
     }
 
+    /// Core 0 only: whether every core has applied all that the controller had committed at `time_ns`.
+    pub(crate) fn has_metadata_as_of(&self, time_ns: u64) -> bool {
+        self.context.is_single_node()
+            || self.lifecycle().and_then(|it| it.feed.current_as_of_ns()) >= Some(time_ns)
+    }
+
     /// Drops the mutation budgets of clients that have been idle for long. Called periodically.
     pub(crate) fn remove_idle_budgets(&self) {
         if let Some(local) = self.local.get() {

@@ -26,6 +26,7 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Controller", CONTROLLER),
     ("Consumer groups", GROUPS),
     ("Transactions", TRANSACTIONS),
+    ("Schema registry", SCHEMA_REGISTRY),
     ("Group and transaction coordinators", COORDINATORS),
     ("Client telemetry", TELEMETRY),
     ("Process", PROCESS),
@@ -339,6 +340,18 @@ const GROUPS: &[Metric] = &[
     gauge("group_lag_seconds", Offset(|_, lag| Some(Float(lag?.age_ms? as f64 / 1000.0))),
         "Age of the first record that the group has not consumed, by the record's timestamp; 0 if there is \
          none. Absent while it is unknown."),
+];
+
+#[rustfmt::skip]
+const SCHEMA_REGISTRY: &[Metric] = &[
+    gauge("schema_registry_subjects", Core(|it| it.metrics.schemas.counts.get().subjects as u64),
+        "Subjects that this broker has loaded, including soft-deleted ones."),
+    gauge("schema_registry_schemas", Core(|it| it.metrics.schemas.counts.get().schemas as u64),
+        "Schema ids that this broker has loaded."),
+    counter("schema_registry_writes", Core(|it| it.metrics.schemas.writes.get()),
+        "Changes of the registry that this broker committed as the leader of `_schemas`."),
+    counter("schema_registry_read_failures", Core(|it| it.metrics.schemas.read_failures.get()),
+        "Failed attempts to catch up with the leader of `_schemas`."),
 ];
 
 #[rustfmt::skip]

@@ -27,7 +27,10 @@ pub(crate) struct TopicSettings {
 impl TopicSettings {
     pub(crate) fn of(image: &Image, config: &Config, topic: &str) -> Self {
         let allows_follower_fetch = config.replication.is_rack_aware;
-        let config = image.topic_config(topic, config.node_id, &config.statics);
+        let is_protected = config.schema_registry.protects(image, topic);
+        let mut config = image.topic_config(topic, config.node_id, &config.statics);
+        // This stops both retention and DeleteRecords.
+        config.cleanup_delete &= !is_protected;
         let rules = rules(&config);
         Self { config, is_internal: is_internal_topic(topic), allows_follower_fetch, rules }
     }

@@ -37,6 +37,13 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
         };
         return forwarded.fail(error);
     }
+    let (frame, refusal) = match forwarded.remove_protected_topic(shard, caller) {
+        Some((body, refusal)) => {
+            let head = &frame[..frame.len() - forwarded.request.body.len()];
+            ([head, &body].concat().into(), Some(refusal))
+        }
+        None => (frame, None),
+    };
     let response = shard.controller.forward(
         key,
         frame,
@@ -47,6 +54,10 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<Bytes>
     Reply::Later(Box::pin(async move {
         match response.await {
             Ok(response) => {
+                if let Some(refusal) = refusal {
+                    let reply = refusal.add_to(&forwarded.request.header, &response);
+                    return reply.unwrap_or_else(|_| forwarded.fail(ErrorCode::UNKNOWN_SERVER_ERROR));
+                }
                 count_errors(&forwarded.request.header, &response);
                 let length = i32::try_from(response.len()).expect("a response under 2 GiB");
                 let parts = vec![Bytes::copy_from_slice(&length.to_be_bytes()), response];
@@ -100,6 +111,31 @@ fn error_counter(key: ApiKey) -> Option<fn(&Header, &mut Reader<'_>)> {
     })
 }
 
+/// The result of a topic that was removed from the request before it was forwarded.
+enum Refusal {
+    Deletion(m::delete_topics_response::DeletableTopicResult),
+    Partitions(m::create_partitions_response::CreatePartitionsTopicResult),
+}
+
+impl Refusal {
+    fn add_to(self, header: &Header, response: &[u8]) -> Result<Reply, DecodeError> {
+        let mut reader = Reader::new(response);
+        decode_response_head(&mut reader, header.key, header.version)?;
+        Ok(match self {
+            Self::Deletion(result) => {
+                let mut response = m::DeleteTopicsResponse::decode(&mut reader, header.version)?;
+                response.responses.push(result);
+                header.reply(&response)
+            }
+            Self::Partitions(result) => {
+                let mut response = m::CreatePartitionsResponse::decode(&mut reader, header.version)?;
+                response.results.push(result);
+                header.reply(&response)
+            }
+        })
+    }
+}
+
 struct Forwarded {
     request: Request<Bytes>,
     /// The memory budget for decoding the request.
@@ -109,6 +145,26 @@ struct Forwarded {
 impl Forwarded {
     fn decode<Q: Message>(&self) -> Result<Q, DecodeError> {
         Q::decode(&mut Reader::with_budget(&self.request.body, self.budget), self.request.header.version)
+    }
+
+    /// Returns the body without the schema registry's topic, if it has that. The controllers may not know that
+    /// the registry is enabled.
+    fn remove_protected_topic(&self, shard: &Shard, caller: &Caller) -> Option<(Bytes, Refusal)> {
+        let Header { key, version, .. } = self.request.header;
+        let protection = shard.auth.permissions(caller, key).topic_protection();
+        match key {
+            ApiKey::DeleteTopics => {
+                let mut request = self.decode().ok()?;
+                let result = protection.refuse_deletion(&mut request)?;
+                Some((request.to_bytes(version).ok()?, Refusal::Deletion(result)))
+            }
+            ApiKey::CreatePartitions => {
+                let mut request = self.decode().ok()?;
+                let result = protection.refuse_partitions(&mut request)?;
+                Some((request.to_bytes(version).ok()?, Refusal::Partitions(result)))
+            }
+            _ => None,
+        }
     }
 
     /// The request's own timeout, if its API has one.

@@ -31,6 +31,7 @@ impl Shard {
     /// Applies one record to the image. Returns the partitions that it removes.
     fn apply_record(&self, record: &MetadataRecord, offset: i64) -> Vec<Rc<Partition>> {
         self.fetch.on_metadata_record(record);
+        self.schemas.on_metadata_record(record);
         // Detach the partitions while the image still has them.
         let detached = match record {
             MetadataRecord::RemoveTopic(removed) => {

@@ -150,11 +150,20 @@ fn every_documented_permission_is_enforced() {
 
 fn summarize_response(address: std::net::SocketAddr, probe: &Probe, caller: &Caller) -> String {
     let response = (probe.send)(&mut Wire::connect_from(caller.host, address), caller.host.octets()[3]);
-    // Compare only error codes, names, cores and authorized operations.
+    // Compare only error codes, statuses, names, cores and authorized operations.
     let kept = |part: &&str| {
-        ["error_code: ", "operations: ", "group_id: ", "name: ", "transactional_id: ", "topic: ", "core: "]
-            .iter()
-            .any(|it| part.contains(it))
+        [
+            "error_code: ",
+            "operations: ",
+            "group_id: ",
+            "name: ",
+            "transactional_id: ",
+            "topic: ",
+            "core: ",
+            "status: ",
+        ]
+        .iter()
+        .any(|it| part.contains(it))
     };
     response.split(", ").filter(kept).collect::<Vec<_>>().join(", ")
 }

@@ -46,6 +46,7 @@ mod reassignment;
 mod resource_limits;
 mod responses;
 mod restart;
+mod schema_registry;
 mod startup;
 mod status_outputs;
 mod stored_data;

@@ -136,7 +136,7 @@ const GENERATED: &str = "protocol/src/messages/";
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 const COMMENT_COLUMNS_MAX: usize = 110;
-const SHARD_FIELDS_MAX: usize = 15;
+const SHARD_FIELDS_MAX: usize = 16;
 /// The number of files that may contain an `impl Shard`.
 const SHARD_FILES_MAX: usize = 2;
 

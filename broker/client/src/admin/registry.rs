@@ -1,11 +1,16 @@
 //! The private request SchemaRegistry, which carries one request of the registry's HTTP API.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SchemaRegistryRequest, SchemaRegistryResponse};
 
 use super::{Client, Target};
 use crate::error::ClientError;
+
+/// What the last attempt gets, however little of the timeout is left.
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 impl Client {
     /// Returns the registry's response, whatever its HTTP status. Any broker serves a read, and names the
@@ -16,23 +21,45 @@ impl Client {
         target: &str,
         body: Bytes,
     ) -> Result<SchemaRegistryResponse, ClientError> {
-        let request = SchemaRegistryRequest {
-            method: method.to_owned(),
-            target: target.to_owned(),
-            body,
+        let deadline = Instant::now() + self.timeout;
+        let send = |client: &mut Self, to| -> Result<SchemaRegistryResponse, ClientError> {
             // The broker gives up first, so that its reason reaches the caller.
-            timeout_ms: i32::try_from(self.timeout.as_millis() * 9 / 10).unwrap_or(i32::MAX),
+            let timeout =
+                (deadline.saturating_duration_since(Instant::now()) * 9 / 10).max(ATTEMPT_TIMEOUT_MIN);
+            let request = SchemaRegistryRequest {
+                method: method.to_owned(),
+                target: target.to_owned(),
+                body: body.clone(),
+                timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+            };
+            client.request(to, &request, i16::MAX)
         };
         self.retry(|client| {
-            let mut response: SchemaRegistryResponse = client.request(Target::Any, &request, i16::MAX)?;
-            if ErrorCode(response.error_code) == ErrorCode::NOT_LEADER_OR_FOLLOWER && response.leader_id >= 0
-            {
+            let mut response = send(client, Target::Any)?;
+            let leader = response.leader_id;
+            if ErrorCode(response.error_code) == ErrorCode::NOT_LEADER_OR_FOLLOWER && leader >= 0 {
                 client.refresh_brokers()?;
-                response = client.request(Target::Node(response.leader_id), &request, i16::MAX)?;
+                response = match send(client, Target::Node(leader)) {
+                    Err(ClientError::Unsupported { .. }) => leader_without_registry(leader),
+                    response => response?,
+                };
             }
             let what = || "schema registry".to_owned();
             ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
             Ok(response)
         })
+    }
+}
+
+/// The leader is Apache Kafka, or an older version of Millstream.
+fn leader_without_registry(leader: i32) -> SchemaRegistryResponse {
+    let message = format!(
+        "the registry is read-only while broker {leader} leads _schemas, because that broker has no schema \
+         registry; move the leadership to one that has"
+    );
+    SchemaRegistryResponse {
+        error_code: ErrorCode::POLICY_VIOLATION.0,
+        error_message: Some(message),
+        ..Default::default()
     }
 }

@@ -11,6 +11,7 @@ use storage::disk::Class;
 
 use super::Permissions;
 use crate::auth::Auth;
+use crate::config::access::AuditLog;
 use crate::loggers;
 
 /// The maximum number of unwritten lines per core.
@@ -44,6 +45,22 @@ pub(crate) fn record(
 ) {
     let acls = &auth.context.image.borrow().security.acls;
     enqueue(auth, || line(requester, request, operation, resource, rule, acls));
+}
+
+/// Adds a change of the schema registry. One that is not known to be committed may still take effect.
+pub(crate) fn record_registry_change(
+    auth: &Auth,
+    requester: RequestIdentity<'_>,
+    request: &str,
+    is_committed: bool,
+) {
+    if auth.context.config.audit_log != AuditLog::Off {
+        let RequestIdentity { principal, address } = requester;
+        let verb = if is_committed { "changed" } else { "may have changed" };
+        enqueue(auth, || {
+            format!("Principal = {principal} {verb} the schema registry from host = {address} by {request}")
+        });
+    }
 }
 
 fn enqueue(auth: &Auth, line: impl FnOnce() -> String) {

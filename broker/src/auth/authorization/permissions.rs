@@ -113,6 +113,12 @@ pub(crate) const REQUIRED_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
     // For cores, clients and the history; and for each topic and its partitions.
     (ApiKey::DescribeActivity, Describe, Cluster),
     (ApiKey::DescribeActivity, Describe, Topic),
+    // On `_schemas/<subject>`, or on `_schemas` for global operations.
+    (ApiKey::SchemaRegistry, Read, Topic),
+    (ApiKey::SchemaRegistry, Write, Topic),
+    (ApiKey::SchemaRegistry, Delete, Topic),
+    (ApiKey::SchemaRegistry, DescribeConfigs, Topic),
+    (ApiKey::SchemaRegistry, AlterConfigs, Topic),
 ];
 
 /// The same for requests that only a controller serves.

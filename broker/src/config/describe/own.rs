@@ -43,6 +43,7 @@ fn node_setting(setting: &Setting, config: &Config, layout: &Layout, cluster_id:
     let mut line = configured_for_node(setting, config);
     line.value = match setting.name {
         "cluster_id" => Some(cluster_id.to_owned()),
+        "schema_registry" => Some(config.schema_registry.is_enabled.to_string()),
         "cores" => Some(config.cores.len().to_string()),
         "reactor" => Some(if layout.kind == Kind::Ring { "ring" } else { "portable" }.to_owned()),
         "pinning" => Some(if layout.pinned_cpus.is_empty() { "off" } else { "on" }.to_owned()),

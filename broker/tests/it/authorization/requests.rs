@@ -116,6 +116,7 @@ pub(crate) fn all() -> Vec<Probe> {
     all.extend(topic_probes());
     all.extend(config_probes());
     all.extend(admin_probes());
+    all.extend(schema_probes());
     all
 }
 
@@ -463,4 +464,24 @@ fn admin_probes() -> Vec<Probe> {
         probe::<_, UnregisterBrokerResponse>(0, |_| UnregisterBrokerRequest { broker_id: 99 }),
         probe::<_, UnregisterControllerResponse>(0, |_| UnregisterControllerRequest { controller_id: 99 }),
     ]
+}
+
+fn schema_probes() -> Vec<Probe> {
+    let requests = [
+        ("GET", "/subjects/none/versions"),
+        ("POST", "/subjects/none/versions"),
+        ("DELETE", "/subjects/none"),
+        ("GET", "/config"),
+        ("DELETE", "/config/none"),
+    ];
+    let probes = requests.map(|(method, target)| {
+        let request = SchemaRegistryRequest {
+            method: s(method),
+            target: s(target),
+            body: "{}".into(),
+            timeout_ms: TIMEOUT_MS,
+        };
+        probe::<_, SchemaRegistryResponse>(0, move |_| request.clone())
+    });
+    probes.into()
 }

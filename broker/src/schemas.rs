@@ -1,0 +1,109 @@
+//! The schema registry's runtime. The state machine is the `registry` crate, and its state is `_schemas-0`.
+//!
+//! Core 0 applies the partition's committed records (`loader.rs`), sends a snapshot to every core, and
+//! executes requests (`service.rs`). It only coordinates: records and requests are parsed on helper threads.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cluster::controller::ApiError;
+use cluster::metadata::MetadataRecord;
+
+use crate::auto_creation::AutoCreation;
+use crate::broker_connections::BrokerConnections;
+use crate::context::CoreContext;
+use crate::mailbox;
+use crate::metadata::ControllerClient;
+use crate::partition::partitions::Partitions;
+
+mod access;
+mod leader;
+mod loader;
+mod local_log;
+mod service;
+mod snapshot;
+
+use leader::LeaderClient;
+use loader::Loader;
+use local_log::LocalLog;
+use service::RegistryService;
+pub(crate) use service::{Call, Outcome};
+use snapshot::CurrentSnapshot;
+pub(crate) use snapshot::Snapshot;
+
+/// One core's handle to the schema registry.
+pub(crate) struct Schemas {
+    context: Rc<CoreContext>,
+    current: Rc<CurrentSnapshot>,
+    local_log: Rc<LocalLog>,
+    /// Used only on core 0, as is `service`.
+    loader: Rc<Loader>,
+    service: RegistryService,
+}
+
+impl Schemas {
+    pub(crate) fn new(
+        context: Rc<CoreContext>,
+        partitions: Rc<Partitions>,
+        controller: Rc<ControllerClient>,
+        auto_creation: Rc<AutoCreation>,
+        brokers: Rc<BrokerConnections>,
+    ) -> Self {
+        let current = Rc::new(CurrentSnapshot::default());
+        let local_log = Rc::new(LocalLog::new(context.clone(), partitions));
+        let leader = LeaderClient::new(context.clone(), controller, brokers, local_log.clone());
+        let loader = Rc::new(Loader::new(context.clone(), leader, current.clone()));
+        let service = RegistryService::new(context.clone(), loader.clone(), local_log.clone(), auto_creation);
+        Self { context, current, local_log, loader, service }
+    }
+
+    pub(crate) fn register_components(self: &Rc<Self>) {
+        mailbox::register(self);
+        mailbox::register(&self.current);
+        mailbox::register(&self.local_log);
+    }
+
+    /// Core 0 only: loads a configured registry before its first use, so that ids can be served even if there
+    /// is no leader by then.
+    pub(crate) fn preload(&self) {
+        if self.context.config.schema_registry.is_configured {
+            self.loader.start();
+        }
+    }
+
+    /// This core's snapshot, which may be out of date. `None` until the registry is loaded.
+    #[allow(dead_code)]
+    pub(crate) fn current(&self) -> Option<Arc<Snapshot>> {
+        self.current.get()
+    }
+
+    /// The generation of [`Self::current`], or 0.
+    #[allow(dead_code)]
+    pub(crate) fn generation(&self) -> u64 {
+        self.current.generation()
+    }
+
+    /// Returns a snapshot with everything that was acknowledged before this call. Concurrent calls share
+    /// their requests to the leader.
+    #[allow(dead_code)]
+    pub(crate) async fn catch_up(&self, deadline_ns: u64) -> Result<Arc<Snapshot>, ApiError> {
+        let catching_up = self.context.mailbox.on(0, move |schemas: &Rc<Self>| {
+            let loader = schemas.loader.clone();
+            Box::pin(async move { loader.catch_up(deadline_ns).await })
+        });
+        catching_up.await
+    }
+
+    /// Executes one request of the registry's HTTP API. Other writes wait for it, so poll it to its end.
+    pub(crate) async fn execute(&self, call: Call) -> Outcome {
+        let executing = self.context.mailbox.on(0, move |schemas: &Rc<Self>| {
+            let schemas = schemas.clone();
+            Box::pin(async move { schemas.service.execute(call).await })
+        });
+        executing.await
+    }
+
+    pub(crate) fn on_metadata_record(&self, record: &MetadataRecord) {
+        self.service.acls.on_metadata_record(record);
+    }
+}

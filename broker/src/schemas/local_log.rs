@@ -1,0 +1,140 @@
+//! Reads and appends to `_schemas-0` while this broker leads it, on whichever core owns the partition.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use protocol::error_code::ErrorCode;
+use protocol::records::batch::BatchHeader;
+use protocol::records::builder::BatchBuilder;
+use reactor::host;
+use reactor::timeout::with_deadline;
+use registry::Record;
+use storage::log::Log;
+
+use super::snapshot::{Leader, Position};
+use crate::context::CoreContext;
+use crate::partition::append::append_error_code;
+use crate::partition::partitions::Partitions;
+use crate::partition::read::{PartitionFetch, ReadResult};
+use crate::partition::{Partition, error_code};
+
+pub(super) const FETCH_BYTES: usize = 1 << 20;
+
+pub(super) struct LocalLog {
+    context: Rc<CoreContext>,
+    partitions: Rc<Partitions>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AppendOutcome {
+    Committed,
+    /// Nothing was appended, because the log has records that the decision did not see.
+    Conflict,
+}
+
+impl LocalLog {
+    pub(super) fn new(context: Rc<CoreContext>, partitions: Rc<Partitions>) -> Self {
+        Self { context, partitions }
+    }
+
+    pub(super) async fn start_offset(&self, leader: Leader) -> Result<i64, ErrorCode> {
+        self.on_owner(leader, async |_, log| Ok(log.start_offset())).await
+    }
+
+    pub(super) async fn high_watermark(&self, leader: Leader) -> Result<i64, ErrorCode> {
+        self.on_owner(leader, async |partition, log| match partition.is_high_watermark_current(&log) {
+            true => Ok(partition.high_watermark(&log)),
+            false => Err(ErrorCode::OFFSET_NOT_AVAILABLE),
+        })
+        .await
+    }
+
+    /// Fails with OFFSET_OUT_OF_RANGE if the log does not continue at `position`.
+    pub(super) async fn fetch(&self, leader: Leader, position: Position) -> Result<Vec<Bytes>, ErrorCode> {
+        let fetch = PartitionFetch {
+            offset: position.offset,
+            leader_epoch: leader.epoch,
+            last_fetched_epoch: position.last_epoch.unwrap_or(-1),
+            follower: None,
+            is_throttled: false,
+            committed: false,
+            nearer_replica: -1,
+        };
+        self.on_owner(leader, async move |partition, _| {
+            let fetched = match partition.read(fetch, Some(FETCH_BYTES), true) {
+                ReadResult::Now(fetched) => fetched,
+                ReadResult::Later(reading) => reading.await,
+            };
+            match fetched.error {
+                ErrorCode::NONE if fetched.diverging.is_some() => Err(ErrorCode::OFFSET_OUT_OF_RANGE),
+                ErrorCode::NONE => Ok(fetched.parts),
+                error => Err(error),
+            }
+        })
+        .await
+    }
+
+    /// Appends `records` if the log still ends at `end_offset`. In both cases, waits until the whole log is
+    /// committed.
+    pub(super) async fn append(
+        &self,
+        leader: Leader,
+        end_offset: i64,
+        records: Vec<Record>,
+        deadline_ns: u64,
+    ) -> Result<AppendOutcome, ErrorCode> {
+        self.on_owner(leader, async move |partition, log| {
+            if !partition.has_min_isr() {
+                return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
+            }
+            // Order: no await from the check of the leader epoch until the wait is registered.
+            let mut outcome = AppendOutcome::Conflict;
+            if log.end_offset() == end_offset {
+                let bytes_max = partition.settings.borrow().rules.message_bytes_max;
+                let batch = encode(&records).filter(|batch| batch.len() <= bytes_max);
+                let batch = batch.ok_or(ErrorCode::MESSAGE_TOO_LARGE)?;
+                partition.append_internal(&log, &batch).map_err(|error| append_error_code(&error))?;
+                outcome = AppendOutcome::Committed;
+            }
+            match with_deadline(deadline_ns, partition.wait_committed(&log, log.end_offset())).await {
+                Some(Ok(())) => Ok(outcome),
+                Some(Err(error)) => check_leader(&partition, leader).and(Err(error_code(&error))),
+                None => Err(ErrorCode::REQUEST_TIMED_OUT),
+            }
+        })
+        .await
+    }
+
+    /// Runs `work` with the open log, unless the leadership has ended.
+    async fn on_owner<R, W>(&self, leader: Leader, work: W) -> Result<R, ErrorCode>
+    where
+        R: Send + 'static,
+        W: AsyncFnOnce(Rc<Partition>, Rc<Log>) -> Result<R, ErrorCode> + Send + 'static,
+    {
+        let items = vec![(leader.partition, (leader, work))];
+        let running =
+            self.context.mailbox.scatter(items, |this: &Rc<Self>, id, (leader, work): (Leader, W)| {
+                let partition = this.partitions.get(id);
+                Box::pin(async move {
+                    let partition = partition?;
+                    let log = partition.opened().await.map_err(|error| error_code(&error))?;
+                    check_leader(&partition, leader)?;
+                    work(partition, log).await
+                })
+            });
+        running.await.pop().expect("each partition has a result")
+    }
+}
+
+fn check_leader(partition: &Partition, leader: Leader) -> Result<(), ErrorCode> {
+    partition.check_leader_epoch(leader.epoch).or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))?;
+    partition.check_leader()
+}
+
+fn encode(records: &[Record]) -> Option<Vec<u8>> {
+    let (mut batch, now_ms) = (BatchBuilder::new(BatchHeader::default()), host().wall_ms());
+    for Record { key, value } in records {
+        batch.append(now_ms, Some(key), value.as_deref(), &[]).ok()?;
+    }
+    batch.build().ok()
+}
