@@ -57,6 +57,8 @@ enum Command {
     Partition(cli::partition::Arguments),
     /// Manage consumer groups, their members and their offsets
     Group(group::Arguments),
+    /// Manage the subjects and schemas of the schema registry
+    Schema(cli::schema::Arguments),
     /// Manage SCRAM users and their passwords
     User(user::Arguments),
     /// List, describe and abort transactions
@@ -124,6 +126,7 @@ pub(crate) fn run(arguments: Vec<OsString>) -> ExitCode {
         Command::Partition(arguments) => cli::partition::run(&arguments),
         Command::Group(arguments) => group::run(&arguments),
         Command::Transaction(arguments) => transaction::run(&arguments),
+        Command::Schema(arguments) => cli::schema::run(&arguments),
         Command::User(arguments) => user::run(&arguments),
         Command::Token(arguments) => token::run(&arguments),
         Command::Acl(arguments) => acl::run(&arguments),

@@ -12,12 +12,14 @@ use crate::escapes::unescape;
 use crate::failure::Failure;
 use crate::time::{now_ms, parse_time};
 use consumer::{Consumer, Settings};
+use decoder::{DecodeOptions, Decoder};
 use printer::OutputFormat;
 use reader::{Reader, print_notice};
 use subscription::Subscription;
 use template::Template;
 
 mod consumer;
+mod decoder;
 mod printer;
 mod reader;
 mod subscription;
@@ -36,6 +38,7 @@ mod template;
          millstream consume orders -o -10 -e             # the last ten of each partition\n  \
          millstream consume orders --since '10m ago' -e\n  \
          millstream consume orders refunds -g billing    # continue where the group stopped\n  \
+         millstream consume orders --decode              # Avro, Protobuf or JSON Schema as JSON\n  \
          millstream consume --include 'orders.*' -f '%t %p/%o %k = %s\\n'\n  \
          millstream consume orders -e -J | jq .payload"
 )]
@@ -93,6 +96,8 @@ pub struct Arguments {
     /// Also print keys, with this delimiter between key and payload
     #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "json")]
     key_delimiter: Option<String>,
+    #[command(flatten)]
+    decoding: DecodeOptions,
     /// Print null as NULL
     #[arg(short = 'Z', long)]
     null: bool,
@@ -147,8 +152,10 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         false => Subscription::new(&names, &arguments.include, &arguments.partitions),
     };
     let subscription = subscription.map_err(Failure::usage)?;
+    let format = output_format(arguments).map_err(Failure::usage)?;
     let settings = Settings {
-        format: output_format(arguments).map_err(Failure::usage)?,
+        decoder: Decoder::new(&arguments.decoding, format.prints_key()),
+        format,
         count: arguments.count.unwrap_or(u64::MAX),
         idle_timeout: arguments.idle_timeout,
         metadata_interval: arguments.metadata_interval,

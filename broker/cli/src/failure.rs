@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use client::error::{ClientError, Mismatch};
+use client::schemas::RegistryError;
 use protocol::error_code::ErrorCode;
 
 use crate::printable::printable_lines;
@@ -126,6 +127,19 @@ impl From<ClientError> for Failure {
             ClientError::Unsupported { .. } | ClientError::Malformed { .. } => return Self::failed(text),
         };
         failure.hint(hint)
+    }
+}
+
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Self {
+        let failure = Self::failed(error.to_string());
+        failure.hint(match error {
+            RegistryError::Client(ClientError::Unsupported { .. }) => "schemas need a Millstream broker with `schema_registry=true`",
+            RegistryError::Client(error) => return error.into(),
+            RegistryError::Rejected { status: 403, .. } => "an administrator must allow this with `millstream acl add --subject`",
+            RegistryError::Rejected { code: RegistryError::SUBJECT_NOT_FOUND, .. } => "list the subjects with `millstream schema list`, or add one with `millstream schema register`",
+            _ => return Self::failed(error.to_string()),
+        })
     }
 }
 

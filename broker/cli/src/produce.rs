@@ -8,6 +8,7 @@ use std::time::Duration;
 use cluster::units::parse_bytes;
 use protocol::records::compression::Codec;
 
+use self::encoding::{Encoders, SchemaOptions};
 use self::input::{Input, Next};
 use self::line_format::LineFormat;
 use self::receipt::Position;
@@ -20,6 +21,7 @@ use crate::interrupt::CHECK_INTERVAL;
 use crate::progress::{Progress, Unit};
 use crate::properties::Properties;
 
+mod encoding;
 mod input;
 mod line_format;
 mod partitioner;
@@ -35,6 +37,7 @@ mod sender;
          echo hello | millstream produce greetings\n  \
          millstream produce users -K : <<< 'alice:{\"age\": 30}'\n  \
          echo 'alice:' | millstream produce users -K : -Z   # a tombstone\n  \
+         millstream produce orders --schema latest --file orders.jsonl\n  \
          millstream produce logs --file access.log -z zstd -H source=web\n  \
          millstream consume orders -e -J | millstream produce copy --json --ignore-partitions"
 )]
@@ -84,6 +87,8 @@ pub struct Arguments {
     /// are skipped
     #[arg(short = 'J', long)]
     json: bool,
+    #[command(flatten)]
+    schemas: SchemaOptions,
     /// Send empty payloads and keys as null
     #[arg(short = 'Z', long, alias = "tombstone")]
     null: bool,
@@ -108,9 +113,11 @@ const ACKS_ALL: i16 = -1;
 
 pub fn run(arguments: &Arguments) -> Result<(), Failure> {
     let topic = arguments.topic.as_ref().or(arguments.flagged_topic.as_ref()).expect("clap requires a topic");
-    let format = line_format(arguments).map_err(Failure::usage)?;
-    // Order: opening the sender may create the topic, which a missing file must not do.
+    let mut format = line_format(arguments).map_err(Failure::usage)?;
+    // Order: opening the sender may create the topic, which a missing file or schema must not do.
     let mut inputs = Input::all(&arguments.files)?;
+    let mut client = arguments.brokers.connect()?;
+    format.encoders = Encoders::fetch(&mut client, topic, &arguments.schemas)?;
     let settings = Settings {
         codec: arguments.compression,
         acks: arguments.acks,
@@ -118,7 +125,7 @@ pub fn run(arguments: &Arguments) -> Result<(), Failure> {
         batch_bytes: arguments.batch_bytes.try_into().unwrap_or(usize::MAX),
         is_verbose: arguments.verbose,
     };
-    let mut sender = Sender::open(arguments.brokers.connect()?, topic, settings)?;
+    let mut sender = Sender::open(client, topic, settings)?;
     let is_quiet = arguments.verbose || inputs.iter().any(|input| input.bytes() == 0);
     let mut progress = if is_quiet { Progress::hidden() } else { Progress::new(Unit::Bytes) };
     progress.set_total(inputs.iter().map(Input::bytes).sum());
@@ -167,6 +174,7 @@ fn line_format(arguments: &Arguments) -> Result<LineFormat, String> {
         partition: arguments.partition,
         ignores_partitions: arguments.ignore_partitions,
         is_empty_null: arguments.null,
+        encoders: Encoders::default(),
     })
 }
 
@@ -202,7 +210,7 @@ fn send_lines(
             to_skip -= 1;
             continue;
         }
-        if !(format.is_json && line.trim_ascii().is_empty()) {
+        if !format.skips(line) {
             let record = format.record(line);
             let failure = |why: String| Failure::failed(format!("{}: {why}", input.location()));
             let record = record.map_err(failure)?;

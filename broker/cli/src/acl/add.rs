@@ -13,6 +13,7 @@ use crate::output::Output;
   millstream acl add --allow-principal User:alice --operation read --topic orders
   millstream acl add --allow-principal User:shop --producer --topic shop. --resource-pattern-type prefixed
   millstream acl add --allow-principal User:billing --consumer --topic orders --group billing
+  millstream acl add --allow-principal User:billing --operation read --subject orders-value
   millstream acl add --deny-principal 'User:*' --deny-host 10.9.0.0/16 --topic '*'")]
 pub(crate) struct Arguments {
     #[command(flatten)]

@@ -26,13 +26,13 @@ pub(super) struct Bindings {
     /// Operation: read, write, create, delete, alter, describe ...; defaults to all operations
     #[arg(long, value_parser = operation, conflicts_with_all = ["producer", "consumer"])]
     pub(super) operation: Vec<Operation>,
-    /// Allow the operations that a producer needs on --topic and --transactional-id
+    /// Allow the operations that a producer needs on --topic, --subject and --transactional-id
     #[arg(long, requires_all = ["topic", "allow_principal"], conflicts_with = "deny_principal")]
     pub(super) producer: bool,
     /// With --producer, also allow idempotent writes
     #[arg(long, requires = "producer")]
     idempotent: bool,
-    /// Allow the operations that a consumer needs on --topic and --group
+    /// Allow the operations that a consumer needs on --topic, --subject and --group
     #[arg(long, requires_all = ["topic", "group", "allow_principal"], conflicts_with = "deny_principal")]
     pub(super) consumer: bool,
 }
@@ -54,13 +54,13 @@ impl Bindings {
         }
         if resources.is_empty() {
             return Err(Failure::usage("no resource was specified for the ACL").hint(
-                "specify one with --topic, --group, --cluster, --transactional-id, \
+                "specify one with --topic, --group, --subject, --cluster, --transactional-id, \
                      --delegation-token or --user-principal",
             ));
         }
         let mut all = Vec::new();
         for (kind, name) in resources {
-            for operation in self.operations(kind) {
+            for operation in self.operations(kind, name) {
                 let sides = [
                     (PermissionType::Allow, &self.allow_principal, &self.allow_host),
                     (PermissionType::Deny, &self.deny_principal, &self.deny_host),
@@ -74,7 +74,7 @@ impl Bindings {
                         resource_name: name.to_owned(),
                         resource_pattern_type: match kind {
                             ResourceType::Cluster => PatternType::Literal.code(),
-                            _ => self.resources.resource_pattern_type.code(),
+                            _ => self.resources.pattern_of(kind, name).code(),
                         },
                         principal: principal.clone(),
                         host: host.clone(),
@@ -87,10 +87,13 @@ impl Bindings {
         Ok(all)
     }
 
-    fn operations(&self, kind: ResourceType) -> Vec<Operation> {
+    fn operations(&self, kind: ResourceType, name: &str) -> Vec<Operation> {
         use Operation::*;
         if !self.producer && !self.consumer {
             return if self.operation.is_empty() { vec![All] } else { self.operation.clone() };
+        }
+        if self.resources.is_subject(kind, name) {
+            return if self.producer { vec![Read, Write] } else { vec![Read] };
         }
         let producer_operations: &[Operation] = match kind {
             ResourceType::Topic => &[Write, Describe, Create],

@@ -1,8 +1,10 @@
 //! Command line options that select the resources of ACLs.
 
 use client::admin::acls::any_acl;
-use cluster::access::{ANY, CLUSTER_NAME, MATCH, PatternType, ResourceType};
+use cluster::access::{ANY, CLUSTER_NAME, MATCH, PatternType, ResourceType, WILDCARD};
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
+
+use crate::subjects::subject;
 
 #[derive(clap::Args)]
 pub(super) struct Resources {
@@ -12,6 +14,9 @@ pub(super) struct Resources {
     /// A consumer group, or '*' for all groups
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
+    /// A subject of the schema registry, or '*' for all subjects; short for the topic _schemas/SUBJECT
+    #[arg(long, value_name = "SUBJECT", value_parser = subject_resource)]
+    subject: Vec<String>,
     /// The cluster resource
     #[arg(long)]
     cluster: bool,
@@ -55,6 +60,7 @@ impl Resources {
     pub(super) fn all(&self) -> Vec<(ResourceType, &str)> {
         let named = [
             (ResourceType::Topic, &self.topic),
+            (ResourceType::Topic, &self.subject),
             (ResourceType::Group, &self.group),
             (ResourceType::TransactionalId, &self.transactional_id),
             (ResourceType::DelegationToken, &self.delegation_token),
@@ -65,6 +71,18 @@ impl Resources {
         named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
     }
 
+    pub(super) fn is_subject(&self, kind: ResourceType, name: &str) -> bool {
+        kind == ResourceType::Topic && self.subject.iter().any(|it| it == name)
+    }
+
+    /// Kafka's wildcard is a whole name, so all subjects are a prefix.
+    pub(super) fn pattern_of(&self, kind: ResourceType, name: &str) -> Pattern {
+        match self.resource_pattern_type {
+            Pattern::Literal if name == SUBJECT_PREFIX && self.is_subject(kind, name) => Pattern::Prefixed,
+            pattern => pattern,
+        }
+    }
+
     /// Returns one filter per selected resource, or a filter that matches everything if none is selected.
     pub(super) fn filters(&self) -> Vec<DeleteAclsFilter> {
         let filters = self.all().into_iter().map(|(kind, name)| DeleteAclsFilter {
@@ -73,7 +91,7 @@ impl Resources {
             // The cluster resource has only one name, so its pattern type does not matter.
             pattern_type_filter: match kind {
                 ResourceType::Cluster => ANY,
-                _ => self.resource_pattern_type.code(),
+                _ => self.pattern_of(kind, name).code(),
             },
             ..any_acl()
         });
@@ -81,3 +99,11 @@ impl Resources {
         if filters.is_empty() { vec![any_acl()] } else { filters }
     }
 }
+
+fn subject_resource(text: &str) -> Result<String, String> {
+    // The broker names a subject of the default context without that context.
+    let subject = subject(text.strip_prefix(":.:").unwrap_or(text))?;
+    Ok(format!("{SUBJECT_PREFIX}{}", if text == WILDCARD { "" } else { &subject }))
+}
+
+const SUBJECT_PREFIX: &str = "_schemas/";

@@ -17,6 +17,7 @@ use client::error::ClientError;
 use client::group::{Assignment, GroupSession, is_fenced};
 use protocol::error_code::ErrorCode;
 
+use super::decoder::Decoder;
 use super::printer::{OutputFormat, Printer};
 use super::reader::{Consumed, Reader, print_notice};
 use crate::failure::Failure;
@@ -25,6 +26,7 @@ use crate::progress::{Progress, Unit};
 
 pub(super) struct Settings {
     pub(super) format: OutputFormat,
+    pub(super) decoder: Decoder,
     /// The number of records after which to exit.
     pub(super) count: u64,
     pub(super) idle_timeout: Option<Duration>,
@@ -173,7 +175,18 @@ impl Consumer {
     }
 
     fn print(&mut self, topic: &Rc<str>, consumed: &Consumed<'_>) -> Result<ControlFlow<()>, Failure> {
-        self.printer.push(&self.settings.format, topic, consumed);
+        match self.settings.decoder.decode(&mut self.client, topic, consumed)? {
+            Some(replacements) => {
+                let mut record = *consumed.record;
+                record.key = replacements.key.as_deref().or(record.key);
+                record.value = replacements.value.as_deref().or(record.value);
+                self.printer.push(&self.settings.format, topic, &Consumed { record: &record, ..*consumed });
+            }
+            None => {
+                self.printer.skip_to(topic, consumed.partition, consumed.offset + 1);
+                self.active_at = Instant::now();
+            }
+        }
         let is_stopped = self.has_count() || (self.printer.is_full() && !self.drain()?);
         Ok(if is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     }

@@ -21,6 +21,15 @@ pub(super) enum OutputFormat {
     Json,
 }
 
+impl OutputFormat {
+    pub(super) fn prints_key(&self) -> bool {
+        match self {
+            Self::Text { template, .. } => template.prints_key(),
+            Self::Json => true,
+        }
+    }
+}
+
 pub(super) struct Printer {
     out: File,
     write_bytes_max: usize,

@@ -87,6 +87,10 @@ impl Template {
         properties.finish().map(|()| Self { parts, null })
     }
 
+    pub(crate) fn prints_key(&self) -> bool {
+        self.parts.contains(&Part::Key)
+    }
+
     fn byte(&mut self, byte: u8) {
         match self.parts.last_mut() {
             Some(Part::Bytes(bytes)) => bytes.push(byte),

@@ -1,5 +1,6 @@
 //! Converts an input line to a record.
 
+use super::encoding::Encoders;
 use crate::envelope::ProducerRecord;
 
 #[derive(Default)]
@@ -14,9 +15,15 @@ pub(super) struct LineFormat {
     pub(super) partition: Option<i32>,
     pub(super) ignores_partitions: bool,
     pub(super) is_empty_null: bool,
+    pub(super) encoders: Encoders,
 }
 
 impl LineFormat {
+    /// A blank line is no record where JSON is expected.
+    pub(super) fn skips(&self, line: &[u8]) -> bool {
+        (self.is_json || self.encoders.has_value() && !self.is_empty_null) && line.trim_ascii().is_empty()
+    }
+
     /// Parses `line`, which must not include its line ending.
     pub(super) fn record(&self, line: &[u8]) -> Result<ProducerRecord, String> {
         let mut record = if self.is_json { ProducerRecord::from_json(line)? } else { self.split(line) };
@@ -24,6 +31,7 @@ impl LineFormat {
         record.partition = self.partition.or(record.partition.filter(|_| !self.ignores_partitions));
         record.is_copy &= self.partition.is_none();
         record.headers.extend_from_slice(&self.headers);
+        self.encoders.encode(&mut record)?;
         Ok(record)
     }
 

@@ -1,0 +1,89 @@
+//! Decodes the keys and values that name a schema to JSON.
+
+use client::admin::Client;
+use client::schemas::{Codec, RegistryError};
+use schema::framing::Part;
+
+use super::reader::Consumed;
+use crate::failure::Failure;
+use crate::output::remark;
+
+#[derive(clap::Args)]
+pub(super) struct DecodeOptions {
+    /// Print keys and payloads that have a schema id as JSON; --decode=key or --decode=value decodes only one
+    #[arg(long, alias = "use-schema-registry", value_name = "PART", value_parser = ["key", "value"])]
+    #[arg(num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "key,value")]
+    decode: Vec<String>,
+    /// Report and skip a record that cannot be decoded, instead of stopping
+    #[arg(long, alias = "skip-message-on-error", requires = "decode")]
+    skip_undecodable: bool,
+}
+
+pub(super) struct Decoder {
+    codec: Codec,
+    parts: Vec<Part>,
+    skips_undecodable: bool,
+}
+
+/// The JSON that replaces a record's bytes.
+#[derive(Default)]
+pub(super) struct Replacements {
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) value: Option<Vec<u8>>,
+}
+
+impl Decoder {
+    pub(super) fn new(options: &DecodeOptions, prints_key: bool) -> Self {
+        let printed = prints_key.then_some(Part::Key).into_iter().chain([Part::Value]);
+        let parts = printed.filter(|part| options.decode.iter().any(|it| it == part.name())).collect();
+        Self { codec: Codec::default(), parts, skips_undecodable: options.skip_undecodable }
+    }
+
+    /// Returns `None` for a record to skip.
+    pub(super) fn decode(
+        &mut self,
+        client: &mut Client,
+        topic: &str,
+        consumed: &Consumed<'_>,
+    ) -> Result<Option<Replacements>, Failure> {
+        let (Consumed { record, partition, offset, .. }, mut replacements) =
+            (consumed, Replacements::default());
+        for part in &self.parts {
+            let (bytes, replacement) = match part {
+                Part::Key => (record.key, &mut replacements.key),
+                Part::Value => (record.value, &mut replacements.value),
+            };
+            let (Some(bytes), name) = (bytes, part.name()) else { continue };
+            let header = record.headers().filter(|it| it.key == part.header_name().as_bytes()).last();
+            match self.codec.decode(client, &format!("{topic}-{name}"), bytes, header.and_then(|it| it.value))
+            {
+                Ok(decoded) => *replacement = Some(decoded.json.into_bytes()),
+                Err(RegistryError::Unframed) => {}
+                Err(
+                    error @ (RegistryError::Payload(_)
+                    | RegistryError::Schema(_)
+                    | RegistryError::Rejected { status: 404, .. }),
+                ) => {
+                    let text = format!(
+                        "cannot decode the {name} at offset {offset} of {topic}-{partition}: {error}"
+                    );
+                    if !self.skips_undecodable {
+                        return Err(Failure::failed(text).hint(hint(*part)));
+                    }
+                    remark(&text);
+                    return Ok(None);
+                }
+                // An outage or a missing permission is not the record's fault, so it is never skipped.
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(Some(replacements))
+    }
+}
+
+fn hint(part: Part) -> &'static str {
+    match part {
+        Part::Key => "if the keys have no schema, use --decode=value",
+        Part::Value => "skip such records with --skip-undecodable",
+    }
+}

@@ -1,0 +1,134 @@
+//! The schema that `register` and `check` send.
+#![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read plain files")]
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use client::admin::Client;
+use client::schemas::{Reference, SchemaText, Version};
+use schema::Format;
+use schema::limits::SCHEMA_BYTES_MAX;
+use serde_json::Value;
+
+use crate::failure::Failure;
+use crate::printable::printable;
+use crate::subjects;
+
+#[derive(clap::Args)]
+pub(super) struct Candidate {
+    /// The subject, usually TOPIC-value or TOPIC-key
+    #[arg(value_parser = subjects::subject)]
+    pub(super) subject: String,
+    /// The file with the schema, or - for standard input
+    file: PathBuf,
+    /// avro, protobuf or json; by default inferred from the file's name or contents
+    #[arg(long = "type", value_name = "TYPE", value_parser = format)]
+    format: Option<Format>,
+    /// An Avro type name, import path or $ref, and where it is registered, by default in the latest version
+    /// of the subject NAME; may be repeated
+    #[arg(short, long = "reference", value_name = "NAME[=SUBJECT[@VERSION]]", value_parser = reference)]
+    references: Vec<Reference>,
+    /// Normalize the schema, so that the order of its properties makes no new version
+    #[arg(long)]
+    pub(super) normalize: bool,
+}
+
+impl Candidate {
+    pub(super) fn read(&self) -> Result<SchemaText, Failure> {
+        let name = self.file.display();
+        let text =
+            read_text(&self.file).map_err(|why| Failure::failed(format!("cannot read {name}: {why}")))?;
+        let format = self.format.map_or_else(|| infer_format(&self.file, &text), Ok).map_err(|why| {
+            Failure::usage(format!("cannot infer the schema type of {name}: {why}"))
+                .hint("add --type avro, protobuf or json")
+        })?;
+        Ok(SchemaText { format, text, references: self.references.clone() })
+    }
+
+    /// Why the subject would reject the schema, as sentences.
+    pub(super) fn incompatibilities(
+        &self,
+        client: &mut Client,
+        schema: &SchemaText,
+        version: Option<Version>,
+    ) -> Result<Vec<String>, Failure> {
+        let messages = client.check_schema(&self.subject, version, schema, self.normalize)?;
+        let sentences: Vec<_> = messages.iter().filter_map(|it| sentence(it)).collect();
+        Ok(if sentences.is_empty() { messages } else { sentences })
+    }
+
+    pub(super) fn rejection(&self, reasons: &[String]) -> Failure {
+        let reasons: String = reasons.iter().flat_map(|it| ["\n  ".into(), printable(it)]).collect();
+        Failure::failed(format!("the schema is not compatible with {}{reasons}", self.subject))
+            .hint("change the schema, or choose another compatibility level with `millstream schema level`")
+    }
+}
+
+/// Reads UTF-8, or the UTF-16 that Windows PowerShell writes.
+fn read_text(path: &Path) -> io::Result<String> {
+    let input: Box<dyn Read> =
+        if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+    let mut bytes = Vec::new();
+    if input.take(SCHEMA_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > SCHEMA_BYTES_MAX {
+        return Err(io::Error::other(format!("a schema must not exceed {SCHEMA_BYTES_MAX} bytes")));
+    }
+    let text = match bytes.as_chunks() {
+        ([mark @ ([0xff, 0xfe] | [0xfe, 0xff]), pairs @ ..], []) => {
+            let unit = if mark[0] == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
+            char::decode_utf16(pairs.iter().copied().map(unit))
+                .collect::<Result<_, _>>()
+                .map_err(io::Error::other)?
+        }
+        _ => String::from_utf8(bytes).map_err(io::Error::other)?,
+    };
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// Both Avro and JSON Schema are saved as `.json`, so that extension decides nothing.
+fn infer_format(path: &Path, text: &str) -> Result<Format, String> {
+    let has_extension = |it| path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case(it));
+    if has_extension("avsc") {
+        return Ok(Format::Avro);
+    }
+    let is_statement = |line: &str| ["syntax", "message "].iter().any(|it| line.trim_start().starts_with(it));
+    if has_extension("proto") || text.lines().any(is_statement) {
+        return Ok(Format::Protobuf);
+    }
+    let json: Value = serde_json::from_str(text).map_err(|error| format!("as JSON, {error}"))?;
+    match json["type"].as_str() {
+        Some("record" | "enum" | "fixed" | "map") => Ok(Format::Avro),
+        Some("object" | "integer" | "number") => Ok(Format::Json),
+        _ if json.is_string() || json.is_array() => Ok(Format::Avro),
+        _ if ["$schema", "$id", "$ref", "properties"].iter().any(|key| json.get(key).is_some()) => {
+            Ok(Format::Json)
+        }
+        _ => Err("it could be Avro or JSON Schema".to_owned()),
+    }
+}
+
+/// The registry's messages have Confluent's form, such as `{errorType:'...', description:'...'}`.
+fn sentence(message: &str) -> Option<String> {
+    let message = message.strip_prefix('{')?.strip_suffix('}')?;
+    if let Some(version) = message.strip_prefix("oldSchemaVersion: ") {
+        return Some(format!("The old schema is version {version}"));
+    }
+    let (_, description) = message.strip_prefix("errorType:")?.split_once("description:'")?;
+    Some(description.strip_suffix('\'')?.to_owned())
+}
+
+fn format(text: &str) -> Result<Format, String> {
+    let mut formats = [Format::Avro, Format::Protobuf, Format::Json].into_iter();
+    formats
+        .find(|it| it.name().eq_ignore_ascii_case(text))
+        .ok_or_else(|| "expected avro, protobuf or json".to_owned())
+}
+
+fn reference(text: &str) -> Result<Reference, String> {
+    let (name, (subject, version)) = match text.rsplit_once('=') {
+        Some((name, target)) => (name, subjects::subject_and_version(target)?),
+        None => (text, (subjects::subject(text)?, Version::Latest)),
+    };
+    let version = if let Version::Number(number) = version { number } else { -1 };
+    Ok(Reference { name: name.to_owned(), subject, version })
+}
