@@ -11,8 +11,10 @@ use crate::error::PayloadError;
 use crate::json_text::Json;
 
 pub(super) fn encode(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8>, PayloadError> {
-    Json::parse(json, DEPTH_MAX).map_err(PayloadError::new)?;
-    let mut parser = serde_json::Deserializer::from_str(json.trim_start_matches('\u{feff}'));
+    let mut json = Json::parse(json, DEPTH_MAX).map_err(PayloadError::new)?;
+    normalize(&descriptor, &mut json);
+    let text = json.to_string();
+    let mut parser = serde_json::Deserializer::from_str(&text);
     let mut track = serde_path_to_error::Track::new();
     let message = DynamicMessage::deserialize(
         descriptor,
@@ -20,8 +22,10 @@ pub(super) fn encode(descriptor: MessageDescriptor, json: &str) -> Result<Vec<u8
     );
     message.map(|message| message.encode_to_vec()).map_err(|error| {
         // The root is printed as a dot.
-        let path = track.path().to_string();
-        PayloadError { field: excerpt(path.trim_matches('.')), reason: excerpt(&error.to_string()) }
+        let (path, reason) = (track.path().to_string(), error.to_string());
+        // The position is not one in the caller's text.
+        let reason = reason.rsplit_once(" at line ").map_or(&*reason, |(reason, _)| reason);
+        PayloadError { field: excerpt(path.trim_matches('.')), reason: excerpt(reason) }
     })
 }
 
@@ -32,31 +36,51 @@ pub(super) fn decode(descriptor: &MessageDescriptor, payload: &[u8]) -> Result<S
     message.serialize(&mut serializer).map_err(|error| PayloadError::new(excerpt(&error.to_string())))?;
     let text = String::from_utf8(serializer.into_inner()).expect("JSON is UTF-8");
     let mut json = Json::parse(&text, DEPTH_MAX).map_err(PayloadError::new)?;
-    sort_maps(descriptor, &mut json);
+    normalize(descriptor, &mut json);
     Ok(json.to_string())
 }
 
-/// The library writes maps in random order, but a record should always look the same.
-fn sort_maps(descriptor: &MessageDescriptor, json: &mut Json) {
-    match json {
-        Json::Array(items) => items.iter_mut().for_each(|item| sort_maps(descriptor, item)),
-        Json::Object(_) if descriptor.full_name() == "google.protobuf.Any" => json.sort_keys(),
-        Json::Object(members) => {
-            let value_field = descriptor.is_map_entry().then(|| descriptor.map_entry_value_field());
-            if value_field.is_some() {
-                members.sort_by(|a, b| a.0.cmp(&b.0));
-            }
-            for (key, value) in members {
-                match value_field
-                    .clone()
-                    .or_else(|| descriptor.get_field_by_json_name(key))
-                    .map(|it| it.kind())
-                {
-                    Some(Kind::Message(nested)) => sort_maps(&nested, value),
-                    _ => value.sort_keys(),
+/// Sorts maps, which the library writes in random order, and replaces a null list with an empty one, because
+/// the library panics on a null list of `google.protobuf.Value`.
+fn normalize(message: &MessageDescriptor, json: &mut Json) {
+    match (message.full_name(), json) {
+        ("google.protobuf.Struct" | "google.protobuf.Value" | "google.protobuf.ListValue", _) => {}
+        (_, Json::Array(items)) => items.iter_mut().for_each(|item| normalize(message, item)),
+        ("google.protobuf.Any", json) => {
+            let name = json.get("@type").and_then(|url| url.as_str()?.rsplit('/').next());
+            match (name.and_then(|name| message.parent_pool().get_message_by_name(name)), json) {
+                (Some(packed), Json::Object(members)) if packed == *message => {
+                    members.iter_mut().for_each(|(_, value)| normalize(message, value));
                 }
+                (Some(packed), json) => normalize(&packed, json),
+                (None, _) => {}
             }
         }
+        (_, Json::Object(members)) => {
+            members.iter_mut().for_each(|(key, value)| normalize_field(message, key, value))
+        }
+        _ => {}
+    }
+}
+
+fn normalize_field(message: &MessageDescriptor, key: &str, value: &mut Json) {
+    let field = message.get_field_by_json_name(key).or_else(|| message.get_field_by_name(key));
+    let extension = || message.get_extension_by_json_name(key).map(|it| (it.kind(), it.is_list(), false));
+    let Some((kind, is_list, is_map)) =
+        field.map(|it| (it.kind(), it.is_list(), it.is_map())).or_else(extension)
+    else {
+        return;
+    };
+    match (kind, value) {
+        (_, value @ Json::Null) if is_list => *value = Json::Array(Vec::new()),
+        (_, value @ Json::Null) if is_map => *value = Json::Object(Vec::new()),
+        (Kind::Message(entry), Json::Object(members)) if is_map => {
+            members.sort_by(|a, b| a.0.cmp(&b.0));
+            if let Kind::Message(nested) = entry.map_entry_value_field().kind() {
+                members.iter_mut().for_each(|(_, value)| normalize(&nested, value));
+            }
+        }
+        (Kind::Message(nested), value) => normalize(&nested, value),
         _ => {}
     }
 }
@@ -66,7 +90,7 @@ fn excerpt(text: &str) -> String {
     text.chars().take(300).map(|it| if it.is_control() { char::REPLACEMENT_CHARACTER } else { it }).collect()
 }
 
-/// Stops the serializer, which unpacks an `Any` within an `Any` to any depth, and repeats names of any length.
+/// Stops the serializer, which unpacks nested `Any` values to any depth, and repeats names of any length.
 #[derive(Default)]
 struct BoundedFormatter {
     depth: usize,

@@ -76,8 +76,8 @@ impl Model {
             model.add_children(&import.package.name, &import.package, true);
         }
         model.top_level = model.add_children(&file.package.name, &file.package, false);
-        model.messages.iter_mut().for_each(|it| it.extensions.sort_by_key(|field| field.number));
         model.messages.iter().try_for_each(|message| model.check(message))?;
+        model.messages.iter_mut().for_each(|it| sort(&mut it.extensions));
         Ok(model)
     }
 
@@ -144,9 +144,7 @@ impl Model {
         let position = self.position(&scope);
         let mut fields: Vec<_> =
             message.members().map(|(it, oneof)| self.member(&scope, it, oneof)).collect();
-        fields.sort_by_key(|field| field.number);
-        // Other registries store messages that use a number twice.
-        fields.dedup_by_key(|field| field.number);
+        sort(&mut fields);
         let mut required_count = 0;
         for field in fields.iter_mut().filter(|it| it.label == Some(Label::Required)).take(MEMBERS_MAX) {
             field.required_index = Some(required_count);
@@ -209,6 +207,12 @@ impl Model {
         }
         Ok(())
     }
+}
+
+/// Other registries store messages that use a number twice. The first use counts.
+fn sort(fields: &mut Vec<Member>) {
+    fields.sort_by_key(|field| field.number);
+    fields.dedup_by_key(|field| field.number);
 }
 
 fn search(fields: &[Member], number: u32) -> Option<&Member> {

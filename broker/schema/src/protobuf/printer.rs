@@ -31,17 +31,6 @@ pub(super) fn print(file: &File) -> String {
     text
 }
 
-pub(super) fn value(constant: &Value) -> String {
-    match constant {
-        Value::Literal(text) => text.clone(),
-        Value::String(bytes) => quote(bytes),
-        Value::List(items) => format!("[\n{}]", comma_lines(items.iter().map(value))),
-        Value::Message(entries) => {
-            format!("{{\n{}}}", comma_lines(entries.iter().map(|(key, it)| format!("{key}: {}", value(it)))))
-        }
-    }
-}
-
 /// The contents of a string literal.
 pub(super) fn escape(bytes: &[u8]) -> String {
     let (mut text, octal) = (String::new(), |byte: &u8| format!("\\{byte:03o}"));
@@ -179,6 +168,17 @@ fn assignment(option: &Assignment) -> String {
         OptionName::Extension(name) => format!("({})", name.written),
     });
     format!("{} = {}", parts.collect::<Vec<_>>().join("."), value(&option.value))
+}
+
+fn value(constant: &Value) -> String {
+    match constant {
+        Value::Literal(text) => text.clone(),
+        Value::String(bytes) => quote(bytes),
+        Value::List(items) => format!("[\n{}]", comma_lines(items.iter().map(value))),
+        Value::Message(entries) => {
+            format!("{{\n{}}}", comma_lines(entries.iter().map(|(key, it)| format!("{key}: {}", value(it)))))
+        }
+    }
 }
 
 fn bracketed(options: impl Iterator<Item = String>) -> String {

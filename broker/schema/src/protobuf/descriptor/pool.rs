@@ -44,6 +44,7 @@ fn build(
     flags: &'static [&'static str],
 ) -> Result<DescriptorPool, SchemaError> {
     let (standard, mut file_set) = (DescriptorPool::global(), Vec::new());
+    let mut extension_numbers = HashSet::new();
     for (index, file) in imports.iter().chain([file]).enumerate() {
         let mut proto = Writer { file, pool: &standard, detail: Detail::Resolved(flags) }.write();
         // As in the resolver, a file sees all files before it.
@@ -52,7 +53,7 @@ fn build(
         proto.public_dependency.clear();
         proto.weak_dependency.clear();
         proto.service.clear();
-        reduce(&mut proto.message_type, &mut proto.enum_type, &mut proto.extension);
+        reduce(&mut proto.message_type, &mut proto.enum_type, &mut proto.extension, &mut extension_numbers);
         file_set.push(FILE_TAG);
         file_set.extend(proto.encode_length_delimited_to_vec());
     }
@@ -60,15 +61,22 @@ fn build(
 }
 
 /// Removes reserved ranges and defaults, which the library checks in quadratic time, and repeated numbers.
-fn reduce(messages: &mut [MessageProto], enums: &mut [EnumProto], extensions: &mut [FieldProto]) {
+fn reduce(
+    messages: &mut [MessageProto],
+    enums: &mut [EnumProto],
+    extensions: &mut Vec<FieldProto>,
+    extension_numbers: &mut HashSet<(String, i32)>,
+) {
     enums.iter_mut().for_each(|it| it.reserved_range.clear());
+    // The library would accept two extensions with one number, and then panic on their values.
+    extensions.retain(|it| extension_numbers.insert((it.extendee.clone(), it.number)));
     extensions.iter_mut().for_each(|it| it.default_value = None);
     for message in messages {
         let mut numbers = HashSet::new();
         message.field.retain(|it| numbers.insert(it.number));
         message.field.iter_mut().for_each(|it| it.default_value = None);
         message.reserved_range.clear();
-        reduce(&mut message.nested_type, &mut message.enum_type, &mut message.extension);
+        reduce(&mut message.nested_type, &mut message.enum_type, &mut message.extension, extension_numbers);
     }
 }
 

@@ -110,3 +110,26 @@ fn nesting_is_limited() {
         assert!(schema.encode(&[], &packed(10_000), &mut payload).unwrap_err().reason.contains("50"));
     });
 }
+
+#[test]
+fn of_two_extensions_with_one_number_the_first_counts() {
+    let schema =
+        parse("message M { extensions 1; } extend M { optional int32 a = 1; repeated string b = 1; }");
+    assert!(schema.encode(&[], r#"{"[b]":["x"]}"#, &mut Vec::new()).is_err());
+    assert_eq!(schema.decode(&[], &[8, 1]).unwrap(), r#"{"[a]":1}"#);
+}
+
+#[test]
+fn null_is_an_empty_list_of_values() {
+    let schema = parse(&proto3(
+        "import 'google/protobuf/struct.proto'; import 'google/protobuf/any.proto';
+         message M { repeated google.protobuf.Value a = 1; repeated google.protobuf.NullValue b = 2;
+                     map<string, google.protobuf.Any> c = 3; }",
+    ));
+    let mut payload = Vec::new();
+    schema.encode(&[], r#"{"a":null,"b":null}"#, &mut payload).unwrap();
+    assert!(payload.is_empty());
+    let json = r#"{"c":{"k":{"@type":"type.googleapis.com/google.protobuf.Any","value":{"@type":"type.googleapis.com/M","a":null}}}}"#;
+    schema.encode(&[], json, &mut payload).unwrap();
+    assert_eq!(schema.decode(&[], &payload).unwrap(), json.replace(r#","a":null"#, ""));
+}

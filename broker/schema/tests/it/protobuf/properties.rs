@@ -64,6 +64,33 @@ fn the_validator_agrees_with_a_decoder_on_mutated_payloads() {
     assert!((200..4800).contains(&accepted), "{accepted}");
 }
 
+#[test]
+fn mutated_well_known_types_are_refused_or_converted() {
+    let imports = ["any", "duration", "field_mask", "struct", "timestamp"]
+        .map(|it| format!("import 'google/protobuf/{it}.proto';"));
+    let body = "package google.protobuf; message M { Any a = 1; Duration d = 2; FieldMask f = 3; Struct s = 4; Timestamp t = 5; }";
+    let schema = parse(&proto3(&(imports.concat() + body)));
+    let json = r#"{"a":{"@type":"type.googleapis.com/google.protobuf.M"},"d":"-315576000000.5s","f":"aB.c,d","s":{"k":[1,null]},"t":"0001-01-02T03:04:05.6+01:00"}"#;
+    let encode = |json: &str| {
+        let mut payload = Vec::new();
+        schema.encode(&[], json, &mut payload).map(|()| payload)
+    };
+    let (payload, mut accepted) = (encode(json).unwrap(), 0);
+    for seed in 0..2000 {
+        let from_json = encode(&String::from_utf8_lossy(&Random(seed).mutate(json.as_bytes())));
+        let payloads = from_json.into_iter().chain([Random(seed).mutate(&payload)]);
+        for encoded in payloads.flat_map(|it| encode(&schema.decode(&[], &it)?)) {
+            assert!(schema.decode(&[], &encoded).is_ok(), "seed {seed}");
+            accepted += 1;
+        }
+    }
+    assert!(accepted > 100, "{accepted}");
+    let most_negative = b"\x08\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01";
+    for number in [2, 5] {
+        assert!(schema.decode(&[], &delimited(number, most_negative)).unwrap_err().reason.contains("range"));
+    }
+}
+
 fn check_printing(schema: &Schema) {
     let (canonical, normalized) = (schema.canonical_text(), schema.normalized_text());
     let stored = parse_stored(&canonical);

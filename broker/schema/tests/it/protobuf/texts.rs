@@ -160,3 +160,15 @@ fn a_long_chain_of_imported_messages_is_compared() {
         assert_eq!(new.incompatibilities(&old, Direction::Backward, Policy::Strict).len(), 1);
     });
 }
+
+#[test]
+fn long_options_need_no_stack() {
+    on_small_stack(|| {
+        let text = "aé".repeat(20_000);
+        let schema =
+            parse(&format!("option java_package = '{text}'; option go_package = 1.{};", "1".repeat(100_000)));
+        assert!(parse(&serialized(&schema)).canonical_text().contains(&text));
+        let unknown_groups = BASE64_STANDARD.encode(delimited(8, &[0x13; 60_000]));
+        assert!(try_parse(&unknown_groups).unwrap_err().0.contains("recursion limit"));
+    });
+}
