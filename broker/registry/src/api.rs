@@ -40,6 +40,11 @@ impl Registry {
             .and_then(|response| Ok(Decision { records: transaction.finish()?, response }))
             .unwrap_or_else(|response| Decision { records: Vec::new(), response })
     }
+
+    /// Whether a successful response from this snapshot is right even if the snapshot is outdated.
+    pub fn can_serve_stale(&self, request: &Request) -> bool {
+        request.is_immutable_read() && !ids::is_ambiguous(self, request)
+    }
 }
 
 fn dispatch(call: &Call<'_>, transaction: &mut Transaction) -> Result {

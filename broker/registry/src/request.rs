@@ -106,18 +106,14 @@ impl Request {
         }
     }
 
-    /// Whether the decision can have records.
+    /// Whether the decision can have records. A registration that matches an existing version has none.
     pub fn may_write(&self) -> bool {
         let operation = self.permission().map(|it| it.operation);
-        self.is_registration() || matches!(operation, Some(Operation::Delete | Operation::AlterConfig))
-    }
-
-    /// A registration that matches an existing version has no records, so any node can serve it.
-    pub fn is_registration(&self) -> bool {
         matches!(self.route, Route::Subject(_, SubjectRoute::Register))
+            || matches!(operation, Some(Operation::Delete | Operation::AlterConfig))
     }
 
-    /// Whether this gets the schema for an id or GUID, which an outdated snapshot either has or lacks.
+    /// Whether this gets the schema for an id or GUID, which never changes.
     pub fn is_immutable_read(&self) -> bool {
         matches!(self.route, Route::Id(_, IdRoute::Schema | IdRoute::Text)) && !self.query.flag("fetchMaxId")
     }

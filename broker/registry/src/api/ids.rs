@@ -8,14 +8,15 @@ use serde_json::json;
 use super::call::Call;
 use super::view::{self, View};
 use crate::permission::Operation;
-use crate::request::IdRoute;
+use crate::request::{IdRoute, Request, Route};
 use crate::response::{Code, Response, Result};
+use crate::state::Registry;
 use crate::subject::Subject;
 
 pub(super) fn get(call: &Call<'_>, id: SchemaId, route: IdRoute) -> Result {
     let versions = &call.registry.versions;
     let preferred = match id {
-        SchemaId::Number(number) => locate(call, number),
+        SchemaId::Number(number) => locate(call.registry, call.request, number),
         SchemaId::Guid(_) => Subject::global(),
     };
     let context = preferred.context();
@@ -48,23 +49,28 @@ pub(super) fn get(call: &Call<'_>, id: SchemaId, route: IdRoute) -> Result {
     }
 }
 
+/// Whether a later record could move the requested id to another context, by adding it to a namesake there.
+pub(super) fn is_ambiguous(registry: &Registry, request: &Request) -> bool {
+    let Route::Id(SchemaId::Number(id), _) = request.route else { return false };
+    let subject = locate(registry, request, id);
+    registry.contexts.size() > 1
+        && !subject.is_qualified()
+        && registry.versions.first_with_id(id, &subject).is_none()
+}
+
 /// Interprets the parameter `subject`, which selects the id's context. An unqualified one is tried in all.
 ///
 /// Permissions play no part here, so that an id names the same schema for every caller.
-fn locate(call: &Call<'_>, id: i32) -> Subject {
-    let name = call.request.query.get("subject").unwrap_or_default();
-    let subject = call.request.resolve(name);
-    let subject = call.registry.alias_target(&subject).unwrap_or(subject);
+fn locate(registry: &Registry, request: &Request, id: i32) -> Subject {
+    let name = request.query.get("subject").unwrap_or_default();
+    let subject = request.resolve(name);
+    let subject = registry.alias_target(&subject).unwrap_or(subject);
     if subject.context().is_global() {
         return Subject::default();
     }
-    if subject.is_qualified()
-        || subject.is_context()
-        || name.starts_with(":.")
-        || call.request.context.is_some()
-    {
+    if subject.is_qualified() || subject.is_context() || name.starts_with(":.") || request.context.is_some() {
         return subject;
     }
-    let mut namesakes = call.registry.contexts.keys().map(|context| context.resolve(subject.as_str()));
-    namesakes.find(|it| call.registry.versions.first_with_id(id, it).is_some()).unwrap_or(subject)
+    let mut namesakes = registry.contexts.keys().map(|context| context.resolve(subject.as_str()));
+    namesakes.find(|it| registry.versions.first_with_id(id, it).is_some()).unwrap_or(subject)
 }
