@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use schema::framing::Guid;
 use schema::limits::{DEPENDENCIES_MAX, SCHEMA_BYTES_MAX};
-use schema::{Format, Origin, Schema, SchemaError};
+use schema::{Format, Origin, Schema};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -49,7 +49,7 @@ pub(super) struct Candidate {
     pub id: Option<i32>,
     pub version: Option<i32>,
     /// An error here does not prevent finding the schema, which another registry may have accepted.
-    schema: Result<Schema, SchemaError>,
+    schema: Result<Schema>,
 }
 
 impl Candidate {
@@ -74,8 +74,9 @@ impl Candidate {
         let dependencies = Dependencies::resolve(&call.registry.versions, subject, &content)?;
         call.require_readable(&dependencies)?;
         let is_lenient = is_import || config.validate_new_schemas == Some(false);
-        let schema = dependencies.parse(&content, if is_lenient { Origin::Stored } else { Origin::New });
-        let fallback = schema.as_ref().err().and_then(|_| dependencies.parse(&content, Origin::Stored).ok());
+        let parse = |origin| check_size(&content).and_then(|()| Ok(dependencies.parse(&content, origin)?));
+        let schema = parse(if is_lenient { Origin::Stored } else { Origin::New });
+        let fallback = schema.as_ref().err().and_then(|_| parse(Origin::Stored).ok());
         // Printing an exported schema again could change its GUID, which records refer to.
         let is_verbatim = is_import && guid == Some(content.guid());
         match schema.as_ref().ok().or(fallback.as_ref()).filter(|_| !is_verbatim) {
@@ -87,11 +88,13 @@ impl Candidate {
             Some(parsed) => content.text = parsed.canonical_text(),
             None => {}
         }
+        // The printed text can be longer than the one that was sent.
+        let schema = check_size(&content).and(schema);
         Ok(Self { subject: subject.clone(), config, content, id, version, schema })
     }
 
     pub(super) fn schema(&self) -> Result<&Schema> {
-        self.schema.as_ref().map_err(|error| error.clone().into())
+        self.schema.as_ref().map_err(Response::clone)
     }
 
     /// Finds the latest eligible version that is this schema, preferring one with the same text.
@@ -129,9 +132,6 @@ pub(super) fn missing_reference(key: &VersionKey) -> Response {
 
 fn content_of(call: &Call<'_>, subject: &Subject, body: SchemaBody) -> Result<Content> {
     let SchemaBody { schema: text, references, metadata, rule_set: rules, .. } = body;
-    if text.len() > SCHEMA_BYTES_MAX {
-        return Err(Code::TooLarge.with(format!("The schema exceeds {SCHEMA_BYTES_MAX} bytes")));
-    }
     if !body.schema_tags_to_add.is_empty() || !body.schema_tags_to_remove.is_empty() {
         return Err(
             Code::InvalidSchema.with("Editing tags is not supported. Put them in the schema or its metadata")
@@ -182,4 +182,11 @@ fn inherit(content: &mut Content, previous: Option<&Content>, config: &Config) {
     let rules = content.rules.as_ref().or_else(|| previous?.rules.as_ref());
     content.rules =
         RuleSet::merge([config.default_rule_set.as_ref(), rules, config.override_rule_set.as_ref()]);
+}
+
+fn check_size(content: &Content) -> Result<()> {
+    if content.text.len() > SCHEMA_BYTES_MAX {
+        return Err(Code::TooLarge.with(format!("The schema exceeds {SCHEMA_BYTES_MAX} bytes")));
+    }
+    Ok(())
 }

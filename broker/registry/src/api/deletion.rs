@@ -31,7 +31,7 @@ pub(super) fn delete_subject(call: &Call<'_>, transaction: &mut Transaction, sub
         (true, None) => purge(transaction, subject, &affected)?,
         (false, Some(_)) => {
             transaction.remove_shadowed(subject);
-            // This replaces the subject's previous record of the kind, so it covers soft-deleted versions too.
+            // This replaces the previous record with its key, so it covers soft-deleted versions too.
             transaction
                 .put(&Key::DeleteSubject(subject.clone()), &DeleteSubjectValue { version: last.key.version });
             require_unused(transaction.registry(), &affected)?;
