@@ -167,6 +167,11 @@ impl Client {
         self.receive(node, pending)
     }
 
+    /// Closes all connections. The next request opens a new one.
+    pub fn disconnect(&mut self) {
+        self.connections.clear();
+    }
+
     /// Repeats `attempt` until it succeeds, fails with a non-retriable error, or the timeout expires.
     pub fn retry<T>(
         &mut self,

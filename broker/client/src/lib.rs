@@ -5,7 +5,7 @@
 //!   negotiation and SASL.
 //! - [`blocking`] drives it on a blocking socket, and [`peer`] on a core's reactor.
 //! - [`admin`] routes requests over blocking connections to the brokers of a cluster, and retries them.
-//! - [`group`] is a member of a consumer group.
+//! - [`group`] is a member of a consumer group, and [`producer`] an idempotent producer.
 //! - [`schemas`] calls the schema registry, and encodes and decodes records by their schemas.
 
 pub mod admin;
@@ -14,5 +14,6 @@ pub mod connection;
 pub mod error;
 pub mod group;
 pub mod peer;
+pub mod producer;
 pub mod schemas;
 pub mod settings;

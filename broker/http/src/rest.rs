@@ -17,11 +17,10 @@ use crate::user::Upstream;
 
 #[allow(dead_code)]
 mod call;
-#[allow(dead_code)]
 mod error;
 mod gateway;
-#[allow(dead_code)]
 mod media;
+mod produce;
 mod registry;
 
 use call::Call;
@@ -33,6 +32,7 @@ pub use gateway::GatewaySettings;
 pub fn rest_proxy(settings: GatewaySettings, upstream: Upstream) -> Router {
     let routes = Router::new().route("/", get(|call: Call| call.respond(|_, _| Ok(serde_json::Map::new()))));
     let routes = routes
+        .merge(produce::routes())
         .method_not_allowed_fallback(|| async { RestError::of_status(StatusCode::METHOD_NOT_ALLOWED) })
         .fallback(|| async { RestError::of_status(StatusCode::NOT_FOUND) })
         .layer(from_fn_with_state(Arc::new(Gateway::new(settings, upstream)), admit));

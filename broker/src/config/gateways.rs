@@ -157,6 +157,10 @@ mod tests {
         assert_eq!(outcome(false, ""), "");
         assert_eq!(outcome(true, ""), "127.0.0.1:8081 PLAINTEXT; 127.0.0.1:8082 PLAINTEXT");
         assert_eq!(outcome(true, "rest_listen= schema_registry_listen="), "");
+        assert_eq!(outcome(true, "schema_registry=false"), "127.0.0.1:8082 PLAINTEXT");
+        assert!(
+            outcome(false, "schema_registry=false schema_registry_listen=[::1]:3").starts_with("error: ")
+        );
         assert_eq!(outcome(true, CONTROLLER), "");
         assert_eq!(outcome(false, "rest_listen=:3 gateway_allow_anonymous=true"), ":3 PLAINTEXT");
         assert_eq!(outcome(false, &format!("{SASL} rest_listen=[::1]:3")), "[::1]:3 SASL_PLAINTEXT");

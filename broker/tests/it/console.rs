@@ -1,8 +1,8 @@
 //! The console's server: its address, and the routes of the cluster, compared with true values.
 
-mod access;
+pub(crate) mod access;
 mod calls;
-mod cluster;
+pub(crate) mod cluster;
 mod groups;
 mod guards;
 mod messages;
@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const WRITES: &str = "console_writes=true";
 
 /// Starts a broker with two cores, whose console is on a port of its own.
-fn start(name: &str, settings: &[&str]) -> (Server, Http) {
+pub(crate) fn start(name: &str, settings: &[&str]) -> (Server, Http) {
     let settings = settings.iter().flat_map(|it| ["--set", it]);
     let arguments: Vec<&str> =
         ["--shards", "2", "--http", "127.0.0.1:0"].into_iter().chain(settings).collect();
@@ -33,7 +33,7 @@ fn start(name: &str, settings: &[&str]) -> (Server, Http) {
 }
 
 /// One field of each element of an array.
-fn column(rows: &Value, field: &str) -> Value {
+pub(crate) fn column(rows: &Value, field: &str) -> Value {
     rows.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
 }
 

@@ -1,21 +1,20 @@
 //! Chooses the partition of each record.
 
-use std::hash::{BuildHasher, RandomState};
-
 use client::admin::Topic;
+use client::producer::RoundRobin;
 use protocol::partitioner::partition_of_key;
 
 use crate::envelope::ProducerRecord;
 
 pub(super) struct Partitioner {
-    /// The partition that received the last record without a key.
-    last: usize,
+    /// Takes turns by record rather than by batch, so that the shares are even for any amount of input and
+    /// however it arrives.
+    without_key: RoundRobin,
 }
 
 impl Partitioner {
-    /// Starts anywhere, so that many commands with one record each spread them too.
     pub(super) fn at_random() -> Self {
-        Self { last: RandomState::new().hash_one(()) as u32 as usize }
+        Self { without_key: RoundRobin::at_random() }
     }
 
     pub(super) fn partition_of(&mut self, topic: &Topic, record: &ProducerRecord) -> Result<i32, String> {
@@ -32,16 +31,7 @@ impl Partitioner {
                 Err(format!("topic {name} has partitions 0 to {}, not {partition}", count - 1))
             }
             (None, Some(key)) => Ok(partition_of_key(key, count)),
-            (None, None) => Ok(self.next_in_turn(topic)),
+            (None, None) => Ok(self.without_key.next_of(topic)),
         }
-    }
-
-    /// Takes turns by record rather than by batch, so that the shares are even for any amount of input and
-    /// however it arrives. Skips partitions without a leader, as Kafka's clients do.
-    fn next_in_turn(&mut self, topic: &Topic) -> i32 {
-        let count = topic.partitions.len();
-        let mut candidates = (1..=count).map(|step| (self.last + step) % count);
-        self.last = candidates.find(|at| topic.partitions[*at].leader.is_some()).unwrap_or(0);
-        topic.partitions[self.last].index
     }
 }

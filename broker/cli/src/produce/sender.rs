@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use bytes::Bytes;
-use client::admin::{Backoff, Client, IfMissing, Resource, ResourceKind, Target, Topic};
+use client::admin::{Backoff, Client, IfMissing, Resource, ResourceKind, Topic};
 use client::error::ClientError;
+use client::producer::{NewRecord, may_be_written};
 use protocol::error_code::ErrorCode;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::ProduceResponse;
 use protocol::messages::produce_response::PartitionProduceResponse;
-use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse};
 use protocol::records::batch::{
     BatchHeader, HEADER_BYTES, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, sequence_after,
 };
@@ -77,17 +77,13 @@ struct Batch {
 
 /// The limit on buffered bytes over all partitions. Reaching it triggers a flush.
 const OPEN_BYTES_MAX: usize = 32 << 20;
-/// An upper bound on a record's size besides its key, value and headers.
-const RECORD_OVERHEAD_BYTES: usize = 32;
 const FITS: &str = "the limits on lines and on buffered bytes are far below that of a batch";
-/// The first Produce version that identifies topics by ID.
-const PRODUCE_IDS_FROM: i16 = 13;
 
 impl Sender {
     pub(super) fn open(mut client: Client, topic: &str, settings: Settings) -> Result<Self, Failure> {
         let topic = client.topic(topic, IfMissing::Create)?;
         let producer = match settings.is_idempotent {
-            true => init_producer_id(&mut client).map_err(with_idempotence_hint)?,
+            true => client.init_producer_id().map_err(with_idempotence_hint)?,
             false => (NO_PRODUCER_ID, NO_PRODUCER_EPOCH),
         };
         Ok(Self {
@@ -141,12 +137,7 @@ impl Sender {
         let headers: Vec<Header<'_>> =
             record.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
         let (key, payload) = (record.key.as_deref(), record.payload.as_deref());
-        let in_headers =
-            headers.iter().map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len) + 10);
-        let bytes = key.map_or(0, <[u8]>::len)
-            + payload.map_or(0, <[u8]>::len)
-            + in_headers.sum::<usize>()
-            + RECORD_OVERHEAD_BYTES;
+        let bytes = NewRecord { timestamp_ms: 0, key, value: payload, headers: &headers }.bytes_max();
         // A record that the broker may reject is sent alone, so that the command stops exactly at its line.
         // The first one is too, because the topic's limits are not known yet.
         let is_alone = self.pushed == 0
@@ -246,8 +237,9 @@ impl Sender {
         }
         let mut in_flight = Vec::new();
         for (leader, batches) in by_leader {
-            let request = self.request(&batches);
-            match self.client.send(leader, &request, self.topic.version_max(PRODUCE_IDS_FROM)) {
+            let records = batches.iter().map(|batch| (batch.partition, batch.records.clone()));
+            let timeout_ms = self.client.timeout().as_millis().try_into().unwrap_or(i32::MAX);
+            match self.client.send_batches(leader, &self.topic, records, self.settings.acks, timeout_ms) {
                 Ok(_) if self.settings.acks == 0 => batches.iter().for_each(|batch| self.count(batch)),
                 Ok(pending) => in_flight.push((leader, batches, pending)),
                 Err(error) => failed.extend(fail_all(batches, error, &self.topic)),
@@ -260,23 +252,6 @@ impl Sender {
             }
         }
         failed
-    }
-
-    fn request(&self, batches: &[Batch]) -> ProduceRequest {
-        let data = |batch: &Batch| PartitionProduceData {
-            index: batch.partition,
-            records: Some(batch.records.clone()),
-        };
-        ProduceRequest {
-            transactional_id: None,
-            acks: self.settings.acks,
-            timeout_ms: self.client.timeout().as_millis().try_into().unwrap_or(i32::MAX),
-            topic_data: vec![TopicProduceData {
-                name: self.topic.name.clone(),
-                topic_id: self.topic.id,
-                partition_data: batches.iter().map(data).collect(),
-            }],
-        }
     }
 
     fn handle_response(
@@ -329,29 +304,6 @@ impl Sender {
         self.in_doubt = in_doubt.map(|(batch, _)| u64::from(batch.count.unsigned_abs())).sum();
         failed.into_iter().map(|(_, error)| error).min_by_key(ClientError::is_retriable)
     }
-}
-
-/// Whether the broker may have appended a batch despite the error.
-fn may_be_written(error: &ClientError) -> bool {
-    match error.code() {
-        Some(ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::LEADER_NOT_AVAILABLE) => false,
-        Some(code) => code.is_retriable() || code == ErrorCode::UNKNOWN_SERVER_ERROR,
-        None => true,
-    }
-}
-
-/// Requests a producer ID and epoch.
-fn init_producer_id(client: &mut Client) -> Result<(i64, i16), ClientError> {
-    let request = InitProducerIdRequest {
-        transactional_id: None,
-        transaction_timeout_ms: i32::MAX,
-        ..Default::default()
-    };
-    client.retry(|client| {
-        let response: InitProducerIdResponse = client.request(Target::Any, &request, i16::MAX)?;
-        ClientError::check(response.error_code, None, || "cannot obtain a producer ID".to_owned())?;
-        Ok((response.producer_id, response.producer_epoch))
-    })
 }
 
 fn with_idempotence_hint(error: ClientError) -> Failure {

@@ -19,6 +19,7 @@ const MEDIA_TYPES: [&str; 4] = [
 /// Escaping makes a schema larger in a body.
 const BODY_BYTES_MAX: usize = 4 * schema::limits::SCHEMA_BYTES_MAX;
 
+const TOO_LARGE: u32 = 42209;
 const STORE_FAILED: u32 = 50001;
 const TIMED_OUT: u32 = 50002;
 const FORWARDING_FAILED: u32 = 50003;
@@ -46,11 +47,12 @@ fn failure(error: ClientError) -> RestError {
     let code = match (&error, error.code()) {
         (ClientError::TimedOut { .. }, _) | (_, Some(ErrorCode::REQUEST_TIMED_OUT)) => TIMED_OUT,
         (_, Some(ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::LEADER_NOT_AVAILABLE)) => NO_LEADER,
+        (_, Some(ErrorCode::MESSAGE_TOO_LARGE)) => TOO_LARGE,
         (_, Some(_)) => STORE_FAILED,
         (_, None) => FORWARDING_FAILED,
     };
     let error = RestError::from(error);
-    let is_callers = error.error_code == 400 || matches!(error.status().as_u16(), 401 | 403 | 413 | 429);
+    let is_callers = error.error_code == 400 || matches!(error.status().as_u16(), 401 | 403 | 429);
     if is_callers { error } else { RestError::new(code, error.message) }
 }
 

@@ -21,7 +21,7 @@ pub(super) const AUTHORIZER: &str =
 
 /// Commands use a plaintext listener as a super user, and the console one with `protocol`. The password of
 /// `admin`, a super user, and of `bob` is `secret`.
-pub(super) fn start_secured(name: &str, protocol: &str, more: &[&str]) -> (Server, Http) {
+pub(crate) fn start_secured(name: &str, protocol: &str, more: &[&str]) -> (Server, Http) {
     let listeners = format!("listeners=PLAINTEXT://{},{protocol}://127.0.0.1:0", free_address());
     let mechanisms = "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512";
     let settings = [&listeners, mechanisms, AUTHORIZER, "super.users=User:ANONYMOUS;User:admin", WRITES];
@@ -176,9 +176,9 @@ fn a_user_whose_acls_name_a_host_is_kept_out() {
     http.as_user("carol", "secret").get("/v1/cluster").json();
 }
 
-#[test]
-fn a_bearer_token_is_verified_by_the_listener() {
-    let (pair, directory) = (Ed25519KeyPair::generate().unwrap(), TestDir::new("console-jwks"));
+/// Returns a broker with OAUTHBEARER, a token of `alice`, and the directory of the keys.
+pub(crate) fn start_with_token(name: &str, more: &[&str]) -> (Server, String, TestDir) {
+    let (pair, directory) = (Ed25519KeyPair::generate().unwrap(), TestDir::new(&format!("{name}-jwks")));
     let key = json!({"kty": "OKP", "crv": "Ed25519", "x": URL_SAFE_NO_PAD.encode(pair.public_key())});
     fs::write(directory.join("jwks.json"), json!({"keys": [key]}).to_string()).unwrap();
     let settings = [
@@ -187,12 +187,19 @@ fn a_bearer_token_is_verified_by_the_listener() {
         "sasl.oauthbearer.expected.issuer=issuer",
         "sasl.oauthbearer.expected.audience=kafka",
     ];
-    let (_server, http) = start_secured("console-bearer", "SASL_PLAINTEXT", &settings);
+    let (server, _) = start_secured(name, "SASL_PLAINTEXT", &[&settings, more].concat());
     let claims = json!({"iss": "issuer", "aud": "kafka", "sub": "alice", "iat": 1, "exp": 1_u64 << 33});
     let signed = [json!({"alg": "EdDSA"}), claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string())).join(".");
-    let token = &format!("{signed}.{}", URL_SAFE_NO_PAD.encode(pair.sign(signed.as_bytes())));
+    let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(pair.sign(signed.as_bytes())));
+    (server, token, directory)
+}
+
+#[test]
+fn a_bearer_token_is_verified_by_the_listener() {
+    let (mut server, token, _keys) = start_with_token("console-bearer", &[]);
+    let http = Http::of(&mut server);
     let bearer = |token: &str| http.with("Authorization", &format!("Bearer {token}")).get("/v1/session");
-    assert_eq!(bearer(token).json()["user"], "alice");
+    assert_eq!(bearer(&token).json()["user"], "alice");
     assert_eq!(bearer(&token[..token.len() - 4]).json()["needs_sign_in"], true);
     sign_in(&http, &json!({"token": token})).get("/v1/cluster").json();
 }

@@ -15,6 +15,10 @@ use crate::support::ports::free_address;
 use crate::support::server::Server;
 
 pub(super) fn start_three_nodes() -> [Server; 3] {
+    start_three_nodes_with(&[])
+}
+
+pub(crate) fn start_three_nodes_with(more: &[&str]) -> [Server; 3] {
     let nodes = [1, 2, 3].map(|id| (id, free_address()));
     let voters = nodes.map(|(id, address)| format!("{id}@{address}")).join(",");
     let mut servers = nodes.map(|(id, controller)| {
@@ -27,7 +31,7 @@ pub(super) fn start_three_nodes() -> [Server; 3] {
             free_address()
         );
         let data = directory.data().display().to_string();
-        let settings = settings.split(' ').flat_map(|it| ["--set", it]);
+        let settings = settings.split(' ').chain(more.iter().copied()).flat_map(|it| ["--set", it]);
         Server::new(&directory, [BINARY, "start", "--data-dir", &data].into_iter().chain(settings))
     });
     servers.iter_mut().for_each(Server::spawn);
@@ -35,7 +39,7 @@ pub(super) fn start_three_nodes() -> [Server; 3] {
     servers
 }
 
-pub(super) fn until(http: &Http, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
+pub(crate) fn until(http: &Http, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
     let mut value = Value::Null;
     wait_until(TIMEOUT, path, || {
         value = http.get(path).json();

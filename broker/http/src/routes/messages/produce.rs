@@ -4,10 +4,10 @@ use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
 use client::admin::transactions::now_ms;
-use client::admin::{Client, Target, Topic};
+use client::admin::{Client, Topic};
 use client::error::ClientError;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use protocol::messages::{ProduceRequest, ProduceResponse};
+use client::producer::ALL_IN_SYNC_REPLICAS;
+use protocol::messages::ProduceResponse;
 use protocol::partitioner::partition_of_key;
 use protocol::records::batch::BatchHeader;
 use protocol::records::builder::BatchBuilder;
@@ -17,10 +17,6 @@ use super::model::{Produce, Produced};
 use crate::brokers::find_topic;
 use crate::caller::Caller;
 use crate::error::ApiError;
-
-const ALL_IN_SYNC_REPLICAS: i16 = -1;
-/// The first Produce version that identifies topics by ID.
-const PRODUCE_IDS_FROM: i16 = 13;
 
 pub(super) fn produce(caller: &mut Caller<'_>, params: Produce) -> Result<Produced, ApiError> {
     let key = params.key.map(|key| params.key_encoding.decode("key", key)).transpose()?;
@@ -72,19 +68,10 @@ fn send(
     batch: Bytes,
     timestamp_ms: i64,
 ) -> Result<Produced, ApiError> {
-    let request = ProduceRequest {
-        transactional_id: None,
-        acks: ALL_IN_SYNC_REPLICAS,
-        // The leader must respond before the connection times out, even if its followers do not.
-        timeout_ms: client.timeout_ms() / 2,
-        topic_data: vec![TopicProduceData {
-            name: topic.name.clone(),
-            topic_id: topic.id,
-            partition_data: vec![PartitionProduceData { index, records: Some(batch) }],
-        }],
-    };
-    let leader = Target::Node(topic.leader(index)?);
-    let response: ProduceResponse = client.request(leader, &request, topic.version_max(PRODUCE_IDS_FROM))?;
+    // The leader must respond before the connection times out, even if its followers do not.
+    let (leader, timeout_ms) = (topic.leader(index)?, client.timeout_ms() / 2);
+    let pending = client.send_batches(leader, topic, [(index, batch)], ALL_IN_SYNC_REPLICAS, timeout_ms)?;
+    let response: ProduceResponse = client.receive(leader, &pending)?;
     let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
     let result = result.ok_or_else(|| ApiError::unavailable("the broker returned no result"))?;
     let of_record = result.record_errors.first().and_then(|it| it.batch_index_error_message.as_deref());
