@@ -3,5 +3,6 @@
 
 mod avro;
 mod cases;
+mod json_schema;
 mod protobuf;
 mod random;

@@ -1,0 +1,108 @@
+//! The keywords that constrain a value without a subschema. The `jsonschema` crate evaluates them.
+
+use std::sync::OnceLock;
+
+use jsonschema::{Draft, JsonTypeSet, Validator};
+use serde_json::{Map, Value};
+
+use super::budget::{Abort, BYTES_PER_STEP};
+use super::values;
+
+#[derive(Debug, Default)]
+pub(super) struct Assertions {
+    /// A schema in the syntax of 2020-12, or null if there are no assertions.
+    pub keywords: Value,
+    /// Compiled on first use, because most schemas are only stored and compared.
+    validator: OnceLock<Result<Box<Validator>, Abort>>,
+}
+
+impl Assertions {
+    pub(super) fn parse(
+        schema: &Map<String, Value>,
+        types: Option<JsonTypeSet>,
+        draft: Draft,
+    ) -> Result<Self, String> {
+        let mut keywords = Value::Null;
+        for (keyword, value) in schema {
+            let (is_valid, expected) = match keyword.as_str() {
+                "minLength" | "maxLength" | "minItems" | "maxItems" | "minProperties" | "maxProperties" => {
+                    keywords[keyword] = parse_count(keyword, value)?.into();
+                    continue;
+                }
+                "exclusiveMinimum" | "exclusiveMaximum" if value.is_boolean() => continue,
+                "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" => {
+                    (value.is_number(), "a number")
+                }
+                "multipleOf" => (value.as_f64().is_some_and(|it| it > 0.0), "a positive number"),
+                "uniqueItems" => (value.is_boolean(), "a boolean"),
+                "enum" => (value.is_array(), "an array"),
+                "const" if draft > Draft::Draft4 => (true, "a value"),
+                _ => continue,
+            };
+            if !is_valid {
+                return Err(format!("{keyword} must be {expected}"));
+            }
+            keywords[keyword] = with_plain_integers(value);
+        }
+        // Draft 4 makes a bound exclusive with a flag.
+        for (bound, exclusive) in [("minimum", "exclusiveMinimum"), ("maximum", "exclusiveMaximum")] {
+            if schema.get(exclusive) == Some(&Value::Bool(true)) && keywords[bound].is_number() {
+                keywords[exclusive] = keywords[bound].clone();
+            }
+        }
+        if let Some(types) = types {
+            keywords["type"] = types.iter().map(|it| it.as_str()).collect();
+        }
+        Ok(Self { keywords, validator: OnceLock::new() })
+    }
+
+    /// The part of the cost of [`Self::accept`] that depends on the value.
+    pub(super) fn steps(&self, value: &Value) -> usize {
+        match value {
+            Value::String(text) => text.len() / BYTES_PER_STEP,
+            Value::Array(_) if self.keywords["uniqueItems"] == true => values::weight(value),
+            // Exact division may need big integers.
+            Value::Number(_) if self.keywords["multipleOf"].is_number() => 20,
+            _ => 0,
+        }
+    }
+
+    pub(super) fn accept(&self, value: &Value) -> Result<bool, Abort> {
+        Ok(self.keywords.is_null() || self.validator()?.is_valid(value))
+    }
+
+    /// Why the value is not accepted. The value is left out, since the reason may be logged.
+    pub(super) fn violation(&self, value: &Value) -> Option<String> {
+        let error = self.validator().ok()?.validate(value).err()?;
+        Some(values::excerpt(&error.masked_with("the value").to_string()))
+    }
+
+    fn validator(&self) -> Result<&Validator, Abort> {
+        let compile = || {
+            let built = jsonschema::options().with_draft(Draft::Draft202012).offline().build(&self.keywords);
+            built.map(Box::new).map_err(|error| Abort(values::excerpt(&error.to_string())))
+        };
+        self.validator.get_or_init(compile).as_deref().map_err(Abort::clone)
+    }
+}
+
+pub(super) fn parse_count(keyword: &str, value: &Value) -> Result<u64, String> {
+    let count = value.as_f64().filter(|it| *it >= 0.0 && it.fract() == 0.0);
+    count.map(|it| it as u64).ok_or_else(|| format!("{keyword} must be a non-negative integer"))
+}
+
+/// Replaces `1.0` with `1`, so that values that are equal in JSON Schema are equal in Rust.
+fn with_plain_integers(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().map(with_plain_integers).collect(),
+        Value::Object(members) => members.iter().map(|(name, it)| (name, with_plain_integers(it))).collect(),
+        _ => match value.as_f64() {
+            Some(number) if number.fract() == 0.0 && number.abs() < EXACT_INTEGER_END => {
+                (number as i64).into()
+            }
+            _ => value.clone(),
+        },
+    }
+}
+
+const EXACT_INTEGER_END: f64 = (1u64 << f64::MANTISSA_DIGITS) as f64;

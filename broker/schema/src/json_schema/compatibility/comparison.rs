@@ -1,0 +1,62 @@
+//! The state of the comparison of one pair.
+
+use std::fmt::Display;
+
+use super::term::{Pair, Term};
+use super::verdicts::Verdicts;
+use crate::compatibility::Policy;
+use crate::json_schema::budget::{Abort, Budget};
+use crate::json_schema::graph::{Graph, Node, NodeId};
+
+pub(super) struct Comparison<'a> {
+    pub pair: Pair,
+    pub reader: &'a Graph,
+    pub writer: &'a Graph,
+    pub policy: Policy,
+    pub verdicts: &'a mut Verdicts,
+    pub budget: &'a mut Budget,
+    /// Each with its path from this pair.
+    pub problems: Vec<(String, Problem)>,
+}
+
+pub(super) enum Problem {
+    /// A kind of incompatibility, and the words that go between "the new schema" and "the old schema".
+    Change(&'static str, &'static str),
+    Nested(Pair),
+}
+
+impl<'a> Comparison<'a> {
+    /// The reader's and the writer's.
+    pub(super) fn nodes(&self) -> (&'a Node, &'a Node) {
+        (&self.reader[self.pair.reader.node], &self.writer[self.pair.writer.node])
+    }
+
+    pub(super) fn reads(&mut self, reader: Term, writer: Term) -> Result<bool, Abort> {
+        self.verdicts.holds(Pair { reader, writer, ..self.pair }, self.budget)
+    }
+
+    pub(super) fn reads_node(&mut self, reader: NodeId, writer: NodeId) -> Result<bool, Abort> {
+        Ok(reader == NodeId::TRUE || self.reads(Term::whole(reader), Term::whole(writer))?)
+    }
+
+    /// Makes the problems of another pair problems of this one.
+    pub(super) fn require(&mut self, path: impl Display, reader: Term, writer: Term) -> Result<(), Abort> {
+        if !self.reads(reader, writer)? {
+            self.problems.push((path.to_string(), Problem::Nested(Pair { reader, writer, ..self.pair })));
+        }
+        Ok(())
+    }
+
+    pub(super) fn require_node(
+        &mut self,
+        path: impl Display,
+        reader: NodeId,
+        writer: NodeId,
+    ) -> Result<(), Abort> {
+        self.require(path, Term::whole(reader), Term::whole(writer))
+    }
+
+    pub(super) fn reject(&mut self, path: impl Display, kind: &'static str, what: &'static str) {
+        self.problems.push((path.to_string(), Problem::Change(kind, what)));
+    }
+}

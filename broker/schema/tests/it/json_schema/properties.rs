@@ -1,0 +1,115 @@
+//! Seeded tests with generated and with mutated schemas.
+
+use schema::Format;
+use serde_json::{Value, json};
+
+use super::{DRAFT_7, DRAFT_2020, kinds, parse, violation};
+use crate::cases;
+use crate::random::Random;
+
+/// The keywords for which a compatible verdict is a guarantee. The rules for the others are lax.
+const EXACT: &str =
+    "type enum const minimum maxLength maxItems uniqueItems items properties additionalProperties anyOf";
+const OTHERS: &str = "allOf oneOf not if then else required pattern patternProperties propertyNames contains \
+    minContains prefixItems dependentSchemas dependentRequired unevaluatedItems unevaluatedProperties";
+const NAMES: [&str; 3] = ["a", "b", "ab"];
+
+fn schema(random: &mut Random, keywords: &[&str], depth: usize) -> Value {
+    if depth == 0 {
+        return random
+            .pick(&[
+                json!(true),
+                json!(false),
+                json!({"type": "integer"}),
+                json!({"type": "array", "items": {"$ref": "#"}}),
+            ])
+            .clone();
+    }
+    // Without `type`, the checker infers one from the other keywords, which is lax.
+    let mut members = if keywords.contains(&"not") {
+        json!({})
+    } else {
+        json!({"type": random.pick(&["object", "array"])})
+    };
+    for _ in 0..=random.below(4) {
+        let (keyword, name) = (*random.pick(keywords), *random.pick(&NAMES));
+        let mut child = || schema(random, keywords, depth - 1);
+        members[keyword] = match keyword {
+            "type" => {
+                json!([random.pick(&["object", "integer"]), random.pick(&["array", "string", "number"])])
+            }
+            "enum" => json!([value(random, 1), "b"]),
+            "const" => value(random, 1),
+            "minimum" | "maxLength" | "maxItems" | "minContains" => json!(random.below(3)),
+            "uniqueItems" => json!(true),
+            "pattern" => json!(name),
+            "required" => json!([name]),
+            "dependentRequired" => json!({"a": [name]}),
+            "properties" | "patternProperties" | "dependentSchemas" => json!({name: child()}),
+            "allOf" | "anyOf" | "oneOf" | "prefixItems" => json!([child(), child()]),
+            _ => child(),
+        };
+    }
+    members
+}
+
+fn value(random: &mut Random, depth: usize) -> Value {
+    match random.below(if depth == 0 { 1 } else { 3 }) {
+        0 => random.pick(&[json!(null), json!(0), json!(2), json!(1.5), json!("a"), json!("ab")]).clone(),
+        1 => (0..random.below(4)).map(|_| value(random, depth - 1)).collect(),
+        _ => (0..random.below(4)).map(|_| (*random.pick(&NAMES), value(random, depth - 1))).collect(),
+    }
+}
+
+#[test]
+fn validation_agrees_with_the_library_and_every_schema_reads_itself() {
+    let keywords: Vec<_> = EXACT.split(' ').chain(OTHERS.split(' ')).collect();
+    for seed in 0..600 {
+        let mut random = Random(seed);
+        let mut text = schema(&mut random, &keywords, 1 + seed as usize % 3);
+        text["$schema"] = json!(random.pick(&[DRAFT_7, DRAFT_2020]));
+        let (ours, library) = (parse(&text), jsonschema::options().offline().build(&text).unwrap());
+        for payload in (0..20).map(|_| value(&mut random, 3)) {
+            assert_eq!(violation(&ours, &payload).is_empty(), library.is_valid(&payload), "{text} {payload}");
+        }
+        assert_eq!(kinds(&ours, &ours).first(), None, "{text}");
+    }
+}
+
+#[test]
+fn a_compatible_reader_accepts_what_the_writer_does() {
+    let (keywords, mut random) = (EXACT.split(' ').collect::<Vec<_>>(), Random(1));
+    let payloads: Vec<_> = (0..80).map(|_| value(&mut random, 2)).collect();
+    let samples = (0..120).map(|index| {
+        let schema = parse(&schema(&mut random, &keywords, 1 + index % 2));
+        (payloads.iter().map(|it| violation(&schema, it).is_empty()).collect::<Vec<_>>(), schema)
+    });
+    let (samples, mut compatible) = (samples.collect::<Vec<_>>(), 0);
+    for (written, writer) in &samples {
+        for (read, reader) in samples.iter().filter(|(_, reader)| kinds(writer, reader).is_empty()) {
+            compatible += 1;
+            let lost = payloads.iter().enumerate().find(|(index, _)| written[*index] && !read[*index]);
+            assert_eq!(lost, None, "{} to {}", writer.canonical_text(), reader.canonical_text());
+        }
+    }
+    assert!(compatible > 2 * samples.len(), "{compatible}");
+}
+
+#[test]
+fn a_mutated_schema_is_refused_or_equals_its_printed_text() {
+    let (samples, mut accepted) = (cases::fixture("json.jsonl"), 0);
+    for seed in 0..5000 {
+        let mut random = Random(seed);
+        let sample = random.pick(&samples)["new"].as_str().unwrap();
+        let text = String::from_utf8_lossy(&random.mutate(sample.as_bytes())).into_owned();
+        let Ok(schema) = cases::parse(Format::Json, &text, &[]) else { continue };
+        accepted += 1;
+        let again = cases::parse(Format::Json, &schema.normalized_text(), &[]).unwrap();
+        assert_eq!(again.canonical_text(), schema.normalized_text());
+        assert!(kinds(&schema, &again).is_empty(), "{text}");
+        let payload = value(&mut random, 2).to_string();
+        let payload = random.mutate(payload.as_bytes());
+        assert_eq!(schema.validate(&[], &payload), again.validate(&[], &payload), "{text}");
+    }
+    assert!(accepted > 200, "{accepted}");
+}
