@@ -16,6 +16,8 @@ import { groupsPage } from './pages/groups.js';
 import { overviewPage } from './pages/overview.js';
 import { securityPage } from './pages/security.js';
 import { signInPage } from './pages/sign-in.js';
+import { schemaPage, subjectPage } from './pages/subject.js';
+import { subjectsPage } from './pages/subjects.js';
 import { topicPage } from './pages/topic.js';
 import { topicsPage } from './pages/topics.js';
 import { transactionsPage } from './pages/transactions.js';
@@ -29,6 +31,9 @@ const ROUTES = [
   [/^\/topics\/(?!\.\.?(?:\/|$))([\w.-]+)(?:\/(partitions|groups|settings))?$/, 'Topics', topicPage, String],
   [/^\/groups$/, 'Groups', groupsPage],
   [/^\/group$/, 'Groups', groupPage, () => printable(currentQuery().id ?? '')],
+  [/^\/subjects$/, 'Schemas', subjectsPage],
+  [/^\/subject$/, 'Schemas', subjectPage, () => printable(currentQuery().name ?? '')],
+  [/^\/schema$/, 'Schemas', schemaPage, () => printable(`Schema ${currentQuery().id ?? ''}`)],
   [/^\/transactions$/, 'Transactions', transactionsPage],
   [/^\/(users|acls|quotas)$/, 'Security', securityPage],
   [/^/, 'Not found', notFoundPage],

@@ -4,11 +4,14 @@ use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::error::ClientError;
+use client::schemas::RegistryError;
 use protocol::api_key::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::primitives::EncodeError;
 use schemars::JsonSchema;
 use serde::Serialize;
+
+pub(crate) const REGISTRY_DISABLED: &str = "registry_disabled";
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(crate) struct ApiError {
@@ -68,6 +71,24 @@ impl IntoResponse for ApiError {
             _ => None,
         };
         (self.status, header, Json(ErrorBody { error: self })).into_response()
+    }
+}
+
+impl From<RegistryError> for ApiError {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::Client(ClientError::Rejected { code: ErrorCode::POLICY_VIOLATION, .. }) => {
+                let message = "the schema registry is off; set schema_registry=true on every broker";
+                Self::new(StatusCode::CONFLICT, REGISTRY_DISABLED, message)
+            }
+            RegistryError::Client(error) => error.into(),
+            RegistryError::Rejected { status: 403, message, .. } => {
+                Self::forbidden("subject_authorization_failed", message)
+            }
+            RegistryError::Rejected { status: 404, message, .. } => Self::not_found(message),
+            RegistryError::Rejected { status: ..500, message, .. } => Self::bad_request(message),
+            error => Self::unavailable(error.to_string()),
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod cluster;
 mod groups;
 mod messages;
 mod quotas;
+mod schemas;
 mod topics;
 mod transactions;
 mod users;
@@ -18,6 +19,7 @@ pub(crate) fn all() -> Vec<Route> {
     routes.extend(topics::routes());
     routes.extend(messages::routes());
     routes.extend(groups::routes());
+    routes.extend(schemas::routes());
     routes.extend(transactions::routes());
     routes.extend(users::routes());
     routes.extend(acls::routes());

@@ -18,6 +18,7 @@ const CASES = [
   'sign-in',
   'hostile-names',
   'long-lists',
+  'schemas',
 ];
 
 process.on('exit', stopBrokers);

@@ -31,6 +31,18 @@ pub struct Reference {
     pub version: i32,
 }
 
+impl Reference {
+    /// A reference that names no context stays in that of its referrer's subject.
+    pub fn qualified_subject(&self, referrer: &str) -> String {
+        match referrer.strip_prefix(":.").and_then(|rest| rest.split_once(':')) {
+            Some((context, _)) if !context.is_empty() && !self.subject.starts_with(":.") => {
+                format!(":.{context}:{}", self.subject)
+            }
+            _ => self.subject.clone(),
+        }
+    }
+}
+
 /// A version of a subject. Of a schema that was requested by GUID, `subject`, `version` and `id` are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
@@ -104,6 +116,11 @@ impl Client {
             "/subjects/{}/versions/{version}?deleted={with_deleted}",
             escaped(subject)
         ))
+    }
+
+    /// The ids of the schemas that refer to a version.
+    pub fn schema_referrers(&mut self, subject: &str, version: i32) -> Result<Vec<i32>, RegistryError> {
+        self.registry_get(&format!("/subjects/{}/versions/{version}/referencedby", escaped(subject)))
     }
 
     /// The subjects of all contexts, sorted.

@@ -43,7 +43,7 @@ impl Resolver {
             if !self.names.insert(reference.name.clone()) {
                 continue;
             }
-            let subject = in_context_of(referrer, &reference.subject);
+            let subject = reference.qualified_subject(referrer);
             let found = client.schema_by_version(&subject, Version::Number(reference.version), true)?.schema;
             self.bytes += found.text.len();
             if depth == REFERENCE_DEPTH_MAX
@@ -59,15 +59,5 @@ impl Resolver {
             self.texts.push((reference.name.clone(), found.text));
         }
         Ok(())
-    }
-}
-
-/// A reference that names no context stays in that of its referrer.
-fn in_context_of(referrer: &str, subject: &str) -> String {
-    match referrer.strip_prefix(":.").and_then(|rest| rest.split_once(':')) {
-        Some((context, _)) if !context.is_empty() && !subject.starts_with(":.") => {
-            format!(":.{context}:{subject}")
-        }
-        _ => subject.to_owned(),
     }
 }

@@ -14,6 +14,7 @@ const SECTIONS = [
   ['Cores', '/cores'],
   ['Topics', '/topics'],
   ['Groups', '/groups'],
+  ['Schemas', '/subjects'],
   ['Transactions', '/transactions'],
   ['Security', '/users'],
 ];

@@ -35,3 +35,19 @@ export function indentedTokens(text) {
     return token === ':' ? ['punctuation', ': '] : ['literal', token];
   });
 }
+
+/** Indented lines, in which a nested object or array of at most `width` characters stays on one line. */
+export function compactLines(text, width) {
+  const [parts, starts] = [[], []];
+  for (const [kind, token] of indentedTokens(text)) {
+    const bracket = kind === 'punctuation' && token.trim();
+    if (OPENING.has(bracket)) starts.push(parts.length);
+    parts.push(token);
+    const start = CLOSING.has(bracket) && starts.pop();
+    if (!start || parts.length - start > width) continue;
+    const line = parts.slice(start).join('').replace(/,\n */g, ', ').replace(/\n */g, '');
+    // A list of objects tends to grow, and is easier to compare with one on each line.
+    if (line.length <= width && !/\[\{|^\{"[^"]*": \{/.test(line)) parts.splice(start, Infinity, line);
+  }
+  return parts.join('').split('\n');
+}

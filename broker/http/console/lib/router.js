@@ -46,3 +46,12 @@ export function topicHref(topic, tab, query) {
 export function groupHref(id) {
   return href('/group', { id });
 }
+
+export function subjectHref(name, version) {
+  return href('/subject', { name, version });
+}
+
+/** `subject` selects the context of the ID. */
+export function schemaHref(id, subject) {
+  return href('/schema', { id, subject });
+}

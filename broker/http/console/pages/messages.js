@@ -96,8 +96,12 @@ function messageTable(topic, items, open) {
         { label: 'Timestamp', kind: 'optional time', cell: (message) => timestamp(message.timestamp_ms) },
         { label: 'Partition', kind: 'number', cell: (message) => message.partition },
         { label: 'Offset', kind: 'number', cell: (message) => message.offset },
-        { label: 'Key', kind: 'key optional', cell: (message) => preview(message.key, 'null') },
-        { label: 'Value', kind: 'wide', cell: (message) => preview(message.value, 'tombstone') },
+        { label: 'Key', kind: 'key optional', cell: (it) => preview(it.decoded_key?.json ?? it.key, 'null') },
+        {
+          label: 'Value',
+          kind: 'wide',
+          cell: (it) => preview(it.decoded_value?.json ?? it.value, 'tombstone'),
+        },
         {
           label: 'Size',
           kind: 'number optional',
@@ -118,7 +122,7 @@ function messageTable(topic, items, open) {
 }
 
 function footer(scan) {
-  const csv = apiUrl(scan.path, { ...scan.query, limit: scan.items.length, format: 'csv' });
+  const csv = apiUrl(scan.path, { ...scan.query, limit: scan.items.length, decode: true, format: 'csv' });
   return h(
     'div.card-footer',
     h('span.range', plural(scan.items.length, 'message'), scan.isFull && ', which is the most that are kept'),

@@ -16,11 +16,13 @@ use crate::page::Format;
 use crate::route::{Download, Route};
 
 use cursor::{Cursor, Direction, PARTITIONS_MAX};
+use decoder::Decoder;
 use filter::Filter;
-use model::{Browse, Message, MessageRow, Messages, NamedMessage, Payload, Start};
+use model::{Browse, Message, MessageRow, Messages, NamedMessage, Payload, ReadMessage, Start};
 use scan::{Limits, Scan};
 
 mod cursor;
+mod decoder;
 mod filter;
 mod model;
 mod payload;
@@ -76,7 +78,8 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
         params.cursor.is_none().then(|| Cursor::new(&topic, Direction::Tail, ends.collect()).encode());
     let mut scan = Scan::new(&cursor, &filter, limits);
     let is_csv = params.format == Some(Format::Csv);
-    run(&mut brokers, &topic, &mut scan, if is_csv { CSV_SCAN_TIME_MAX } else { SCAN_TIME_MAX })?;
+    let time_max = if is_csv { CSV_SCAN_TIME_MAX } else { SCAN_TIME_MAX };
+    run(&mut brokers, &topic, &mut scan, Decoder::new(&topic.name, params.decode), time_max)?;
     let (items, unread) = scan.finish(|warning| brokers.warn(warning));
     cursor.advance(unread);
     let mut messages = Messages {
@@ -96,8 +99,8 @@ fn browse(caller: &mut Caller<'_>, params: Browse) -> Result<Messages, ApiError>
     Ok(messages)
 }
 
-fn message(caller: &mut Caller<'_>, named: NamedMessage) -> Result<Message, ApiError> {
-    read_one(caller, &named, SINGLE_VALUE_BYTES_MAX)
+fn message(caller: &mut Caller<'_>, params: ReadMessage) -> Result<Message, ApiError> {
+    read_one(caller, &params.named, SINGLE_VALUE_BYTES_MAX, params.decode)
 }
 
 fn download(
@@ -107,14 +110,19 @@ fn download(
     part: fn(Message) -> Option<Payload>,
 ) -> Result<Download, ApiError> {
     let NamedMessage { topic, partition, offset, .. } = named;
-    let payload = part(read_one(caller, named, usize::MAX)?).ok_or_else(|| {
+    let payload = part(read_one(caller, named, usize::MAX, false)?).ok_or_else(|| {
         ApiError::not_found(format!("the {name} at offset {offset} of {topic} [{partition}] is null"))
     })?;
     let bytes = payload.encoding.decode(name, payload.data)?;
     Ok(Download { file_name: format!("{topic}-{partition}-{offset}.{name}"), bytes })
 }
 
-fn read_one(caller: &mut Caller<'_>, named: &NamedMessage, value_bytes: usize) -> Result<Message, ApiError> {
+fn read_one(
+    caller: &mut Caller<'_>,
+    named: &NamedMessage,
+    value_bytes: usize,
+    decode: bool,
+) -> Result<Message, ApiError> {
     let (topic, index, offset) =
         (readable_topic(caller.client, &named.topic)?, named.partition, named.offset);
     let missing =
@@ -126,7 +134,7 @@ fn read_one(caller: &mut Caller<'_>, named: &NamedMessage, value_bytes: usize) -
     let cursor = Cursor::new(&topic, Direction::Forward, [(index, offset..offset + 1)].into());
     let (filter, limits) = (Filter::default(), Limits { messages: 1, value_bytes, isolation, ..LIMITS });
     let mut scan = Scan::new(&cursor, &filter, limits);
-    run(&mut brokers, &topic, &mut scan, SCAN_TIME_MAX)?;
+    run(&mut brokers, &topic, &mut scan, Decoder::new(&topic.name, decode), SCAN_TIME_MAX)?;
     let (mut found, _) = scan.finish(|warning| brokers.warn(warning));
     found.pop().ok_or_else(|| brokers.into_warnings().pop().map_or_else(missing, ApiError::unavailable))
 }
@@ -247,6 +255,7 @@ fn run(
     brokers: &mut Brokers<'_, '_>,
     topic: &Topic,
     scan: &mut Scan<'_>,
+    mut decoder: Decoder,
     time_max: Duration,
 ) -> Result<(), ApiError> {
     let deadline = Instant::now() + time_max;
@@ -261,8 +270,13 @@ fn run(
         let logs: Vec<Log<'_>> = indexes.iter().map(|index| (topic, *index)).collect();
         let fetched = brokers.fetch(&logs, &reads, scan.isolation());
         for ((index, read), fetched) in indexes.into_iter().zip(reads).zip(fetched) {
-            scan.accept(index, read, fetched.as_ref());
+            scan.accept(index, read, fetched.as_ref(), &mut |record, part| {
+                decoder.decode(brokers, record, part)
+            });
         }
+    }
+    if let Some(warning) = decoder.warning() {
+        brokers.warn(warning);
     }
     Ok(())
 }

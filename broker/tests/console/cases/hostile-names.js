@@ -7,8 +7,8 @@ import { openAs, secured } from '../support/secured.js';
 import { connected } from '../support/shop.js';
 
 const MARKUP = '<img src=x onerror=alert(1)>"\'</td>';
-const HOSTILE = `${MARKUP}\u202egnp\x1b[2J`;
-const SHOWN = `${MARKUP}\\u{202e}gnp\\u{1b}[2J`;
+export const HOSTILE = `${MARKUP}\u202egnp\x1b[2J`;
+export const SHOWN = `${MARKUP}\\u{202e}gnp\\u{1b}[2J`;
 // Each group ID, and how it is shown.
 const GROUPS = [
   [HOSTILE, SHOWN],

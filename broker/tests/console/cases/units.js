@@ -52,6 +52,35 @@ export default async function () {
     assert.ok(indented('['.repeat(10_000)).length < 1_000_000);
   });
 
+  await check('short nested JSON stays on one line', () => {
+    const lines = ['{', '  "a": [', '    {"b": [1, "x,\\n"]},', '    {}', '  ]', '}'];
+    assert.deepEqual(json.compactLines('{"a":[{"b":[1,"x,\\n"]},{}]}', 30), lines);
+  });
+
+  await check(
+    'a diff has both sides in order, and the fewest changes unless there are very many',
+    async () => {
+      const { diff, isChange } = await load('diff');
+      const verify = (before, after, commonCount) => {
+        const rows = diff([...before], [...after]);
+        assert.equal(rows.map((row) => before[row.before]).join(''), before);
+        assert.equal(
+          rows.map((row) => (row.after != null ? (before[row.before] ?? after[row.after]) : '')).join(''),
+          after,
+        );
+        assert.equal(rows.filter((row) => !isChange(row)).length, commonCount);
+      };
+      const common = (a, b) => {
+        if (!a || !b) return 0;
+        if (a[0] === b[0]) return 1 + common(a.slice(1), b.slice(1));
+        return Math.max(common(a.slice(1), b), common(a, b.slice(1)));
+      };
+      const texts = Array.from({ length: 63 }, (_, index) => (index + 1).toString(2).slice(1));
+      for (const a of texts) for (const b of texts) verify(a, b, common(a, b));
+      verify(`<${'a'.repeat(3000)}>`, `<${'b'.repeat(2000)}>`, 2);
+    },
+  );
+
   await check('only objects and arrays count as JSON', () => {
     const texts = [['{"a":1}'], [' [1]'], ['12'], ['{a}'], ['{"a":', true], ['[INFO] started', true]];
     assert.deepEqual(

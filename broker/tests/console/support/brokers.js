@@ -121,7 +121,7 @@ async function start(config, { http }) {
   return { kill: () => child.kill('SIGKILL') };
 }
 
-async function freeAddress() {
+export async function freeAddress() {
   for (;;) {
     const port = nextPort++,
       probe = net.createServer();

@@ -1,6 +1,6 @@
 // One broker with SCRAM and ACLs. `admin` may do anything, and `bob` may read only the topic `public`.
 
-import { kafkaClient, millstream, scratchFile, startCluster } from './brokers.js';
+import { freeAddress, kafkaClient, millstream, scratchFile, startCluster } from './brokers.js';
 import { openConsole } from './browser.js';
 import { once } from './check.js';
 
@@ -8,7 +8,9 @@ const MECHANISM = 'SCRAM-SHA-512';
 const SCRAM_MODULE = 'org.apache.kafka.common.security.scram.ScramLoginModule';
 
 export const secured = once(async () => {
+  const registryAddress = await freeAddress();
   const settings = {
+    schema_registry_listen: registryAddress,
     console_writes: true,
     'sasl.enabled.mechanisms': MECHANISM,
     'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
@@ -30,7 +32,7 @@ export const secured = once(async () => {
   await run(['acl', 'add', '--allow-principal', 'User:bob', '--operation', 'describe', '--topic', 'listed']);
   await run(['quota', 'set', '--user', 'bob', 'producer_byte_rate=1048576']);
   const sasl = { mechanism: MECHANISM.toLowerCase(), username: 'admin', password: 'admin-secret' };
-  return { broker, run, client: (id) => kafkaClient(broker, id, sasl) };
+  return { broker, registryAddress, run, client: (id) => kafkaClient(broker, id, sasl) };
 });
 
 export async function signIn(tab, user, password = `${user}-secret`) {

@@ -1,18 +1,19 @@
 // An open message: its key or value in full, its headers and its metadata.
 
+import { copyButton } from '../../components/copy.js';
 import { download } from '../../components/download.js';
 import { button, segments } from '../../components/panels.js';
-import { toast } from '../../components/toast.js';
+import { notice } from '../../components/states.js';
 import { apiUrl, request, topicPath } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
 import { bytes, count, timestamp } from '../../lib/format.js';
 import { redraw, retain } from '../../lib/render.js';
-import { currentQuery, setQuery, topicHref } from '../../lib/router.js';
+import { currentQuery, schemaHref, setQuery, topicHref } from '../../lib/router.js';
 import { inline } from '../../lib/text.js';
 import { formatsOf, formatted, preview, textOf } from './payload.js';
 import { messageId } from './scan.js';
 
-const FORMAT_LABELS = { json: 'JSON', text: 'Text', hex: 'Hex' };
+const FORMAT_LABELS = { decoded: 'Decoded', json: 'JSON', text: 'Text', hex: 'Hex' };
 
 export function messageDetail(topic, listed) {
   const path = topicPath(topic, `/partitions/${listed.partition}/messages/${listed.offset}`);
@@ -20,8 +21,9 @@ export function messageDetail(topic, listed) {
   const whole = retain(`message ${path}`, () => ({ message: null, error: null }));
   const message = whole.message ?? listed;
   const part = currentQuery().part === 'key' ? 'key' : 'value';
+  const view = message[part] && chooseView(message[part], message[`decoded_${part}`]);
   const loadWhole = () =>
-    request('GET', path, { query })
+    request('GET', path, { query: { ...query, decode: true } })
       .then(
         (message) => Object.assign(whole, { message }),
         (error) => Object.assign(whole, { error }),
@@ -31,25 +33,31 @@ export function messageDetail(topic, listed) {
     'div.message',
     h(
       'div.payload',
-      viewer(message[part], part, apiUrl(`${path}/${part}`, query)),
-      message[part]?.is_truncated &&
+      viewer(view, part, apiUrl(`${path}/${part}`, query)),
+      view?.payload.is_truncated &&
         h(
           'p.truncated.muted',
-          `Truncated. The ${part} has ${bytes(message[part].size)}.`,
+          `Truncated. The ${view.format === 'decoded' ? 'decoded ' : ''}${part} has ${bytes(view.payload.size)}.`,
           whole.message ? ' Download it to see the rest.' : button('Show more', loadWhole, { kind: 'small' }),
           whole.error && inline(whole.error.message),
         ),
     ),
     h(
       'div.metadata',
-      metadata(message),
+      metadata(topic, message),
       headers(message),
       copyButton('Copy link', 'link', link(topic, message)),
     ),
   );
 }
 
-function viewer(payload, part, downloadUrl) {
+function chooseView(raw, decoded) {
+  const formats = [...(decoded?.json ? ['decoded'] : []), ...formatsOf(raw)];
+  const format = formats.includes(currentQuery().view) ? currentQuery().view : formats[0];
+  return { formats, format, payload: format === 'decoded' ? decoded.json : raw, error: decoded?.error };
+}
+
+function viewer(view, part, downloadUrl) {
   const parts = segments(
     'Part',
     [
@@ -59,10 +67,9 @@ function viewer(payload, part, downloadUrl) {
     part,
     (part) => setQuery({ part }),
   );
-  if (payload == null)
+  if (view == null)
     return [h('div.actions', parts), h('pre.absent', part === 'key' ? 'No key' : 'A tombstone')];
-  const formats = formatsOf(payload);
-  const format = formats.includes(currentQuery().view) ? currentQuery().view : formats[0];
+  const { formats, format, payload, error } = view;
   const choices = Object.entries(FORMAT_LABELS).filter(([it]) => formats.includes(it));
   const shown = retain('formatted payload', () => ({}));
   if (shown.payload !== payload || shown.format !== format) {
@@ -78,11 +85,16 @@ function viewer(payload, part, downloadUrl) {
       isCopyable && copyButton('Copy', 'copy', textOf(payload)),
       download(downloadUrl, 'Download'),
     ),
+    error && notice('warning', 'Not decoded: ', inline(error)),
     h('pre', { class: `as-${format}`, tabindex: 0, role: 'region', 'aria-label': part }, shown.content),
   ];
 }
 
-function metadata(message) {
+function metadata(topic, message) {
+  const schema = (label, part) => {
+    const id = message[`decoded_${part}`]?.schema_id;
+    return id && [label, h('a', { href: schemaHref(id, `${topic}-${part}`) }, `Schema ${id}`)];
+  };
   const kind = message.is_log_append_time ? 'Appended' : 'Created';
   const producer =
     message.producer_id && `${message.producer_id}${message.is_transactional ? ', transactional' : ''}`;
@@ -90,6 +102,8 @@ function metadata(message) {
     [kind, timestamp(message.timestamp_ms)],
     ['Key size', bytes(message.key?.size)],
     ['Value size', bytes(message.value?.size)],
+    schema('Key schema', 'key'),
+    schema('Value schema', 'value'),
     ['Compression', message.compression],
     producer && ['Producer ID', producer],
   ];
@@ -124,14 +138,4 @@ function link(topic, message) {
     { uncommitted } = currentQuery();
   const query = { from: 'offset', partitions, offset, uncommitted, open: messageId(message) };
   return new URL(topicHref(topic, '', query), location.href).href;
-}
-
-// Browsers offer the clipboard only to pages from HTTPS or the loopback address.
-function copyButton(label, symbol, text) {
-  const copy = () =>
-    navigator.clipboard.writeText(text).then(
-      () => toast('Copied.'),
-      (error) => toast(error.message, 'warning'),
-    );
-  return navigator.clipboard && button(label, copy, { symbol });
 }

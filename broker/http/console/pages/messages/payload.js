@@ -28,6 +28,7 @@ export function formatted(payload, format) {
   if (format === 'hex') return hexDump(bytesOf(payload));
   const text = textOf(payload);
   if (format === 'text') return text.length > MARKED_CHARACTERS_MAX ? printableContent(text) : content(text);
+  if (format === 'decoded' && text.length > MARKED_CHARACTERS_MAX) return printableContent(text);
   const tokens = indentedTokens(text);
   if (text.length > MARKED_CHARACTERS_MAX) return printableContent(tokens.map(([, token]) => token).join(''));
   // Each string is isolated, so that right-to-left text does not reorder the punctuation around it.

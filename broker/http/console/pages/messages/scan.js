@@ -138,7 +138,10 @@ export class Scan {
   }
 
   async #call(query, signal) {
-    const page = await request('GET', this.path, { query: { ...this.query, ...query }, signal });
+    const page = await request('GET', this.path, {
+      query: { ...this.query, ...query, decode: true },
+      signal,
+    });
     signal.throwIfAborted();
     this.unstable = page.unstable_offsets;
     for (const warning of page.warnings) if (this.warnings.size < WARNINGS_MAX) this.warnings.add(warning);

@@ -1,8 +1,9 @@
 //! Decides whether a record matches a search.
 
 use protocol::records::record::Record;
+use schema::framing::Part;
 
-use super::model::{Browse, SearchScope};
+use super::model::{Browse, Decode, SearchScope};
 use crate::error::ApiError;
 
 #[derive(Default)]
@@ -35,8 +36,12 @@ impl Filter {
         self.key.is_none() && self.text.is_none()
     }
 
-    pub(super) fn matches(&self, record: &Record<'_>) -> bool {
-        if self.key.is_some() && self.key() != record.key {
+    pub(super) fn matches(&self, record: &Record<'_>, decode: Decode<'_>) -> bool {
+        let mut json = |part| decode(record, part)?.json.ok();
+        if let Some(key) = self.key()
+            && Some(key) != record.key
+            && !json(Part::Key).is_some_and(|json| is_decoded_key(&json, key))
+        {
             return false;
         }
         let Some(text) = &self.text else { return true };
@@ -55,7 +60,14 @@ impl Filter {
             || (covers(SearchScope::Value) && record.value.is_some_and(has_text))
             || (covers(SearchScope::Headers)
                 && record.headers().any(|it| has_text(it.key) || it.value.is_some_and(has_text)))
+            || (covers(SearchScope::Key) && json(Part::Key).is_some_and(|json| is_in(&json)))
+            || (covers(SearchScope::Value) && json(Part::Value).is_some_and(|json| is_in(&json)))
     }
+}
+
+/// A string may be given without its quotes.
+fn is_decoded_key(json: &str, key: &[u8]) -> bool {
+    json.as_bytes() == key || serde_json::from_str::<String>(json).is_ok_and(|text| text.as_bytes() == key)
 }
 
 /// The lower case of a Greek sigma depends on whether it ends a word, which a part of a word does not show.

@@ -1,5 +1,7 @@
 //! The parameters and responses of the routes that read and produce messages.
 
+use protocol::records::record::Record;
+use schema::framing::{Part, SchemaId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +37,9 @@ pub(super) struct Browse {
     /// Also returns the records of open and aborted transactions.
     #[serde(default)]
     pub(super) uncommitted: bool,
+    /// Decodes keys and values that name a schema. `q` and `key` then match the JSON too, and CSV holds it.
+    #[serde(default)]
+    pub(super) decode: bool,
     /// The most messages to return: 50 by default, and at most 1,000.
     pub(super) limit: Option<usize>,
     /// Truncates keys, values and headers to this many bytes: 4,096 by default, and at most 262,144.
@@ -121,6 +126,11 @@ pub(super) struct Message {
     pub(super) key: Option<Payload>,
     /// Null for a tombstone.
     pub(super) value: Option<Payload>,
+    /// Present with `decode`, if the key names a schema and the schema registry is enabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) decoded_key: Option<DecodedPayload>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) decoded_value: Option<DecodedPayload>,
     /// In order, with duplicates. Holds fewer than `header_count` if there are very many or large ones.
     pub(super) headers: Vec<MessageHeader>,
     pub(super) header_count: usize,
@@ -136,6 +146,25 @@ pub(super) struct MessageHeader {
     pub(super) key: Payload,
     pub(super) value: Option<Payload>,
 }
+
+/// A key or a value, decoded by its schema.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct DecodedPayload {
+    /// A number or a GUID.
+    pub(super) schema_id: String,
+    /// The JSON encoding of the schema's format.
+    pub(super) json: Option<Payload>,
+    /// Why `json` is null.
+    pub(super) error: Option<String>,
+}
+
+/// A [`DecodedPayload`] before it is truncated.
+pub(super) struct Decoding {
+    pub(super) id: SchemaId,
+    pub(super) json: Result<String, String>,
+}
+
+pub(super) type Decode<'a> = &'a mut dyn FnMut(&Record<'_>, Part) -> Option<Decoding>;
 
 /// The bytes of a key, a value or a header.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -167,6 +196,15 @@ pub(super) struct NamedMessage {
     /// Also finds a record of an open or aborted transaction.
     #[serde(default)]
     pub(super) uncommitted: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct ReadMessage {
+    #[serde(flatten)]
+    pub(super) named: NamedMessage,
+    /// Decodes the key and the value, if they name a schema.
+    #[serde(default)]
+    pub(super) decode: bool,
 }
 
 /// The body of `POST /v1/topics/{topic}/messages`.

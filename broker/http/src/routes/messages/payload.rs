@@ -4,8 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use protocol::records::batch::BatchView;
 use protocol::records::record::Record;
+use schema::framing::Part;
 
-use super::model::{Encoding, Message, MessageHeader, MessageRow, Payload};
+use super::model::{Decode, DecodedPayload, Decoding, Encoding, Message, MessageHeader, MessageRow, Payload};
 use crate::error::ApiError;
 
 /// The space for all headers of a message, unless a single value may be larger.
@@ -41,8 +42,21 @@ impl Payload {
     }
 }
 
+impl DecodedPayload {
+    fn of(Decoding { id, json }: Decoding, bytes_max: usize) -> Self {
+        let payload = json.as_ref().ok().map(|json| Payload::of(json.as_bytes(), bytes_max));
+        Self { schema_id: id.to_string(), json: payload, error: json.err() }
+    }
+}
+
 impl Message {
-    pub(super) fn of(partition: i32, batch: &BatchView<'_>, record: &Record<'_>, value_bytes: usize) -> Self {
+    pub(super) fn of(
+        partition: i32,
+        batch: &BatchView<'_>,
+        record: &Record<'_>,
+        value_bytes: usize,
+        decode: Decode<'_>,
+    ) -> Self {
         Self {
             partition,
             offset: batch.offset_of(record),
@@ -50,6 +64,8 @@ impl Message {
             is_log_append_time: batch.has_log_append_time(),
             key: record.key.map(|key| Payload::of(key, value_bytes)),
             value: record.value.map(|value| Payload::of(value, value_bytes)),
+            decoded_key: decode(record, Part::Key).map(|it| DecodedPayload::of(it, value_bytes)),
+            decoded_value: decode(record, Part::Value).map(|it| DecodedPayload::of(it, value_bytes)),
             headers: headers(record, value_bytes),
             header_count: record.headers().len(),
             compression: batch.codec().unwrap_or_default().name(),
@@ -61,7 +77,9 @@ impl Message {
     /// Estimates the size in a response.
     pub(super) fn bytes(&self) -> usize {
         let headers = self.headers.iter().flat_map(|it| [Some(&it.key), it.value.as_ref()]);
-        let payloads = [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten();
+        let decoded = self.decoded_key.iter().chain(&self.decoded_value).map(|it| it.json.as_ref());
+        let payloads =
+            [self.key.as_ref(), self.value.as_ref()].into_iter().chain(decoded).chain(headers).flatten();
         MESSAGE_OVERHEAD_BYTES + payloads.map(|it| PAYLOAD_OVERHEAD_BYTES + it.data.len()).sum::<usize>()
     }
 }
@@ -69,6 +87,8 @@ impl Message {
 impl MessageRow {
     pub(super) fn of(message: Message) -> Self {
         let Message { partition, offset, timestamp_ms, key, value, headers, header_count, .. } = message;
+        let key = message.decoded_key.and_then(|it| it.json).or(key);
+        let value = message.decoded_value.and_then(|it| it.json).or(value);
         Self {
             partition,
             offset,

@@ -12,11 +12,11 @@ use protocol::records::aborted::AbortedFilter;
 use protocol::records::batch::BatchView;
 use protocol::records::compression::{DecompressError, Decompressor};
 use protocol::records::legacy::{Entry, entries};
-use protocol::records::record::RecordError;
+use protocol::records::record::{Record, RecordError};
 
 use super::cursor::{Cursor, Direction, Unread};
 use super::filter::Filter;
-use super::model::Message;
+use super::model::{Decode, Message};
 use super::selection::{Rank, Selection};
 use crate::brokers::{FETCH_BYTES_MAX, Fetched, Read};
 
@@ -61,6 +61,8 @@ const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
 /// Larger batches take turns, so that concurrent scans do not multiply the memory that they need.
 const CONCURRENT_DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
 static LARGE_BATCH_TURN: Mutex<()> = Mutex::new(());
+/// How many scanned bytes a decoded byte counts for.
+const DECODING_COST: usize = 4;
 const READ_BYTES_MIN: i32 = 16 << 10;
 const READ_BYTES_MAX: i32 = 1 << 20;
 /// The first window of a search, which expects few matches.
@@ -111,10 +113,10 @@ impl<'f> Scan<'f> {
     }
 
     /// `fetched` is `None` if the read failed.
-    pub(super) fn accept(&mut self, index: i32, read: Read, fetched: Option<&Fetched>) {
+    pub(super) fn accept(&mut self, index: i32, read: Read, fetched: Option<&Fetched>, decode: Decode<'_>) {
         let mut progress = self.partitions[&index].clone();
         match fetched {
-            Some(fetched) => self.read_response(index, &mut progress, read, fetched),
+            Some(fetched) => self.read_response(index, &mut progress, read, fetched, decode),
             None => progress.is_stopped = true,
         }
         self.partitions.insert(index, progress);
@@ -145,7 +147,14 @@ impl<'f> Scan<'f> {
         Rank { time: progress.time, offset, partition }
     }
 
-    fn read_response(&mut self, index: i32, progress: &mut Progress, read: Read, fetched: &Fetched) {
+    fn read_response(
+        &mut self,
+        index: i32,
+        progress: &mut Progress,
+        read: Read,
+        fetched: &Fetched,
+        decode: Decode<'_>,
+    ) {
         self.scanned_bytes += fetched.records().len();
         let mut batches = match self.batches(fetched, progress.unread.end) {
             Ok(batches) => batches,
@@ -172,7 +181,7 @@ impl<'f> Scan<'f> {
             let is_unread = batch.base_offset() < progress.unread.end;
             if is_unread
                 && !is_hidden
-                && let Err(why) = self.read_batch(index, progress, &batch)
+                && let Err(why) = self.read_batch(index, progress, &batch, decode)
             {
                 let (first, last) = (batch.base_offset(), batch.last_offset());
                 self.warnings.push(format!("skipped offsets {first} to {last} of partition {index}: {why}"));
@@ -227,6 +236,7 @@ impl<'f> Scan<'f> {
         partition: i32,
         progress: &mut Progress,
         batch: &BatchView<'_>,
+        decode: Decode<'_>,
     ) -> Result<(), String> {
         batch.verify_crc().map_err(|error| error.to_string())?;
         // Order: the large buffer is freed before the turn ends.
@@ -244,10 +254,15 @@ impl<'f> Scan<'f> {
         for record in records.map_err(|error| error.to_string())? {
             let record = record.map_err(|error| error.to_string())?;
             self.scanned_bytes += record.len();
+            let mut decode = |record: &Record<'_>, part| {
+                decode(record, part).inspect(|it| {
+                    self.scanned_bytes += it.json.as_ref().map_or(0, String::len) * DECODING_COST
+                })
+            };
             let is_wanted = self.is_backward || matches.len() <= self.limits.messages;
             if !(is_wanted
                 && progress.unread.contains(&batch.offset_of(&record))
-                && self.filter.matches(&record))
+                && self.filter.matches(&record, &mut decode))
             {
                 continue;
             }
@@ -262,7 +277,8 @@ impl<'f> Scan<'f> {
         for record in &matches {
             progress.observe(batch.timestamp_of(record), sign);
             let rank = Rank { time: progress.time, offset: sign * batch.offset_of(record), partition };
-            self.selection.offer(rank, || Message::of(partition, batch, record, self.limits.value_bytes));
+            self.selection
+                .offer(rank, || Message::of(partition, batch, record, self.limits.value_bytes, decode));
         }
         progress.observe(batch.max_timestamp(), sign);
         Ok(())

@@ -78,7 +78,7 @@ fn scan_all(
             rounds += 1;
             assert!(rounds < 2_000 && calls.len() < 1_000, "the scan does not end");
             for ((index, read), fetched) in reads.iter().zip(fetch(logs, reads)) {
-                scan.accept(*index, *read, Some(&fetched));
+                scan.accept(*index, *read, Some(&fetched), &mut |_, _| None);
             }
         }
         let (messages, unread) = scan.finish(|warning| warnings.push(warning));
