@@ -5,7 +5,7 @@
 #
 # BOOTSTRAP      a running broker for the suites that share one; otherwise MILLSTREAM_BIN is started. With
 #                neither, Apache Kafka is started, which validates the suites themselves.
-# ROUNDS         how often kill-nine, exactly-once, transform and chaos kill brokers; the faults of cluster
+# ROUNDS         how often kill-nine, exactly-once, transform, chaos and schemas kill brokers; cluster's faults
 # SEED           the seed of their random choices
 # RELEASED_BIN   a binary of the last release; quorum then also tests a rolling upgrade from it
 # REQUIRE=1      a suite whose client cannot be installed fails instead of being skipped
@@ -25,7 +25,7 @@ pid=
 
 # These run alone: they need both CPUs to meet short session timeouts, and disk-replacement listens on fixed
 # ports, one of them in the ephemeral range.
-exclusive_suites=(cluster quorum disk-replacement)
+exclusive_suites=(cluster quorum schemas disk-replacement)
 # The next two lists run side by side, each in order. Suites that share one broker:
 shared_suites=(kcat confluent kafka-python aiokafka kafkajs platformatic java franz-go tools
   groups-{java,confluent,kafka-python,aiokafka,kafkajs,franz-go,kcat,tools} streams transactions connect)
@@ -138,6 +138,7 @@ needs() {
     connect) KAFKA_VERSION=$connect_version has_java && has_python ;;
     telemetry) has_java && has_python ;;
     kill-nine | chaos) has_python && { has_java > /dev/null || true; } ;;
+    schemas) has_python && has_node && has_go ;;
     machine) has_python ;;
     swap | cluster | quorum) has_python && has_java ;;
     mirror) KAFKA_VERSION=$connect_version has_java && has_python ;;
@@ -282,6 +283,12 @@ mirror() {
   KAFKA_VERSION=$connect_version limited "$cache/python/bin/python" "$here/mirror.py" "$scratch/mirror" "$here/kafka.sh" "$here/broker.sh"
 }
 
+schemas() {
+  [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip schemas: Apache Kafka has no schema registry"; return; }
+  NODE_PATH=$cache/node/node_modules limited "$cache/python/bin/python" "$here/schemas.py" "$scratch/schemas" "$here/broker.sh" \
+    "kafkajs=node '$here/node/schemas.js'" "franz-go='$cache/franz-go' schemas"
+}
+
 disk_replacement() {
   [ -n "${MILLSTREAM_BIN:-}" ] || { echo "skip disk-replacement: it runs deploy/cluster.sh"; return; }
   limited "$here/disk_replacement.sh" "$scratch/replaced" \
@@ -397,6 +404,7 @@ run() {
     cluster) cluster ;;
     quorum) quorum ;;
     mirror) mirror ;;
+    schemas) schemas ;;
     disk-replacement) disk_replacement ;;
     machine) machine ;;
     secure) secure ;;

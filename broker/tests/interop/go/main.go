@@ -51,6 +51,11 @@ func main() {
 		transform(os.Args[2], os.Args[3], os.Args[4])
 		return
 	}
+	if os.Args[1] == "schemas" {
+		address = os.Args[2]
+		serveSchemas(os.Args[3])
+		return
+	}
 	address = os.Args[1]
 	client := open()
 	admin = kadm.NewClient(client)
