@@ -5,8 +5,9 @@ import json
 import pathlib
 import subprocess
 
-# The web console's libraries, each in a directory with its license.
-VENDORED = pathlib.Path(__file__).resolve().parent.parent / "broker/http/console/vendor"
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+# Each vendored library is a subdirectory with its license.
+VENDORED = {"broker/http/console/vendor": "the web console", "broker/schema/vendor": "the built-in Protobuf imports"}
 
 
 def cargo(*arguments):
@@ -30,10 +31,11 @@ def main():
             print(f"{name}: {crate['license']}")
             for text in texts(pathlib.Path(crate["manifest_path"]).parent):
                 users[text].append(name)
-    for directory in sorted(VENDORED.iterdir()):
-        print(f"{directory.name}: in the web console")
-        for text in texts(directory):
-            users[text].append(directory.name)
+    for parent, place in VENDORED.items():
+        for directory in sorted(path for path in (ROOT / parent).iterdir() if path.is_dir()):
+            print(f"{directory.name}: in {place}")
+            for text in texts(directory):
+                users[text].append(directory.name)
     for text, names in users.items():
         print(f"\n{'-' * 80}\n{', '.join(names)}\n\n{text}")
 
