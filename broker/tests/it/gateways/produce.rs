@@ -55,7 +55,7 @@ fn v3_reports_times_and_the_entries_of_a_batch() {
     assert_eq!(it.run("consume t -e -f %T=%s"), "1738324800250=é");
     it.run("topic create stamped -c message.timestamp.type=LogAppendTime");
     assert!(it.v3("stamped", &record)["timestamp"].as_str() > report["timestamp"].as_str());
-    it.run("topic delete t");
+    it.run("topic delete t --yes");
     assert_eq!(it.v3("t", &record)["offset"], 0);
 
     let batch =

@@ -9,7 +9,7 @@ const JSON: &str = r#"{"type":"object","properties":{"sku":{"type":"string"}}}"#
 
 /// Compares an empty registry's responses with those recorded from Confluent's.
 pub(crate) fn replay_registry_exchanges(registry: &Http) {
-    for line in include_str!("../../fixtures/registry/exchanges.jsonl").lines() {
+    for line in include_str!("../../../registry/tests/fixtures/registry-exchanges.jsonl").lines() {
         let mut exchange: Value = serde_json::from_str(line).unwrap();
         let [method, path] = ["method", "path"].map(|field| exchange[field].as_str().unwrap());
         let response = registry.send(method, path, &exchange["body"]);
