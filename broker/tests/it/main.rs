@@ -47,6 +47,7 @@ mod reassignment;
 mod resource_limits;
 mod responses;
 mod restart;
+mod schema_commands;
 mod schema_registry;
 mod startup;
 mod status_outputs;
