@@ -128,6 +128,7 @@ def run_page(page, scratch):
         fcntl.ioctl(any_socket, set_flags, struct.pack("16sH22x", b"lo", up))
     shell = Shell(scratch)
     broker = "millstream start --data-dir {state}/data --listen 127.0.0.1:9092 --http 127.0.0.1:9644"
+    broker += " --set schema_registry=true"
     status, output = shell.run((CLUSTER if page.needs_cluster else broker).format(**shell.paths))
     assert status == "0", f"the page's broker did not start: {output[-700:]}"
     for step in page.steps:
