@@ -26,8 +26,8 @@ pub(super) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Controller", CONTROLLER),
     ("Consumer groups", GROUPS),
     ("Transactions", TRANSACTIONS),
-    ("Schema registry", SCHEMA_REGISTRY),
     ("Group and transaction coordinators", COORDINATORS),
+    ("Schema registry", SCHEMA_REGISTRY),
     ("Client telemetry", TELEMETRY),
     ("Process", PROCESS),
 ];

@@ -111,7 +111,7 @@ impl RegistryService {
     async fn respond(&self, call: &Arc<Call>, trace: &mut Trace) -> Result<Response, ApiError> {
         let slots = u32::try_from(1 + call.body.len() / BYTES_PER_SLOT).unwrap_or(u32::MAX);
         let _slots = self.queue_of(call).slots.try_acquire_many(slots).map_err(|_| overloaded())?;
-        if let Some(latest) = self.loader.latest().filter(|_| call.request.is_immutable_read()) {
+        if let Some(latest) = self.loader.latest().filter(|it| it.registry.can_serve_stale(&call.request)) {
             let response = self.decide(call, &latest, trace).await?.response;
             if response.status == STATUS_OK {
                 return Ok(response);

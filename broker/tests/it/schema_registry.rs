@@ -199,6 +199,7 @@ fn automatic_creation_uses_the_registrys_definition() {
 
 #[test]
 fn acls_apply_per_subject_and_those_of_the_topic_cannot_be_bypassed() {
+    const CLUSTER: &str = "kafka-cluster";
     const DENY: i8 = 2;
     const ALLOW: i8 = 3;
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -206,7 +207,7 @@ fn acls_apply_per_subject_and_those_of_the_topic_cannot_be_bypassed() {
         Server::start("schemas", &["--set", authorizer, "--set", "allow.everyone.if.no.acl.found=true"]);
     let add_acl = |host: &str, permission_type, operation: Operation, name: &str| {
         let creations = vec![create_acls_request::AclCreation {
-            resource_type: 2,
+            resource_type: if name == CLUSTER { 4 } else { 2 },
             resource_name: name.to_owned(),
             principal: "User:*".to_owned(),
             host: host.to_owned(),
@@ -226,6 +227,7 @@ fn acls_apply_per_subject_and_those_of_the_topic_cannot_be_bypassed() {
     };
     assert_eq!(visible(wire), (json!(["orders", "salaries"]), [true, true]));
 
+    add_acl("127.0.0.1", ALLOW, Operation::All, CLUSTER);
     add_acl("127.0.0.1", ALLOW, Operation::All, TOPIC);
     assert_eq!(visible(wire), (json!([]), [false, false]));
     assert_eq!(delete_topic(wire), ErrorCode::TOPIC_AUTHORIZATION_FAILED);

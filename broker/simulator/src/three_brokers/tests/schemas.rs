@@ -256,15 +256,23 @@ fn changes_need_the_minimum_isr_and_reads_do_not() {
 #[test]
 fn a_broker_that_missed_a_tombstone_forgets_the_schema() {
     let mut run = Run::with_registry(&[&COMPACTED[..], &[("delete.retention.ms", "1000")]].concat());
+    run.remove_replicas(3);
+    run.elect(1);
     run.isolate_broker(2);
     assert_eq!(deletions(1).map(|request| run.registry(0, request).status), [200; 2]);
     for number in 2..8 {
         run.world.run_for(Duration::from_secs(3));
         assert_eq!(id_of(&run.registry(0, registration(number))), number);
     }
-    let log: FetchResponse = run.call(0, 12, fetch_request((SCHEMAS, 0), 0, 0));
-    let log = String::from_utf8_lossy(log.responses[0].partitions[0].records.as_ref().unwrap());
-    assert!(!log.contains(r#""SCHEMA","subject":"s1""#) && log.contains(r#""SCHEMA","subject":"s2""#));
+    let read = |offset| {
+        let mut response: FetchResponse = run.call(0, 12, fetch_request((SCHEMAS, 0), offset, 0));
+        String::from_utf8_lossy(&response.responses[0].partitions[0].records.take().unwrap()).into_owned()
+    };
+    let log: String = (0..9).map(read).collect();
+    assert!(
+        !log.contains(r#""SCHEMA","subject":"s1""#) && log.contains(r#""SCHEMA","subject":"s2""#),
+        "{log:?}"
+    );
     run.heal();
     assert_eq!(run.subjects(2), r#"["s2","s3","s4","s5","s6","s7"]"#);
 }
