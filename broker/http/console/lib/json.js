@@ -46,8 +46,8 @@ export function compactLines(text, width) {
     const start = CLOSING.has(bracket) && starts.pop();
     if (!start || parts.length - start > width) continue;
     const line = parts.slice(start).join('').replace(/,\n */g, ', ').replace(/\n */g, '');
-    // A list of objects tends to grow, and is easier to compare with one on each line.
-    if (line.length <= width && !/\[\{|^\{"[^"]*": \{/.test(line)) parts.splice(start, Infinity, line);
+    // What contains objects tends to outgrow a line, and the new layout would look like a change.
+    if (line.length <= width && !line.includes('{"', 1)) parts.splice(start, Infinity, line);
   }
   return parts.join('').split('\n');
 }

@@ -1,5 +1,5 @@
-//! Whether a reader's schema accepts what a writer's schema does, by the rules of Confluent's registry: keyword
-//! by keyword, the reader may only be looser.
+//! Whether a reader's schema accepts what a writer's schema does, by the rules of Confluent's registry:
+//! keyword by keyword, the reader may only be looser.
 //!
 //! Schemas may be recursive, so the verdict is a greatest fixed point. Every pair of subschemas counts as
 //! compatible until a comparison refutes it, and then the pairs that relied on it are compared again.

@@ -12,7 +12,7 @@ const ORDER = '{"customer":"Ada","quantity":2,"status":"SHIPPED","total":{"cents
 const CHANGES = '/subject?name=orders-value&view=changes';
 
 export default async function () {
-  const tab = await openAs('admin', '/subjects', { viewport: { width: 1440, height: 800 } });
+  const tab = await openAs('admin', '/subjects');
   await check('an unused registry has no subjects', () =>
     becomes(() => tab.text('.placeholder h3'), 'No subjects'),
   );

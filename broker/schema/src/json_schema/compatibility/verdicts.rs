@@ -27,7 +27,7 @@ impl Verdicts {
         verdicts
     }
 
-    /// Makes the newest pending pair the current one, so that children settle before their parent is repeated.
+    /// Makes the newest pending pair current, so that children settle before their parent is repeated.
     pub(super) fn advance(&mut self) -> Option<Pair> {
         self.current = self.pending.pop_last()?;
         Some(self.entries[self.current].pair)
