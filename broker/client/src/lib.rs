@@ -6,12 +6,14 @@
 //! - [`blocking`] drives it on a blocking socket, and [`peer`] on a core's reactor.
 //! - [`admin`] routes requests over blocking connections to the brokers of a cluster, and retries them.
 //! - [`group`] is a member of a consumer group, and [`producer`] an idempotent producer.
+//! - [`fetch`] reads the records of partitions.
 //! - [`schemas`] calls the schema registry, and encodes and decodes records by their schemas.
 
 pub mod admin;
 pub mod blocking;
 pub mod connection;
 pub mod error;
+pub mod fetch;
 pub mod group;
 pub mod peer;
 pub mod producer;

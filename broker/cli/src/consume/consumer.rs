@@ -164,10 +164,9 @@ impl Consumer {
             return Ok(());
         }
         for fetched in reader.fetch(&mut self.client)? {
-            match reader.read(&fetched, &mut |consumed| self.print(&fetched.topic, consumed))? {
-                ControlFlow::Continue(next) => {
-                    self.printer.skip_to(&fetched.topic, fetched.partition(), next)
-                }
+            let topic = Rc::from(fetched.topic.as_str());
+            match reader.read(&fetched, &mut |consumed| self.print(&topic, consumed))? {
+                ControlFlow::Continue(next) => self.printer.skip_to(&topic, fetched.partition(), next),
                 ControlFlow::Break(()) => break,
             }
         }

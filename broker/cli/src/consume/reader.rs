@@ -1,5 +1,4 @@
-//! Reads partitions from their leaders in rounds. Each round sends one Fetch request to every leader, and the
-//! caller then reads the records of the responses.
+//! Tracks the topics and the ranges of offsets that are left to read, and fetches them.
 #![allow(clippy::disallowed_methods, reason = "commands run without a reactor and read the clock")]
 
 use std::collections::BTreeMap;
@@ -12,16 +11,10 @@ use std::{mem, thread};
 use client::admin::groups::CommittedOffsets;
 use client::admin::{Backoff, Client, EARLIEST, Isolation, LATEST, Topic};
 use client::error::ClientError;
+pub(super) use client::fetch::Consumed;
+use client::fetch::{FetchPosition, FetchSettings, Fetched, Round};
 use client::group::Assignment;
-use protocol::error_code::ErrorCode;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::records::aborted::AbortedFilter;
-use protocol::records::batch::BatchView;
 use protocol::records::compression::Decompressor;
-use protocol::records::legacy::entries;
-use protocol::records::record::Record;
 
 use super::subscription::Subscription;
 use crate::DECOMPRESSED_BYTES_MAX;
@@ -29,26 +22,8 @@ use crate::bounds::{Bounds, Range};
 use crate::failure::Failure;
 use crate::interrupt::CHECK_INTERVAL;
 
-/// A record and where it came from.
-pub(super) struct Consumed<'a> {
-    pub(super) partition: i32,
-    pub(super) leader: i32,
-    pub(super) offset: i64,
-    pub(super) timestamp: i64,
-    pub(super) is_log_append_time: bool,
-    pub(super) record: &'a Record<'a>,
-}
-
 /// A callback that processes a record and returns whether to continue.
 pub(super) type RecordHandler<'t> = dyn FnMut(&Consumed<'_>) -> Result<ControlFlow<()>, Failure> + 't;
-
-/// One partition of a Fetch response.
-pub(super) struct Fetched {
-    pub(super) topic: Rc<str>,
-    leader: i32,
-    range: Range,
-    response: PartitionData,
-}
 
 pub(super) struct Reader {
     subscription: Subscription,
@@ -76,10 +51,8 @@ struct Source {
 const WAIT_MS: i32 = 500;
 const FETCH_BYTES_MAX: i32 = 32 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
-/// The first Fetch version that identifies topics by ID.
-const FETCH_IDS_FROM: i16 = 13;
-/// The session epoch for a full fetch request without a fetch session.
-const NO_SESSION_EPOCH: i32 = -1;
+const CORRUPTION_HINT: &str = "run `millstream log verify DATA_DIR` on the broker's host to check whether the data \
+                               on disk is corrupt too";
 
 impl Reader {
     pub(super) fn open(
@@ -197,31 +170,20 @@ impl Reader {
     /// Fetches once from every leader, waiting up to half a second for new records. Retriable errors are
     /// returned only after they have lasted for the client's timeout.
     pub(super) fn fetch(&mut self, client: &mut Client) -> Result<Vec<Fetched>, ClientError> {
-        let (mut fetched, mut errors, mut in_flight) = (Vec::new(), Vec::new(), Vec::new());
-        let versions = self.sources.values().map(|source| source.topic.version_max(FETCH_IDS_FROM));
-        let version_max = versions.min().unwrap_or(i16::MAX);
-        for (leader, topics) in self.by_leader(&mut errors) {
-            match client.send(leader, &self.request(topics), version_max) {
-                Ok(pending) => in_flight.push((leader, pending)),
-                Err(error) => errors.push(error),
-            }
-        }
-        if in_flight.is_empty() && !self.bounds.has_stop() {
+        let positions = self.positions();
+        if positions.is_empty() && !self.bounds.has_stop() {
             thread::sleep(CHECK_INTERVAL);
         }
-        let mut responses = Vec::new();
-        for (leader, pending) in in_flight {
-            match client.receive::<FetchResponse>(leader, &pending) {
-                Ok(response) => responses.push((leader, response)),
-                Err(error) => errors.push(error),
-            }
-        }
-        for (leader, response) in responses {
-            let what = || format!("cannot consume from node {leader}");
-            errors.extend(ClientError::check(response.error_code, None, what).err());
-            for topic in response.responses {
-                fetched.extend(self.accept(client, leader, topic, &mut errors));
-            }
+        let settings = FetchSettings {
+            wait_ms: WAIT_MS,
+            bytes_max: FETCH_BYTES_MAX,
+            partition_bytes_max: PARTITION_BYTES_MAX,
+            isolation: self.isolation,
+        };
+        let Round { fetched, out_of_range, mut errors } = client.fetch(&positions, settings);
+        for (name, index) in out_of_range {
+            let Some(Source { topic, ranges, .. }) = self.sources.get_mut(name.as_str()) else { continue };
+            errors.extend(ranges.get_mut(&index).and_then(|range| reset(client, topic, index, range).err()));
         }
         let Some(error) = errors.into_iter().min_by_key(ClientError::is_retriable) else {
             self.backoff = None;
@@ -238,148 +200,39 @@ impl Reader {
         fetched: &Fetched,
         handler: &mut RecordHandler<'_>,
     ) -> Result<ControlFlow<(), i64>, Failure> {
-        let records = fetched.response.records.as_deref().unwrap_or_default();
-        let mut aborted =
-            AbortedFilter::new(fetched.response.aborted_transactions.as_deref().unwrap_or_default());
-        let mut range = fetched.range;
-        for entry in entries(records) {
-            let entry = entry.map_err(|error| fetched.corruption_error(range.next, &error))?;
-            let batch = entry.batch();
-            let is_hidden = match self.isolation {
-                Isolation::ReadCommitted => aborted.should_skip(&batch),
-                Isolation::ReadUncommitted => batch.is_control(),
-            };
-            // A response starts with the batch that contains the offset, so it may include earlier offsets.
-            if batch.last_offset() < range.next || !range.is_wanted() {
-                continue;
+        let source = self.sources.get_mut(fetched.topic.as_str());
+        let range = source.and_then(|it| it.ranges.get_mut(&fetched.partition()));
+        let range = range.expect("the ranges do not change between a fetch and its reads");
+        let stop = range.stop.unwrap_or(i64::MAX);
+        let flow =
+            fetched.read(stop, &mut self.decompressor, DECOMPRESSED_BYTES_MAX, |it| match handler(it) {
+                Ok(ControlFlow::Continue(())) => ControlFlow::Continue(()),
+                stopped => ControlFlow::Break(stopped),
+            });
+        match flow.map_err(|error| Failure::failed(error.to_string()).hint(CORRUPTION_HINT))? {
+            ControlFlow::Break(stopped) => stopped.map(|_| ControlFlow::Break(())),
+            ControlFlow::Continue(next) => {
+                range.next = next;
+                Ok(ControlFlow::Continue(next))
             }
-            batch.verify_crc().map_err(|error| fetched.corruption_error(range.next, &error))?;
-            if !is_hidden && self.read_batch(fetched, range, &batch, handler)?.is_break() {
-                return Ok(ControlFlow::Break(()));
-            }
-            range.next = batch.next_offset().min(range.stop.unwrap_or(i64::MAX));
         }
-        if !records.is_empty() && range.next == fetched.range.next {
-            return Err(fetched.corruption_error(range.next, &"the broker returned no complete batch"));
-        }
-        if let Some(source) = self.sources.get_mut(&fetched.topic) {
-            source.ranges.insert(fetched.partition(), range);
-        }
-        Ok(ControlFlow::Continue(range.next))
     }
 
     fn ranges(&self) -> impl Iterator<Item = &Range> {
         self.sources.values().flat_map(|source| source.ranges.values())
     }
 
-    fn by_leader(&self, errors: &mut Vec<ClientError>) -> BTreeMap<i32, Vec<FetchTopic>> {
-        let mut by_leader: BTreeMap<i32, Vec<FetchTopic>> = BTreeMap::new();
+    fn positions(&self) -> Vec<FetchPosition<'_>> {
+        let mut positions = Vec::new();
         for Source { topic, ranges, .. } in self.sources.values() {
-            let mut of_topic: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
-            for (index, range) in ranges.iter().filter(|(_, range)| range.is_wanted()) {
-                match topic.leader(*index) {
-                    Ok(leader) => of_topic.entry(leader).or_default().push(FetchPartition {
-                        partition: *index,
-                        fetch_offset: range.next,
-                        partition_max_bytes: PARTITION_BYTES_MAX,
-                        ..Default::default()
-                    }),
-                    Err(error) => errors.push(error),
-                }
-            }
-            for (leader, partitions) in of_topic {
-                let topic = FetchTopic { topic: topic.name.clone(), topic_id: topic.id, partitions };
-                by_leader.entry(leader).or_default().push(topic);
-            }
+            let wanted = ranges.iter().filter(|(_, range)| range.is_wanted());
+            positions.extend(wanted.map(|(&partition, it)| FetchPosition {
+                topic,
+                partition,
+                offset: it.next,
+            }));
         }
-        by_leader
-    }
-
-    fn request(&self, topics: Vec<FetchTopic>) -> FetchRequest {
-        FetchRequest {
-            max_wait_ms: WAIT_MS,
-            min_bytes: 1,
-            max_bytes: FETCH_BYTES_MAX,
-            isolation_level: self.isolation.level(),
-            session_epoch: NO_SESSION_EPOCH,
-            topics,
-            ..Default::default()
-        }
-    }
-
-    /// Returns the partitions of a topic's response that have no error.
-    fn accept(
-        &mut self,
-        client: &mut Client,
-        leader: i32,
-        response: FetchableTopicResponse,
-        errors: &mut Vec<ClientError>,
-    ) -> Vec<Fetched> {
-        let is_same = |topic: &Topic| match response.topic_id.is_zero() {
-            true => topic.name == response.topic,
-            false => topic.id == response.topic_id,
-        };
-        let mut fetched = Vec::new();
-        let Some((name, source)) = self.sources.iter_mut().find(|(_, source)| is_same(&source.topic)) else {
-            return fetched;
-        };
-        for response in response.partitions {
-            let index = response.partition_index;
-            let Some(range) = source.ranges.get_mut(&index) else { continue };
-            let what = || format!("cannot consume {name} [{index}]");
-            match ErrorCode(response.error_code) {
-                ErrorCode::NONE => {
-                    fetched.push(Fetched { topic: name.clone(), leader, range: *range, response })
-                }
-                ErrorCode::OFFSET_OUT_OF_RANGE => {
-                    errors.extend(reset(client, &source.topic, index, range).err())
-                }
-                code => errors.push(ClientError::Rejected { what: what(), code, message: None }),
-            }
-        }
-        fetched
-    }
-
-    fn read_batch(
-        &mut self,
-        fetched: &Fetched,
-        range: Range,
-        batch: &BatchView<'_>,
-        handler: &mut RecordHandler<'_>,
-    ) -> Result<ControlFlow<()>, Failure> {
-        let records = batch.records(&mut self.decompressor, DECOMPRESSED_BYTES_MAX);
-        for record in records.map_err(|error| fetched.corruption_error(range.next, &error))? {
-            let record = record.map_err(|error| fetched.corruption_error(range.next, &error))?;
-            let offset = batch.offset_of(&record);
-            if offset < range.next || range.stop.is_some_and(|stop| offset >= stop) {
-                continue;
-            }
-            let flow = handler(&Consumed {
-                partition: fetched.partition(),
-                leader: fetched.leader,
-                offset,
-                timestamp: batch.timestamp_of(&record),
-                is_log_append_time: batch.has_log_append_time(),
-                record: &record,
-            })?;
-            if flow.is_break() {
-                return Ok(flow);
-            }
-        }
-        Ok(ControlFlow::Continue(()))
-    }
-}
-
-impl Fetched {
-    pub(super) fn partition(&self) -> i32 {
-        self.response.partition_index
-    }
-
-    fn corruption_error(&self, offset: i64, why: &dyn std::fmt::Display) -> Failure {
-        Failure::failed(format!("{} [{}] from offset {offset}: {why}", self.topic, self.partition())).hint(
-            "run `millstream log verify DATA_DIR` on the broker's host to check whether the data on disk is \
-             corrupt too",
-        )
+        positions
     }
 }
 

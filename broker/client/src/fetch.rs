@@ -1,0 +1,221 @@
+//! Reads partitions from their leaders in rounds. A round sends one Fetch request to every leader, and the
+//! caller then reads the records of the responses.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use protocol::error_code::ErrorCode;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::records::aborted::AbortedFilter;
+use protocol::records::compression::Decompressor;
+use protocol::records::legacy::entries;
+use protocol::records::record::Record;
+
+use crate::admin::{Client, Isolation, Topic};
+use crate::error::ClientError;
+
+#[derive(Clone, Copy, Debug)]
+pub struct FetchSettings {
+    /// How long a leader waits for new records.
+    pub wait_ms: i32,
+    /// For each leader, which exceeds it if the first batch is larger.
+    pub bytes_max: i32,
+    pub partition_bytes_max: i32,
+    pub isolation: Isolation,
+}
+
+/// The offset at which to read a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchPosition<'a> {
+    pub topic: &'a Topic,
+    pub partition: i32,
+    pub offset: i64,
+}
+
+/// The outcome of a round. Each partition succeeds or fails independently.
+#[derive(Default)]
+pub struct Round {
+    /// In the order of the positions.
+    pub fetched: Vec<Fetched>,
+    /// The partitions whose logs do not have the offset.
+    pub out_of_range: Vec<(String, i32)>,
+    pub errors: Vec<ClientError>,
+}
+
+/// One partition of a Fetch response.
+pub struct Fetched {
+    pub topic: String,
+    leader: i32,
+    offset: i64,
+    isolation: Isolation,
+    response: PartitionData,
+}
+
+/// A record and where it came from.
+pub struct Consumed<'a> {
+    pub partition: i32,
+    pub leader: i32,
+    pub offset: i64,
+    pub timestamp: i64,
+    pub is_log_append_time: bool,
+    pub record: &'a Record<'a>,
+}
+
+/// A batch that is corrupt, or too large when it is decompressed.
+#[derive(Debug, thiserror::Error)]
+#[error("{topic} [{partition}] from offset {offset}: {why}")]
+pub struct UnreadableBatch {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    why: String,
+}
+
+/// The first Fetch version that identifies topics by ID.
+const FETCH_IDS_FROM: i16 = 13;
+/// The session epoch for a full fetch request without a fetch session.
+const NO_SESSION_EPOCH: i32 = -1;
+
+impl Client {
+    /// Fetches once from every leader. Earlier positions get the bytes first.
+    pub fn fetch(&mut self, positions: &[FetchPosition<'_>], settings: FetchSettings) -> Round {
+        let (mut round, mut in_flight, mut responses) = (Round::default(), Vec::new(), BTreeMap::new());
+        let version_max = positions.iter().map(|it| it.topic.version_max(FETCH_IDS_FROM)).min();
+        for (leader, request) in requests(positions, settings, &mut round.errors) {
+            match self.send(leader, &request, version_max.unwrap_or(i16::MAX)) {
+                Ok(pending) => in_flight.push((leader, pending)),
+                Err(error) => round.errors.push(error),
+            }
+        }
+        let names: BTreeMap<_, _> = positions.iter().map(|it| (it.topic.id, &it.topic.name)).collect();
+        for (leader, pending) in in_flight {
+            let topics = self.receive(leader, &pending).and_then(|response: FetchResponse| {
+                let what = || format!("cannot consume from node {leader}");
+                ClientError::check(response.error_code, None, what).map(|()| response.responses)
+            });
+            for topic in topics.map_err(|error| round.errors.push(error)).unwrap_or_default() {
+                let by_id = names.get(&topic.topic_id).filter(|_| !topic.topic_id.is_zero());
+                let name = by_id.copied().unwrap_or(&topic.topic);
+                let keyed = |it: PartitionData| ((name.clone(), it.partition_index), (leader, it));
+                responses.extend(topic.partitions.into_iter().map(keyed));
+            }
+        }
+        for &FetchPosition { topic, partition, offset } in positions {
+            let (key, isolation) = ((topic.name.clone(), partition), settings.isolation);
+            let Some((leader, response)) = responses.remove(&key) else { continue };
+            match ErrorCode(response.error_code) {
+                ErrorCode::NONE => {
+                    round.fetched.push(Fetched { topic: key.0, leader, offset, isolation, response })
+                }
+                ErrorCode::OFFSET_OUT_OF_RANGE => round.out_of_range.push(key),
+                code => {
+                    let what = format!("cannot consume {} [{partition}]", topic.name);
+                    round.errors.push(ClientError::Rejected { what, code, message: None });
+                }
+            }
+        }
+        round
+    }
+}
+
+impl Fetched {
+    pub fn partition(&self) -> i32 {
+        self.response.partition_index
+    }
+
+    /// Passes the records before `stop` to `handler`. Unless it breaks, returns the partition's next offset.
+    pub fn read<B>(
+        &self,
+        stop: i64,
+        decompressor: &mut Decompressor,
+        decompressed_bytes_max: usize,
+        mut handler: impl FnMut(&Consumed<'_>) -> ControlFlow<B>,
+    ) -> Result<ControlFlow<B, i64>, UnreadableBatch> {
+        let bytes = self.response.records.as_deref().unwrap_or_default();
+        let mut aborted =
+            AbortedFilter::new(self.response.aborted_transactions.as_deref().unwrap_or_default());
+        let mut next = self.offset;
+        for entry in entries(bytes) {
+            let entry = entry.map_err(|error| self.unreadable(next, &error))?;
+            let batch = entry.batch();
+            let is_hidden = match self.isolation {
+                Isolation::ReadCommitted => aborted.should_skip(&batch),
+                Isolation::ReadUncommitted => batch.is_control(),
+            };
+            // A response starts with the batch that contains the offset, so it may include earlier offsets.
+            if batch.last_offset() < next || next >= stop {
+                continue;
+            }
+            batch.verify_crc().map_err(|error| self.unreadable(next, &error))?;
+            let records =
+                (!is_hidden).then(|| batch.records(decompressor, decompressed_bytes_max)).transpose();
+            for record in records.map_err(|error| self.unreadable(next, &error))?.into_iter().flatten() {
+                let record = record.map_err(|error| self.unreadable(next, &error))?;
+                let consumed = Consumed {
+                    partition: self.partition(),
+                    leader: self.leader,
+                    offset: batch.offset_of(&record),
+                    timestamp: batch.timestamp_of(&record),
+                    is_log_append_time: batch.has_log_append_time(),
+                    record: &record,
+                };
+                if (next..stop).contains(&consumed.offset)
+                    && let ControlFlow::Break(reason) = handler(&consumed)
+                {
+                    return Ok(ControlFlow::Break(reason));
+                }
+            }
+            next = batch.next_offset().min(stop);
+        }
+        if !bytes.is_empty() && next == self.offset {
+            return Err(self.unreadable(next, &"the broker returned no complete batch"));
+        }
+        Ok(ControlFlow::Continue(next))
+    }
+
+    fn unreadable(&self, offset: i64, why: &dyn std::fmt::Display) -> UnreadableBatch {
+        UnreadableBatch {
+            topic: self.topic.clone(),
+            partition: self.partition(),
+            offset,
+            why: why.to_string(),
+        }
+    }
+}
+
+/// Returns the request for each leader, and adds the partitions that have none to `errors`.
+fn requests(
+    positions: &[FetchPosition<'_>],
+    settings: FetchSettings,
+    errors: &mut Vec<ClientError>,
+) -> BTreeMap<i32, FetchRequest> {
+    let mut requests = BTreeMap::new();
+    for &FetchPosition { topic, partition, offset } in positions {
+        let Ok(leader) = topic.leader(partition).map_err(|error| errors.push(error)) else { continue };
+        let request = requests.entry(leader).or_insert_with(|| FetchRequest {
+            max_wait_ms: settings.wait_ms,
+            min_bytes: 1,
+            max_bytes: settings.bytes_max,
+            isolation_level: settings.isolation.level(),
+            session_epoch: NO_SESSION_EPOCH,
+            ..Default::default()
+        });
+        let partition = FetchPartition {
+            partition,
+            fetch_offset: offset,
+            partition_max_bytes: settings.partition_bytes_max,
+            ..Default::default()
+        };
+        match request.topics.last_mut() {
+            Some(last) if last.topic == topic.name => last.partitions.push(partition),
+            _ => request.topics.push(FetchTopic {
+                topic: topic.name.clone(),
+                topic_id: topic.id,
+                partitions: vec![partition],
+            }),
+        }
+    }
+    requests
+}
