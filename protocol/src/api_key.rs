@@ -224,6 +224,7 @@ api_keys! {
     DescribeActivity = 32000, 0 - 0, Some(0), Broker;
     MovePartitionToCore = 32001, 0 - 0, Some(0), Broker;
     SchemaRegistry = 32002, 0 - 0, Some(0), Broker;
+    RestConsumer = 32003, 0 - 0, Some(0), Broker;
 }
 
 #[cfg(test)]

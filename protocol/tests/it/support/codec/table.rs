@@ -213,6 +213,8 @@ pub(crate) const MESSAGES: &[Codec] = &[
     codec::<RenewDelegationTokenResponse>(),
     codec::<RequestHeader>(),
     codec::<ResponseHeader>(),
+    codec::<RestConsumerRequest>(),
+    codec::<RestConsumerResponse>(),
     codec::<SaslAuthenticateRequest>(),
     codec::<SaslAuthenticateResponse>(),
     codec::<SaslHandshakeRequest>(),
