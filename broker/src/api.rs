@@ -83,6 +83,7 @@ mod produce;
 mod push_telemetry;
 mod remove_raft_voter;
 mod renew_delegation_token;
+mod rest_consumer;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod schema_registry;
@@ -236,6 +237,7 @@ const BROKER_APIS: &[Api] = &[
     },
     Api { key: ApiKey::AddRaftVoter, handle: |s, c, r| decoded(s, c, r, add_raft_voter::handle) },
     Api { key: ApiKey::RemoveRaftVoter, handle: |s, c, r| decoded(s, c, r, remove_raft_voter::handle) },
+    Api { key: ApiKey::RestConsumer, handle: |s, c, r| decoded(s, c, r, rest_consumer::handle) },
     Api { key: ApiKey::DescribeActivity, handle: |s, c, r| decoded(s, c, r, describe_activity::handle) },
     Api {
         key: ApiKey::MovePartitionToCore,
@@ -401,7 +403,7 @@ mod tests {
         text.push_str(&table(ApiKey::is_for_controller, controller_api));
         text.push_str("\nFetch reads only the metadata log here, and needs version 13 or newer.\n");
         text.push_str(
-            "\n## Private APIs\n\nBroker listeners also serve three APIs that Apache Kafka does not have, for the \
+            "\n## Private APIs\n\nBroker listeners also serve four APIs that Apache Kafka does not have, for the \
              console and the commands.\nApiVersions lists them only for Millstream's own client, which it \
              recognizes by its software name. They are\nauthenticated, [authorized](permissions.md) and \
              throttled like any other. `protocol/schemas/millstream.txt`\ndefines their fields.\n\n\
@@ -411,6 +413,7 @@ mod tests {
             (ApiKey::DescribeActivity, "Reports the [load of cores, partitions and clients](activity.md)"),
             (ApiKey::MovePartitionToCore, "Moves a replica to another core of its broker"),
             (ApiKey::SchemaRegistry, "Carries one request of the [schema registry](schemas.md)'s HTTP API"),
+            (ApiKey::RestConsumer, "Forwards a request to a consumer instance of the [REST proxy](rest.md)"),
         ] {
             let (min, max) = key.versions();
             text.push_str(&format!("| {} | {} | {min}-{max} | {purpose} |\n", key.name(), key as i16));

@@ -31,6 +31,7 @@ mod promise;
 mod quota;
 mod replication;
 mod request;
+mod rest_consumers;
 mod schemas;
 mod server;
 mod shard;

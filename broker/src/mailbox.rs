@@ -9,7 +9,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use foldhash::HashMap;
-use reactor::{Job, host};
+use reactor::{Handle, Job, host};
 use storage::disk::{Class, LocalFuture};
 
 use crate::metrics::Metrics;
@@ -42,10 +42,15 @@ pub(crate) fn register<T: 'static>(component: &Rc<T>) {
 /// # Panics
 /// If no such component is registered.
 pub(crate) fn local<T: 'static>() -> Rc<T> {
+    find_local().expect("components are registered when the core starts")
+}
+
+/// Like [`local`], for a component that only some nodes have.
+pub(crate) fn find_local<T: 'static>() -> Option<Rc<T>> {
     let found = COMPONENTS.with_borrow(|all| {
         all.0.iter().find(|(type_id, _)| *type_id == TypeId::of::<T>()).map(|(_, it)| it.clone())
     });
-    found.and_then(|it| it.downcast().ok()).expect("components are registered when the core starts")
+    found.and_then(|it| it.downcast().ok())
 }
 
 /// Swaps the thread's components, for the simulator, which runs all cores on one thread.
@@ -114,6 +119,21 @@ impl Mailbox {
         let (promise, promised) = promise();
         self.waiting.borrow_mut().insert(id, promise);
         (id, promised)
+    }
+
+    /// Returns a function that a thread outside the cores must call with a result, and the wait for that.
+    pub(crate) fn expect_from_thread<R: Send + 'static>(
+        &self,
+        cores: Handle,
+    ) -> (impl FnOnce(R) + Send + use<R>, LocalFuture<'static, R>) {
+        let ((id, promised), core) = (self.expect_result(), self.core);
+        let deliver = move |result: R| {
+            cores.send(core, Box::new(move || local::<Self>().deliver(id, (Box::new(result), 0))))
+        };
+        (
+            deliver,
+            Box::pin(async move { *promised.await.0.downcast().expect("the result has the expected type") }),
+        )
     }
 
     pub(crate) fn take_cores_used(&self) -> CoresUsed {

@@ -152,7 +152,7 @@ impl Client {
 
     /// Like [`Self::receive`] for the only request in flight, but waits without a timeout until
     /// `is_cancelled`, which closes the connection.
-    pub(crate) fn receive_unless<A: Message>(
+    pub fn receive_unless<A: Message>(
         &mut self,
         node: i32,
         pending: &Pending,

@@ -30,6 +30,6 @@ mod user;
 mod workers;
 
 pub use authentication::{FailedSignIn, basic_credentials};
-pub use rest::{GatewaySettings, rest_proxy, schema_registry};
+pub use rest::{ConsumerInstances, GatewaySettings, rest_proxy, schema_registry};
 pub use server::{HttpApi, Settings};
 pub use user::{Refusal, Upstream};

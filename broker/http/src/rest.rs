@@ -15,24 +15,34 @@ use axum::routing::get;
 use crate::guards;
 use crate::user::Upstream;
 
-#[allow(dead_code)]
+mod admin;
 mod call;
+mod consume;
 mod error;
 mod gateway;
 mod media;
+mod metadata;
 mod produce;
 mod registry;
 
 use call::Call;
+pub use consume::ConsumerInstances;
 use error::RestError;
 use gateway::Gateway;
 pub use gateway::GatewaySettings;
 
 /// Serves every path of the REST proxy's port.
-pub fn rest_proxy(settings: GatewaySettings, upstream: Upstream) -> Router {
+pub fn rest_proxy(
+    settings: GatewaySettings,
+    upstream: Upstream,
+    consumers: Arc<ConsumerInstances>,
+) -> Router {
     let routes = Router::new().route("/", get(|call: Call| call.respond(|_, _| Ok(serde_json::Map::new()))));
     let routes = routes
         .merge(produce::routes())
+        .merge(metadata::routes())
+        .merge(consume::routes(consumers))
+        .merge(admin::routes())
         .method_not_allowed_fallback(|| async { RestError::of_status(StatusCode::METHOD_NOT_ALLOWED) })
         .fallback(|| async { RestError::of_status(StatusCode::NOT_FOUND) })
         .layer(from_fn_with_state(Arc::new(Gateway::new(settings, upstream)), admit));

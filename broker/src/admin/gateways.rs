@@ -14,6 +14,7 @@ use super::https::{self, TlsAcceptor};
 use super::service_thread::{self, ServiceThread};
 use super::upstream;
 use crate::config::{Config, Gateway, GatewayKind};
+use crate::rest_consumers::RestConsumers;
 
 mod port;
 
@@ -112,7 +113,10 @@ async fn open(
     };
     let routes = match gateway.kind {
         GatewayKind::SchemaRegistry => http_api::schema_registry(settings, upstream("millstream-registry")?),
-        GatewayKind::RestProxy => http_api::rest_proxy(settings, upstream("millstream-rest")?),
+        GatewayKind::RestProxy => {
+            let consumers = RestConsumers::install(listener.name.clone(), handle);
+            http_api::rest_proxy(settings, upstream("millstream-rest")?, consumers)
+        }
     };
     tokio::spawn(Port::new(routes, tls, handle.clone()).serve(socket));
     Ok(address)

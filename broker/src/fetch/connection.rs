@@ -50,7 +50,7 @@ impl ConnectionFetchState {
     }
 
     /// Returns whether the client has disconnected. If not, the fetch is woken when it does.
-    pub(super) fn poll_disconnected(&self, context: &Context<'_>) -> bool {
+    pub(crate) fn poll_disconnected(&self, context: &Context<'_>) -> bool {
         let mut stored = self.waker.borrow_mut();
         if !stored.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             *stored = Some(context.waker().clone());

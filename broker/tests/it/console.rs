@@ -1,7 +1,7 @@
 //! The console's server: its address, and the routes of the cluster, compared with true values.
 
 pub(crate) mod access;
-mod calls;
+pub(crate) mod calls;
 pub(crate) mod cluster;
 mod groups;
 mod guards;

@@ -2,7 +2,7 @@
 
 mod access;
 mod produce;
-mod schemas;
+pub(crate) mod schemas;
 mod streams;
 
 use std::io::{Read, Write};

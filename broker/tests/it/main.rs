@@ -46,6 +46,7 @@ mod quotas;
 mod reassignment;
 mod resource_limits;
 mod responses;
+mod rest_proxy;
 mod restart;
 mod schema_commands;
 mod schema_registry;

@@ -22,7 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["net", "admin"],
     &["api"],
     &["shard", "request"],
-    &["activity", "auth", "dynamic_config", "telemetry"],
+    &["activity", "auth", "dynamic_config", "rest_consumers", "telemetry"],
     &["connections"],
     &["fetch", "mover", "produce", "quota"],
     &["replication"],

@@ -139,7 +139,8 @@ impl Client {
         Ok(synonyms.find(|it| it.source == Source::Static.code()).and_then(|it| it.value))
     }
 
-    fn request_configs(
+    /// Like [`Self::describe_configs`], with all that the broker reports.
+    pub fn request_configs(
         &mut self,
         resource: &Resource,
         names: &[String],

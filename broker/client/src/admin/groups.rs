@@ -59,9 +59,9 @@ const GROUP_KEY_TYPE: i8 = 0;
 
 /// The highest API versions that address a single group and identify topics by name.
 const FIND_ONE_MAX: i16 = 3;
-const FETCH_ONE_MAX: i16 = 7;
+pub const FETCH_ONE_MAX: i16 = 7;
 const FETCH_BY_NAME_MAX: i16 = 9;
-const COMMIT_BY_NAME_MAX: i16 = 9;
+pub const COMMIT_BY_NAME_MAX: i16 = 9;
 
 /// The generation for a commit by a non-member, which succeeds only if the group is empty.
 const NO_GENERATION: i32 = -1;

@@ -1,4 +1,4 @@
-//! Queries topic metadata and partition offsets.
+//! Creates and deletes topics, and queries their metadata and partition offsets.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,11 +6,17 @@ use std::time::{Duration, Instant};
 use cluster::access::Operation;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Uuid;
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse};
+use protocol::messages::{
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataRequest, MetadataResponse,
+};
 
 use super::{Client, Target, address_of};
 use crate::error::ClientError;
@@ -169,6 +175,35 @@ impl Client {
             Topic::of(topic).map(|topic| (topic, operations)).ok_or(ClientError::NoSuchTopic(name))
         };
         Ok(response.topics.into_iter().map(result).collect())
+    }
+
+    pub fn create_topic(
+        &mut self,
+        topic: CreatableTopic,
+        validate_only: bool,
+    ) -> Result<CreatableTopicResult, ClientError> {
+        let what = format!("cannot create topic {}", topic.name);
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: self.timeout_ms(), validate_only };
+        let mut response: CreateTopicsResponse = self.request(Target::Any, &request, i16::MAX)?;
+        let Some(result) = response.topics.pop() else {
+            let (address, why) = (Target::Any.to_string(), "the broker returned no result".to_owned());
+            return Err(ClientError::Malformed { address, api: "CreateTopics", why });
+        };
+        ClientError::check(result.error_code, result.error_message.as_deref(), || what)?;
+        Ok(result)
+    }
+
+    pub fn delete_topic(&mut self, name: &str) -> Result<(), ClientError> {
+        let request = DeleteTopicsRequest {
+            topics: vec![DeleteTopicState { name: Some(name.to_owned()), ..Default::default() }],
+            timeout_ms: self.timeout_ms(),
+            ..Default::default()
+        };
+        let response: DeleteTopicsResponse = self.request(Target::Any, &request, i16::MAX)?;
+        let what = || format!("cannot delete topic {name}");
+        let mut results = response.responses.iter();
+        results.try_for_each(|it| ClientError::check(it.error_code, it.error_message.as_deref(), what))
     }
 
     /// Refreshes the list of brokers.

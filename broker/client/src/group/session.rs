@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{LeaveGroupResponse, Message, MetadataRequest, MetadataResponse};
+use protocol::messages::{
+    LeaveGroupResponse, Message, MetadataRequest, MetadataResponse, OffsetCommitRequest,
+};
 
 use super::assignor::PartitionCounts;
 use super::member::{Member, MemberSettings, Request, is_fenced};
@@ -71,6 +73,11 @@ impl GroupSession {
     /// Commits the offsets at which the group continues, and retries until the client's timeout.
     pub fn commit(&mut self, client: &mut Client, processed: &CommittedOffsets) -> Result<(), ClientError> {
         client.retry(|client| self.try_commit(client, processed).inspect_err(|_| self.coordinator = None))
+    }
+
+    /// Returns a request that names this member and no offsets, for a caller that commits by itself.
+    pub fn commit_request(&self) -> Result<OffsetCommitRequest, ClientError> {
+        self.member.commit_request(&CommittedOffsets::new())
     }
 
     /// Gives up all partitions and waits for a new assignment. Returns `None` if cancelled.

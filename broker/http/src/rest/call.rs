@@ -58,6 +58,11 @@ impl Call {
         self.user.name.as_deref()
     }
 
+    /// Whether both requests use the same verified credentials.
+    pub(super) fn has_session_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.user, &other.user)
+    }
+
     pub(super) fn settings(&self) -> &GatewaySettings {
         &self.gateway.settings
     }

@@ -1,7 +1,12 @@
 //! Media types, and the JSON of bodies.
 
+use std::str::FromStr;
+
 use axum::http::{HeaderMap, header};
-use serde::{Deserialize, Serialize};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
 
 use super::error::RestError;
 use crate::{accept_header, guards};
@@ -85,6 +90,25 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, RestErr
         true => RestError::new(422, error.to_string()),
         false => RestError::bad_request(error),
     })
+}
+
+/// Reads an optional number, boolean or text, whether or not it is quoted.
+pub(super) fn lenient<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) -> Result<Option<T>, D::Error> {
+    let text = match Value::deserialize(deserializer)? {
+        Value::Null => return Ok(None),
+        Value::String(text) => text,
+        Value::Array(_) | Value::Object(_) => return Err(Error::custom("expected a single value")),
+        scalar => scalar.to_string(),
+    };
+    // Python writes `True`.
+    let parsed = text.parse().or_else(|_| text.to_lowercase().parse());
+    parsed.map(Some).map_err(|_| Error::custom(format!("invalid value `{text}`")))
+}
+
+/// Encodes a path segment or a query's value for a link.
+pub(super) fn percent_encode(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 pub(super) fn to_json(value: &impl Serialize) -> Vec<u8> {

@@ -1,13 +1,8 @@
 //! Lists, describes, creates and deletes topics.
 
-use client::admin::{Isolation, Target};
-use client::error::ClientError;
+use client::admin::Isolation;
 use cluster::access::Operation;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use protocol::messages::delete_topics_request::DeleteTopicState;
-use protocol::messages::{
-    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-};
 
 use crate::brokers::{Brokers, Log, find_topic};
 use crate::caller::Caller;
@@ -88,13 +83,7 @@ fn create(caller: &mut Caller<'_>, params: CreateTopic) -> Result<ChangedTopic, 
         configs: params.configs.into_iter().map(config).collect(),
         assignments: Vec::new(),
     };
-    let timeout_ms = caller.client.timeout_ms();
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms, validate_only: false };
-    let response: CreateTopicsResponse = caller.client.request(Target::Any, &request, i16::MAX)?;
-    let result =
-        response.topics.first().ok_or_else(|| ApiError::unavailable("the broker returned no result"))?;
-    let what = || format!("cannot create topic {}", params.name);
-    ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
+    let result = caller.client.create_topic(topic, false)?;
     Ok(ChangedTopic { name: params.name, partitions: result.num_partitions })
 }
 
@@ -105,16 +94,7 @@ fn delete(caller: &mut Caller<'_>, params: NamedTopic) -> Result<ChangedTopic, A
             format!("{} is an internal topic; deleting it would lose the coordinators' state", topic.name);
         return Err(ApiError::conflict(message));
     }
-    let request = DeleteTopicsRequest {
-        topics: vec![DeleteTopicState { name: Some(topic.name), ..Default::default() }],
-        timeout_ms: caller.client.timeout_ms(),
-        ..Default::default()
-    };
-    let response: DeleteTopicsResponse = caller.client.request(Target::Any, &request, i16::MAX)?;
-    for result in &response.responses {
-        let what = || format!("cannot delete topic {}", params.topic);
-        ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
-    }
+    caller.client.delete_topic(&topic.name)?;
     Ok(ChangedTopic { name: params.topic, partitions: 0 })
 }
 

@@ -79,6 +79,7 @@ pub(crate) const REQUIRED_PERMISSIONS: &[(ApiKey, Operation, ResourceType)] = &[
     (ApiKey::MovePartitionToCore, Alter, Cluster),
     (ApiKey::DescribeLogDirs, Describe, Cluster),
     (ApiKey::CreatePartitions, Alter, Topic),
+    (ApiKey::RestConsumer, Describe, Group),
     (ApiKey::DeleteGroups, Delete, Group),
     (ApiKey::ElectLeaders, Alter, Cluster),
     (ApiKey::AlterPartitionReassignments, Alter, Cluster),

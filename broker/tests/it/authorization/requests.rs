@@ -199,6 +199,10 @@ fn group_probes() -> Vec<Probe> {
             member_id: s("nobody"),
             ..Default::default()
         }),
+        probe::<_, RestConsumerResponse>(0, |_| RestConsumerRequest {
+            group_id: s(GROUP),
+            ..Default::default()
+        }),
         probe::<_, HeartbeatResponse>(4, |_| HeartbeatRequest {
             group_id: s(GROUP),
             member_id: s("nobody"),

@@ -13,7 +13,7 @@ pub(super) fn writable(name: &str, settings: &[&str]) -> (Server, Http) {
 }
 
 /// A client for the true values.
-pub(super) fn client(broker: &Server) -> Client {
+pub(crate) fn client(broker: &Server) -> Client {
     let mut client = Client::connect(&[broker.bootstrap()], TIMEOUT, ClientSettings::default()).unwrap();
     client.refresh_brokers().unwrap();
     client

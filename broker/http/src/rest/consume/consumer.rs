@@ -1,0 +1,331 @@
+//! A consumer instance. It executes one command at a time, and between commands it takes part in its group,
+//! so a client that does not poll delays no rebalance.
+//!
+//! Auto commit is at least once: it covers a poll's records only after the client has polled again or deleted
+//! the instance.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use client::admin::Client;
+use client::admin::cluster::TopicPartition;
+use client::error::ClientError;
+use client::group::is_fenced;
+use cluster::groups::subscription::TopicPattern;
+use protocol::messages::{OffsetCommitRequest, RestConsumerResponse};
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use super::command::{
+    Command, Destination, ILLEGAL_STATE, Poll, empty_response, error_response, json_response, mixed_modes,
+    response,
+};
+use super::membership::{Membership, Subscription};
+use super::offsets::{self, Offset};
+use super::options::Settings;
+use super::page::{Budget, Page};
+use super::reader::Reader;
+use crate::brokers::find_topic;
+use crate::caller::Caller;
+use crate::rest::call::Call;
+use crate::rest::error::{NOT_FOUND, RestError};
+use crate::rest::metadata::find_partition;
+
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Job {
+    pub(super) command: Command,
+    /// Absent if the request was forwarded.
+    pub(super) call: Option<Call>,
+    pub(super) reply: Reply,
+}
+
+type Reply = oneshot::Sender<RestConsumerResponse>;
+
+pub(super) struct Consumer {
+    pub(super) settings: Settings,
+    /// Interrupts a poll or a rebalance.
+    pub(super) is_deleted: Arc<AtomicBool>,
+    /// The request whose credentials `client` has.
+    call: Call,
+    client: Client,
+    group: String,
+    /// Absent without a subscription. The reader then has the partitions that the client assigned.
+    membership: Option<Membership>,
+    reader: Reader,
+    committed_at: Instant,
+}
+
+impl Consumer {
+    pub(super) fn new(
+        call: Call,
+        caller: &Caller<'_>,
+        group: String,
+        settings: Settings,
+        budget: Budget,
+    ) -> Self {
+        Self {
+            settings,
+            is_deleted: Arc::default(),
+            call,
+            client: own_client(caller),
+            group,
+            membership: None,
+            reader: Reader::new(settings.format, settings.isolation, settings.reset, budget),
+            committed_at: Instant::now(),
+        }
+    }
+
+    /// Executes jobs until the instance is deleted or expires.
+    pub(super) fn run(mut self, jobs: &Receiver<Job>) {
+        let mut used_at = Instant::now();
+        loop {
+            match jobs.recv_timeout(MAINTENANCE_INTERVAL.min(self.settings.idle_timeout)) {
+                Ok(job) => {
+                    self.serve(job);
+                    used_at = Instant::now();
+                }
+                Err(RecvTimeoutError::Timeout) if used_at.elapsed() < self.settings.idle_timeout => {}
+                Err(_) => break,
+            }
+            // A lasting failure recurs in the next poll, which reports it.
+            let _ = self.maintain();
+        }
+        // Nobody is left to report to. The group receives the records again.
+        let _ = self.unsubscribe();
+    }
+
+    fn serve(&mut self, Job { command, call, reply }: Job) {
+        // Order: a retry counts even if it timed out in the queue, since its client got an empty page.
+        if matches!(command, Command::Poll(poll) if poll.is_retry) {
+            self.reader.rewind();
+        }
+        if reply.is_closed() && !matches!(command, Command::Delete) {
+            return;
+        }
+        let is_poll = matches!(command, Command::Poll(_));
+        if let Err(error) = call.map_or(Ok(()), |call| self.renew_credentials(call)) {
+            let _ = reply.send(error_response(error));
+            return;
+        }
+        let response = self.execute(command, &reply).unwrap_or_else(error_response);
+        if reply.send(response).is_err() && is_poll {
+            self.reader.rewind();
+        }
+    }
+
+    /// An instance can outlive the token or the password that created it.
+    fn renew_credentials(&mut self, call: Call) -> Result<(), RestError> {
+        if !call.has_session_of(&self.call) {
+            let mut client = call.run_here(|caller| Ok(own_client(caller)))?;
+            client.refresh_brokers()?;
+            (self.client, self.call) = (client, call);
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, command: Command, reply: &Reply) -> Result<RestConsumerResponse, RestError> {
+        match command {
+            Command::Subscribe(topics) => self.subscribe(Subscription::Topics(topics))?,
+            Command::SubscribeToPattern(text) => {
+                let invalid = |why| RestError::new(422, format!("invalid `topic_pattern`: {why}"));
+                self.subscribe(Subscription::Pattern(TopicPattern::parse(&text).map_err(invalid)?))?;
+            }
+            Command::Unsubscribe => self.unsubscribe()?,
+            Command::Assign(partitions) => self.assign(&partitions)?,
+            Command::Seek(destinations) => self.seek(destinations)?,
+            Command::Delete => {
+                self.reader.acknowledge();
+                self.unsubscribe()?;
+            }
+            Command::Poll(poll) => {
+                return Ok(response(
+                    StatusCode::OK,
+                    poll.media_type,
+                    self.poll(poll, reply)?.into_json("", ""),
+                ));
+            }
+            Command::Commit(offsets) => {
+                return self.commit_requested(offsets).map(|()| json_response(&json!([])));
+            }
+            Command::GetSubscription => {
+                let topics = self.membership.as_ref().map(Membership::topics).unwrap_or_default();
+                return Ok(json_response(&json!({ "topics": topics })));
+            }
+            Command::GetAssignment => {
+                let describe =
+                    |(topic, index): &TopicPartition| json!({ "topic": topic, "partition": index });
+                let partitions: Value = self.reader.partitions().map(describe).collect();
+                return Ok(json_response(&json!({ "partitions": partitions })));
+            }
+            Command::GetCommitted(partitions) => {
+                let offsets = offsets::fetch(&mut self.client, &self.group, &partitions)?;
+                return Ok(json_response(&json!({ "offsets": offsets })));
+            }
+        }
+        Ok(empty_response(StatusCode::NO_CONTENT))
+    }
+
+    fn subscribe(&mut self, subscription: Subscription) -> Result<(), RestError> {
+        match &mut self.membership {
+            Some(membership) => membership.subscribe(subscription)?,
+            None if self.reader.partitions().next().is_some() => return Err(mixed_modes()),
+            None => {
+                self.membership =
+                    Some(Membership::new(self.group.clone(), self.settings.session_timeout_ms, subscription))
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives up all partitions, even if their offsets cannot be committed.
+    fn unsubscribe(&mut self) -> Result<(), ClientError> {
+        let committed = self.auto_commit();
+        self.reader.assign(BTreeMap::new());
+        if let Some(membership) = self.membership.take() {
+            // If this fails, the group removes the member when its session expires.
+            let _ = membership.session.leave(&mut self.client);
+        }
+        committed
+    }
+
+    fn assign(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), RestError> {
+        if self.membership.is_some() {
+            return Err(mixed_modes());
+        }
+        for of_topic in Vec::from_iter(partitions).chunk_by(|a, b| a.0 == b.0) {
+            let (topic, _) = find_topic(&mut self.client, &of_topic[0].0)?;
+            of_topic.iter().try_for_each(|(_, index)| find_partition(&topic, *index).map(drop))?;
+        }
+        self.auto_commit()?;
+        let mut starts: BTreeMap<_, _> = partitions.iter().map(|it| (it.clone(), None)).collect();
+        let committed = offsets::fetch(&mut self.client, &self.group, partitions)?;
+        starts.extend(committed.into_iter().map(|it| ((it.topic, it.partition), Some(it.offset))));
+        self.start_reading(starts);
+        Ok(())
+    }
+
+    fn start_reading(&mut self, committed: BTreeMap<TopicPartition, Option<i64>>) {
+        self.reader.assign(committed);
+        // `latest` is the end now, not at the first poll. That poll repeats what fails here.
+        self.reader.prepare(&mut self.client);
+    }
+
+    fn seek(&mut self, destinations: Vec<(TopicPartition, Destination)>) -> Result<(), RestError> {
+        if let Some(((topic, index), _)) = destinations.iter().find(|(it, _)| !self.reader.has(it)) {
+            return Err(RestError::new(
+                ILLEGAL_STATE,
+                format!("{topic} [{index}] is not assigned to this instance"),
+            ));
+        }
+        for (partition, destination) in destinations {
+            match destination {
+                Destination::Offset(offset) => self.reader.seek(partition, offset),
+                Destination::Time(time) => self.reader.seek_to_time(&mut self.client, &partition, time)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn poll(&mut self, poll: Poll, reply: &Reply) -> Result<Page, RestError> {
+        if self.membership.is_none() && self.reader.partitions().next().is_none() {
+            return Err(RestError::new(ILLEGAL_STATE, "subscribe to topics or assign partitions first"));
+        }
+        self.reader.acknowledge();
+        self.maintain()?;
+        let (mut page, mut wait, deadline) =
+            (Page::new(None, poll.bytes_max), Duration::ZERO, Instant::now() + poll.wait);
+        // A deletion acknowledges all records, so a poll that it interrupts must not return any.
+        while !self.is_deleted.load(Ordering::Relaxed) && !reply.is_closed() {
+            match (self.reader.read(&mut self.client, &mut page, wait), &mut self.membership) {
+                (Ok(()), _) => {}
+                (Err(_), _) if !page.is_empty() => return Ok(page),
+                (Err(error), Some(membership)) if error.error_code == NOT_FOUND => {
+                    membership.invalidate_topics()
+                }
+                (Err(error), _) => return Err(error),
+            }
+            wait = deadline.saturating_duration_since(Instant::now());
+            if self.is_deleted.load(Ordering::Relaxed) {
+                break;
+            } else if wait.is_zero() || page.is_ready(self.settings.bytes_min) {
+                return Ok(page);
+            } else if page.is_empty() {
+                self.maintain()?;
+            } else if !matches!(self.keep_alive(), Ok(true)) {
+                return Ok(page);
+            }
+        }
+        self.reader.rewind();
+        Ok(Page::new(None, None))
+    }
+
+    /// Sends heartbeats, commits and rejoins the group, when these are due.
+    fn maintain(&mut self) -> Result<(), ClientError> {
+        let is_stable = self.keep_alive()?;
+        // Order: the next owners of the partitions read the offsets as soon as this member has rejoined.
+        let is_commit_due = !is_stable || self.committed_at.elapsed() >= COMMIT_INTERVAL;
+        let committed = if is_commit_due { self.auto_commit() } else { Ok(()) };
+        if !is_stable
+            && let Some(membership) = &mut self.membership
+            && let Some(assignment) =
+                membership.join(&mut self.client, &|| self.is_deleted.load(Ordering::Relaxed))?
+        {
+            let partitions = assignment.into_iter().flat_map(|(topic, offsets)| {
+                offsets.into_iter().map(move |(index, offset)| ((topic.clone(), index), offset))
+            });
+            self.start_reading(partitions.collect());
+        }
+        committed
+    }
+
+    fn keep_alive(&mut self) -> Result<bool, ClientError> {
+        self.membership.as_mut().map_or(Ok(true), |it| it.keep_alive(&mut self.client))
+    }
+
+    fn auto_commit(&mut self) -> Result<(), ClientError> {
+        if !self.settings.auto_commits {
+            return Ok(());
+        }
+        self.committed_at = Instant::now();
+        match self.commit(self.reader.uncommitted().map(Offset::of).collect()) {
+            Err(ClientError::NoSuchTopic(_)) => Ok(()),
+            Err(error) if error.code().is_some_and(is_fenced) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    fn commit_requested(&mut self, offsets: Option<Vec<Offset>>) -> Result<(), RestError> {
+        let offsets = offsets.unwrap_or_else(|| self.reader.positions().map(Offset::of).collect());
+        self.commit(offsets).map_err(|error| match error.code().is_some_and(is_fenced) {
+            true => RestError::new(
+                ILLEGAL_STATE,
+                format!("{error}; the instance is not a current member of its group"),
+            ),
+            false => error.into(),
+        })
+    }
+
+    fn commit(&mut self, offsets: Vec<Offset>) -> Result<(), ClientError> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let request = match &self.membership {
+            Some(membership) => membership.session.commit_request()?,
+            None => OffsetCommitRequest { group_id: self.group.clone(), ..Default::default() },
+        };
+        offsets::commit(&mut self.client, request, &offsets)?;
+        offsets.into_iter().for_each(|it| self.reader.mark_committed(&(it.topic, it.partition)));
+        Ok(())
+    }
+}
+
+/// A client with the caller's credentials and connections of its own.
+fn own_client(caller: &Caller<'_>) -> Client {
+    caller.client.fork(&[], caller.client.timeout())
+}

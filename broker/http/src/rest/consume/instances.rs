@@ -1,0 +1,218 @@
+//! The consumer instances that this node holds. Each user has names of its own, so nobody can reach, detect
+//! or block the instance of another.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
+use std::time::Duration;
+
+use axum::http::{Method, StatusCode};
+use protocol::messages::{RestConsumerRequest, RestConsumerResponse};
+use tokio::sync::oneshot;
+
+use super::command::{Command, empty_response, error_response, response};
+use super::consumer::{Consumer, Job};
+use super::options::{Settings, WAIT_MAX};
+use crate::error::ApiError;
+use crate::rest::call::Call;
+use crate::rest::error::{NOT_FOUND, RETRIABLE, RestError};
+
+/// The longest that a request takes, including the wait for a poll before it.
+pub(super) const REQUEST_TIMEOUT: Duration = WAIT_MAX.saturating_add(REBALANCE_WAIT);
+/// How long a poll waits beyond its timeout for an assignment. A new group takes three seconds.
+const REBALANCE_WAIT: Duration = Duration::from_secs(10);
+const INSTANCES_MAX: usize = 1024;
+const INSTANCES_PER_USER_MAX: usize = 512;
+const QUEUED_JOBS_MAX: usize = 32;
+const NAME_TAKEN: u32 = 40902;
+
+#[derive(Default)]
+pub struct ConsumerInstances {
+    slots: Mutex<BTreeMap<Key, Slot>>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    user: String,
+    pub(super) group: String,
+    pub(super) name: String,
+}
+
+/// `None` while the instance is being created or deleted.
+type Slot = Option<Instance>;
+
+#[derive(Clone)]
+struct Instance {
+    jobs: SyncSender<Job>,
+    settings: Settings,
+    is_deleted: Arc<AtomicBool>,
+    /// Closed once the instance's name is free.
+    ended: tokio::sync::mpsc::Sender<()>,
+}
+
+/// Holds a name, and a place within the limits, until it is dropped.
+pub(super) struct Reservation {
+    instances: Arc<ConsumerInstances>,
+    key: Key,
+}
+
+impl ConsumerInstances {
+    /// Serves a request that another node forwarded as `user`. `None` if this node has no such instance.
+    pub async fn serve_forwarded(
+        &self,
+        user: String,
+        request: RestConsumerRequest,
+    ) -> Option<RestConsumerResponse> {
+        let key = Key { user, group: request.group_id.clone(), name: request.instance_id.clone() };
+        if request.method == Method::HEAD.as_str() && request.target.is_empty() {
+            let is_running = self.slots().get(&key)?.is_some();
+            return Some(empty_response(if is_running { StatusCode::OK } else { StatusCode::ACCEPTED }));
+        }
+        self.execute(&key, &request, None).await
+    }
+
+    /// `None` if this node has no such instance. Dropping the future cancels the request.
+    pub(super) async fn execute(
+        &self,
+        key: &Key,
+        request: &RestConsumerRequest,
+        call: Option<Call>,
+    ) -> Option<RestConsumerResponse> {
+        let instance = self.slots().get(key)?.clone()?;
+        Some(self.submit(key, instance, request, call).await.unwrap_or_else(error_response))
+    }
+
+    pub(super) fn reserve(self: &Arc<Self>, key: Key) -> Result<Reservation, RestError> {
+        let mut slots = self.slots();
+        if slots.contains_key(&key) {
+            return Err(key.taken());
+        }
+        if slots.len() >= INSTANCES_MAX
+            || slots.keys().filter(|it| it.user == key.user).count() >= INSTANCES_PER_USER_MAX
+        {
+            let limits =
+                format!("{INSTANCES_MAX} consumer instances, and {INSTANCES_PER_USER_MAX} of one user");
+            return Err(RestError::new(
+                429,
+                format!("a node holds at most {limits}; delete the unused ones"),
+            ));
+        }
+        slots.insert(key.clone(), None);
+        Ok(Reservation { instances: self.clone(), key })
+    }
+
+    async fn submit(
+        &self,
+        key: &Key,
+        Instance { jobs, settings, is_deleted, ended }: Instance,
+        request: &RestConsumerRequest,
+        call: Option<Call>,
+    ) -> Result<RestConsumerResponse, RestError> {
+        let (command, (reply, mut replied)) = (Command::parse(request, &settings)?, oneshot::channel());
+        let poll = if let Command::Poll(poll) = command { Some(poll) } else { None };
+        let is_deletion = matches!(command, Command::Delete);
+        jobs.try_send(Job { command, call, reply }).map_err(|error| match error {
+            TrySendError::Full(_) => ApiError::busy().into(),
+            TrySendError::Disconnected(_) => key.not_found(),
+        })?;
+        // The consumer ends when the last sender is gone.
+        drop(jobs);
+        if is_deletion {
+            is_deleted.store(true, Ordering::Relaxed);
+            self.slots().get_mut(key).map(Option::take);
+        }
+        let timeout = poll.map_or(REQUEST_TIMEOUT, |poll| poll.wait + REBALANCE_WAIT);
+        let completion = async {
+            if is_deletion {
+                ended.closed().await;
+            }
+            (&mut replied).await
+        };
+        if let Ok(outcome) = tokio::time::timeout(timeout, completion).await {
+            return outcome.map_err(|_| key.not_found());
+        }
+        // Order: either the response is taken here, or the consumer fails to send it and rewinds.
+        replied.close();
+        let no_records = poll.map(|poll| response(StatusCode::OK, poll.media_type, "[]".into()));
+        let busy =
+            || RestError::new(RETRIABLE, "the instance is waiting for a rebalance or a broker; try again");
+        replied.try_recv().ok().or(no_records).ok_or_else(busy)
+    }
+
+    fn slots(&self) -> MutexGuard<'_, BTreeMap<Key, Slot>> {
+        self.slots.lock().expect("no holder of this lock panics")
+    }
+}
+
+impl Reservation {
+    pub(super) fn start(self, consumer: Consumer) -> Result<(), RestError> {
+        let ((jobs, queue), (ended, running)) =
+            (mpsc::sync_channel(QUEUED_JOBS_MAX), tokio::sync::mpsc::channel(1));
+        let instance =
+            Instance { jobs, settings: consumer.settings, is_deleted: consumer.is_deleted.clone(), ended };
+        self.instances.slots().insert(self.key.clone(), Some(instance));
+        spawn("rest-consumer", move || {
+            consumer.run(&queue);
+            drop((self, running));
+        })
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.instances.slots().remove(&self.key);
+    }
+}
+
+impl Key {
+    pub(super) fn new(call: &Call, group: String, name: String) -> Result<Self, RestError> {
+        let unnamed =
+            || ApiError::forbidden("unnamed", "consumer instances need a token that names its user");
+        Ok(Self { user: call.user_name().ok_or_else(unnamed)?.to_owned(), group, name })
+    }
+
+    pub(super) fn request(&self, method: &str) -> RestConsumerRequest {
+        let (group_id, instance_id) = (self.group.clone(), self.name.clone());
+        RestConsumerRequest { group_id, instance_id, method: method.to_owned(), ..Default::default() }
+    }
+
+    pub(super) fn not_found(&self) -> RestError {
+        RestError::new(
+            NOT_FOUND,
+            format!("Consumer instance not found: {} in group {}", self.name, self.group),
+        )
+    }
+
+    pub(super) fn taken(&self) -> RestError {
+        RestError::new(
+            NAME_TAKEN,
+            format!("consumer instance {} already exists in group {}", self.name, self.group),
+        )
+    }
+}
+
+pub(super) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), RestError> {
+    let spawned = thread::Builder::new().name(name.to_owned()).spawn(work);
+    spawned.map(drop).map_err(|error| RestError::new(RETRIABLE, format!("cannot start a thread: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn instances_are_limited_per_user_and_in_all() {
+        let instances = Arc::new(ConsumerInstances::default());
+        let reserve = |user: &str, index: usize| {
+            instances.reserve(Key { user: user.to_owned(), group: "g".to_owned(), name: index.to_string() })
+        };
+        let fill = |user| (0..).map_while(|index| reserve(user, index).ok()).collect::<Vec<_>>();
+        let [first, second, third] = ["a", "b", "c"].map(fill);
+        assert_eq!([first.len(), second.len(), third.len()], [512, 512, 0]);
+        assert_eq!(["a", "c"].map(|user| reserve(user, 0).err().unwrap().error_code), [NAME_TAKEN, 429]);
+        drop(first);
+        assert!(reserve("c", 0).is_ok());
+    }
+}
