@@ -7,16 +7,20 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 use cluster::access::{Operation, Resource, ResourceType};
 use protocol::error_code::ErrorCode;
 use protocol::messages::{RestConsumerRequest, RestConsumerResponse};
+use reactor::timeout::with_timeout;
 
 use crate::connections::Caller;
 use crate::mailbox;
 use crate::request::{Reply, Request};
 use crate::rest_consumers::RestConsumers;
 use crate::shard::Shard;
+
+const SHUTDOWN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<RestConsumerRequest>) -> Reply {
     let (header, body, node_id) = (request.header, request.body, shard.context.config.node_id);
@@ -30,15 +34,20 @@ pub(crate) fn handle(shard: &Rc<Shard>, caller: &Caller, request: Request<RestCo
         return header.reply(&error(ErrorCode::RESOURCE_NOT_FOUND));
     };
     let (listener, user) = (caller.listener.clone(), caller.identity.borrow().principal.clone());
-    let connection = caller.fetch_state.clone();
+    let (connection, core) = (caller.fetch_state.clone(), shard.context.clone());
     Reply::Later(Box::pin(async move {
         let mut serving = pin!(consumers.serve(&listener, &user, body));
         // An abandoned poll must end at once, or it would take records that nobody receives.
-        let served = poll_fn(|context| match connection.poll_disconnected(context) {
+        let mut served = pin!(poll_fn(|context| match connection.poll_disconnected(context) {
             true => Poll::Ready(None),
             false => serving.as_mut().poll(context),
-        });
-        header.reply(&match served.await {
+        }));
+        let mut outcome = None;
+        // The instance ends with this node, so a waiting poll need not delay the shutdown.
+        while outcome.is_none() && !core.is_closing() {
+            outcome = with_timeout(SHUTDOWN_CHECK_INTERVAL, served.as_mut()).await;
+        }
+        header.reply(&match outcome.flatten() {
             Some(response) => RestConsumerResponse { node_id, ..response },
             None => error(ErrorCode::RESOURCE_NOT_FOUND),
         })
