@@ -22,7 +22,8 @@ pub(crate) struct Arguments {
     #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
     /// Development mode: listen on 127.0.0.1:9092, store data in ./millstream-data, do not pin cores to
-    /// CPUs, and serve the console on 127.0.0.1:9080, the schema registry on :8081 and the REST proxy on :8082
+    /// CPUs, and serve the console on 127.0.0.1:9080, the schema registry on :8081 and the REST proxy on
+    /// :8082
     #[arg(long)]
     dev: bool,
     /// The same as FILE

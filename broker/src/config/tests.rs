@@ -554,11 +554,6 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(shown(with_map), before);
                 continue;
             }
-            // These decide whether a port is served, which the tests of `console` and `gateways` check.
-            (
-                "console_allow_anonymous" | "gateway_allow_anonymous" | "gateway_listener" | "gateway_hosts",
-                _,
-            ) => continue,
             ("balance_cores", _) => "true",
             ("balance_cores_load_percent", _) => {
                 assert_ne!(
@@ -594,6 +589,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
             // These have their own tests.
             ("config.providers" | "cordoned.log.dirs" | "default.replication.factor", _) => continue,
             (name, _) if name.starts_with("sasl.") || name.starts_with("delegation.token.") => continue,
+            (name, _) if name.starts_with("gateway_") || name == "console_allow_anonymous" => continue,
             (_, kind) => another(name, kind),
         };
         assert_ne!(shown(&format!("{name} = {other}")), before, "{name}");
