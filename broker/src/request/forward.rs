@@ -147,7 +147,7 @@ impl Forwarded {
         Q::decode(&mut Reader::with_budget(&self.request.body, self.budget), self.request.header.version)
     }
 
-    /// Returns the body without the schema registry's topic, if it has that. The controllers may not know that
+    /// Returns the body without the schema registry's topic, if it has that. Controllers may not know that
     /// the registry is enabled.
     fn remove_protected_topic(&self, shard: &Shard, caller: &Caller) -> Option<(Bytes, Refusal)> {
         let Header { key, version, .. } = self.request.header;

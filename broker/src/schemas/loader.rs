@@ -188,7 +188,7 @@ impl Loader {
         let position = Position { offset: self.leader.start_offset(leader).await?, last_epoch: None };
         let mut snapshot =
             self.read(Snapshot { position, ..Snapshot::default() }, leader, end_offset).await?;
-        // Compaction may have replaced a record by a later one meanwhile, and the snapshot would have neither.
+        // Compaction may have replaced a record by a later one meanwhile, so that neither was read.
         let mut compacted_records = 0;
         while snapshot.compacted_records > compacted_records {
             compacted_records = snapshot.compacted_records;

@@ -137,9 +137,9 @@ mod tests {
                 ("broker/src/c.rs", third),
             ]))
         };
-        assert!(found(15, "impl ShardId {}").is_empty());
-        assert_eq!(found(16, ""), ["`Shard` has 16 fields, 15 at most"]);
-        assert_eq!(found(15, "impl Drop for super::Shard {}").len(), 1);
+        assert!(found(16, "impl ShardId {}").is_empty());
+        assert_eq!(found(17, ""), ["`Shard` has 17 fields, 16 at most"]);
+        assert_eq!(found(16, "impl Drop for super::Shard {}").len(), 1);
         assert_eq!(shard(&Tree::of(&[])), ["`struct Shard` was not found in broker/src"]);
     }
 
