@@ -37,7 +37,7 @@ impl<'a> BatchView<'a> {
                 let source = stream_decoder(codec, self.records_bytes())?;
                 Ok(Outlines(Source::Streaming(RecordStream::new(source, codec, self.count(), cap_bytes))))
             }
-            records => Ok(Outlines(Source::Buffered(records?))),
+            records => Ok(Outlines::buffered(records?)),
         }
     }
 }
@@ -51,7 +51,11 @@ enum Source<'a> {
     Streaming(RecordStream<'a>),
 }
 
-impl Outlines<'_> {
+impl<'a> Outlines<'a> {
+    pub(super) fn buffered(records: Records<'a>) -> Self {
+        Self(Source::Buffered(records))
+    }
+
     /// Summarizes buffered records. Must be called before the first `next`.
     pub(super) fn skim(&self) -> Option<RecordsSummary> {
         match &self.0 {

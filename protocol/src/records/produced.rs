@@ -10,7 +10,8 @@ use std::fmt;
 use super::batch::{self, BatchError, BatchHeader, BatchView, NO_TIMESTAMP, next_len};
 use super::builder::{BatchBuilder, BatchFull};
 use super::compression::{Codec, DecompressError, Decompressor};
-use super::record::{Record, RecordError};
+use super::outline::Outlines;
+use super::record::{Record, RecordError, Records};
 use super::skim::RecordsSummary;
 pub use crate::compat::records_produced::*;
 use crate::error_code::ErrorCode;
@@ -154,10 +155,36 @@ pub fn accept<'a>(
 ) -> Result<Cow<'a, [u8]>, BatchRejection> {
     check_header(&batch, rules)?;
     let header = BatchHeader::of(&batch).ok_or(BatchRejection::UnknownCodec)?;
-    let stats = validate_records(&batch, rules, now_ms, decompressor)?;
+    let bytes_max = if rules.compacted { rules.rewritten_bytes_max() } else { rules.unpacked_bytes_max };
+    let stats = validate_records(&batch, batch.outlines(decompressor, bytes_max)?, rules, now_ms)?;
+    bytes_to_append(batch, header, &stats, rules, || batch.records(decompressor, rules.rewritten_bytes_max()))
+}
+
+/// Like [`accept`], for a caller that also needs the records. They are decompressed once, into memory, so the
+/// limit of a rewritten batch applies.
+pub fn accept_with_records<'a: 'd, 'd>(
+    batch: BatchView<'a>,
+    rules: &Rules,
+    now_ms: i64,
+    decompressor: &'d mut Decompressor,
+) -> Result<(Cow<'a, [u8]>, Records<'d>), BatchRejection> {
+    check_header(&batch, rules)?;
+    let header = BatchHeader::of(&batch).ok_or(BatchRejection::UnknownCodec)?;
+    let records = batch.records(decompressor, rules.rewritten_bytes_max())?;
+    let stats = validate_records(&batch, Outlines::buffered(records.clone()), rules, now_ms)?;
+    Ok((bytes_to_append(batch, header, &stats, rules, || Ok(records.clone()))?, records))
+}
+
+fn bytes_to_append<'a, 'd>(
+    batch: BatchView<'a>,
+    header: BatchHeader,
+    stats: &RecordStats,
+    rules: &Rules,
+    records: impl FnOnce() -> Result<Records<'d>, RecordError>,
+) -> Result<Cow<'a, [u8]>, BatchRejection> {
     let codec = rules.codec.unwrap_or(header.codec);
     if codec != header.codec || !stats.offsets_are_dense {
-        let rewritten = rewrite(&batch, BatchHeader { codec, ..header }, rules, decompressor)?;
+        let rewritten = rewrite(&batch, BatchHeader { codec, ..header }, rules, records()?)?;
         return match rewritten.len() {
             bytes if bytes > rules.message_bytes_max => {
                 Err(BatchRejection::TooLarge { bytes, bytes_max: rules.message_bytes_max })
@@ -214,15 +241,13 @@ struct RecordStats {
 
 fn validate_records(
     batch: &BatchView<'_>,
+    outlines: Outlines<'_>,
     rules: &Rules,
     now_ms: i64,
-    decompressor: &mut Decompressor,
 ) -> Result<RecordStats, BatchRejection> {
     let mut stats = RecordStats { max_timestamp: NO_TIMESTAMP, offsets_are_dense: true };
     let mut rejected = Vec::new();
     let is_compressed = batch.codec() != Some(Codec::None);
-    let bytes_max = if rules.compacted { rules.rewritten_bytes_max() } else { rules.unpacked_bytes_max };
-    let outlines = batch.outlines(decompressor, bytes_max)?;
     if let Some(max_timestamp) =
         outlines.skim().and_then(|all| max_timestamp_if_valid(batch, all, rules, now_ms))
     {
@@ -289,14 +314,14 @@ fn rewrite(
     batch: &BatchView<'_>,
     header: BatchHeader,
     rules: &Rules,
-    decompressor: &mut Decompressor,
+    records: Records<'_>,
 ) -> Result<Vec<u8>, BatchRejection> {
     let too_large =
         |BatchFull| BatchRejection::TooLarge { bytes: i32::MAX as usize, bytes_max: rules.message_bytes_max };
     // Each record gets an explicit timestamp, even if the producer marked the batch as LogAppendTime.
     let mut builder =
         BatchBuilder::new(BatchHeader { log_append_time: false, ..header }).with_level(rules.level);
-    for (index, record) in (0..).zip(batch.records(decompressor, rules.rewritten_bytes_max())?) {
+    for (index, record) in (0..).zip(records) {
         let record = record?;
         builder.append_record(&record, index, batch.timestamp_of(&record)).map_err(too_large)?;
     }

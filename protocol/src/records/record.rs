@@ -106,6 +106,7 @@ impl<'a> Record<'a> {
         Self { attributes, timestamp_delta, offset_delta, key, value: None, headers, len }
     }
 
+    #[inline]
     fn read(r: &mut Reader<'a>) -> Result<Self, RecordError> {
         let len = usize::try_from(r.varint()?).map_err(|_| RecordError::BadLength)?;
         let mut body = Reader::with_budget(r.take(len)?, 0);
@@ -123,6 +124,7 @@ impl<'a> Record<'a> {
 }
 
 /// Kafka: every negative length is null.
+#[inline]
 fn nullable<'a>(r: &mut Reader<'a>) -> Result<Option<&'a [u8]>, RecordError> {
     match usize::try_from(r.varint()?) {
         Ok(len) => Ok(Some(r.take(len)?)),
@@ -156,6 +158,7 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
+    #[inline]
     fn read(body: &mut Reader<'a>) -> Result<Self, RecordError> {
         let count = usize::try_from(body.varint()?).map_err(|_| RecordError::BadHeader)?;
         let bytes = body.rest();
@@ -173,6 +176,7 @@ impl<'a> Headers<'a> {
 impl<'a> Iterator for Headers<'a> {
     type Item = Header<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Header<'a>> {
         self.remaining = self.remaining.checked_sub(1)?;
         let mut r = Reader::with_budget(self.bytes, 0);
@@ -222,6 +226,7 @@ impl Records<'_> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.state == State::Ended {
             return None;

@@ -80,10 +80,8 @@ impl Log {
     /// the next await.
     pub fn append(&self, batch: &[u8], stamp: Stamp, now_ms: i64) -> Result<Appended, AppendError> {
         if let Err(error) = self.check_writable() {
-            if error.is_full()
-                && let Ok(info) = BatchInfo::of_single_batch(batch, stamp.offsets)
-            {
-                self.state.borrow_mut().record_rejection(&info.origin);
+            if error.is_full() {
+                self.expect_retry(batch);
             }
             return Err(error.into());
         }
@@ -118,6 +116,20 @@ impl Log {
             log_start_offset: state.start_offset,
             duplicate: false,
         })
+    }
+
+    /// Notes that a batch was rejected with a retriable error, so that its producer's later batches cannot
+    /// overtake it.
+    pub fn expect_retry(&self, batch: &[u8]) {
+        if let Ok(info) = BatchInfo::of_single_batch(batch, Offsets::Assign) {
+            self.state.borrow_mut().record_rejection(&info.origin);
+        }
+    }
+
+    /// Whether the batch is a retry of one in the log, so that [`Self::append`] would store nothing.
+    pub fn is_duplicate(&self, batch: &[u8]) -> bool {
+        BatchInfo::of_single_batch(batch, Offsets::Assign)
+            .is_ok_and(|info| matches!(self.state.borrow().check(&info), Ok(Some(_))))
     }
 
     fn check_writable(&self) -> Result<(), Error> {

@@ -1,6 +1,6 @@
-//! Tracks producers whose first batch was rejected for lack of disk space. An unknown producer may start at
-//! any sequence number, so without this its later in-flight batches could overtake the rejected one once
-//! space is available.
+//! Tracks producers whose first batch was rejected for a transient reason, such as a full disk. An unknown
+//! producer may start at any sequence number, so without this its later in-flight batches could overtake the
+//! rejected one.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) type RejectedProducers = BTreeMap<i64, (i16, i32)>;
 const REJECTED_MAX: usize = 1000;
 
 impl State {
-    /// Records a batch rejected for lack of space. The first rejection in an epoch is kept, since that batch
+    /// Records a batch that will be retried. The first rejection in an epoch is kept, since that batch
     /// was sent first.
     pub(super) fn record_rejection(&mut self, origin: &BatchOrigin) {
         let BatchOrigin::Producer(batch) = origin else { return };
