@@ -38,6 +38,7 @@ pub(crate) mod settings;
 pub(crate) mod subscribers;
 pub(crate) mod transactions;
 pub(crate) mod truncation;
+pub(crate) mod validation;
 mod waiters;
 
 use crate::metrics::topics::TopicCounters;

@@ -4,10 +4,10 @@
 //! executes requests (`service.rs`). It only coordinates: records and requests are parsed on helper threads.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use cluster::controller::ApiError;
 use cluster::metadata::MetadataRecord;
+use registry::Registry;
+use storage::disk::LocalFuture;
 
 use crate::auto_creation::AutoCreation;
 use crate::broker_connections::BrokerConnections;
@@ -15,6 +15,7 @@ use crate::context::CoreContext;
 use crate::mailbox;
 use crate::metadata::ControllerClient;
 use crate::partition::partitions::Partitions;
+use crate::partition::validation::RegistryHooks;
 
 mod access;
 mod leader;
@@ -29,7 +30,6 @@ use local_log::LocalLog;
 use service::RegistryService;
 pub(crate) use service::{Call, Outcome};
 use snapshot::CurrentSnapshot;
-pub(crate) use snapshot::Snapshot;
 
 /// One core's handle to the schema registry.
 pub(crate) struct Schemas {
@@ -71,29 +71,6 @@ impl Schemas {
         }
     }
 
-    /// This core's snapshot, which may be out of date. `None` until the registry is loaded.
-    #[allow(dead_code)]
-    pub(crate) fn current(&self) -> Option<Arc<Snapshot>> {
-        self.current.get()
-    }
-
-    /// The generation of [`Self::current`], or 0.
-    #[allow(dead_code)]
-    pub(crate) fn generation(&self) -> u64 {
-        self.current.generation()
-    }
-
-    /// Returns a snapshot with everything that was acknowledged before this call. Concurrent calls share
-    /// their requests to the leader.
-    #[allow(dead_code)]
-    pub(crate) async fn catch_up(&self, deadline_ns: u64) -> Result<Arc<Snapshot>, ApiError> {
-        let catching_up = self.context.mailbox.on(0, move |schemas: &Rc<Self>| {
-            let loader = schemas.loader.clone();
-            Box::pin(async move { loader.catch_up(deadline_ns).await })
-        });
-        catching_up.await
-    }
-
     /// Executes one request of the registry's HTTP API. Other writes wait for it, so poll it to its end.
     pub(crate) async fn execute(&self, call: Call) -> Outcome {
         let executing = self.context.mailbox.on(0, move |schemas: &Rc<Self>| {
@@ -105,5 +82,25 @@ impl Schemas {
 
     pub(crate) fn on_metadata_record(&self, record: &MetadataRecord) {
         self.service.acls.on_metadata_record(record);
+    }
+}
+
+impl RegistryHooks for Schemas {
+    fn generation(&self) -> u64 {
+        self.current.generation()
+    }
+
+    fn registry(&self) -> Registry {
+        self.current.get().map(|it| it.registry.clone()).unwrap_or_default()
+    }
+
+    fn catch_up(self: Rc<Self>, deadline_ns: u64) -> LocalFuture<'static, Result<(), String>> {
+        Box::pin(async move {
+            let catching_up = self.context.mailbox.on(0, move |schemas: &Rc<Self>| {
+                let loader = schemas.loader.clone();
+                Box::pin(async move { loader.catch_up(deadline_ns).await.map(drop) })
+            });
+            catching_up.await.map_err(|error| error.message.unwrap_or_else(|| error.code.name().to_owned()))
+        })
     }
 }

@@ -24,6 +24,7 @@ use crate::metadata::ControllerClient;
 use crate::mover::Mover;
 use crate::partition::log_dir::LogDir;
 use crate::partition::partitions::Partitions;
+use crate::partition::validation::SchemaValidator;
 use crate::produce::ProduceService;
 use crate::quota::Quotas;
 use crate::replication::Replication;
@@ -86,6 +87,8 @@ impl Shard {
             auto_creation.clone(),
             brokers.clone(),
         ));
+        let validator = Rc::new(SchemaValidator::new(Rc::<Schemas>::downgrade(&schemas)));
+        partitions.log_dirs.iter().for_each(|log_dir| log_dir.set_validator(validator.clone()));
         let maintenance = Rc::new(Maintenance::new(context.clone(), partitions.clone(), controller.clone()));
         let replication = Replication::new(
             context.clone(),

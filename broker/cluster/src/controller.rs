@@ -26,6 +26,7 @@ mod proposal;
 mod register_broker;
 mod register_controller;
 mod renew_delegation_token;
+mod schema_validation;
 mod skip_issued;
 mod start_leader_epoch;
 mod take_dirs_offline;

@@ -23,10 +23,17 @@ use fields::{FieldType, read_field, topic_table};
 #[derive(Clone, Copy, Debug)]
 pub struct TopicSetting {
     pub setting: Setting,
-    /// Kafka: an internal config is described only if it is set.
+    /// Described only if it is set: Kafka's internal configs, and those that Kafka does not have.
     pub is_internal: bool,
     /// The broker settings to fall back to, in order of precedence.
     pub synonyms: &'static [Synonym],
+}
+
+impl TopicSetting {
+    /// Whether a topic's override, if it has one, sets this config to true.
+    pub fn is_enabled_by(&self, text: Option<&str>) -> bool {
+        text.is_some_and(|text| matches!(self.setting.parse(text), Ok(Value::Boolean(true))))
+    }
 }
 
 /// A broker setting that provides the default of a topic config.
@@ -228,6 +235,12 @@ topic_table! {
     topic("errors.deadletterqueue.group.enable", Boolean, Text("false"), Any, NotYet, &[],
         "Whether share groups may use this topic as a dead-letter topic.");
     INTERNAL_SEGMENT_BYTES;
+    KEY_VALIDATION.id;
+    KEY_VALIDATION.payload;
+    KEY_VALIDATION.strategy;
+    VALUE_VALIDATION.id;
+    VALUE_VALIDATION.payload;
+    VALUE_VALIDATION.strategy;
 }
 
 impl TopicConfig {
@@ -256,6 +269,59 @@ const INTERNAL_SEGMENT_BYTES: TopicSetting = TopicSetting {
     synonyms: &[],
 };
 
+/// The configs of schema validation, for either keys or values.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ValidationSettings {
+    pub id: TopicSetting,
+    pub payload: TopicSetting,
+    pub strategy: TopicSetting,
+}
+
+pub const KEY_VALIDATION: ValidationSettings = ValidationSettings {
+    id: validation_switch(
+        "confluent.key.schema.validation",
+        "Whether a record's key must carry the id of a schema that is registered under its subject.",
+    ),
+    payload: validation_switch(
+        "millstream.key.payload.validation",
+        "Whether a record's key must also match its schema. Implies confluent.key.schema.validation.",
+    ),
+    strategy: subject_strategy(
+        "confluent.key.subject.name.strategy",
+        "How schema validation names the subject of a record's key.",
+    ),
+};
+
+pub const VALUE_VALIDATION: ValidationSettings = ValidationSettings {
+    id: validation_switch(
+        "confluent.value.schema.validation",
+        "Whether a record's value must carry the id of a schema that is registered under its subject.",
+    ),
+    payload: validation_switch(
+        "millstream.value.payload.validation",
+        "Whether a record's value must also match its schema. Implies confluent.value.schema.validation.",
+    ),
+    strategy: subject_strategy(
+        "confluent.value.subject.name.strategy",
+        "How schema validation names the subject of a record's value.",
+    ),
+};
+
+pub const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+pub const RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
+pub const TOPIC_RECORD_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
+
+const fn validation_switch(name: &'static str, doc: &'static str) -> TopicSetting {
+    TopicSetting { is_internal: true, ..topic(name, Boolean, Text("false"), Any, Honoured, &[], doc) }
+}
+
+const fn subject_strategy(name: &'static str, doc: &'static str) -> TopicSetting {
+    let valid = OneOf(&[TOPIC_NAME_STRATEGY, RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY]);
+    let row = topic(name, String, Text(TOPIC_NAME_STRATEGY), valid, Honoured, &[], doc);
+    TopicSetting { is_internal: true, ..row }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -277,6 +343,6 @@ mod tests {
             };
             assert_eq!(expected, default, "{name}");
         }
-        assert_eq!(TOPIC_SETTINGS.len(), 38);
+        assert_eq!(TOPIC_SETTINGS.len(), 44);
     }
 }

@@ -192,7 +192,7 @@ pub(super) fn document() -> String {
         "\n## Topic configs\n\nThe last column names the broker setting that applies if the topic \
          does not override it.\n\n",
     );
-    let shown = TOPIC_SETTINGS.iter().filter(|topic| !topic.is_internal);
+    let shown = TOPIC_SETTINGS.iter().filter(|topic| !topic.setting.name.starts_with("internal."));
     table(
         &mut out,
         "Broker default",

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster::controller::{RegisterBroker, Settings, UnfenceBroker};
 use cluster::metadata::control::{Quorum, Voter};
-use cluster::metadata::features::{FEATURES, KRAFT_VERSION};
+use cluster::metadata::features::{FEATURES, KRAFT_VERSION, SCHEMA_VALIDATION};
 use cluster::metadata::{Endpoint, Image};
 use protocol::ids::Uuid;
 use protocol::messages::BrokerRegistrationRequest;
@@ -90,17 +90,12 @@ impl Node {
             port: endpoint.port,
             security_protocol: endpoint.protocol.code(),
         };
-        let feature = |feature: &cluster::metadata::features::Feature| Feature {
-            name: feature.name.to_owned(),
-            min_supported_version: feature.min,
-            max_supported_version: feature.max,
-        };
         let request = BrokerRegistrationRequest {
             broker_id: self.settings.node_id,
             cluster_id: self.cluster_id.clone(),
             incarnation_id,
             listeners: self.endpoints.iter().map(listener).collect(),
-            features: FEATURES.iter().map(feature).collect(),
+            features: FEATURES.iter().chain([&SCHEMA_VALIDATION]).map(supported_range).collect(),
             rack: self.rack.clone(),
             log_dirs: self.directory_ids.clone(),
             ..BrokerRegistrationRequest::default()
@@ -116,11 +111,7 @@ impl Node {
         previous_epoch: i64,
     ) -> BrokerRegistrationRequest {
         let RegisterBroker { mut request, .. } = self.registration(incarnation_id, -1);
-        request.features.push(Feature {
-            name: KRAFT_VERSION.name.to_owned(),
-            min_supported_version: KRAFT_VERSION.min,
-            max_supported_version: KRAFT_VERSION.max,
-        });
+        request.features.push(supported_range(&KRAFT_VERSION));
         request.log_dirs.sort_unstable();
         request.previous_broker_epoch = previous_epoch;
         request
@@ -133,9 +124,18 @@ impl Node {
     }
 }
 
+fn supported_range(feature: &cluster::metadata::features::Feature) -> Feature {
+    Feature {
+        name: feature.name.to_owned(),
+        min_supported_version: feature.min,
+        max_supported_version: feature.max,
+    }
+}
+
 /// Whether this broker's last registration came from Millstream. Apache Kafka either lists `kraft.version`
 /// among its features or supports fewer features.
 pub(super) fn was_registered_by_millstream(image: &Image, node_id: i32) -> bool {
     let Some(broker) = image.brokers.get(&node_id) else { return false };
-    broker.features.keys().eq(FEATURES.iter().map(|feature| feature.name).collect::<BTreeSet<_>>())
+    let listed = broker.features.keys().filter(|name| *name != SCHEMA_VALIDATION.name);
+    listed.eq(FEATURES.iter().map(|feature| feature.name).collect::<BTreeSet<_>>())
 }

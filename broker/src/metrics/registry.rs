@@ -74,6 +74,8 @@ const REQUESTS: &[Metric] = &[
         "Records appended for producers."),
     counter("produced_bytes", Core(|it| it.metrics.produced_bytes.get()),
         "Bytes appended for producers."),
+    counter("schema_rejected_batches", Core(|it| it.metrics.schema_rejected_batches.get()),
+        "Record batches that schema validation rejected as invalid."),
     counter("fetched_bytes", Core(|it| it.metrics.fetched_bytes.get()),
         "Record bytes returned in Fetch responses, to consumers and to followers."),
     gauge("fetches_waiting", Core(|it| it.state.fetches_waiting as u64),

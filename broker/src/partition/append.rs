@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use reactor::host;
 
@@ -20,6 +21,7 @@ use storage::log::{AppendError, Appended, Durable, Log, Offsets, Stamp};
 
 use super::log_dir::LogDir;
 use super::meter::Transit;
+use super::validation::Failure;
 use super::waiters::Wait;
 use super::{Partition, error_code};
 use crate::promise::{Promise, promise};
@@ -164,16 +166,24 @@ impl Flushing {
 }
 
 /// An append that has to wait, because the log is not open yet or a batch is being validated on a helper
-/// thread.
+/// thread or waits for the schema registry.
 pub(super) struct QueuedAppend {
     produced: ProducedRecords,
+    arrival: Arrival,
     appended: Promise<AppendFuture>,
+}
+
+/// The circumstances in which an append was queued.
+#[derive(Clone, Copy)]
+struct Arrival {
+    queued_ns: u64,
+    leader_epoch: i32,
 }
 
 /// Why a batch was not appended immediately.
 enum NotAppended {
     Rejected(ProduceOutcome),
-    /// The batch decompresses to too many bytes to be validated on the core.
+    /// The batch cannot be validated on the core, because of its decompressed size or its schemas.
     NeedsOffload,
 }
 
@@ -198,7 +208,8 @@ impl Partition {
             }
         }
         let (appended, promised) = promise();
-        self.queued_appends.borrow_mut().push_back(QueuedAppend { produced, appended });
+        let arrival = Arrival { queued_ns: host().now_ns(), leader_epoch: self.leader_epoch.get() };
+        self.queued_appends.borrow_mut().push_back(QueuedAppend { produced, arrival, appended });
         if is_next {
             host().spawn(Class::Append, Box::pin(self.clone().append_queued()));
         }
@@ -213,9 +224,10 @@ impl Partition {
 
     async fn append_queued(self: Rc<Self>) {
         loop {
-            let next = self.queued_appends.borrow().front().map(|next| next.produced.clone());
-            let Some(produced) = next else { return };
-            let appended = self.append_next_queued(produced).await.unwrap_or_else(AppendFuture::rejected);
+            let next = self.queued_appends.borrow().front().map(|next| (next.produced.clone(), next.arrival));
+            let Some((produced, arrival)) = next else { return };
+            let appended =
+                self.append_next_queued(&produced, arrival).await.unwrap_or_else(AppendFuture::rejected);
             // Order: dequeue only after the append, so that a batch that arrives meanwhile cannot overtake
             // this one.
             let done = self.queued_appends.borrow_mut().pop_front().expect("only this task dequeues");
@@ -225,25 +237,73 @@ impl Partition {
 
     async fn append_next_queued(
         self: &Rc<Self>,
-        produced: ProducedRecords,
+        produced: &ProducedRecords,
+        arrival: Arrival,
     ) -> Result<AppendFuture, ProduceOutcome> {
         let mut log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
-        let ProducedRecords { acks_all, transit, .. } = produced;
-        let appended = match self.append_to(&log, &produced) {
+        self.check_can_append(&log, produced.acks_all)?;
+        let attempt = match self.check_not_stale(produced, arrival) {
+            Ok(()) => self.append_to(&log, produced),
+            Err(failure) => self.reject(&log, produced, failure).map_err(NotAppended::from),
+        };
+        let appended = match attempt {
             Ok(appended) => appended,
             Err(NotAppended::Rejected(outcome)) => return Err(outcome),
             Err(NotAppended::NeedsOffload) => {
-                let rules = self.settings.borrow().rules;
-                let validated = validate_offloaded(produced.records, produced.version, rules).await;
-                let batch =
-                    validated.map_err(|refusal| ProduceOutcome::from(refusal).with_log_start(&log))?;
+                let validated = self.validate_offloaded(produced, arrival).await;
                 // The log may have moved to another directory meanwhile.
                 log = self.opened().await.map_err(|error| ProduceOutcome::rejected(error_code(&error)))?;
-                self.check_can_append(&log, acks_all)?;
-                self.append_validated(&log, &batch, host().wall_ms())?
+                self.check_can_append(&log, produced.acks_all)?;
+                match self.check_same_leader(produced, arrival).and(validated) {
+                    Ok(batch) => self.append_validated(&log, &batch, host().wall_ms())?,
+                    Err(failure) => self.reject(&log, produced, failure)?,
+                }
             }
         };
-        Ok(self.wait_for_acks(&log, appended, acks_all, transit))
+        Ok(self.wait_for_acks(&log, appended, produced.acks_all, produced.transit))
+    }
+
+    /// Schema validation can keep a batch queued for seconds, or be slower than the producers.
+    fn check_not_stale(&self, produced: &ProducedRecords, arrival: Arrival) -> Result<(), Failure> {
+        let waited = Duration::from_nanos(host().now_ns() - arrival.queued_ns);
+        if self.has_validation() && waited > VALIDATION_QUEUE_TIMEOUT {
+            return Err(Failure::Transient("the batch waited too long for schema validation".to_owned()));
+        }
+        self.check_same_leader(produced, arrival)
+    }
+
+    /// Another leader may have ended the batch's transaction, which the batch would then reopen.
+    fn check_same_leader(&self, produced: &ProducedRecords, arrival: Arrival) -> Result<(), Failure> {
+        if self.has_validation()
+            && arrival.leader_epoch != self.leader_epoch.get()
+            && BatchView::parse(&produced.records).is_ok_and(|it| it.is_transactional())
+        {
+            return Err(Failure::Transient("the leader changed during schema validation".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn has_validation(&self) -> bool {
+        self.settings.borrow().validation.is_some()
+    }
+
+    /// Validates a batch on a helper thread.
+    async fn validate_offloaded(
+        &self,
+        produced: &ProducedRecords,
+        arrival: Arrival,
+    ) -> Result<Bytes, Failure> {
+        let (settings, log_dir) = (self.settings.borrow().clone(), self.log_dir());
+        let (records, version, rules) = (produced.records.clone(), produced.version, settings.rules);
+        if let Some(topic) = &settings.validation {
+            return log_dir.validator().accept_deferred(&records, rules, topic, arrival.queued_ns).await;
+        }
+        let now_ms = host().wall_ms();
+        let validate = move || {
+            let batch = only_batch(&records, version)?;
+            accept(batch, &rules, now_ms, &mut Decompressor::new()).map(Cow::into_owned)
+        };
+        Ok(offload(validate).await?.into())
     }
 
     /// Checks that this broker is the leader and, for acks=all, that the ISR is large enough.
@@ -262,17 +322,63 @@ impl Partition {
     ) -> Result<Appended, NotAppended> {
         self.check_can_append(log, produced.acks_all)?;
         let batch = only_batch(&produced.records, produced.version).map_err(ProduceOutcome::from)?;
-        let unpacked_bytes_max = batch.batch_len().saturating_mul(INLINE_FACTOR).max(INLINE_BYTES_MIN);
-        let rules = Rules { unpacked_bytes_max, ..self.settings.borrow().rules };
         let now_ms = host().wall_ms();
-        let validated = accept(batch, &rules, now_ms, &mut self.log_dir().decompressor.borrow_mut());
-        if let Err(BatchRejection::Malformed(RecordError::Decompress(DecompressError::TooLarge { .. }))) =
-            validated
-        {
-            return Err(NotAppended::NeedsOffload);
+        match self.validate_inline(batch, now_ms) {
+            Ok(batch) => Ok(self.append_validated(log, &batch, now_ms)?),
+            Err(
+                Failure::Deferred
+                | Failure::Batch(BatchRejection::Malformed(RecordError::Decompress(
+                    DecompressError::TooLarge { .. },
+                ))),
+            ) => Err(NotAppended::NeedsOffload),
+            Err(failure) => Ok(self.reject(log, produced, failure)?),
         }
-        let batch = validated.map_err(|refusal| ProduceOutcome::from(refusal).with_log_start(log))?;
-        Ok(self.append_validated(log, &batch, now_ms)?)
+    }
+
+    fn validate_inline<'a>(&self, batch: BatchView<'a>, now_ms: i64) -> Result<Cow<'a, [u8]>, Failure> {
+        let (settings, log_dir) = (self.settings.borrow(), self.log_dir.borrow());
+        let unpacked_bytes_max = batch.batch_len().saturating_mul(INLINE_FACTOR).max(INLINE_BYTES_MIN);
+        let rules = Rules { unpacked_bytes_max, ..settings.rules };
+        let decompressor = &mut *log_dir.decompressor.borrow_mut();
+        match &settings.validation {
+            None => Ok(accept(batch, &rules, now_ms, decompressor)?),
+            Some(topic) => log_dir.validator().accept(batch, rules, topic, now_ms, decompressor),
+        }
+    }
+
+    /// Rejects a batch that failed validation. The retry of a stored batch succeeds instead, whatever has
+    /// happened to its schemas or to the topic's validation since.
+    fn reject(
+        self: &Rc<Self>,
+        log: &Rc<Log>,
+        produced: &ProducedRecords,
+        failure: Failure,
+    ) -> Result<Appended, ProduceOutcome> {
+        let batch = only_batch(&produced.records, produced.version)?.bytes();
+        let outcome = match failure {
+            Failure::Batch(rejection) => ProduceOutcome::from(rejection),
+            Failure::Deferred => unreachable!("a deferred batch is validated again"),
+            _ if log.is_duplicate(batch) => return self.append_validated(log, batch, host().wall_ms()),
+            Failure::Records(record_errors) => {
+                self.log_dir().metrics.schema_rejected_batches.add(1);
+                let message = record_errors.first().map(|(_, reason)| reason.clone());
+                ProduceOutcome {
+                    message,
+                    record_errors,
+                    ..ProduceOutcome::rejected(ErrorCode::INVALID_RECORD)
+                }
+            }
+            Failure::Transient(message) => {
+                log.expect_retry(batch);
+                self.record_refused_append();
+                // Kafka: clients retry NOT_ENOUGH_REPLICAS, and know that nothing was stored.
+                ProduceOutcome {
+                    message: Some(message),
+                    ..ProduceOutcome::rejected(ErrorCode::NOT_ENOUGH_REPLICAS)
+                }
+            }
+        };
+        Err(outcome.with_log_start(log))
     }
 
     fn append_validated(
@@ -356,16 +462,8 @@ impl Partition {
     }
 }
 
-/// Validates a batch on a helper thread.
-async fn validate_offloaded(records: Bytes, version: i16, rules: Rules) -> Result<Vec<u8>, BatchRejection> {
-    let now_ms = host().wall_ms();
-    let validate = move || {
-        let batch = only_batch(&records, version);
-        let accepted = batch.and_then(|batch| accept(batch, &rules, now_ms, &mut Decompressor::new()));
-        accepted.map(Cow::into_owned)
-    };
-    offload(validate).await
-}
+/// Producers have timed out and resent the batch by then, so without this limit the queue would only grow.
+const VALIDATION_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A batch is validated on the core if it decompresses to at most this many times its size, or to at most
 /// `INLINE_BYTES_MIN`.

@@ -15,8 +15,8 @@ use super::replica::snapshot::ReplicationSnapshot;
 use super::transactions::{BlockingTransaction, PendingMarkers};
 use super::{Partition, State};
 
-/// How long after a batch was refused for lack of space its successors may still be in flight. Only the open
-/// log remembers that they must not overtake it.
+/// How long after a batch was refused for a transient reason its successors may still be in flight. Only the
+/// open log remembers that they must not overtake it.
 const REFUSAL_MEMORY: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -86,7 +86,7 @@ impl Partition {
         } else if self.must_open_before_core_move() || self.has_stale_checkpoints() {
             Some("its log is being recovered")
         } else if self.log_dir().is_full.get() || self.has_refused_lately() {
-            Some("its disk is full, or has just been")
+            Some("its disk is full, or it has just refused records")
         } else {
             None
         }

@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 
 use super::Partition;
 use super::kafka_checkpoints::CheckpointedOffsets;
+use super::validation::SchemaValidator;
 use crate::config::{self, Config};
 use crate::metrics::Metrics;
 use reactor::log_limit::LogLimit;
@@ -122,6 +123,7 @@ pub(crate) struct LogDir {
     pub(crate) metrics: Rc<Metrics>,
     /// Weak, because the implementation owns the log directories.
     cluster: OnceCell<Weak<dyn ClusterHooks>>,
+    validator: OnceCell<Rc<SchemaValidator>>,
     /// Decompresses produced batches for validation. Never borrowed across an await.
     pub(crate) decompressor: RefCell<Decompressor>,
 }
@@ -172,6 +174,7 @@ impl LogDir {
             },
             metrics: metrics.clone(),
             cluster: OnceCell::new(),
+            validator: OnceCell::new(),
             decompressor: RefCell::default(),
         };
         disks.iter().zip(locations).map(|pair| Rc::new(log_dir(pair))).collect()
@@ -190,6 +193,15 @@ impl LogDir {
 
     pub(super) fn cluster(&self) -> Rc<dyn ClusterHooks> {
         self.cluster.get().and_then(Weak::upgrade).expect("the cluster hooks exist as long as the core runs")
+    }
+
+    /// Installs the core's validator. Called once, before any partition is created.
+    pub(crate) fn set_validator(&self, validator: Rc<SchemaValidator>) {
+        assert!(self.validator.set(validator).is_ok(), "the validator is installed only once");
+    }
+
+    pub(super) fn validator(&self) -> &SchemaValidator {
+        self.validator.get().expect("the validator is installed with the core's components")
     }
 
     /// Rate-limits log lines about transient shortages, which affect many partitions at once.

@@ -1,13 +1,14 @@
 //! The topic settings that partitions use.
 
 use cluster::controller::is_internal_topic;
-use cluster::metadata::{CompressionType, Image, TimestampType, TopicConfig};
+use cluster::metadata::{CompressionType, Image, ResourceKind, TimestampType, TopicConfig};
 use protocol::records::compression::Codec;
 use protocol::records::produced::Rules;
 use storage::log::LogConfig;
 use storage::retention::Limits;
 
 use super::log_dir::LogDir;
+use super::validation::TopicValidation;
 use crate::config::Config;
 
 /// Kafka: has no such limit. Decompressed bytes are not kept in memory, so this only bounds the work.
@@ -22,6 +23,7 @@ pub(crate) struct TopicSettings {
     allows_follower_fetch: bool,
     /// The rules by which produced batches are validated.
     pub(crate) rules: Rules,
+    pub(super) validation: Option<TopicValidation>,
 }
 
 impl TopicSettings {
@@ -32,7 +34,9 @@ impl TopicSettings {
         // This stops both retention and DeleteRecords.
         config.cleanup_delete &= !is_protected;
         let rules = rules(&config);
-        Self { config, is_internal: is_internal_topic(topic), allows_follower_fetch, rules }
+        let validation =
+            image.configs.of(ResourceKind::Topic, topic).and_then(|own| TopicValidation::of(topic, own));
+        Self { config, is_internal: is_internal_topic(topic), allows_follower_fetch, rules, validation }
     }
 
     /// Whether consumers or followers are expected to read the log's tail. Caching the tails of other logs

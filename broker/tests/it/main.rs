@@ -50,6 +50,7 @@ mod rest_proxy;
 mod restart;
 mod schema_commands;
 mod schema_registry;
+mod schema_validation;
 mod startup;
 mod status_outputs;
 mod stored_data;

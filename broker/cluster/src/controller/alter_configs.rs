@@ -123,7 +123,7 @@ impl Controller {
         }
         let after = apply_changes(target.kind, resource, before)?;
         match target.kind {
-            ResourceKind::Topic => self.check_topic(&target.name, &after)?,
+            ResourceKind::Topic => self.check_topic(&target.name, before, &after)?,
             ResourceKind::Group => self.check_group(&target.name, before, &after)?,
             ResourceKind::ClientMetrics => check_client_metrics(&after)?,
             _ => self.check_broker(&target.name, resource, before, &after)?,
@@ -190,13 +190,13 @@ impl Controller {
         restored.map(MetadataRecord::PartitionChange).collect()
     }
 
-    fn check_topic(&self, name: &str, after: &Overrides) -> Result<(), ApiError> {
+    fn check_topic(&self, name: &str, before: &Overrides, after: &Overrides) -> Result<(), ApiError> {
         // An older Apache Kafka may have stored configs that no longer exist. They must not block changes.
         self.check_overrides(
             &after.iter().filter(|(name, _)| topic_settings::find(name).is_some()).collect(),
         )?;
         match self.image.topics.by_name(name) {
-            Some(_) => Ok(()),
+            Some(_) => self.check_new_validation(before, after),
             None => {
                 let message = format!("The topic '{name}' does not exist.");
                 Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message))

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::machine::Decision;
 use crate::metadata::features::ELIGIBLE_LEADER_REPLICAS;
-use crate::metadata::{Layers, MetadataRecord, Overrides, ResourceKind};
+use crate::metadata::{Layers, MetadataRecord, Overrides, ResourceKind, Source};
 use crate::quota::Mutations;
 use crate::setting::Value;
 use crate::topic_settings::{self, TOPIC_SETTINGS};
@@ -182,6 +182,7 @@ impl Controller {
             overrides.set(&config.name, config.value.as_deref().expect("null values were rejected above"));
         }
         self.check_overrides(&overrides)?;
+        self.check_new_validation(&Overrides::default(), &overrides)?;
         Ok(overrides)
     }
 
@@ -364,7 +365,7 @@ impl Controller {
                 let (value, source) = layers.resolve(topic);
                 // Kafka: returns the value as it was written, not normalized.
                 let value = value.map(std::borrow::Cow::into_owned);
-                (!topic.is_internal || value.is_some()).then(|| CreatableTopicConfigs {
+                (!topic.is_internal || source != Source::Default).then(|| CreatableTopicConfigs {
                     name: topic.setting.name.to_owned(),
                     value,
                     read_only: false,

@@ -60,7 +60,8 @@ impl Controller {
         if decision.reply.is_err() {
             return decision;
         }
-        if let Err(rejected) = check_level(request, KRAFT_VERSION.name, self.kraft_version) {
+        let checked = check_level(request, KRAFT_VERSION.name, self.kraft_version);
+        if let Err(rejected) = checked.and_then(|()| self.check_can_validate(request)) {
             return reject(rejected);
         }
         if self.same_incarnation(request).is_some() {

@@ -214,7 +214,7 @@ impl<'a> Layers<'a> {
 
     /// The DescribeConfigs entries of a topic, sorted by name.
     pub fn describe_topic(&self) -> Vec<DescribedConfig> {
-        let is_shown = |topic: &&TopicSetting| !topic.is_internal || self.resolve(topic).0.is_some();
+        let is_shown = |topic: &&TopicSetting| !topic.is_internal || self.resolve(topic).1 != Source::Default;
         let shown = TOPIC_SETTINGS.iter().filter(is_shown);
         self.describe_all(shown.map(|topic| (&topic.setting, topic.synonyms)))
     }

@@ -33,7 +33,12 @@ pub const FEATURES: &[Feature] = &[
 pub const KRAFT_VERSION: Feature =
     Feature { name: "kraft.version", min: 0, max: control::KRAFT_VERSION, initial: control::KRAFT_VERSION };
 
-/// All features with their supported ranges.
+/// Listed in the registration of a broker that can validate records against schemas. It is never
+/// finalized, so controllers that do not know it accept it.
+pub const SCHEMA_VALIDATION: Feature =
+    Feature { name: "millstream.schema.validation", min: 0, max: 1, initial: 0 };
+
+/// All of Kafka's features with their supported ranges.
 pub fn supported() -> impl Iterator<Item = &'static Feature> {
     std::iter::once(&KRAFT_VERSION).chain(FEATURES)
 }

@@ -14,6 +14,7 @@ mod last_replica;
 mod metrics;
 mod overlap;
 mod power_loss;
+mod schema_validation;
 mod schemas;
 
 use std::cell::RefCell;

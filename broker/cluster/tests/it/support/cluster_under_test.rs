@@ -31,7 +31,7 @@ use cluster::controller::{
     UnfenceBroker,
 };
 use cluster::metadata::configs::DescribedSynonym;
-use cluster::metadata::features::{FEATURES, METADATA_VERSION, level_record, supported};
+use cluster::metadata::features::{FEATURES, METADATA_VERSION, SCHEMA_VALIDATION, level_record, supported};
 use cluster::metadata::topics::{NO_LEADER_CHANGE, directory};
 use cluster::metadata::{MetadataRecord, Overrides, ResourceKind, Source, bootstrap};
 use cluster::quota::Mutations;
@@ -223,6 +223,7 @@ impl ClusterUnderTest {
             min_supported_version: it.min,
             max_supported_version: it.max,
         };
+        let features = supported().chain(words.contains(&"validates").then_some(&SCHEMA_VALIDATION));
         let request = BrokerRegistrationRequest {
             broker_id,
             cluster_id: option("cluster").unwrap_or(CLUSTER).to_owned(),
@@ -233,7 +234,7 @@ impl ClusterUnderTest {
                 port: 9092,
                 security_protocol: option("protocol").unwrap_or("0").parse().unwrap(),
             }],
-            features: supported().filter(|it| option("without") != Some(it.name)).map(feature).collect(),
+            features: features.filter(|it| option("without") != Some(it.name)).map(feature).collect(),
             rack: option("rack").map(str::to_owned),
             log_dirs: dirs.iter().map(|&dir| Uuid::from_u64_pair(high, dir)).collect(),
             ..BrokerRegistrationRequest::default()
