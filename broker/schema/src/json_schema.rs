@@ -16,7 +16,7 @@ use self::graph::Graph;
 use crate::compatibility::{Direction, Incompatibility, Policy};
 use crate::error::{PayloadError, SchemaError};
 use crate::json_text::Json;
-use crate::limits::{PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX};
+use crate::limits::{JSON_VALUES_MAX, PAYLOAD_DEPTH_MAX, SCHEMA_DEPTH_MAX};
 use crate::source::{Dependency, Source};
 
 #[derive(Debug)]
@@ -61,6 +61,10 @@ impl JsonSchema {
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), PayloadError> {
+        // `serde_json` does not limit the number of values, each of which takes at least two bytes.
+        if payload.len() > 2 * JSON_VALUES_MAX {
+            parse_payload(payload)?;
+        }
         let value = serde_json::from_slice(payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload))
             .map_err(|error| PayloadError::new(format!("invalid JSON: {error}")))?;
         if values::depth(&value) > PAYLOAD_DEPTH_MAX {
@@ -70,7 +74,7 @@ impl JsonSchema {
     }
 
     pub(crate) fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), PayloadError> {
-        let payload = compact(json)?;
+        let payload = parse_payload(json.as_bytes())?.to_string();
         self.validate(payload.as_bytes())?;
         out.extend_from_slice(payload.as_bytes());
         Ok(())
@@ -78,7 +82,7 @@ impl JsonSchema {
 
     /// Does not validate, because serializers do not by default, and their records must stay readable.
     pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, PayloadError> {
-        compact(str::from_utf8(payload).map_err(|error| PayloadError::new(error.to_string()))?)
+        Ok(parse_payload(payload)?.to_string())
     }
 }
 
@@ -104,8 +108,9 @@ fn to_value(json: &Json) -> Value {
     }
 }
 
-fn compact(json: &str) -> Result<String, PayloadError> {
-    Json::parse(json, PAYLOAD_DEPTH_MAX).map(|value| value.to_string()).map_err(PayloadError::new)
+fn parse_payload(payload: &[u8]) -> Result<Json, PayloadError> {
+    let json = str::from_utf8(payload).map_err(|error| PayloadError::new(error.to_string()))?;
+    Json::parse(json, PAYLOAD_DEPTH_MAX).map_err(PayloadError::new)
 }
 
 /// Java's `BigDecimal.toString`, on which a schema's GUID depends. `None` if the exponent is too large.

@@ -4,6 +4,8 @@
 use std::collections::HashMap;
 use std::fmt::{self, Write};
 
+use crate::limits::JSON_VALUES_MAX;
+
 /// Displays as compact JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Json {
@@ -20,12 +22,12 @@ pub(crate) enum Json {
 impl Json {
     /// Skips a byte order mark. An error names the line and the column.
     pub(crate) fn parse(text: &str, depth_max: usize) -> Result<Self, String> {
-        Parser { text, position: 0, depth_max, allows_comments: false }.document()
+        Parser { text, position: 0, value_count: 0, depth_max, allows_comments: false }.document()
     }
 
     /// Also skips `/* */` and `//` comments.
     pub(crate) fn parse_with_comments(text: &str, depth_max: usize) -> Result<Self, String> {
-        Parser { text, position: 0, depth_max, allows_comments: true }.document()
+        Parser { text, position: 0, value_count: 0, depth_max, allows_comments: true }.document()
     }
 
     /// Takes time linear in the size of the object.
@@ -117,6 +119,7 @@ impl fmt::Display for Quoted<'_> {
 struct Parser<'a> {
     text: &'a str,
     position: usize,
+    value_count: usize,
     depth_max: usize,
     allows_comments: bool,
 }
@@ -129,7 +132,11 @@ impl<'a> Parser<'a> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Json, String> {
+        self.value_count += 1;
         match self.peek() {
+            _ if self.value_count > JSON_VALUES_MAX => {
+                Err(self.error(&format!("more than {JSON_VALUES_MAX} values")))
+            }
             Some(b'[' | b'{') if depth == self.depth_max => {
                 Err(self.error(&format!("nested more than {depth} levels deep")))
             }

@@ -18,6 +18,7 @@ mod printer;
 mod resolver;
 mod rules;
 mod validator;
+mod wire;
 
 use std::sync::OnceLock;
 
@@ -31,6 +32,7 @@ use self::loader::Input;
 use self::model::{MessageType, Model};
 use crate::compatibility::{Direction, Incompatibility};
 use crate::error::{PayloadError, SchemaError};
+use crate::limits::JSON_VALUES_MAX;
 use crate::source::{Origin, Source};
 
 #[derive(Debug)]
@@ -97,12 +99,20 @@ impl ProtobufSchema {
         let payload = json::encode(self.descriptor(message)?, json)?;
         // The library does not check required fields.
         validator::validate(&self.model, message, &payload)?;
-        out.extend(payload);
+        wire::sort_maps(&self.model, message, &payload, 0, out);
         Ok(())
     }
 
     pub(crate) fn decode(&self, indexes: &[u32], payload: &[u8]) -> Result<String, PayloadError> {
-        json::decode(&self.descriptor(self.matching_message(indexes, payload)?)?, payload)
+        let message = self.matching_message(indexes, payload)?;
+        if payload.len() > JSON_VALUES_MAX
+            && wire::count_values(&self.model, message, payload) > JSON_VALUES_MAX
+        {
+            return Err(PayloadError::new(format!(
+                "too large for JSON, which is limited to {JSON_VALUES_MAX} values"
+            )));
+        }
+        json::decode(&self.descriptor(message)?, payload)
     }
 
     fn link(mut file: File, source: &Source<'_>) -> Result<Self, SchemaError> {

@@ -1,9 +1,10 @@
-//! The keywords that constrain a value without a subschema. The `jsonschema` crate evaluates them.
+//! The keywords that constrain a value without a subschema. The `jsonschema` crate evaluates most of them.
 
+use std::collections::HashSet;
 use std::sync::OnceLock;
 
 use jsonschema::{Draft, JsonTypeSet, Validator};
-use serde_json::{Map, Value};
+use serde_json::{Map, Number, Value};
 
 use super::budget::{Abort, BYTES_PER_STEP};
 use super::values;
@@ -68,18 +69,29 @@ impl Assertions {
     }
 
     pub(super) fn accept(&self, value: &Value) -> Result<bool, Abort> {
-        Ok(self.keywords.is_null() || self.validator()?.is_valid(value))
+        Ok(self.keywords.is_null() || self.validator()?.is_valid(value) && !self.has_forbidden_repeat(value))
     }
 
     /// Why the value is not accepted. The value is left out, since the reason may be logged.
     pub(super) fn violation(&self, value: &Value) -> Option<String> {
+        if self.has_forbidden_repeat(value) {
+            return Some("the value has non-unique elements".to_owned());
+        }
         let error = self.validator().ok()?.validate(value).err()?;
         Some(values::excerpt(&error.masked_with("the value").to_string()))
     }
 
+    /// The library's hash ignores how arrays are nested, so that its check can take quadratic time.
+    fn has_forbidden_repeat(&self, value: &Value) -> bool {
+        let items = value.as_array().filter(|_| self.keywords["uniqueItems"] == true);
+        items.is_some_and(|it| it.iter().map(with_plain_integers).collect::<HashSet<_>>().len() < it.len())
+    }
+
     fn validator(&self) -> Result<&Validator, Abort> {
         let compile = || {
-            let built = jsonschema::options().with_draft(Draft::Draft202012).offline().build(&self.keywords);
+            let mut keywords = self.keywords.clone();
+            keywords["uniqueItems"] = false.into();
+            let built = jsonschema::options().with_draft(Draft::Draft202012).offline().build(&keywords);
             built.map(Box::new).map_err(|error| Abort(values::excerpt(&error.to_string())))
         };
         self.validator.get_or_init(compile).as_deref().map_err(Abort::clone)
@@ -96,13 +108,9 @@ fn with_plain_integers(value: &Value) -> Value {
     match value {
         Value::Array(items) => items.iter().map(with_plain_integers).collect(),
         Value::Object(members) => members.iter().map(|(name, it)| (name, with_plain_integers(it))).collect(),
-        _ => match value.as_f64() {
-            Some(number) if number.fract() == 0.0 && number.abs() < EXACT_INTEGER_END => {
-                (number as i64).into()
-            }
-            _ => value.clone(),
-        },
+        _ => {
+            let whole = value.as_f64().filter(|it| value.is_f64() && it.fract() == 0.0);
+            whole.and_then(|it| Number::from_i128(it as i128)).map_or_else(|| value.clone(), Value::Number)
+        }
     }
 }
-
-const EXACT_INTEGER_END: f64 = (1u64 << f64::MANTISSA_DIGITS) as f64;

@@ -1,5 +1,7 @@
 //! A schema's regular expressions, with limits on their memory and on the time of a match.
 
+mod dialect;
+
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
@@ -14,7 +16,7 @@ pub(super) struct Patterns {
     by_text: HashMap<String, PatternId>,
     parsed_bytes: usize,
     /// All are compiled at the first match, so that payloads do not determine which ones fit in memory.
-    compiled: OnceLock<Vec<Option<Regex>>>,
+    compiled: OnceLock<Vec<Option<Program>>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +30,14 @@ struct Pattern {
     width: usize,
     /// The number of constructs that need backtracking, such as look-arounds.
     backtracking: usize,
+}
+
+/// Backtracking is not observable, so a match first gets a low limit, and pays extra for the full one.
+#[derive(Debug)]
+struct Program {
+    quick: Regex,
+    full: OnceLock<Option<Regex>>,
+    bytes_max: usize,
 }
 
 impl Patterns {
@@ -59,15 +69,24 @@ impl Patterns {
             self.list.iter().map(|pattern| pattern.compile(&mut bytes_left)).collect()
         });
         let abort = |reason| Abort(format!("the pattern {} {reason}", excerpt(&pattern.text)));
-        let regex = compiled[id.0].as_ref().ok_or_else(|| abort("is too large or not supported"))?;
-        regex.is_match(input).map_err(|_| abort("exceeded the backtracking limit"))
+        let program = compiled[id.0].as_ref().ok_or_else(|| abort("is too large or not supported"))?;
+        if let Ok(is_match) = program.quick.is_match(input) {
+            return Ok(is_match);
+        }
+        budget.spend(BACKTRACKS_MAX / BACKTRACKS_PER_STEP)?;
+        let full = program.full.get_or_init(|| pattern.build(program.bytes_max, BACKTRACKS_MAX));
+        full.as_ref()
+            .and_then(|it| it.is_match(input).ok())
+            .ok_or_else(|| abort("exceeded the backtracking limit"))
     }
 }
 
 impl Pattern {
     fn parse(text: &str) -> Option<Self> {
         // Other registries accept Java's syntax, which the engine mostly shares.
-        let translated = jsonschema_regex::to_rust_regex(text).unwrap_or(text.into()).into_owned();
+        let plain = dialect::rewrite(text);
+        let translated =
+            jsonschema_regex::to_rust_regex(&plain).unwrap_or(plain.as_str().into()).into_owned();
         let expr = Expr::parse_tree(&translated).ok()?.expr;
         Some(Self {
             text: text.to_owned(),
@@ -81,20 +100,32 @@ impl Pattern {
     fn steps(&self, length: usize) -> usize {
         let scan = 1 + length.saturating_mul(self.width) / TRANSITIONS_PER_STEP;
         // A look-around may scan the input from every position.
-        if self.backtracking == 0 { scan } else { scan.saturating_mul(1 + length / 16).saturating_add(200) }
+        if self.backtracking == 0 {
+            scan
+        } else {
+            scan.saturating_mul(1 + length / 16).saturating_add(QUICK_BACKTRACKS_MAX / BACKTRACKS_PER_STEP)
+        }
     }
 
     /// The size of a program is not observable either, so it is charged the smallest limit that it fits.
-    fn compile(&self, bytes_left: &mut usize) -> Option<Regex> {
+    fn compile(&self, bytes_left: &mut usize) -> Option<Program> {
         PROGRAM_BYTES_LIMITS.into_iter().find_map(|limit| {
             *bytes_left = bytes_left.checked_sub(limit * (1 + 2 * self.backtracking))?;
-            let mut builder = RegexBuilder::new(&self.translated);
-            builder
-                .delegate_size_limit(limit)
-                .delegate_dfa_size_limit(2 * limit)
-                .backtrack_limit(BACKTRACKS_MAX);
-            builder.build().ok()
+            Some(Program {
+                quick: self.build(limit, QUICK_BACKTRACKS_MAX)?,
+                full: OnceLock::new(),
+                bytes_max: limit,
+            })
         })
+    }
+
+    fn build(&self, bytes_max: usize, backtracks_max: usize) -> Option<Regex> {
+        let mut builder = RegexBuilder::new(&self.translated);
+        builder
+            .delegate_size_limit(bytes_max)
+            .delegate_dfa_size_limit(2 * bytes_max)
+            .backtrack_limit(backtracks_max);
+        builder.build().ok()
     }
 }
 
@@ -132,4 +163,6 @@ const PARSED_BYTES_MAX: usize = 8 << 20;
 const PROGRAM_BYTES_LIMITS: [usize; 4] = [16 << 10, 128 << 10, 1 << 20, 16 << 20];
 const PROGRAMS_BYTES_MAX: usize = 64 << 20;
 const BACKTRACKS_MAX: usize = 10_000;
+const QUICK_BACKTRACKS_MAX: usize = 800;
+const BACKTRACKS_PER_STEP: usize = 4;
 const TRANSITIONS_PER_STEP: usize = 16;

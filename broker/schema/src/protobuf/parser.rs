@@ -161,7 +161,9 @@ fn oneof(lexer: &mut Lexer<'_>, depth: usize) -> Result<Oneof, SchemaError> {
     while has_statement(lexer, "}") {
         match (lexer.peek(), lexer.peek_second()) {
             ("option", _) => oneof.options.push(options::statement(lexer)?),
-            ("optional" | "required" | "repeated", _) | ("map", "<") => {
+            // Other registries have stored a descriptor's optional fields this way.
+            ("optional", _) => oneof.fields.push(Field { label: None, ..field(lexer, depth)? }),
+            ("required" | "repeated", _) | ("map", "<") => {
                 return Err(lexer.error("a field in a oneof cannot have a label or be a map"));
             }
             _ => oneof.fields.push(field(lexer, depth)?),

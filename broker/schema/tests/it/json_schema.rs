@@ -180,3 +180,19 @@ fn read_tree(path: &Path, name: &str) -> Vec<(String, String)> {
         .flat_map(|it| read_tree(&it.path(), &format!("{name}/{}", it.file_name().display())))
         .collect()
 }
+
+#[test]
+fn patterns_have_the_spellings_of_java_and_javascript() {
+    for (pattern, valid, invalid) in [
+        (r"^[\w-\.]+@([\w-]+\.)+[\w-]{2,4}$", "a-b@c.de", "é@c.de"),
+        (r"^[+-\d][\p{L}-_]\d-\d$", "--1-2", ",-1-2"),
+        (r"^\<a\>\\<$", r"<a>\<", r"a\<"),
+        (r"^[\u0020-\uD7FF\uD800\uDC00-\uDBFF\uDFFF]+$", "a😀", "\n"),
+        (r"^[^\uD800-\uDFFFb]\uD800?$", "a", "b"),
+        (r"^[a-\uD800][\uDC00-\uFFFF]$", "b\u{e000}", "bb"),
+    ] {
+        let schema = parse(&json!({"pattern": pattern}));
+        assert_eq!(violation(&schema, &json!(valid)), "", "{pattern}");
+        assert!(violation(&schema, &json!(invalid)).contains("does not match"), "{pattern}");
+    }
+}

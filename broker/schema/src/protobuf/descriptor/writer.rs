@@ -173,7 +173,8 @@ fn add_synthetic_oneofs(message: &mut MessageProto) {
     for field in message.field.iter_mut().filter(|field| field.proto3_optional) {
         let mut name = format!("_{}", field.name);
         while !taken.insert(name.clone()) {
-            name.insert(0, 'X');
+            // The index ends the search even if a stored schema gives all its fields one name.
+            name = format!("X{}{name}", message.oneof_decl.len());
         }
         field.oneof_index = Some(message.oneof_decl.len() as i32);
         message.oneof_decl.push(OneofProto { name, options: Vec::new() });

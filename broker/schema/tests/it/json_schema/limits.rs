@@ -90,3 +90,27 @@ fn matching_is_bounded() {
         assert!(expected.map_or(found.is_empty(), |it| found.contains(it)), "{pattern}: {found}");
     }
 }
+
+#[test]
+fn the_values_of_a_payload_are_limited() {
+    let (schema, zeros) = (parse(&json!({})), "0,".repeat(schema::limits::JSON_VALUES_MAX));
+    assert!(schema.validate(&[], format!("[{zeros}0]").as_bytes()).unwrap_err().reason.contains("values"));
+    assert_eq!(violation(&schema, &json!(zeros)), "");
+}
+
+#[test]
+fn items_that_differ_only_in_nesting_are_not_compared_in_pairs() {
+    let schema = parse(&json!({"uniqueItems": true}));
+    let item =
+        |it: u32| (0..15).map(|bit| if it >> bit & 1 == 0 { json!([]) } else { json!([[]]) }).collect();
+    assert_eq!(violation(&schema, &Value::Array((0..20_000).map(item).collect())), "");
+    assert!(violation(&schema, &json!([[1e16], 0, [10_u64.pow(16)]])).contains("non-unique"));
+}
+
+#[test]
+fn backtracking_counts_as_work() {
+    let schema = parse(&json!({"items": {"not": {"pattern": "^(a|aa)+\\1[^a]"}}}));
+    let strings = |count| json!(vec!["a".repeat(13); count]);
+    assert_eq!(violation(&schema, &strings(1)), "");
+    assert!(violation(&schema, &strings(100)).contains("work limit"));
+}

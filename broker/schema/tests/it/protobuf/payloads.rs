@@ -133,3 +133,38 @@ fn null_is_an_empty_list_of_values() {
     schema.encode(&[], json, &mut payload).unwrap();
     assert_eq!(schema.decode(&[], &payload).unwrap(), json.replace(r#","a":null"#, ""));
 }
+
+#[test]
+fn equal_maps_have_equal_bytes() {
+    let schema = parse(
+        "import 'google/protobuf/struct.proto'; import 'google/protobuf/any.proto';
+         message M { map<string, int32> m = 1; optional google.protobuf.Struct s = 2; map<int32, M> n = 3;
+                     optional google.protobuf.Any a = 4; repeated group G = 20 { optional M m = 1; } }",
+    );
+    for template in [
+        r#"{"m":MAP}"#,
+        r#"{"s":{"k":[MAP]}}"#,
+        r#"{"n":{"0":{"m":MAP},"1":{},"2":{"m":MAP}}}"#,
+        r#"{"a":{"@type":"type.googleapis.com/M","m":MAP}}"#,
+        r#"{"g":[{"m":{"m":MAP}},{}]}"#,
+    ] {
+        let json = template.replace("MAP", r#"{"":7,"a":6,"b":5,"c":4,"d":3,"e":0}"#);
+        let mut payloads = vec![Vec::new(); 5];
+        payloads.iter_mut().for_each(|payload| schema.encode(&[], &json, payload).unwrap());
+        assert!(payloads.iter().all(|it| *it == payloads[0]), "{template}");
+        assert_eq!(schema.decode(&[], &payloads[0]).unwrap().replace(".0", ""), json);
+    }
+}
+
+#[test]
+fn decoded_values_are_limited() {
+    let schema = parse(&proto3(
+        "import 'google/protobuf/any.proto';
+         message M { repeated M m = 1; google.protobuf.Any any = 2; string text = 3; }",
+    ));
+    let many = delimited(1, b"").repeat(schema::limits::JSON_VALUES_MAX);
+    for payload in [delimited(1, &many), delimited(2, &delimited(2, &many))] {
+        assert!(schema.decode(&[], &payload).unwrap_err().reason.contains("too large"));
+    }
+    assert!(schema.decode(&[], &delimited(3, &vec![b'a'; 3 << 20])).is_ok());
+}

@@ -172,3 +172,15 @@ fn long_options_need_no_stack() {
         assert!(try_parse(&unknown_groups).unwrap_err().0.contains("recursion limit"));
     });
 }
+
+#[test]
+fn optional_in_a_oneof_is_ignored() {
+    let text = proto3("message M { oneof _a { optional string a = 1; } }");
+    assert_eq!(parse_stored(&text).canonical_text(), parse(&text.replace("optional", "")).canonical_text());
+}
+
+#[test]
+fn repeated_names_do_not_inflate_a_descriptor() {
+    let text = proto3(&format!("message M {{ {} }}", "optional int32 a = 1;".repeat(1000)));
+    assert!(serialized(&parse_stored(&text)).len() < 3 * text.len());
+}
