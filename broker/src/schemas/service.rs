@@ -198,7 +198,11 @@ impl RegistryService {
                 }
             }
         }
-        appended.map_err(write_error)
+        appended.map_err(|code| match code {
+            // The next leader may commit the records, so the client must not take this for a redirect.
+            ErrorCode::NOT_LEADER_OR_FOLLOWER => write_error(ErrorCode::REQUEST_TIMED_OUT),
+            code => write_error(code),
+        })
     }
 
     async fn create_topic(&self, deadline_ns: u64) -> Result<(), ApiError> {

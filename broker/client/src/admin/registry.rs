@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use percent_encoding::percent_decode_str;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SchemaRegistryRequest, SchemaRegistryResponse};
 
@@ -34,7 +35,7 @@ impl Client {
             };
             client.request(to, &request, i16::MAX)
         };
-        self.retry(|client| {
+        let attempt = |client: &mut Self| -> Result<SchemaRegistryResponse, ClientError> {
             let mut response = send(client, Target::Any)?;
             let leader = response.leader_id;
             if ErrorCode(response.error_code) == ErrorCode::NOT_LEADER_OR_FOLLOWER && leader >= 0 {
@@ -47,8 +48,22 @@ impl Client {
             let what = || "schema registry".to_owned();
             ClientError::check(response.error_code, response.error_message.as_deref(), what)?;
             Ok(response)
-        })
+        };
+        self.retry(|client| match attempt(client) {
+            Err(error) if is_safe_to_repeat(method, target, &error) => Err(error),
+            result => Ok(result),
+        })?
     }
+}
+
+/// A second deletion of the latest version would delete another one, so the first must have had no effect.
+fn is_safe_to_repeat(method: &str, target: &str, error: &ClientError) -> bool {
+    let mut segments = target.split('?').next().unwrap_or_default().trim_end_matches('/').rsplit('/');
+    let is_numbered = segments.next().is_some_and(|it| it.parse::<u32>().is_ok());
+    let is_version = segments.next().is_some_and(|it| percent_decode_str(it).eq(*b"versions"));
+    let had_no_effect = matches!(error, ClientError::Unreachable { .. } | ClientError::Advertised { .. })
+        || matches!(error.code(), Some(ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::LEADER_NOT_AVAILABLE));
+    method != "DELETE" || !is_version || is_numbered || had_no_effect
 }
 
 /// The leader is Apache Kafka, or an older version of Millstream.
@@ -61,5 +76,25 @@ fn leader_without_registry(leader: i32) -> SchemaRegistryResponse {
         error_code: ErrorCode::POLICY_VIOLATION.0,
         error_message: Some(message),
         ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleting_the_latest_version_is_repeated_only_if_it_had_no_effect() {
+        for (method, version, code, expected) in [
+            ("DELETE", "latest", ErrorCode::REQUEST_TIMED_OUT, false),
+            ("DELETE", "-1/?permanent=true", ErrorCode::REQUEST_TIMED_OUT, false),
+            ("DELETE", "latest", ErrorCode::NOT_LEADER_OR_FOLLOWER, true),
+            ("DELETE", "3?permanent=true", ErrorCode::REQUEST_TIMED_OUT, true),
+            ("GET", "latest", ErrorCode::REQUEST_TIMED_OUT, true),
+        ] {
+            let error = ClientError::Rejected { what: String::new(), code, message: None };
+            let target = format!("/subjects/a/versions/{version}");
+            assert_eq!(is_safe_to_repeat(method, &target, &error), expected, "{method} {target} {code}");
+        }
     }
 }
