@@ -149,7 +149,8 @@ pub(crate) struct SchemaValue {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct DeleteSubjectValue {
-    pub version: i32,
+    /// Redpanda omits it, which means all versions.
+    pub version: Option<i32>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -150,7 +150,7 @@ impl Registry {
             Key::Config(subject) => self.configs.insert_mut(subject, decode(value)?),
             Key::Mode(subject) => self.modes.insert_mut(subject, decode(value)?),
             Key::DeleteSubject(subject) => {
-                let DeleteSubjectValue { version: last } = decode(value)?;
+                let last = decode::<DeleteSubjectValue>(value)?.version.unwrap_or(i32::MAX);
                 for version in self.versions.clone().live(&subject).take_while(|it| it.key.version <= last) {
                     self.versions.insert(Version { is_deleted: true, ..Version::clone(version) });
                 }

@@ -1,7 +1,5 @@
 //! Collects the records of one decision, and maintains the crate's invariants about compaction.
 
-use std::collections::BTreeSet;
-
 use serde::Serialize;
 
 use crate::limits::{DECISION_BYTES_MAX, RECORD_BYTES_MAX};
@@ -13,13 +11,11 @@ use crate::subject::Subject;
 pub(crate) struct Transaction {
     registry: Registry,
     records: Vec<Record>,
-    /// The contexts that lost a version.
-    shrunk: BTreeSet<Subject>,
 }
 
 impl Transaction {
     pub(crate) fn new(registry: Registry) -> Self {
-        Self { registry, records: Vec::new(), shrunk: BTreeSet::new() }
+        Self { registry, records: Vec::new() }
     }
 
     /// The state after the records so far.
@@ -33,9 +29,6 @@ impl Transaction {
 
     /// Writes a tombstone for every spelling of the key.
     pub(crate) fn remove(&mut self, key: &Key) {
-        if let Key::Schema(version) = key {
-            self.shrunk.insert(version.subject.context());
-        }
         let spellings = self.registry.spellings.clone();
         for (_, spelling) in spellings.range((key.clone(), Vec::new())..).take_while(|(it, _)| it == key) {
             self.push(spelling.clone(), None);
@@ -54,11 +47,14 @@ impl Transaction {
     }
 
     pub(crate) fn finish(mut self) -> Result<Vec<Record>> {
-        for name in std::mem::take(&mut self.shrunk) {
-            let context = self.registry.context(&name);
+        if self.records.is_empty() {
+            return Ok(self.records);
+        }
+        // All contexts, because another registry may have deleted their highest ids without leaving a mark.
+        for (name, context) in &self.registry.contexts.clone() {
             let id = context.id_max;
-            if context.id_mark < id && self.registry.versions.first_with_id(id, &name).is_none() {
-                self.put(&Key::IdMark(name), &IdValue { id });
+            if context.id_mark < id && self.registry.versions.first_with_id(id, name).is_none() {
+                self.put(&Key::IdMark(name.clone()), &IdValue { id });
             }
         }
         let sizes = self.records.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, Vec::len));

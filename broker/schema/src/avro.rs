@@ -54,6 +54,11 @@ impl AvroSchema {
         matches!(root.kind, Kind::Record(_)).then(|| root.to_string())
     }
 
+    pub(crate) fn field_names(&self) -> Vec<&str> {
+        let Kind::Record(record) = &self.graph[self.graph.root].kind else { return Vec::new() };
+        record.fields.iter().map(|it| it.name.as_str()).collect()
+    }
+
     pub(crate) fn check_reads(&self, writer: &Self, direction: Direction) -> Vec<Incompatibility> {
         resolution::check(&self.graph, &writer.graph, direction)
     }

@@ -51,6 +51,11 @@ impl JsonSchema {
         self.text.get("title")?.as_str().map(str::to_owned)
     }
 
+    pub(crate) fn field_names(&self) -> Vec<&str> {
+        let properties = self.text.get("properties").and_then(Json::as_object).unwrap_or_default();
+        properties.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
     pub(crate) fn check_reads(
         &self,
         writer: &Self,

@@ -75,6 +75,15 @@ impl Schema {
         }
     }
 
+    /// The top-level fields of the record, of the object, or of the first Protobuf message.
+    pub fn field_names(&self) -> Vec<&str> {
+        match &self.0 {
+            Kind::Avro(it) => it.field_names(),
+            Kind::Protobuf(it) => it.field_names(),
+            Kind::Json(it) => it.field_names(),
+        }
+    }
+
     /// The indexes of the Protobuf message with this name.
     pub fn message_indexes(&self, name: &str) -> Option<Vec<u32>> {
         match &self.0 {

@@ -86,6 +86,10 @@ impl ProtobufSchema {
         self.model.indexes(name)
     }
 
+    pub(crate) fn field_names(&self) -> Vec<&str> {
+        self.model.select(&[]).take(1).flat_map(|it| &it.fields).map(|it| it.name.as_str()).collect()
+    }
+
     pub(crate) fn check_reads(&self, writer: &Self, direction: Direction) -> Vec<Incompatibility> {
         checker::check_reads(&self.model, &writer.model, direction)
     }

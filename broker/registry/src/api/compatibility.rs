@@ -1,11 +1,14 @@
 //! Chooses the versions that a schema is checked against, and reports the findings.
 
+use std::collections::BTreeSet;
+
 use schema::{Incompatibility, Origin, Schema, SchemaError};
 use serde_json::json;
 
 use super::call::Call;
 use super::candidate::Candidate;
 use crate::config::{Config, Level};
+use crate::content::Content;
 use crate::limits::INCOMPATIBILITIES_MAX;
 use crate::parser::Dependencies;
 use crate::request::Selector;
@@ -29,6 +32,11 @@ pub(super) fn check(call: &Call<'_>, subject: &Subject, selector: Option<Selecto
 /// Why the candidate may not follow the subject's versions, or `only` one of them. Empty if it may.
 pub(super) fn messages(call: &Call<'_>, candidate: &Candidate, only: Option<i32>) -> Result<Vec<String>> {
     let (schema, config) = (candidate.schema()?, &candidate.config);
+    let reserved = reserved_fields(config, &candidate.content);
+    if let Some(name) = schema.field_names().into_iter().find(|it| reserved.contains(it)) {
+        let description = format!("The field {name} is reserved");
+        return Ok(vec![message("FIELD_CONFLICTS_WITH_RESERVED_FIELD", &description)]);
+    }
     let count = match config.level() {
         Level::None => 0,
         level if level.is_transitive() => usize::MAX,
@@ -40,11 +48,15 @@ pub(super) fn messages(call: &Call<'_>, candidate: &Candidate, only: Option<i32>
             && group.is_none_or(|key| old.content.property(key) == candidate.content.property(key))
     });
     for old in earlier.take(count) {
-        let findings = compare(call, config, schema, old).unwrap_or_else(|error| {
+        let mut findings = compare(call, config, schema, old).unwrap_or_else(|error| {
             vec![Incompatibility { kind: "OLD_SCHEMA_INVALID", description: error.0 }]
         });
+        if let Some(name) = reserved_fields(config, &old.content).difference(&reserved).next() {
+            let description = format!("The field {name} is no longer reserved");
+            findings.push(Incompatibility { kind: "RESERVED_FIELD_REMOVED", description });
+        }
         if !findings.is_empty() {
-            return Ok(describe(call, config.level(), old, &findings));
+            return Ok(describe(call, config, old, &findings));
         }
     }
     Ok(Vec::new())
@@ -68,7 +80,7 @@ fn compare(
 }
 
 /// Descriptions quote the old version and its references, so they are for callers who may read those.
-fn describe(call: &Call<'_>, level: Level, old: &Version, findings: &[Incompatibility]) -> Vec<String> {
+fn describe(call: &Call<'_>, config: &Config, old: &Version, findings: &[Incompatibility]) -> Vec<String> {
     let dependencies = Dependencies::of(&call.registry.versions, old).unwrap_or_default();
     let is_readable =
         dependencies.subjects().chain([&old.key.subject]).all(|it| call.environment.may_read(it));
@@ -79,13 +91,24 @@ fn describe(call: &Call<'_>, level: Level, old: &Version, findings: &[Incompatib
         } else {
             "Details require permission to read the old schema"
         };
-        messages.push(format!("{{errorType:'{}', description:'{description}'}}", finding.kind));
+        messages.push(message(finding.kind, description));
     }
     messages.push(format!("{{oldSchemaVersion: {}}}", old.key.version));
     if is_readable {
         messages.push(format!("{{oldSchema: '{}'}}", old.content.text));
     }
-    let level = crate::json::print(&level).replace('"', "'");
-    messages.push(format!("{{validateFields: 'false', compatibility: {level}}}"));
+    let validates = config.validate_fields == Some(true);
+    let level = crate::json::print(&config.level()).replace('"', "'");
+    messages.push(format!("{{validateFields: '{validates}', compatibility: {level}}}"));
     messages
+}
+
+fn message(kind: &str, description: &str) -> String {
+    format!("{{errorType:'{kind}', description:'{description}'}}")
+}
+
+/// Empty unless the config enforces them.
+fn reserved_fields<'a>(config: &Config, content: &'a Content) -> BTreeSet<&'a str> {
+    let list = content.property("confluent:reserved").filter(|_| config.validate_fields == Some(true));
+    list.unwrap_or_default().split(',').map(str::trim).filter(|it| !it.is_empty()).collect()
 }

@@ -32,8 +32,10 @@ pub(super) fn delete_subject(call: &Call<'_>, transaction: &mut Transaction, sub
         (false, Some(_)) => {
             transaction.remove_shadowed(subject);
             // This replaces the previous record with its key, so it covers soft-deleted versions too.
-            transaction
-                .put(&Key::DeleteSubject(subject.clone()), &DeleteSubjectValue { version: last.key.version });
+            transaction.put(
+                &Key::DeleteSubject(subject.clone()),
+                &DeleteSubjectValue { version: Some(last.key.version) },
+            );
             require_unused(transaction.registry(), &affected)?;
         }
     }

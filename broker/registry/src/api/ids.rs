@@ -53,9 +53,7 @@ pub(super) fn get(call: &Call<'_>, id: SchemaId, route: IdRoute) -> Result {
 pub(super) fn is_ambiguous(registry: &Registry, request: &Request) -> bool {
     let Route::Id(SchemaId::Number(id), _) = request.route else { return false };
     let subject = locate(registry, request, id);
-    registry.contexts.size() > 1
-        && !subject.is_qualified()
-        && registry.versions.first_with_id(id, &subject).is_none()
+    !subject.is_qualified() && registry.versions.first_with_id(id, &subject).is_none()
 }
 
 /// Interprets the parameter `subject`, which selects the id's context. An unqualified one is tried in all.

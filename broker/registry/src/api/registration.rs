@@ -122,7 +122,7 @@ fn append(
 }
 
 fn check_new_version(call: &Call<'_>, candidate: &Candidate, version: i32) -> Result<()> {
-    let Candidate { subject, content, config, .. } = candidate;
+    let Candidate { subject, content, .. } = candidate;
     if candidate.id.is_some() {
         return Err(Code::NotPermitted.with(format!("Subject '{subject}' is not in import mode")));
     }
@@ -133,12 +133,6 @@ fn check_new_version(call: &Call<'_>, candidate: &Candidate, version: i32) -> Re
         if call.registry.versions.get(&key).is_none_or(|it| it.is_deleted) {
             return Err(missing_reference(&key));
         }
-    }
-    // Only another registry can have stored this setting.
-    if config.validate_fields == Some(true) && content.property("confluent:reserved").is_some() {
-        return Err(
-            Code::InvalidConfig.with("Reserved fields cannot be checked. Set validateFields to false")
-        );
     }
     content.rules.iter().try_for_each(RuleSet::validate)?;
     let messages = compatibility::messages(call, candidate, None)?;

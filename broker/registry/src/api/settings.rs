@@ -143,9 +143,6 @@ fn validate_config(update: &ConfigUpdate) -> Result<Config> {
             Code::InvalidConfig.with("Invalid compatibility policy. Valid values are STRICT and LENIENT")
         );
     }
-    if config.validate_fields == Some(true) {
-        return Err(Code::InvalidConfig.with("validateFields is not supported"));
-    }
     config.default_rule_set.iter().chain(&config.override_rule_set).try_for_each(RuleSet::validate)?;
     Ok(config)
 }

@@ -45,7 +45,6 @@ fn invalid_requests_have_their_error_codes() {
         GET /subjects/a/versions/2147483648 => 42202
         PUT /config {"compatibility":"SOME"} => 42203
         PUT /config {"compatibilityPolicy":"SOME"} => 42203
-        PUT /config {"validateFields":true} => 42203
         PUT /mode {"mode":"SOME"} => 42204
         GET /mode/a => 40409
         DELETE /config/a => 40401
@@ -347,7 +346,8 @@ fn validation_finds_ids_and_guids_under_their_subjects() {
 
 #[test]
 fn an_outdated_snapshot_does_not_guess_the_context_of_an_id() {
-    let node = Node::after("POST /subjects/a/versions {<A>}\n POST /subjects/:.x:c/versions {<C>}");
+    // The next record can create a second context, in which `b` has the id 1.
+    let node = Node::after("POST /subjects/a/versions {<A>}");
     for (query, expected) in
         [("", true), ("subject=a", true), ("subject=b", false), ("fetchMaxId=true", false)]
     {

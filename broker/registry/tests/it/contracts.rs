@@ -87,3 +87,19 @@ fn associations_bind_subjects_to_a_resource() {
         GET /subjects?deleted=true => ["b"]
         "#);
 }
+
+#[test]
+fn reserved_fields_stay_unused_and_reserved() {
+    Node::after(
+        r#"
+        PUT /config {"validateFields":true,"defaultMetadata":{"properties":{"confluent:reserved":"x, y"}}}
+        POST /subjects/a/versions {<A y:int>} => 40901
+        POST /subjects/a/versions {<{"properties":{"x":{}}}>,"schemaType":"JSON"} => 40901
+        POST /subjects/a/versions {<message A { optional int32 x = 1; }>,"schemaType":"PROTOBUF"} => 40901
+        POST /subjects/a/versions {<A z:int>} => {"version":1}
+        POST /subjects/a/versions {<A>,"metadata":{"properties":{"confluent:reserved":"x"}}} => 40901
+        PUT /config/a {"validateFields":false}
+        POST /subjects/a/versions {<A y:int=0>} => {"version":2}
+        "#,
+    );
+}

@@ -119,3 +119,27 @@ fn a_referrer_may_precede_its_reference() {
         "#,
     );
 }
+
+#[test]
+fn a_deletion_without_a_version_covers_the_whole_subject() {
+    Node::after(
+        r#"
+        RECORD {"keytype":"SCHEMA","subject":"a","version":1,"magic":1,"seq":0,"node":0} {"id":1,<int>}
+        RECORD {"keytype":"DELETE_SUBJECT","subject":"a","magic":0,"seq":1,"node":0} {"subject":"a"}
+        GET /subjects?deletedOnly=true => ["a"]
+        "#,
+    );
+}
+
+#[test]
+fn any_change_keeps_the_ids_that_another_registry_deleted() {
+    Node::after(
+        r#"
+        RECORD {"keytype":"SCHEMA","subject":":.x:a","version":1,"magic":1} {"id":9,<int>}
+        RECORD {"keytype":"SCHEMA","subject":":.x:a","version":1,"magic":1}
+        PUT /config/:.__GLOBAL: {"compatibility":"BACKWARD"}
+        "#,
+    )
+    .compact()
+    .run(r#"POST /subjects/:.x:b/versions {<long>} => {"id":10}"#);
+}
