@@ -45,6 +45,13 @@ impl RestError {
         Self::new(NO_SUCH_PARTITION, format!("topic {topic} has no partition {partition}"))
     }
 
+    /// For a response that cannot be sent. A client that took it for a refusal would write its records twice.
+    pub(super) fn after_write(self) -> Self {
+        let message = "the records may have been written, but the node has no memory for their results; \
+                       send fewer records in a request";
+        Self { error_code: KAFKA_FAILED, message: message.to_owned(), ..self }
+    }
+
     pub(super) fn status(&self) -> StatusCode {
         let status = if self.error_code < 1000 { self.error_code } else { self.error_code / 100 };
         let status = u16::try_from(status).ok().and_then(|status| StatusCode::from_u16(status).ok());

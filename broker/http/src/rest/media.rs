@@ -1,12 +1,12 @@
 //! Media types, and the JSON of bodies.
 
+use std::fmt;
 use std::str::FromStr;
 
 use axum::http::{HeaderMap, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::de::Error;
+use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
 
 use super::error::RestError;
 use crate::{accept_header, guards};
@@ -94,15 +94,50 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, RestErr
 
 /// Reads an optional number, boolean or text, whether or not it is quoted.
 pub(super) fn lenient<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) -> Result<Option<T>, D::Error> {
-    let text = match Value::deserialize(deserializer)? {
-        Value::Null => return Ok(None),
-        Value::String(text) => text,
-        Value::Array(_) | Value::Object(_) => return Err(Error::custom("expected a single value")),
-        scalar => scalar.to_string(),
-    };
+    let Some(text) = deserializer.deserialize_any(ScalarText)? else { return Ok(None) };
     // Python writes `True`.
     let parsed = text.parse().or_else(|_| text.to_lowercase().parse());
     parsed.map(Some).map_err(|_| Error::custom(format!("invalid value `{text}`")))
+}
+
+/// Like [`lenient`], for a required field.
+pub(super) fn required<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) -> Result<T, D::Error> {
+    lenient(deserializer)?.ok_or_else(|| Error::custom("unexpected null"))
+}
+
+/// Refuses a list or an object at its first byte, since its tree would take many times the body's memory.
+struct ScalarText;
+
+impl Visitor<'_> for ScalarText {
+    type Value = Option<String>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a single value")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Self::Value, E> {
+        Ok(Some(value.to_string()))
+    }
+
+    fn visit_i64<E: Error>(self, value: i64) -> Result<Self::Value, E> {
+        Ok(Some(value.to_string()))
+    }
+
+    fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {
+        Ok(Some(value.to_string()))
+    }
+
+    fn visit_f64<E: Error>(self, value: f64) -> Result<Self::Value, E> {
+        Ok(Some(value.to_string()))
+    }
+
+    fn visit_str<E: Error>(self, value: &str) -> Result<Self::Value, E> {
+        Ok(Some(value.to_owned()))
+    }
 }
 
 /// Encodes a path segment or a query's value for a link.

@@ -110,3 +110,17 @@ fn topics_and_configs_are_changed_or_only_validated() {
     assert_eq!(send("PATCH", "topics/t", json!({"partitions_count": 1})), 40002);
     assert_eq!(http.get("/topics").json(), json!(["t", "v"]));
 }
+
+#[test]
+fn a_misspelled_or_unsupported_dry_run_is_refused() {
+    let (_server, http) = start("rest-dry-run", &[]);
+    let topics = format!("{}/topics", cluster_path(&http));
+    let data = json!([{"name": "retention.ms", "value": 1}]);
+    for (method, path, body) in [
+        ("POST", "", json!({"topic_name": "u", "validateOnly": true})),
+        ("PATCH", "/t", json!({"partitions_count": 9, "validate_only": true})),
+        ("POST", "/t/configs:alter", json!({"data": data, "validateOnly": true})),
+    ] {
+        assert_eq!(code(http.send(method, &format!("{topics}{path}"), &body)), 422, "{body}");
+    }
+}

@@ -82,9 +82,27 @@ fn assigned_partitions_are_positioned_and_committed_by_the_client() {
     }
     assert_eq!(instance.post("/positions/end", first_partition()), 204);
     assert_eq!(instance.get("/records?timeout=0").json(), json!([]));
+    assert_eq!(code(http.delete(&format!("/consumers/g/instances/{}", "x".repeat(40_000)))), 40403);
     for options in [json!({"format": "xml"}), json!({"name": ".."}), json!({"auto.offset.reset": "first"})] {
         assert_eq!(code(http.post("/consumers/g", &options)), 42204);
     }
+}
+
+#[test]
+fn numbers_may_be_quoted() {
+    let (_server, http) = start("rest-quoted", &[]);
+    let entry = json!({"id": "1", "partition_id": "0", "value": {"type": "JSON", "data": 5}});
+    let path = format!("{}/topics/t/records:batch", super::cluster_path(&http));
+    assert!(http.post(&path, &json!({"entries": [entry]})).text().contains("\"offset\":5"));
+    let instance = Instance::create(&http, json!({}));
+    assert_eq!(instance.post("/assignments", json!({"partitions": [{"topic": "t", "partition": "0"}]})), 204);
+    let at = |offset: Value| json!({"offsets": [{"topic": "t", "partition": "0", "offset": offset}]});
+    assert_eq!((instance.post("/positions", at(json!("4"))), instance.poll("")), (204, json!([4, 5])));
+    for invalid in [json!("four"), json!([4]), json!(4.5), Value::Null] {
+        assert_eq!(instance.post("/offsets", at(invalid)), 422);
+    }
+    let by_time = json!({"timestamps": [{"topic": "t", "partition": 0, "timestamp": 1000}]});
+    assert_eq!((instance.post("/positions", by_time), instance.poll("max_bytes=1")), (204, json!([0])));
 }
 
 #[test]

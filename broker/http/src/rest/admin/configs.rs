@@ -32,7 +32,9 @@ enum Owner {
     Topic(String),
 }
 
+/// A misspelled `validate_only` must not apply the changes.
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Batch {
     data: Vec<Change>,
     #[serde(default, deserialize_with = "lenient")]

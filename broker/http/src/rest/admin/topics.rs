@@ -16,7 +16,7 @@ use serde_json::json;
 use super::object::{Location, Object, Reply};
 use super::request::Request;
 use crate::rest::error::RestError;
-use crate::rest::media::lenient;
+use crate::rest::media::{lenient, required};
 
 const INVALID_PAYLOAD: u32 = 42206;
 pub(super) const BROKER_DEFAULT: i16 = -1;
@@ -28,7 +28,7 @@ struct Query {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 struct Creation {
     topic_name: String,
     #[serde(deserialize_with = "lenient")]
@@ -62,7 +62,9 @@ struct Config {
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Growth {
+    #[serde(deserialize_with = "required")]
     partitions_count: i32,
 }
 

@@ -16,7 +16,7 @@ use super::offsets::Offset;
 use super::options::Settings;
 use crate::accept_header;
 use crate::rest::error::RestError;
-use crate::rest::media::{self, lenient};
+use crate::rest::media::{self, lenient, required};
 
 pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
 pub(super) const ILLEGAL_STATE: u32 = 40903;
@@ -75,6 +75,7 @@ struct Partitions {
 #[derive(Deserialize)]
 struct Partition {
     topic: String,
+    #[serde(deserialize_with = "required")]
     partition: i32,
 }
 
@@ -95,7 +96,9 @@ struct Positions {
 #[derive(Deserialize)]
 struct Time {
     topic: String,
+    #[serde(deserialize_with = "required")]
     partition: i32,
+    #[serde(deserialize_with = "required")]
     timestamp: String,
 }
 

@@ -109,7 +109,8 @@ fn locate(caller: &mut Caller<'_>, key: &Key) -> Result<i32, RestError> {
             return Ok(broker);
         }
     }
-    let unknown = missing.iter().find(|it| it.code != "unsupported");
+    // No instance has a name that is too long for a request.
+    let unknown = missing.iter().find(|it| !["unsupported", "bad_request"].contains(&&*it.code));
     Err(unknown.map_or_else(
         || key.not_found(),
         |it| {

@@ -14,10 +14,14 @@ use protocol::messages::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::rest::media::required;
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct Offset {
     pub(super) topic: String,
+    #[serde(deserialize_with = "required")]
     pub(super) partition: i32,
+    #[serde(deserialize_with = "required")]
     pub(super) offset: i64,
     metadata: Option<String>,
 }

@@ -14,7 +14,7 @@ use super::encoding::{EncodedRecord, Encoding, Header, KEY, Payload, VALUE, enco
 use super::json_text::Text;
 use super::writer::{SchemaRequest, Strategy, Writer};
 use crate::rest::error::RestError;
-use crate::rest::media::EmbeddedFormat;
+use crate::rest::media::{EmbeddedFormat, lenient};
 
 /// Records are sent once this many bytes of keys and values have been collected.
 const UNSENT_BYTES_MAX: usize = 2 << 20;
@@ -40,6 +40,7 @@ struct Record<'a> {
     /// Only a batch uses it.
     #[serde(rename = "id")]
     _id: Option<IgnoredAny>,
+    #[serde(default, deserialize_with = "lenient")]
     partition_id: Option<i32>,
     #[serde(borrow)]
     headers: Option<Vec<Header<'a>>>,
@@ -59,7 +60,9 @@ struct Part<'a> {
     format: Option<Text<'a>>,
     subject: Option<String>,
     subject_name_strategy: Option<Strategy>,
+    #[serde(default, deserialize_with = "lenient")]
     schema_id: Option<i32>,
+    #[serde(default, deserialize_with = "lenient")]
     schema_version: Option<i32>,
     schema: Option<String>,
     #[serde(borrow)]

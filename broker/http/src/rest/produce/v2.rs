@@ -16,7 +16,7 @@ use super::json_text::Records;
 use super::writer::{SchemaRequest, Strategy, Writer, with_writer};
 use crate::rest::call::{BODY_BYTES_MAX, Call, Path};
 use crate::rest::error::{KAFKA_FAILED, RETRIABLE, RestError};
-use crate::rest::media::{self, EmbeddedFormat};
+use crate::rest::media::{self, EmbeddedFormat, lenient};
 
 const NO_KEY_SCHEMA: u32 = 42201;
 const NO_VALUE_SCHEMA: u32 = 42202;
@@ -34,8 +34,10 @@ struct Request<'a> {
     records: Records<Record<'a>>,
     key_format: Option<String>,
     key_schema: Option<String>,
+    #[serde(default, deserialize_with = "lenient")]
     key_schema_id: Option<i32>,
     value_schema: Option<String>,
+    #[serde(default, deserialize_with = "lenient")]
     value_schema_id: Option<i32>,
 }
 
@@ -46,6 +48,7 @@ struct Record<'a> {
     key: Option<&'a RawValue>,
     #[serde(borrow)]
     value: Option<&'a RawValue>,
+    #[serde(default, deserialize_with = "lenient")]
     partition: Option<i32>,
     #[serde(borrow)]
     headers: Option<Vec<Header<'a>>>,
@@ -88,7 +91,7 @@ pub(super) async fn produce(
     });
     let (denial, json) = written.await?;
     let media_type = media::negotiate(&call.headers, &media::V2_TYPES).unwrap_or(media::V2);
-    call.response(denial.unwrap_or(StatusCode::OK), media_type, json)
+    call.response(denial.unwrap_or(StatusCode::OK), media_type, json).map_err(RestError::after_write)
 }
 
 /// Writes nothing unless every record can be encoded.

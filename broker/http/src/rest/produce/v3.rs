@@ -79,7 +79,7 @@ pub(super) async fn produce(
         reporter.lines()
     };
     let lines = call.run(move |_, caller| with_reporter(caller, &cluster, &topic, write)).await?;
-    call.response(StatusCode::OK, media::JSON, lines)
+    call.response(StatusCode::OK, media::JSON, lines).map_err(RestError::after_write)
 }
 
 pub(super) async fn produce_batch(
@@ -100,7 +100,7 @@ pub(super) async fn produce_batch(
             media::to_json(&write_batch(reporter, &entries, &ids))
         })
     });
-    call.response(StatusCode::MULTI_STATUS, media::JSON, json.await?)
+    call.response(StatusCode::MULTI_STATUS, media::JSON, json.await?).map_err(RestError::after_write)
 }
 
 fn write_batch(mut reporter: Reporter<'_>, entries: &[&RawValue], ids: &[String]) -> BatchReport {
