@@ -37,8 +37,10 @@ pub(crate) struct Shared {
     pub(crate) workers: Pool,
     /// Threads for short computations. They run at the same priority as cores, so there are few of them.
     pub(crate) handshakes: Pool,
-    /// Threads for the lookups that connections to other nodes need. A single node starts none.
+    /// Threads for the lookups that connections to other nodes need, and for the schema registry.
     lookups: Pool,
+    /// Threads for the schema validation that is too slow for a core.
+    validators: Pool,
     pub(crate) dirs: Vec<DataDir>,
     /// Each open file in a data directory holds a clone, so the reference count tracks the number of open
     /// files.
@@ -65,6 +67,7 @@ impl Shared {
                 helper_cpus.clone(),
             ),
             lookups: Pool::new("lookup", LOOKUP_THREADS_MAX, helper_cpus.clone()),
+            validators: Pool::new("validator", cores.max(2), helper_cpus.clone()),
             workers: Pool::new("worker", cores.max(2), helper_cpus).with_lowest_priority(),
             dirs,
             files_open: Arc::default(),
@@ -153,6 +156,10 @@ impl CoreContext {
 
     pub(crate) fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
         Box::pin(self.shared.lookups.run(self.mailbox(), work))
+    }
+
+    pub(crate) fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
+        Box::pin(self.shared.validators.run(self.mailbox(), work))
     }
 
     /// The maximum number of connections that leaves enough descriptors for files.

@@ -77,6 +77,11 @@ pub trait Host {
     fn offload_lookup(&self, work: Job) -> LocalFuture<'static, ()> {
         self.offload(work)
     }
+    /// Like [`Host::offload`], for the validation of records that a producer waits for. It may be long, but
+    /// is neither queued behind background jobs nor starved by busy cores.
+    fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.offload(work)
+    }
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>>;
     /// Connects to a peer. Only the kernel's timeout applies, so callers should add their own.
     fn connect(&self, address: SocketAddr) -> LocalFuture<'static, io::Result<Rc<dyn Conn>>>;

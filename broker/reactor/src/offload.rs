@@ -26,6 +26,11 @@ pub async fn offload_lookup<T: Send + 'static>(work: impl FnOnce() -> T + Send +
     run_offloaded(work, |job| host().offload_lookup(job)).await
 }
 
+/// Like [`offload`], for the validation of records that a producer waits for.
+pub async fn offload_validation<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_offloaded(work, |job| host().offload_validation(job)).await
+}
+
 async fn run_offloaded<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
     submit: impl FnOnce(Job) -> LocalFuture<'static, ()>,
@@ -82,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn handshakes_and_lookups_do_not_wait_behind_long_work() {
+    fn handshakes_lookups_and_validation_do_not_wait_behind_long_work() {
         let main = || -> LocalFuture<'static, ()> {
             Box::pin(async {
                 let occupy = |_| {
@@ -92,6 +97,7 @@ mod tests {
                 let occupied: Vec<_> = (0..8).map(occupy).collect();
                 assert_eq!(with_timeout(Duration::from_secs(60), offload_promptly(|| 7)).await, Some(7));
                 assert_eq!(with_timeout(Duration::from_secs(60), offload_lookup(|| 7)).await, Some(7));
+                assert_eq!(with_timeout(Duration::from_secs(60), offload_validation(|| 7)).await, Some(7));
                 drop(occupied);
             })
         };

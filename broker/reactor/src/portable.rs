@@ -169,6 +169,10 @@ impl Host for PortableHost {
         self.ctx.offload_lookup(work)
     }
 
+    fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.ctx.offload_validation(work)
+    }
+
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
         Ok(Rc::new(EpollListener::new(socket::bind(address, backlog)?)?))
     }

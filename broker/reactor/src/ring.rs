@@ -247,6 +247,10 @@ impl Host for RingHost {
         self.ctx.offload_lookup(work)
     }
 
+    fn offload_validation(&self, work: Job) -> LocalFuture<'static, ()> {
+        self.ctx.offload_validation(work)
+    }
+
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Rc<dyn Listener>> {
         Ok(Rc::new(RingListener::new(self.driver.clone(), socket::bind(address, backlog)?)?))
     }

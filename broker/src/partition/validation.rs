@@ -17,7 +17,7 @@ use protocol::records::compression::Decompressor;
 use protocol::records::produced::{BatchRejection, Rules, accept_with_records};
 use reactor::host;
 use reactor::log_limit::LogLimit;
-use reactor::offload::offload;
+use reactor::offload::offload_validation;
 use registry::Registry;
 use storage::disk::LocalFuture;
 
@@ -150,7 +150,7 @@ impl SchemaValidator {
             })
         };
         let mut work = SlowWork::default();
-        let (accepted, work) = offload(move || (accept(&mut work), work)).await;
+        let (accepted, work) = offload_validation(move || (accept(&mut work), work)).await;
         topic.uses_json.set(work.has_checked_json);
         if !work.parsed.is_empty() {
             Arc::make_mut(&mut self.cache.borrow_mut()).merge(work.parsed);
