@@ -67,7 +67,12 @@ impl Decoder {
 
     /// A search may have missed matches if there is a warning.
     pub(super) fn warning(self) -> Option<String> {
-        self.failure.filter(|_| self.is_enabled).map(|why| format!("some messages were not decoded: {why}"))
+        let has_given_up = [self.keys, self.values].iter().any(|it| it.failure_count >= FAILED_LOOKUPS_MAX);
+        let limit = || has_given_up.then(|| format!("the lookups of {FAILED_LOOKUPS_MAX} schema IDs failed"));
+        self.failure
+            .or_else(limit)
+            .filter(|_| self.is_enabled)
+            .map(|why| format!("some messages were not decoded: {why}"))
     }
 
     fn convert(
@@ -113,6 +118,21 @@ impl Lookups {
             Some(outcome) => outcome.clone(),
             None if self.failure_count < FAILED_LOOKUPS_MAX => Ok(()),
             None => Err(format!("it was not looked up, after {FAILED_LOOKUPS_MAX} other schema IDs failed")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipped_lookups_are_reported() {
+        for (failure_count, is_skipped) in [(FAILED_LOOKUPS_MAX - 1, false), (FAILED_LOOKUPS_MAX, true)] {
+            let mut decoder = Decoder::new("t", true);
+            decoder.values.failure_count = failure_count;
+            assert_eq!(decoder.values.check(SchemaId::Number(1)).is_err(), is_skipped);
+            assert_eq!(decoder.warning().is_some(), is_skipped);
         }
     }
 }
