@@ -62,6 +62,7 @@ fn acls_are_managed_and_apply_to_open_consumers_and_streams() {
     let (instance, mut events) = (Instance::subscribed(&bob, json!({})), Events::open(&bob, "offset=4"));
     assert_eq!((instance.poll("max_bytes=1"), &events.data()["value"]), (json!([0]), &json!(4)));
     assert_eq!([&acls, &topic_acl.replace("principal", "user")].map(|it| code(admin.delete(it))), [400; 2]);
+    assert_eq!(code(admin.delete(&topic_acl.replace("resource_name=t", "resource_name="))), 400);
     assert_eq!(column(&admin.delete(&topic_acl).json()["data"], "resource_name"), json!(["t"]));
     assert_eq!(code(instance.get("/records")), 40301);
     assert_eq!(events.field("event").unwrap(), "error");

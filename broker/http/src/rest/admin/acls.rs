@@ -60,6 +60,11 @@ pub(super) fn delete(request: &mut Request<'_, '_>) -> Result<Reply, RestError> 
             "`resource_type`, `pattern_type`, `operation` and `permission` are required; each may be ANY";
         return Err(RestError::bad_request(why));
     }
+    // An unset variable in a script must not delete everybody's ACLs.
+    if [&fields.resource_name, &fields.principal, &fields.host].iter().any(|it| it.as_deref() == Some("")) {
+        let why = "`resource_name`, `principal` and `host` must not be empty; leave one out to match any";
+        return Err(RestError::bad_request(why));
+    }
     let mut deleted = Vec::new();
     for acl in request.caller.client.delete_acls(vec![fields.into_filter()?])?.into_iter().flatten() {
         deleted.push(describe(&request.cluster, &acl?));
