@@ -95,7 +95,7 @@ impl Node {
             cluster_id: self.cluster_id.clone(),
             incarnation_id,
             listeners: self.endpoints.iter().map(listener).collect(),
-            features: FEATURES.iter().chain([&SCHEMA_VALIDATION]).map(supported_range).collect(),
+            features: FEATURES.iter().map(supported_range).collect(),
             rack: self.rack.clone(),
             log_dirs: self.directory_ids.clone(),
             ..BrokerRegistrationRequest::default()
@@ -111,7 +111,7 @@ impl Node {
         previous_epoch: i64,
     ) -> BrokerRegistrationRequest {
         let RegisterBroker { mut request, .. } = self.registration(incarnation_id, -1);
-        request.features.push(supported_range(&KRAFT_VERSION));
+        request.features.extend([&KRAFT_VERSION, &SCHEMA_VALIDATION].map(supported_range));
         request.log_dirs.sort_unstable();
         request.previous_broker_epoch = previous_epoch;
         request
@@ -136,6 +136,5 @@ fn supported_range(feature: &cluster::metadata::features::Feature) -> Feature {
 /// among its features or supports fewer features.
 pub(super) fn was_registered_by_millstream(image: &Image, node_id: i32) -> bool {
     let Some(broker) = image.brokers.get(&node_id) else { return false };
-    let listed = broker.features.keys().filter(|name| *name != SCHEMA_VALIDATION.name);
-    listed.eq(FEATURES.iter().map(|feature| feature.name).collect::<BTreeSet<_>>())
+    broker.features.keys().eq(FEATURES.iter().map(|feature| feature.name).collect::<BTreeSet<_>>())
 }

@@ -4,7 +4,7 @@ use protocol::error_code::ErrorCode;
 use protocol::messages::BrokerRegistrationRequest;
 
 use super::{ApiError, Controller};
-use crate::metadata::features::SCHEMA_VALIDATION;
+use crate::metadata::features::{FEATURES, SCHEMA_VALIDATION};
 use crate::metadata::{Overrides, ResourceKind};
 use crate::topic_settings::{KEY_VALIDATION, VALUE_VALIDATION};
 
@@ -13,7 +13,14 @@ impl Controller {
     pub(super) fn check_new_validation(&self, before: &Overrides, after: &Overrides) -> Result<(), ApiError> {
         let new = enabled_settings(after).find(|name| enabled_settings(before).all(|old| old != *name));
         let Some(name) = new else { return Ok(()) };
-        let unable = self.image.brokers.values().find(|it| !it.features.contains_key(SCHEMA_VALIDATION.name));
+        let unable = self.image.brokers.values().find(|it| {
+            // A single node lists exactly `FEATURES`, by which older versions recognize its directories. It
+            // keeps that registration when it grows into a cluster.
+            let has = |name: &str| it.features.contains_key(name);
+            let is_single_node =
+                it.features.len() == FEATURES.len() && FEATURES.iter().all(|it| has(it.name));
+            !is_single_node && !has(SCHEMA_VALIDATION.name)
+        });
         let Some(broker) = unable else { return Ok(()) };
         let message = format!(
             "Broker {} cannot enforce {name}, because it runs Apache Kafka or an older Millstream. Upgrade or \
