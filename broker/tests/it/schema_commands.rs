@@ -117,6 +117,9 @@ fn a_group_stops_at_an_undecodable_record_unless_it_is_skipped() {
         fails(&outcome, code, "cannot decode the value at offset 1 of t-0");
         assert_eq!(outcome.out, printed);
     }
+    let small_integer = "\0\0\0\0\0\0\0A\n";
+    out(broker, "produce numbers", small_integer);
+    assert_eq!(out(broker, "consume numbers -e --decode", ""), small_integer);
 }
 
 #[test]
@@ -130,6 +133,7 @@ fn acls_name_subjects() {
     out(broker, "schema register t-value -", LINE);
     out(broker, "produce t --schema latest", r#"{"sku":"a"}"#);
     fails(&run(broker, "schema delete t-value", ""), 1, "acl add --subject");
+    fails(&run(broker, "acl add --deny-principal User:other --subject :.:*", ""), 2, "prefixed");
     out(broker, "acl remove --subject *", "");
     out(broker, "schema register other -", LINE);
 }

@@ -103,6 +103,11 @@ impl Resources {
 fn subject_resource(text: &str) -> Result<String, String> {
     // The broker names a subject of the default context without that context.
     let subject = subject(text.strip_prefix(":.:").unwrap_or(text))?;
+    if text.ends_with(":*") {
+        return Err(
+            "for all subjects of a context, use :.NAME: with --resource-pattern-type prefixed".to_owned()
+        );
+    }
     Ok(format!("{SUBJECT_PREFIX}{}", if text == WILDCARD { "" } else { &subject }))
 }
 

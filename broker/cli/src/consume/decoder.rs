@@ -2,7 +2,7 @@
 
 use client::admin::Client;
 use client::schemas::{Codec, RegistryError};
-use schema::framing::Part;
+use schema::framing::{Frame, Part, SchemaId};
 
 use super::reader::Consumed;
 use crate::failure::Failure;
@@ -55,8 +55,12 @@ impl Decoder {
             };
             let (Some(bytes), name) = (bytes, part.name()) else { continue };
             let header = record.headers().filter(|it| it.key == part.header_name().as_bytes()).last();
-            match self.codec.decode(client, &format!("{topic}-{name}"), bytes, header.and_then(|it| it.value))
-            {
+            let header = header.and_then(|it| it.value);
+            // A small 64-bit integer would pass for id 0.
+            if Frame::parse(bytes, header).is_some_and(|it| it.id == SchemaId::Number(0)) {
+                continue;
+            }
+            match self.codec.decode(client, &format!("{topic}-{name}"), bytes, header) {
                 Ok(decoded) => *replacement = Some(decoded.json.into_bytes()),
                 Err(RegistryError::Unframed) => {}
                 Err(
