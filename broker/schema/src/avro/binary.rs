@@ -72,7 +72,16 @@ impl<'a> Reader<'a> {
     }
 
     #[inline(always)]
-    fn length(&mut self) -> ReadResult<usize> {
+    pub(super) fn length(&mut self) -> ReadResult<usize> {
+        // The second byte starts at a length of 64, which is too common a size for a predictable branch.
+        if let [low, high, ..] = *self.0 {
+            let is_continued = low >> 7;
+            let high = high & is_continued.wrapping_neg();
+            if low & 1 | high & 0x80 == 0 {
+                self.0 = &self.0[1 + usize::from(is_continued)..];
+                return Ok(usize::from(low & 0x7f) >> 1 | usize::from(high) << 6);
+            }
+        }
         usize::try_from(self.long()?).map_err(|_| invalid("a length is negative"))
     }
 

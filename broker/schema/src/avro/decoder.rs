@@ -11,8 +11,16 @@ pub(super) fn decode(graph: &Graph, payload: &[u8], bytes_max: usize) -> ReadRes
     // Order: validation names the bad field, and bounds the depth and the number of values.
     validator::validate(graph, payload)?;
     let mut decoder = Decoder { graph, json: String::new(), bytes_max };
-    decoder.value(graph.root, &mut Reader(payload))?;
+    if graph.is_raw() {
+        decoder.write(Quoted(&latin1(payload)))?;
+    } else {
+        decoder.value(graph.root, &mut Reader(payload))?;
+    }
     Ok(decoder.json)
+}
+
+fn latin1(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
 }
 
 struct Decoder<'a> {
@@ -64,7 +72,6 @@ impl Decoder<'_> {
     }
 
     fn scalar(&mut self, kind: &Kind, reader: &mut Reader<'_>) -> ReadResult<()> {
-        let latin1 = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect::<String>();
         match kind {
             Kind::Boolean => self.write(reader.boolean()?),
             Kind::Int | Kind::Long => self.write(reader.long()?),

@@ -18,6 +18,13 @@ pub(super) fn encode(
 ) -> Result<(), PayloadError> {
     // A union's label can add a level to each value.
     let value = Json::parse(json, 2 * PAYLOAD_DEPTH_MAX + 1).map_err(PayloadError::new)?;
+    if graph.is_raw()
+        && let Json::String(text) = &value
+        && let Some(bytes) = latin1(text)
+    {
+        out.extend(bytes);
+        return Ok(());
+    }
     let mut encoder = Encoder { graph, cost_max: out.len() + cost_max, out, steps: 0 };
     encoder.value(graph.root, &value, Scope { depth: 0, is_default: false })
 }
@@ -167,7 +174,6 @@ fn suits(kind: &Kind, value: &Json, scope: Scope) -> bool {
 }
 
 fn scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {
-    let latin1 = |text: &str| text.chars().map(|it| u8::try_from(it).ok()).collect::<Option<Vec<u8>>>();
     match (kind, value) {
         (Kind::Null, Json::Null) => {}
         (Kind::Boolean, Json::Bool(value)) => out.push((*value).into()),
@@ -182,6 +188,10 @@ fn scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {
         _ => return None,
     }
     Some(())
+}
+
+fn latin1(text: &str) -> Option<Vec<u8>> {
+    text.chars().map(|it| u8::try_from(it).ok()).collect()
 }
 
 fn expectation(node: &Node) -> String {

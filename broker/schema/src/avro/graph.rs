@@ -18,6 +18,14 @@ pub(super) struct Graph {
 
 pub(super) type NodeId = usize;
 
+impl Graph {
+    /// Confluent's serializers write top-level bytes without their length.
+    #[inline]
+    pub(super) fn is_raw(&self) -> bool {
+        matches!(self[self.root].kind, Kind::Bytes)
+    }
+}
+
 impl Index<NodeId> for Graph {
     type Output = Node;
 

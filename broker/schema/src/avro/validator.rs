@@ -8,6 +8,9 @@ use crate::error::PayloadError;
 use crate::limits::PAYLOAD_DEPTH_MAX;
 
 pub(super) fn validate(graph: &Graph, payload: &[u8]) -> ReadResult<()> {
+    if graph.is_raw() {
+        return Ok(());
+    }
     let values_left = VALUES_FREE + VALUES_PER_BYTE * payload.len();
     let mut reader = Reader(payload);
     Validator { nodes: &graph.nodes, values_left }.value(graph.root, &mut reader, 0)?;
@@ -115,11 +118,28 @@ impl Validator<'_> {
 
 #[inline(always)]
 fn string<'r>(reader: &mut Reader<'r>) -> ReadResult<&'r [u8]> {
-    let bytes = reader.bytes()?;
-    if !bytes.is_ascii() {
+    let length = reader.length()?;
+    let unread = reader.0;
+    let bytes = reader.fixed(length)?;
+    if !starts_with_ascii(unread, length) {
         utf8(bytes)?;
     }
     Ok(bytes)
+}
+
+/// Whether the first `length` bytes are ASCII. Lengths are unpredictable, so masking a window of fixed size is
+/// faster than a loop that ends with the string.
+#[inline(always)]
+fn starts_with_ascii(bytes: &[u8], length: usize) -> bool {
+    const WINDOW: usize = 96;
+    static MASKS: [[u8; WINDOW]; 2] = [[0x80; WINDOW], [0; WINDOW]];
+    match bytes.first_chunk::<WINDOW>() {
+        Some(window) if length <= WINDOW => {
+            let mask = &MASKS.as_flattened()[WINDOW - length..][..WINDOW];
+            window.iter().zip(mask).fold(0, |bits, (byte, mask)| bits | byte & mask) == 0
+        }
+        _ => bytes[..length].is_ascii(),
+    }
 }
 
 #[cold]

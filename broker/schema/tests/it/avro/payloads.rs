@@ -11,7 +11,7 @@ fn values_have_the_encodings_of_the_specification() {
         (json!("long"), "9223372036854775807", b"\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
         (json!("float"), "0.1", b"\xcd\xcc\xcc\x3d"),
         (json!("double"), r#""-Infinity""#, b"\0\0\0\0\0\0\xf0\xff"),
-        (json!("bytes"), r#""\u0000ÿ""#, b"\x04\0\xff"),
+        (record("R", &[json!("bytes")]), r#"{"f0":"\u0000ÿ"}"#, b"\x04\0\xff"),
         (record("R", &[json!("long"), json!("string")]), r#"{"f0":27,"f1":"foo"}"#, b"\x36\x06foo"),
         (json!({"type": "array", "items": "long"}), "[3,27]", b"\x04\x06\x36\0"),
         (json!({"type": "map", "values": "boolean"}), r#"{"é":true}"#, b"\x02\x04\xc3\xa9\x01\0"),
@@ -24,6 +24,30 @@ fn values_have_the_encodings_of_the_specification() {
     }
     let array = parse(&json!({"type": "array", "items": "int"}));
     assert_eq!(array.decode(&[], &[3, 4, 2, 4, 2, 6, 0]).unwrap(), "[1,2,3]");
+}
+
+#[test]
+fn top_level_bytes_have_no_length() {
+    let schema = parse(&json!("bytes"));
+    assert_eq!(encode(&schema, r#""aÿ""#).unwrap(), b"a\xff");
+    assert_eq!(schema.decode(&[], b"a\xff").unwrap(), r#""aÿ""#);
+    assert!(schema.validate(&[], b"").is_ok());
+    assert!(encode(&schema, r#""€""#).is_err());
+}
+
+#[test]
+fn every_byte_of_a_string_is_checked_and_none_after_it() {
+    let schema = parse(&record("R", &[json!("string"), json!("bytes")]));
+    for (length, after) in (0..200).flat_map(|length| [(length, 0), (length, 63), (length, 300)]) {
+        let value = json!({"f0": "a".repeat(length), "f1": "ÿ".repeat(after)});
+        let bytes = encode(&schema, &value.to_string()).unwrap();
+        assert!(schema.validate(&[], &bytes).is_ok(), "{length} {after}");
+        for at in (0..bytes.len()).filter(|at| bytes[*at] == b'a') {
+            let mut damaged = bytes.clone();
+            damaged[at] = 0x80;
+            assert!(schema.validate(&[], &damaged).is_err(), "{length} {after} {at}");
+        }
+    }
 }
 
 #[test]

@@ -83,11 +83,12 @@ fn valid_payloads_survive_both_conversions() {
     let read = |json: &str| serde_json::from_str::<Value>(json).unwrap();
     for seed in 0..500 {
         let mut random = Random(seed);
-        let (schema, _, value) = sample(&mut random, 0);
+        let (schema, label, value) = sample(&mut random, 0);
         let schema = parse(&schema);
         let bytes = encode(&schema, &value.to_string()).unwrap();
         assert_eq!(read(&schema.decode(&[], &bytes).unwrap()), value, "seed {seed}");
-        assert!((0..bytes.len()).all(|end| schema.validate(&[], &bytes[..end]).is_err()), "seed {seed}");
+        let is_valid = |end| schema.validate(&[], &bytes[..end]).is_ok();
+        assert!((0..bytes.len()).all(|end| is_valid(end) == (label == "bytes")), "seed {seed}");
         for bytes in (0..20).map(|_| random.mutate(&bytes)).filter(|it| schema.validate(&[], it).is_ok()) {
             let json = schema.decode(&[], &bytes).unwrap();
             let again = schema.decode(&[], &encode(&schema, &json).unwrap()).unwrap();
