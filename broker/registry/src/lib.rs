@@ -11,6 +11,7 @@
 
 mod api;
 mod association;
+mod change;
 mod config;
 mod content;
 mod json;
@@ -29,6 +30,7 @@ mod transaction;
 mod versions;
 
 pub use api::Decision;
+pub use change::Change;
 pub use limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 pub use permission::{Check, Environment, Operation, Permission};
 pub use record::Record;

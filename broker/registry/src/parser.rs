@@ -19,7 +19,7 @@ pub(crate) struct Dependencies<'a> {
     /// Each follows those that it refers to.
     ordered: Vec<(&'a str, &'a Version)>,
     names: BTreeSet<&'a str>,
-    bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl<'a> Dependencies<'a> {

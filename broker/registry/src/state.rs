@@ -1,6 +1,6 @@
 //! The registry's state, and how a record changes it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 use schema::framing::{Guid, SchemaId};
@@ -8,9 +8,10 @@ use schema::{Format, Origin, Schema, SchemaError};
 use serde::de::DeserializeOwned;
 
 use crate::association::{Association, AssociationKey};
+use crate::change::{Change, Value};
 use crate::config::{Config, Mode, ModeValue};
 use crate::parser::{Cache, Dependencies};
-use crate::record::{DeleteSubjectValue, IdValue, Key, SchemaValue, Sequence};
+use crate::record::{DeleteSubjectValue, IdValue, Key, Sequence};
 use crate::subject::Subject;
 use crate::versions::{Counts, Version, VersionKey, Versions};
 
@@ -63,18 +64,23 @@ impl Registry {
     /// Applies a record without parsing its schema. Returns false if it is skipped, because it is unreadable,
     /// of an unknown type, or in conflict with an earlier one.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>, timestamp_ms: i64) -> bool {
-        let Some((decoded, sequence)) = Key::decode(key) else { return false };
-        if decoded != Key::Noop && decoded.encode() != key {
-            let spelling = (decoded.clone(), key.to_vec());
+        Change::decode(key, value, timestamp_ms).is_some_and(|change| self.apply_change(change))
+    }
+
+    /// Like [`Self::apply`], for a record that is already decoded.
+    pub fn apply_change(&mut self, change: Change) -> bool {
+        let Change { key, sequence, spelling, value } = change;
+        if let Some(bytes) = spelling {
             match value {
-                Some(_) => self.spellings.insert_mut(spelling),
-                None => _ = self.spellings.remove_mut(&spelling),
+                Value::Tombstone => _ = self.spellings.remove_mut(&(key.clone(), bytes)),
+                _ => self.spellings.insert_mut((key.clone(), bytes)),
             }
         }
         match value {
-            Some(value) => self.advance(sequence) && self.put(decoded, value, timestamp_ms).is_some(),
-            None => {
-                self.remove(decoded);
+            Value::Version(version) => self.advance(sequence) && self.put_version(version),
+            Value::Other(bytes) => self.advance(sequence) && self.put(key, &bytes).is_some(),
+            Value::Tombstone => {
+                self.remove(key);
                 true
             }
         }
@@ -96,6 +102,11 @@ impl Registry {
     /// Parses a schema with its references, which is too slow for a core.
     pub fn parse(&self, schema: &Registered) -> Result<Arc<Schema>, SchemaError> {
         Dependencies::of(&self.versions, &schema.0)?.parse(&schema.0.content, Origin::Stored).map(Arc::new)
+    }
+
+    /// The size of a schema's text and of all that it refers to.
+    pub fn source_bytes(&self, schema: &Registered) -> usize {
+        schema.0.content.text.len() + Dependencies::of(&self.versions, &schema.0).map_or(0, |it| it.bytes)
     }
 
     pub fn counts(&self) -> Counts {
@@ -144,9 +155,13 @@ impl Registry {
         has_won
     }
 
-    fn put(&mut self, key: Key, value: &[u8], timestamp_ms: i64) -> Option<()> {
+    fn put(&mut self, key: Key, value: &[u8]) -> Option<()> {
         match key {
-            Key::Schema(key) => self.put_version(key, value, timestamp_ms)?,
+            Key::Schema(key) => {
+                // The id is used even if the rest is unreadable, as with a schema of a plugin's format.
+                self.reserve_id(&key.subject, decode::<IdValue>(value)?.id);
+                return None;
+            }
             Key::Config(subject) => self.configs.insert_mut(subject, decode(value)?),
             Key::Mode(subject) => self.modes.insert_mut(subject, decode(value)?),
             Key::DeleteSubject(subject) => {
@@ -172,29 +187,20 @@ impl Registry {
         Some(())
     }
 
-    fn put_version(&mut self, key: VersionKey, bytes: &[u8], timestamp_ms: i64) -> Option<()> {
-        let value = decode::<SchemaValue>(bytes);
-        // The id is used even if the rest is unreadable, as with a schema of a plugin's format.
-        let id = value.as_ref().map(|it| it.id).or_else(|| decode::<IdValue>(bytes).map(|it| it.id))?;
-        self.update_context(key.subject.context(), |it| it.id_max = it.id_max.max(id));
-        let SchemaValue { content, deleted: is_deleted, .. } = value?;
-        let (guid, fingerprints) = (content.guid(), OnceLock::new());
-        if !self.versions.insert(Version {
-            key: key.clone(),
-            id,
-            guid,
-            content,
-            is_deleted,
-            timestamp_ms,
-            fingerprints,
-        }) {
-            if self.versions.get(&key).is_none() {
-                self.shadowed.insert_mut(key, id);
-            }
-            return None;
+    fn put_version(&mut self, version: Version) -> bool {
+        let (key, id) = (version.key.clone(), version.id);
+        self.reserve_id(&key.subject, id);
+        let is_inserted = self.versions.insert(version);
+        if is_inserted {
+            self.shadowed.remove_mut(&key);
+        } else if self.versions.get(&key).is_none() {
+            self.shadowed.insert_mut(key, id);
         }
-        self.shadowed.remove_mut(&key);
-        Some(())
+        is_inserted
+    }
+
+    fn reserve_id(&mut self, subject: &Subject, id: i32) {
+        self.update_context(subject.context(), |it| it.id_max = it.id_max.max(id));
     }
 
     fn remove(&mut self, key: Key) {

@@ -150,8 +150,13 @@ impl Versions {
         for referenced in version.referenced() {
             self.by_referenced.insert_mut((referenced, key.clone()), version.clone());
         }
-        let siblings = self.by_subject.get(&key.subject).cloned().unwrap_or_default();
-        self.by_subject.insert_mut(key.subject.clone(), siblings.insert(key.version, version.clone()));
+        match self.by_subject.get_mut(&key.subject) {
+            Some(siblings) => siblings.insert_mut(key.version, version.clone()),
+            None => {
+                let versions = Map::default().insert(key.version, version.clone());
+                self.by_subject.insert_mut(key.subject.clone(), versions);
+            }
+        }
         true
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::controller::ApiError;
+use futures_util::future::join;
 use protocol::error_code::ErrorCode;
 use reactor::host;
 use reactor::log_limit::{FailureStreak, LogLimit};
@@ -16,7 +17,7 @@ use reactor::timeout::{with_deadline, with_timeout};
 use storage::disk::Class;
 
 use super::leader::LeaderClient;
-use super::snapshot::{CurrentSnapshot, Leader, Position, Snapshot};
+use super::snapshot::{Chunk, CurrentSnapshot, Leader, Position, Snapshot};
 use crate::config::schema_registry::SCHEMAS_TOPIC;
 use crate::context::CoreContext;
 use crate::promise::Notifier;
@@ -212,21 +213,34 @@ impl Loader {
         end_offset: i64,
     ) -> Result<Snapshot, ApiError> {
         snapshot.leader = Some(leader);
-        loop {
-            let parts = self.leader.fetch(leader, snapshot.position).await?;
-            if snapshot.position.offset < end_offset {
-                let apply = move || snapshot.apply(&parts.concat(), end_offset).map(|()| snapshot);
-                snapshot = offload_lookup(apply).await.map_err(|error| {
-                    ApiError::new(
-                        ErrorCode::KAFKA_STORAGE_ERROR,
-                        format!("cannot read {SCHEMAS_TOPIC}: {error}"),
-                    )
-                })?;
+        let mut next = self.read_chunk(leader, snapshot.position, end_offset).await;
+        // Decoding takes about as long as applying, so the two overlap.
+        while let Some(chunk) = next? {
+            let position = chunk.end;
+            let applying = offload_lookup(move || snapshot.apply(chunk));
+            if position.offset >= end_offset {
+                return Ok(applying.await);
             }
-            if snapshot.position.offset >= end_offset {
-                return Ok(snapshot);
-            }
+            (snapshot, next) = join(applying, self.read_chunk(leader, position, end_offset)).await;
         }
+        Ok(snapshot)
+    }
+
+    /// Returns `None` if there is nothing to read below `end_offset`.
+    async fn read_chunk(
+        &self,
+        leader: Leader,
+        start: Position,
+        end_offset: i64,
+    ) -> Result<Option<Chunk>, ApiError> {
+        let parts = self.leader.fetch(leader, start).await?;
+        if start.offset >= end_offset {
+            return Ok(None);
+        }
+        let decoded = offload_lookup(move || Chunk::decode(&parts.concat(), start, end_offset)).await;
+        decoded.map(Some).map_err(|error| {
+            ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, format!("cannot read {SCHEMAS_TOPIC}: {error}"))
+        })
     }
 
     async fn publish(&self, snapshot: Snapshot) {

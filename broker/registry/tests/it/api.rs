@@ -345,6 +345,16 @@ fn validation_finds_ids_and_guids_under_their_subjects() {
 }
 
 #[test]
+fn the_size_of_a_schema_includes_its_references() {
+    let script = r#"POST /subjects/a/versions {<A>}
+        POST /subjects/b/versions {<B a:A>,"references":[{"name":"A","subject":"a","version":1}]}"#;
+    let registry = Node::after(script).registry;
+    let found = [1, 2].map(|id| registry.find_id(SchemaId::Number(id)).unwrap());
+    let [a, b] = found.each_ref().map(|it| registry.parse(it).unwrap().canonical_text().len());
+    assert_eq!(found.map(|it| registry.source_bytes(&it)), [a, a + b]);
+}
+
+#[test]
 fn an_outdated_snapshot_does_not_guess_the_context_of_an_id() {
     // The next record can create a second context, in which `b` has the id 1.
     let node = Node::after("POST /subjects/a/versions {<A>}");

@@ -167,9 +167,10 @@ impl Checker<'_> {
         if parsed.is_overfull() {
             return Err(Fault::Invalid("is in a batch with too many different schemas".to_owned()));
         }
-        match (self.registry)().parse(found) {
+        let registry = (self.registry)();
+        match registry.parse(found) {
             Ok(schema) => {
-                parsed.insert(key, schema.clone(), schema.canonical_text().len());
+                parsed.insert(key, schema.clone(), registry.source_bytes(found));
                 Ok(schema)
             }
             // A reference may have been imported since.
