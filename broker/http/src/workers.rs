@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
 use crate::error::ApiError;
@@ -37,6 +37,20 @@ impl Workers {
         Self { is_background: false, ..Self::new(threads_max, Semaphore::MAX_PERMITS) }
     }
 
+    /// Like [`Self::run`], for a job that also holds a permit of `share` until it ends.
+    pub(crate) async fn run_within<T: Send + 'static>(
+        &self,
+        share: &Arc<Semaphore>,
+        job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let permit = acquire(share).await?;
+        self.run(move || {
+            let _held = permit;
+            job()
+        })
+        .await
+    }
+
     /// Dropping the future cancels a job that has not started. One that has started keeps its thread until it
     /// ends.
     pub(crate) async fn run<T: Send + 'static>(
@@ -44,8 +58,7 @@ impl Workers {
         job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
         let waiting = self.waiting.try_acquire().map_err(|_| ApiError::busy())?;
-        let acquired = timeout(QUEUE_TIMEOUT, self.threads.clone().acquire_owned()).await;
-        let permit = acquired.ok().and_then(Result::ok).ok_or_else(ApiError::busy)?;
+        let permit = acquire(&self.threads).await?;
         drop(waiting);
         let (sender, result) = oneshot::channel();
         let is_background = self.is_background;
@@ -72,11 +85,28 @@ impl Workers {
     }
 }
 
+async fn acquire(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, ApiError> {
+    let acquired = timeout(QUEUE_TIMEOUT, permits.clone().acquire_owned()).await;
+    acquired.ok().and_then(Result::ok).ok_or_else(ApiError::busy)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
 
     use super::*;
+
+    #[tokio::test]
+    async fn blocked_jobs_of_one_share_leave_workers_for_others() {
+        let (workers, share) = (Workers::for_applications(2), Arc::new(Semaphore::new(1)));
+        let [(release_first, first), (release_second, second)] = [mpsc::channel(), mpsc::channel()];
+        let (first, second, other) = tokio::join!(
+            workers.run_within(&share, move || Ok(first.recv().ok())),
+            workers.run_within(&share, move || Ok(second.recv().ok())),
+            workers.run(move || Ok(release_first.send(1).and(release_second.send(2)).is_ok())),
+        );
+        assert_eq!((first.unwrap(), second.unwrap(), other.unwrap()), (Some(1), Some(2), true));
+    }
 
     #[tokio::test]
     async fn jobs_beyond_the_queue_are_refused_and_the_others_run_at_low_priority() {

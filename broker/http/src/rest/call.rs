@@ -125,7 +125,7 @@ impl Call {
         action: impl FnOnce(&Self, &mut Caller<'_>) -> Result<T, RestError> + Send + 'static,
     ) -> Result<T, RestError> {
         let call = self.clone();
-        self.gateway.workers.run(move || Ok(call.run_here(|caller| action(&call, caller)))).await?
+        self.gateway.run(&self.user, move || Ok(call.run_here(|caller| action(&call, caller)))).await?
     }
 
     /// Like [`Self::run`], but blocks this thread. Connections are replaced regularly, so repeated calls

@@ -1,5 +1,6 @@
 //! The state of one gateway's port: who is admitted, and the threads and the memory that requests share.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 use std::time::{Duration, Instant};
 
@@ -41,16 +42,20 @@ pub struct GatewaySettings {
 pub(super) struct Gateway {
     pub(super) settings: GatewaySettings,
     pub(super) connector: Connector,
-    pub(super) workers: Workers,
     pub(super) delivery: Delivery,
     /// One permit for each byte of a large request body in memory.
     pub(super) body_budget: Arc<Semaphore>,
     /// Everybody, if the listener has no authentication.
     anonymous: Option<Arc<User>>,
     sessions: Mutex<Sessions>,
+    workers: Workers,
+    worker_shares: Mutex<WorkerShares>,
     sign_in_workers: Workers,
     expiry_task: Once,
 }
+
+/// By user name, one permit for each worker that the user may occupy.
+type WorkerShares = BTreeMap<Option<String>, Arc<Semaphore>>;
 
 impl Gateway {
     pub(super) fn new(settings: GatewaySettings, upstream: Upstream) -> Self {
@@ -59,6 +64,7 @@ impl Gateway {
             anonymous: upstream.anonymous_user(),
             connector: Connector::new(upstream, IDLE_CONNECTIONS_MAX),
             workers: Workers::for_applications(WORKERS_MAX),
+            worker_shares: Mutex::default(),
             delivery: Delivery::default(),
             body_budget: Arc::new(Semaphore::new(BODY_BUDGET_BYTES)),
             sessions: Mutex::new(Sessions::new(SESSIONS_MAX, SESSIONS_PER_USER_MAX)),
@@ -85,6 +91,18 @@ impl Gateway {
         let (gateway, credentials) = (self.clone(), Credentials::of_headers(headers).ok_or_else(missing)?);
         let workers = if self.session(key).is_some() { &self.workers } else { &self.sign_in_workers };
         Ok(workers.run(move || gateway.verify(key, &credentials)).await?)
+    }
+
+    /// Runs a job on a worker. A user whose jobs are slow, as under a quota, cannot occupy all workers.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        user: &User,
+        job: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let limit = if self.anonymous.is_some() { WORKERS_MAX } else { WORKERS_MAX / 2 };
+        let new_share = || Arc::new(Semaphore::new(limit));
+        let share = self.worker_shares().entry(user.name.clone()).or_insert_with(new_share).clone();
+        self.workers.run_within(&share, job).await
     }
 
     /// Names the ways to authenticate, for a response with status 401.
@@ -132,6 +150,7 @@ impl Gateway {
     async fn expire_periodically(self: Arc<Self>) {
         loop {
             tokio::time::sleep(EXPIRY_INTERVAL).await;
+            self.worker_shares().retain(|_, share| Arc::strong_count(share) > 1);
             let users = self.sessions().expire(Instant::now());
             users.iter().chain(&self.anonymous).for_each(|user| user.close_expired());
         }
@@ -139,6 +158,10 @@ impl Gateway {
 
     fn session(&self, key: Key) -> Option<Arc<User>> {
         self.sessions().find(key, Instant::now())
+    }
+
+    fn worker_shares(&self) -> MutexGuard<'_, WorkerShares> {
+        self.worker_shares.lock().expect("no holder of this lock panics")
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {
