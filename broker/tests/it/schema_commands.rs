@@ -51,6 +51,9 @@ fn subjects_are_registered_checked_and_deleted() {
     out(broker, "schema register a/é -", &renamed);
     assert_eq!(out(broker, "schema level a/é --reset", ""), "a/é: BACKWARD\n");
 
+    fails(&run(broker, "schema register b - --type json", r#"{"schema": "{}"}"#), 2, "not a schema");
+    fails(&run(broker, "schema register b -", b"\"caf\xe9\""), 1, "save it as UTF-8");
+
     fails(&run(broker, "schema delete a/é --permanent", ""), 2, "--yes");
     assert_eq!(json_of(broker, "schema delete a/é --permanent --dry-run", "")["versions"], json!([1, 2]));
     assert_eq!(out(broker, "schema list", ""), "SUBJECT\tVERSION\tID\tTYPE\na/é\t2\t2\tAVRO\n");

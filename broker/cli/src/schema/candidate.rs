@@ -39,6 +39,10 @@ impl Candidate {
         let name = self.file.display();
         let text =
             read_text(&self.file).map_err(|why| Failure::failed(format!("cannot read {name}: {why}")))?;
+        if is_wrapped(&text) {
+            return Err(Failure::usage(format!("{name} is a registry's request or response, not a schema"))
+                .hint("save only the text of its `schema` field"));
+        }
         let format = self.format.map_or_else(|| infer_format(&self.file, &text), Ok).map_err(|why| {
             Failure::usage(format!("cannot infer the schema type of {name}: {why}"))
                 .hint("add --type avro, protobuf or json")
@@ -80,9 +84,18 @@ fn read_text(path: &Path) -> io::Result<String> {
                 .collect::<Result<_, _>>()
                 .map_err(io::Error::other)?
         }
-        _ => String::from_utf8(bytes).map_err(io::Error::other)?,
+        _ => String::from_utf8(bytes)
+            .map_err(|error| io::Error::other(format!("{error}; save it as UTF-8")))?,
     };
     Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// As a JSON Schema, such a wrapper would be valid and accept everything.
+fn is_wrapped(text: &str) -> bool {
+    serde_json::from_str::<Value>(text).is_ok_and(|json| {
+        (json["schema"].is_string() || json["schema"]["text"].is_string())
+            && ["type", "$schema", "$ref", "properties"].iter().all(|key| json.get(key).is_none())
+    })
 }
 
 /// Both Avro and JSON Schema are saved as `.json`, so that extension decides nothing.
