@@ -218,16 +218,15 @@ impl Partition {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a log needs a directory")]
 mod tests {
     use std::sync::Arc;
-    use std::{env, fs, process};
 
     use cluster::metadata::Image;
     use protocol::ids::Uuid;
     use protocol::records::builder::BatchBuilder;
     use reactor::{Pin, Plan};
     use storage::log::LogIdentity;
+    use test_support::test_dir::TestDir;
 
     use super::*;
     use crate::config::{CommandLine, Config, Sources};
@@ -277,11 +276,8 @@ mod tests {
                 assert_eq!(log.producers().first_unstable_offset(), None);
             })
         };
-        let directory = env::temp_dir().join(format!("millstream-transactions-{}", process::id()));
-        fs::create_dir_all(&directory).unwrap();
-        let plan = Plan { pin: Pin::Off, ..Plan::new(1, vec![directory.clone()]) };
-        let ran = reactor::start(plan, Arc::new(main)).unwrap().join();
-        fs::remove_dir_all(directory).unwrap();
-        ran.unwrap();
+        let directory = TestDir::new("transactions");
+        let plan = Plan { pin: Pin::Off, ..Plan::new(1, vec![directory.path().to_owned()]) };
+        reactor::start(plan, Arc::new(main)).unwrap().join().unwrap();
     }
 }
