@@ -28,6 +28,7 @@ const MODULES: &[&str] = &[
     "millstream::net",
     "millstream::partition",
     "millstream::peer",
+    "millstream::schemas",
     "millstream::security",
     "millstream::server",
     "millstream::shard",

@@ -554,7 +554,7 @@ fn honoured_settings_change_what_the_broker_starts_with() {
                 assert_ne!(shown(with_map), before);
                 continue;
             }
-            ("balance_cores", _) => "true",
+            ("balance_cores" | "schema_registry", _) => "true",
             ("balance_cores_load_percent", _) => {
                 assert_ne!(
                     shown(&format!("balance_cores = true\n{name} = 7")),
