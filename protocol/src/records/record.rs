@@ -106,7 +106,7 @@ impl<'a> Record<'a> {
         Self { attributes, timestamp_delta, offset_delta, key, value: None, headers, len }
     }
 
-    #[inline]
+    #[inline(always)]
     fn read(r: &mut Reader<'a>) -> Result<Self, RecordError> {
         let len = usize::try_from(r.varint()?).map_err(|_| RecordError::BadLength)?;
         let mut body = Reader::with_budget(r.take(len)?, 0);
@@ -124,7 +124,7 @@ impl<'a> Record<'a> {
 }
 
 /// Kafka: every negative length is null.
-#[inline]
+#[inline(always)]
 fn nullable<'a>(r: &mut Reader<'a>) -> Result<Option<&'a [u8]>, RecordError> {
     match usize::try_from(r.varint()?) {
         Ok(len) => Ok(Some(r.take(len)?)),
@@ -158,7 +158,7 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    #[inline]
+    #[inline(always)]
     fn read(body: &mut Reader<'a>) -> Result<Self, RecordError> {
         let count = usize::try_from(body.varint()?).map_err(|_| RecordError::BadHeader)?;
         let bytes = body.rest();
@@ -226,7 +226,7 @@ impl Records<'_> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.state == State::Ended {
             return None;
