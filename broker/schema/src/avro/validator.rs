@@ -127,7 +127,7 @@ fn string<'r>(reader: &mut Reader<'r>) -> ReadResult<&'r [u8]> {
     Ok(bytes)
 }
 
-/// Whether the first `length` bytes are ASCII. Lengths are unpredictable, so masking a window of fixed size is
+/// Whether the first `length` bytes are ASCII. Lengths are unpredictable, so masking a fixed window is
 /// faster than a loop that ends with the string.
 #[inline(always)]
 fn starts_with_ascii(bytes: &[u8], length: usize) -> bool {

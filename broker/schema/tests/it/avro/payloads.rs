@@ -43,9 +43,9 @@ fn every_byte_of_a_string_is_checked_and_none_after_it() {
         let bytes = encode(&schema, &value.to_string()).unwrap();
         assert!(schema.validate(&[], &bytes).is_ok(), "{length} {after}");
         for at in (0..bytes.len()).filter(|at| bytes[*at] == b'a') {
-            let mut damaged = bytes.clone();
-            damaged[at] = 0x80;
-            assert!(schema.validate(&[], &damaged).is_err(), "{length} {after} {at}");
+            let mut corrupt = bytes.clone();
+            corrupt[at] = 0x80;
+            assert!(schema.validate(&[], &corrupt).is_err(), "{length} {after} {at}");
         }
     }
 }
